@@ -115,8 +115,14 @@ fn storage(c: &mut Criterion) {
     group.bench_function("scan rows", |b| {
         let span = KeySpan::new(row_key(5_000).to_vec(), row_key(5_000 + SCANNED).to_vec());
         let limits = ScanLimits::default();
-        let request =
-            ScanRequest { span, reverse: false, at: at.clone(), after: Timestamp::ZERO, limits };
+        let request = ScanRequest {
+            span,
+            reverse: false,
+            at: at.clone(),
+            after: Timestamp::ZERO,
+            limits,
+            deleted: None,
+        };
         b.iter(|| {
             let snapshot = engine.snapshot();
             let mut rows = 0;

@@ -133,7 +133,7 @@ impl GatewayHook for Barrier {
         self.0.jobs.answer(request)
     }
 
-    fn sessions(&self, request: &pb::SessionsRequest) -> Vec<pb::ClientSession> {
+    fn sessions(&self, request: &pb::SessionsRequest) -> pb::SessionsResponse {
         self.0.sessions.answer(request)
     }
 

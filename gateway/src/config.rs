@@ -70,6 +70,10 @@ pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
 pub const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often the gateway checks for abandoned work and for scheduled backups that are due.
 pub const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a gateway searches for storage that no table uses. It also does so after its start.
+pub const LEAK_SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The ranges that clear their share of a span in one round.
+pub const CLEARS_AT_ONCE: usize = 128;
 /// How long work must have been seen in progress before nodes are asked about it: its gateway may
 /// not have registered it yet.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(15);

@@ -42,7 +42,7 @@ mod shutdown;
 pub mod statistics;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -72,6 +72,7 @@ use schema::pins::Pin;
 use sequences::Sequences;
 use shutdown::Stop;
 use statistics::Analyzer;
+use tokio_util::task::AbortOnDropHandle;
 
 pub use monitor::{audit, http};
 pub use schema::catalog;
@@ -149,7 +150,13 @@ impl Gateway {
             ),
             contended: Arc::default(),
             began: kv.clock().physical(),
-            sessions: ClusterSessions::new(&kv, &catalog, &cancels, &jobs),
+            sessions: ClusterSessions::new(
+                &kv,
+                &catalog,
+                &cancels,
+                &jobs,
+                planner.statistics().usage(),
+            ),
             cancels,
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
@@ -173,6 +180,8 @@ impl Gateway {
         let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
         let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
         let mut upgrading = None;
+        let _collecting =
+            AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
         while Arc::strong_count(&self) > 1 {
             runtime::pause(MAINTENANCE_INTERVAL).await;
             self.schema.check_abandoned(&mut orphans).await;
@@ -190,6 +199,29 @@ impl Gateway {
                 })
             });
         }
+    }
+
+    async fn collect_on(gateway: Weak<Self>) {
+        let mut searches_at = Duration::ZERO;
+        loop {
+            runtime::pause(MAINTENANCE_INTERVAL).await;
+            let Some(gateway) = gateway.upgrade() else { return };
+            let now = gateway.kv.clock().monotonic();
+            match gateway.collect_garbage(now >= searches_at).await {
+                Ok(true) => searches_at = now + config::LEAK_SEARCH_INTERVAL,
+                Ok(false) => {}
+                Err(error) => tracing::debug!(%error, "dropped storage is freed later"),
+            }
+        }
+    }
+
+    /// Clears the storage of dropped tables that no reader needs any more (rule I3). With
+    /// `searches` it also searches for leaked storage, and returns whether that was possible.
+    ///
+    /// # Errors
+    /// A range or a gateway does not answer; the next call continues.
+    pub async fn collect_garbage(&self, searches: bool) -> Result<bool, SqlError> {
+        self.schema.collect_garbage(&*self.markers, searches).await
     }
 
     fn scheduler(&self) -> Scheduler {

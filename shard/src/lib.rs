@@ -6,7 +6,6 @@ mod counters;
 pub mod disk;
 pub mod engine;
 pub mod incarnations;
-pub mod log;
 pub mod mvcc;
 pub mod node;
 #[cfg(test)]
@@ -14,3 +13,5 @@ mod planted;
 pub mod raft;
 pub mod range;
 pub mod transport;
+
+pub use quorate_log as log;

@@ -123,6 +123,8 @@ pub enum Bug {
     SealUnheeded,
     /// I2: an index keeps the entries of rows that changed while it was loaded.
     StaleEntriesKept,
+    /// I3: a range clears a dropped table at once, and leaves its safe point where it was.
+    ClearedUnderReaders,
     /// A range does not know what was read of one that it took over (L5).
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).

@@ -78,6 +78,8 @@ pub enum SystemClass {
     AbsentGateways = 0x48,
     /// Statistics of tables.
     Statistics = 0x50,
+    /// Spans of dropped tables and indexes that are not cleared yet (rule I3).
+    Garbage = 0x58,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.
@@ -338,6 +340,7 @@ mod tests {
             (SystemClass::Schedules, 0x38),
             (SystemClass::Notifications, 0x40),
             (SystemClass::AbsentGateways, 0x48),
+            (SystemClass::Garbage, 0x58),
         ] {
             assert_eq!(system_key(class, b"x").as_ref(), [0x02, byte, b'x']);
         }

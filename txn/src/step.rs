@@ -177,6 +177,7 @@ fn request(body: &pb::range_request::Body) -> String {
         | Body::Freeze(_)
         | Body::IsTaking(_)
         | Body::KeepApart(_)
+        | Body::ClearSpan(_)
         | Body::CloseTimestamp(_) => String::from("not a transaction's"),
     }
 }

@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::sender::Outgoing;
 use super::txn::Txn;
-use crate::runtime;
+use crate::{KvClient, runtime};
 
 /// The approximate size limit of a page.
 const PAGE_BYTES: u64 = 1 << 20;
@@ -57,6 +57,35 @@ pub fn progress(
     };
     let left = (!left.is_empty()).then_some(left);
     (covered, left)
+}
+
+impl KvClient {
+    /// The shares that the first `most` ranges have of a span, or the last with `reverse`, and the
+    /// rest of the span.
+    ///
+    /// # Errors
+    /// A range cannot be located.
+    pub async fn shares_of(
+        &self,
+        mut rest: Span,
+        reverse: bool,
+        most: usize,
+    ) -> Result<(Vec<Span>, Option<Span>), SqlError> {
+        let (sender, mut shares) = (self.sender(), Vec::new());
+        while shares.len() < most && !rest.is_empty() {
+            let route = match reverse {
+                true => sender.route_before(&rest.end).await,
+                false => sender.route(&rest.start).await,
+            };
+            let share = clip(&rest, &route.map_err(|e| self.read_error(e))?.range);
+            match reverse {
+                true => rest.end = share.start.clone(),
+                false => rest.start = share.end.clone(),
+            }
+            shares.push(share);
+        }
+        Ok((shares, Some(rest).filter(|rest| !rest.is_empty())))
+    }
 }
 
 impl Txn {

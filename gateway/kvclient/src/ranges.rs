@@ -2,6 +2,7 @@
 //! wrong entry is corrected by the descriptors that come back in the error.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -38,10 +39,7 @@ pub fn covers(descriptor: &pb::RangeDescriptor, key: &[u8]) -> bool {
 impl RangeCache {
     /// The cached range that holds `key`.
     pub fn find(&self, key: &[u8]) -> Option<Route> {
-        let (_, route) = self
-            .by_start
-            .range::<[u8], _>((std::ops::Bound::Unbounded, std::ops::Bound::Included(key)))
-            .next_back()?;
+        let (_, route) = self.by_start.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
         covers(&route.range, key).then(|| route.clone())
     }
 
@@ -50,7 +48,7 @@ impl RangeCache {
         let (_, route) = if end.is_empty() {
             self.by_start.iter().next_back()?
         } else {
-            let below = (std::ops::Bound::Unbounded, std::ops::Bound::Excluded(end));
+            let below = (Unbounded, Excluded(end));
             self.by_start.range::<[u8], _>(below).next_back()?
         };
         let known_end = &route.range.end;
@@ -62,12 +60,10 @@ impl RangeCache {
     pub fn insert(&mut self, route: pb::RangeRoute) {
         let pb::RangeRoute { descriptor: Some(new), leader_node_id } = route else { return };
         let epoch = new.epoch.unwrap_or_default();
-        let overlapped: Vec<Bytes> = self
-            .by_start
-            .iter()
-            .filter(|(_, old)| overlaps(&old.range, &new))
-            .map(|(start, _)| start.clone())
-            .collect();
+        let below = if new.end.is_empty() { Unbounded } else { Excluded(&new.end[..]) };
+        let below = self.by_start.range::<[u8], _>((Unbounded, below)).rev();
+        let overlapped = below.take_while(|(_, old)| overlaps(&old.range, &new));
+        let overlapped: Vec<Bytes> = overlapped.map(|(start, _)| start.clone()).collect();
         let newer_is_cached = overlapped.iter().any(|start| {
             let old = &self.by_start[start].range;
             let known = old.epoch.unwrap_or_default();
@@ -85,11 +81,11 @@ impl RangeCache {
     }
 
     /// Records the current leader of a range; `None` if unknown.
-    pub fn set_leader(&mut self, range_id: u64, leader: Option<NodeId>) {
-        for route in self.by_start.values_mut() {
-            if route.range.range_id == range_id {
-                route.leader_node_id = leader.map_or(0, |n| n.0);
-            }
+    pub fn set_leader(&mut self, range: &pb::RangeDescriptor, leader: Option<NodeId>) {
+        // The start of a range never changes.
+        let route = self.by_start.get_mut(&range.start);
+        if let Some(route) = route.filter(|route| route.range.range_id == range.range_id) {
+            route.leader_node_id = leader.map_or(0, |n| n.0);
         }
     }
 

@@ -453,7 +453,7 @@ impl Sender {
                 }
                 let leader = hint.leader_node_id;
                 let known = leader != 0 && NodeId(leader) != asked;
-                cache.set_leader(route.range.range_id, known.then_some(NodeId(leader)));
+                cache.set_leader(&route.range, known.then_some(NodeId(leader)));
             }
             Some(Kind::StaleRoute(stale)) => {
                 cache.forget(&route.range.start);
@@ -475,7 +475,7 @@ impl Sender {
         let mut cache = self.cache.lock();
         match route.leader_node_id {
             0 => cache.forget(&route.range.start),
-            leader if leader == node.0 => cache.set_leader(route.range.range_id, None),
+            leader if leader == node.0 => cache.set_leader(&route.range, None),
             _ => {}
         }
     }

@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::LATE_COMMIT_WINDOW;
 use crate::schema::builds::{BuildGuard, Builds};
+use crate::schema::garbage::Restores;
 
 /// The ids of tables that are being restored and are not visible yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -100,6 +101,19 @@ fn given_up() -> SqlError {
 pub struct RestoreMarkers {
     kv: Arc<KvClient>,
     builds: Arc<Builds>,
+}
+
+#[async_trait::async_trait]
+impl Restores for RestoreMarkers {
+    async fn storage(&self) -> Result<Vec<Span>, SqlError> {
+        let span = |marker: RestoreMarker| {
+            Span::new(
+                keys::table_prefix(marker.first),
+                keys::table_prefix(marker.first + marker.count),
+            )
+        };
+        Ok(self.list().await?.into_iter().map(span).collect())
+    }
 }
 
 impl RestoreMarkers {

@@ -11,6 +11,7 @@ use quorate_kvclient::advisory_keys::{Subject, subject_of};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
+use quorate_planner::rows::statistics::usage::Usage;
 use quorate_planner::session::activity::{
     ActivityAccess, ActivityRow, IndexProgress, StatementRow,
 };
@@ -103,6 +104,7 @@ pub struct ClusterSessions {
     catalog: Arc<CatalogStore>,
     registry: Arc<CancelRegistry>,
     jobs: Arc<Jobs>,
+    usage: Arc<Usage>,
 }
 
 impl fmt::Debug for ClusterSessions {
@@ -117,18 +119,25 @@ impl ClusterSessions {
         catalog: &Arc<CatalogStore>,
         registry: &Arc<CancelRegistry>,
         jobs: &Arc<Jobs>,
+        usage: &Arc<Usage>,
     ) -> Arc<Self> {
         Arc::new(Self {
             kv: kv.clone(),
             catalog: catalog.clone(),
             registry: registry.clone(),
             jobs: jobs.clone(),
+            usage: usage.clone(),
         })
     }
 
     /// Answers another node's request.
-    pub fn answer(&self, request: &pb::SessionsRequest) -> Vec<pb::ClientSession> {
-        self.ask_here(request).into_iter().map(to_pb).collect()
+    pub fn answer(&self, request: &pb::SessionsRequest) -> pb::SessionsResponse {
+        let tables = if request.table_usage { self.usage.all() } else { Vec::new() };
+        let table = |(id, figures): (ObjectId, _)| pb::TableUsage { table_id: id.0, figures };
+        pb::SessionsResponse {
+            sessions: self.ask_here(request).into_iter().map(to_pb).collect(),
+            tables: tables.into_iter().map(table).collect(),
+        }
     }
 
     fn ask_here(&self, request: &pb::SessionsRequest) -> Vec<ActivityRow> {
@@ -142,13 +151,22 @@ impl ClusterSessions {
 
     /// The sessions that a request names on all nodes, by process id.
     async fn ask(&self, pid: Option<i32>, signal: Signal) -> Vec<ActivityRow> {
-        let (request, sender) =
-            (pb::SessionsRequest { pid, signal: signal.into() }, self.kv.sender());
+        let request = pb::SessionsRequest { pid, signal: signal.into(), table_usage: false };
+        let answers = self.ask_others(request).await;
+        let mut all = self.ask_here(&request);
+        all.extend(answers.into_iter().flat_map(|answer| answer.sessions).map(from_pb));
+        all.sort_by_key(|row| row.pid);
+        all
+    }
+
+    /// The answers of the other nodes that a request concerns.
+    async fn ask_others(&self, request: pb::SessionsRequest) -> Vec<pb::SessionsResponse> {
+        let (sender, pid) = (self.kv.sender(), request.pid);
         let ask_there = async |node| {
             let body = Some(node_request::Body::Sessions(request));
             let call = sender.call(node, Vec::new(), body, SESSION_LIST_TIMEOUT);
             match runtime::within(SESSION_LIST_TIMEOUT, call).await?.ok()?.node?.body? {
-                node_response::Body::Sessions(answer) => Some(answer.sessions),
+                node_response::Body::Sessions(answer) => Some(answer),
                 _ => None,
             }
         };
@@ -157,11 +175,7 @@ impl ClusterSessions {
         };
         let others: Vec<NodeId> =
             sender.connector().nodes().into_iter().filter(may_have_it).collect();
-        let answers = join_all(others.into_iter().map(ask_there)).await;
-        let mut all = self.ask_here(&request);
-        all.extend(answers.into_iter().flatten().flatten().map(from_pb));
-        all.sort_by_key(|row| row.pid);
-        all
+        join_all(others.into_iter().map(ask_there)).await.into_iter().flatten().collect()
     }
 
     async fn with_waits(&self) -> Vec<ActivityRow> {
@@ -231,6 +245,18 @@ impl ActivityAccess for ClusterSessions {
         let mut rows = self.ask_here(&pb::SessionsRequest::default());
         rows.sort_by_key(|row| row.pid);
         rows
+    }
+
+    fn table_usage(&self) -> BoxFuture<'_, Usage> {
+        Box::pin(async move {
+            let request = pb::SessionsRequest { table_usage: true, ..Default::default() };
+            let (mut answers, sums) = (self.ask_others(request).await, Usage::default());
+            answers.push(self.answer(&request));
+            for table in answers.into_iter().flat_map(|answer| answer.tables) {
+                sums.absorb(ObjectId(table.table_id), &table.figures);
+            }
+            sums
+        })
     }
 
     fn index_builds(&self) -> Vec<IndexProgress> {

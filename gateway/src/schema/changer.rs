@@ -23,7 +23,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kvclient::internal::delete_all;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
@@ -528,24 +527,6 @@ impl SchemaChanger {
             }
             Err(e) => tracing::warn!(error = %e, "a change that failed could not be taken back"),
         }
-    }
-
-    /// Deletes unreferenced keys in the background. A failure only leaves garbage.
-    pub(super) fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
-        let changer = self.clone();
-        if garbage.is_empty() {
-            return;
-        }
-        runtime::spawn(async move {
-            for span in garbage {
-                if delete_all(&changer.kv, span.clone()).await.is_err() {
-                    return;
-                }
-                if let Err(error) = changer.cluster.unsplit_all(&span.start, &span.end).await {
-                    tracing::debug!(%error, "ranges of a dropped table stay apart");
-                }
-            }
-        });
     }
 }
 

@@ -25,6 +25,7 @@ pub mod changer;
 mod databases;
 pub mod definitions;
 mod fencing;
+pub(crate) mod garbage;
 pub mod holds;
 pub mod in_block;
 mod index_load;

@@ -13,6 +13,7 @@ use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::Planner;
+use quorate_planner::rows::statistics::usage::Figure;
 use quorate_planner::sample::Sample;
 use tokio::sync::Mutex;
 
@@ -80,6 +81,7 @@ impl Analyzer {
         &self,
         table: &Arc<TableDef>,
         catalog: &Arc<CatalogSnapshot>,
+        is_automatic: bool,
     ) -> Result<f64, SqlError> {
         let mut sample = Sample::new(table, catalog)?;
         while sample.read_page(Arc::new(Txn::begin(self.kv.clone(), false))).await? {
@@ -90,6 +92,14 @@ impl Analyzer {
         if self.editions.lock().await.adopt(table.storage_id, edition) {
             self.planner.statistics().put(table.storage_id, gathered.clone());
         }
+        let usage = self.planner.statistics().usage().of(table.id);
+        let (count, last) = match is_automatic {
+            true => (Figure::AutoAnalyses, Figure::LastAutoAnalysis),
+            false => (Figure::Analyses, Figure::LastAnalysis),
+        };
+        usage.add(count, 1);
+        usage.set(last, self.kv.clock().physical().to_micros().cast_unsigned());
+        usage.set(Figure::Changes, 0);
         Ok(gathered.rows)
     }
 
@@ -97,7 +107,13 @@ impl Analyzer {
     /// without them, so a failure is only logged.
     pub(crate) async fn load(&self) {
         let load = async {
-            let put = |storage, own| self.planner.statistics().put(storage, Arc::new(own));
+            let (statistics, catalog) = (self.planner.statistics(), self.catalog.current());
+            let put = |storage, loaded| {
+                statistics.put(storage, Arc::new(loaded));
+                if let Some(table) = catalog.table_of_storage(storage) {
+                    statistics.usage().of(table.id).set(Figure::Changes, 0);
+                }
+            };
             self.editions.lock().await.load(&self.kv, put).await
         };
         if let Some(Err(error)) = runtime::within(STATISTICS_LOAD_TIMEOUT, load).await {
@@ -132,7 +148,7 @@ impl Analyzer {
             if !own.is_missed && own.changes as f64 <= CHANGES_MIN + CHANGES_SHARE * before {
                 continue;
             }
-            let rows = self.analyze(table, &catalog.around(table.id)).await;
+            let rows = self.analyze(table, &catalog.around(table.id), true).await;
             let took = now().saturating_sub(began);
             let rest = match &rows {
                 Ok(rows) if own.is_missed || (rows - before).abs() > 0.5 * before => {
@@ -161,6 +177,7 @@ impl Analyzer {
         let exists = |storage| catalog.table_of_storage(storage).is_some();
         watch.storages.retain(|storage, _| exists(*storage));
         self.planner.statistics().retain(exists);
+        self.planner.statistics().usage().retain(|table| catalog.table_by_id(table).is_some());
         editions.retain(&self.kv, exists).await?;
         watch.version = catalog.version();
         Ok(())

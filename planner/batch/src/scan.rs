@@ -12,6 +12,7 @@ use futures::{TryStreamExt as _, stream};
 use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
 use quorate_rows::actual::Meter;
 use quorate_rows::ops::pages::Pages;
+use quorate_rows::statistics::usage::ScanUsage;
 use quorate_types::error::SqlResult;
 
 use crate::engine::BATCH_ROWS;
@@ -29,6 +30,7 @@ pub struct TableScan {
     pub schema: SchemaRef,
     /// The meter of `EXPLAIN ANALYZE`, and whether the last column counts the rows of each group.
     pub meter: Option<(Arc<Meter>, bool)>,
+    pub usage: ScanUsage,
 }
 
 impl TableScan {
@@ -37,6 +39,7 @@ impl TableScan {
             |span| ScanRequest { program: Some(self.reader.program()), ..ScanRequest::all(span) };
         while let Some(page) = pages.next(&self.txn, request, true).await? {
             let batch = self.reader.page(&page)?;
+            self.usage.read(page.rows_read as usize);
             if let Some((meter, is_summary)) = &self.meter {
                 meter.examined(page.rows_read);
                 if let Some(counts) = batch.columns().last().filter(|_| *is_summary) {
@@ -60,6 +63,7 @@ impl PartitionStream for TableScan {
     }
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        self.usage.began();
         let start = (self.clone(), Pages::new(self.spans.clone()));
         let batches = stream::try_unfold(start, |(scan, mut pages)| async move {
             Ok::<_, DataFusionError>(

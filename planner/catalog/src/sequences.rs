@@ -17,6 +17,9 @@ use crate::expressions::{self, may_contain, parts_of_name, rename_sequences};
 use crate::kv::{Span, WriteOp};
 use crate::snapshot::CatalogSnapshot;
 
+/// What follows the prefix of a sequence's id in the key of its value.
+pub const VALUE_SUFFIX: &[u8] = b"value";
+
 /// The state of a sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SequenceState {
@@ -60,7 +63,7 @@ pub struct Run {
 impl SequenceDef {
     /// The row of its value.
     pub fn key(&self) -> Bytes {
-        [&quorate_txn::keys::table_prefix(self.id.0)[..], b"value"].concat().into()
+        [&quorate_txn::keys::table_prefix(self.id.0)[..], VALUE_SUFFIX].concat().into()
     }
 
     /// The state before the first call.

@@ -367,6 +367,9 @@ impl SystemTables for System {
             ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
             ("pg_catalog", "pg_stat_progress_copy") => live(views::COPIES),
             ("pg_catalog", "pg_stat_progress_create_index") => live(layout::columns(schema, name)),
+            ("pg_catalog", "pg_stat_all_tables" | "pg_stat_user_tables") => {
+                live(views::TABLE_COUNTS)
+            }
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
             _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
         };

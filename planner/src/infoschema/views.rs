@@ -87,7 +87,6 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
         "pg_views" => Some(plain(about)),
         "pg_matviews" => Some(materialized(about)),
         "pg_available_extensions" => Some(extensions()),
-        "pg_stat_all_tables" | "pg_stat_user_tables" => Some(uncounted(about, TABLE_COUNTS)),
         "pg_statio_all_tables" | "pg_statio_user_tables" => Some(uncounted(about, BLOCK_COUNTS)),
         _ => None,
     }
@@ -144,7 +143,7 @@ fn materialized(about: &About<'_>) -> Relation {
     out
 }
 
-const TABLE_COUNTS: &[(&str, PgType)] = &[
+pub(super) const TABLE_COUNTS: &[(&str, PgType)] = &[
     ("relid", Oid),
     ("schemaname", Name),
     ("relname", Name),

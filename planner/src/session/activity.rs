@@ -10,6 +10,7 @@ use quorate_catalog::roles::{FIRST, role_oid};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::CANCEL;
 use quorate_rows::Reply;
+use quorate_rows::statistics::usage::Usage;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -134,6 +135,9 @@ pub trait ActivityAccess: fmt::Debug + Send + Sync {
 
     /// The sessions that a session waits for.
     fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>>;
+
+    /// What the statements of all nodes have done with tables.
+    fn table_usage(&self) -> BoxFuture<'_, Usage>;
 
     /// The statement statistics of the node.
     fn statements(&self) -> Vec<StatementRow>;

@@ -249,6 +249,9 @@ impl Session for SessionValues {
             Ok(match table.name.as_str() {
                 "pg_settings" => settings::all(session, table),
                 "pg_stats" => statistics::all(session, table)?,
+                "pg_stat_all_tables" | "pg_stat_user_tables" => {
+                    statistics::usage(session, table).await?
+                }
                 "pg_timezone_names" => settings::zones(session, table),
                 "pg_cursors" => settings::cursors(session, table),
                 "pg_prepared_statements" => settings::prepared(session, table),

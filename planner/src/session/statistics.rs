@@ -1,8 +1,9 @@
-//! `pg_stats`, and the estimated number of a relation's rows.
+//! `pg_stats`, `pg_stat_user_tables`, and the estimated number of a relation's rows.
 
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::roles::{On, Rights, Sort};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, TableDef};
+use quorate_rows::statistics::usage::{Figure, Usage};
 use quorate_rows::statistics::{ColumnStatistics, Value};
 use quorate_types::PgType;
 use quorate_types::array::PgArray;
@@ -10,7 +11,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::full_name::{local, parts};
 use quorate_types::keyenc::Datum;
 
-use super::{Rows, SessionValues, oid_of, rows, text};
+use super::{Rows, SessionValues, oid, oid_of, rows, text};
 use crate::infoschema::texts;
 
 /// The rows of a table and of its partitions, if any of them has statistics.
@@ -26,6 +27,41 @@ pub(super) fn estimated_rows(
     });
     let known = all.iter().flatten().filter_map(|own| session.statistics.as_ref()?.of(own));
     Ok(known.map(|own| own.rows as i64).reduce(|a, b| a + b).map_or(Datum::Null, Datum::Int))
+}
+
+/// The rows of `pg_stat_user_tables`, summed over the nodes that answer.
+pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
+    let sums = match &session.activity {
+        Some(access) => access.table_usage().await,
+        None => Usage::default(),
+    };
+    let tables = session.names()?.0.tables().map(|table| (table, sums.of(table.id)));
+    Ok(rows(&Vec::from_iter(tables), view, |(table, usage), column| {
+        let figure = match column {
+            "relid" => return oid(Some(table.id.oid())),
+            "schemaname" => return text(parts(&table.name).0),
+            "relname" => return text(local(&table.name)),
+            // No row is updated in place, and nothing needs a vacuum.
+            "n_tup_hot_upd" | "vacuum_count" | "autovacuum_count" => return Datum::Int(0),
+            "seq_scan" => Figure::SeqScans,
+            "seq_tup_read" => Figure::SeqRows,
+            "idx_scan" => Figure::IndexScans,
+            "idx_tup_fetch" => Figure::IndexRows,
+            "n_tup_ins" | "n_ins_since_vacuum" => Figure::Inserts,
+            "n_tup_upd" => Figure::Updates,
+            "n_tup_del" => Figure::Deletes,
+            "n_mod_since_analyze" => Figure::Changes,
+            "analyze_count" => Figure::Analyses,
+            "autoanalyze_count" => Figure::AutoAnalyses,
+            "last_analyze" => Figure::LastAnalysis,
+            "last_autoanalyze" => Figure::LastAutoAnalysis,
+            _ => return Datum::Null,
+        };
+        match usage.get(figure) {
+            0 if column.starts_with("last_") => Datum::Null,
+            value => Datum::Int(value.cast_signed()),
+        }
+    }))
 }
 
 /// A column, or an expression of an index, with the name of its relation.

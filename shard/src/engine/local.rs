@@ -7,6 +7,7 @@ pub const FORMAT_KEY: &[u8] = b"format";
 
 const RANGE_STATE: u8 = 0x01;
 const OTHER: u8 = 0x02;
+const CLEARED: u8 = 0x03;
 
 /// Where the encoded `RangeState` of a range is kept.
 pub fn range_state_key(range: RangeId) -> [u8; 9] {
@@ -26,6 +27,16 @@ pub fn decode_range_state_key(key: &[u8]) -> Option<RangeId> {
         return None;
     };
     Some(RangeId(u64::from_be_bytes(id.try_into().ok()?)))
+}
+
+/// The mark of a cleared span that awaits its compaction. The value is the span's end.
+pub fn cleared_key(start: &[u8]) -> Vec<u8> {
+    [&[CLEARED], start].concat()
+}
+
+/// The bounds `[lower, upper)` of these marks. The span's start follows `lower` in a key.
+pub fn cleared_bounds() -> ([u8; 1], [u8; 1]) {
+    ([CLEARED], [CLEARED + 1])
 }
 
 /// A key for something else that belongs to the node, by name.

@@ -8,11 +8,13 @@
 
 pub mod batch;
 pub mod conformance;
+mod gaps;
 pub mod install;
 pub mod local;
 pub mod maintain;
 pub mod mem;
 pub mod rocks;
+mod rocks_iter;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -285,6 +287,15 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// # Errors
     /// [`EngineError`].
     fn approximate_bytes(&self, span: &KeySpan) -> Result<u64, EngineError>;
+
+    /// The part of [`Self::approximate_bytes`] that is ended versions and locks, which a compaction
+    /// may free. An engine without files has none.
+    ///
+    /// # Errors
+    /// [`EngineError`].
+    fn ended_bytes(&self, _span: &KeySpan) -> Result<u64, EngineError> {
+        Ok(0)
+    }
 
     /// Where garbage collection reads the flushed safe points of ranges (rule S1).
     fn safe_points(&self) -> &SafePoints;

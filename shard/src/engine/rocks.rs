@@ -29,12 +29,14 @@ use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DBRawIterator, DataBlockIndexType, FlushOptions, IngestExternalFileOptions,
+    DBCompressionType, DataBlockIndexType, FlushOptions, IngestExternalFileOptions,
     LruCacheOptions, Options, Range, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch,
     WriteOptions, properties,
 };
 use rustix::process::{Resource, getrlimit};
 
+use super::gaps::Gaps;
+use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded};
 use super::safe_points::SafePointTable;
 use super::{
     Batch, BatchOp, Cf, Engine, EngineError, EngineIter, EngineMetrics, EngineSnapshot,
@@ -66,6 +68,9 @@ pub const BACKGROUND_JOBS: i32 = 3;
 const LEVEL_ZERO_FILES_SLOW: i32 = 96;
 /// Level-0 files that are compacted together: each time, all of the next level is written anew.
 const LEVEL_ZERO_FILES: i32 = 8;
+/// A file is compacted at once if half of so many consecutive entries are tombstones. With a small
+/// window every flush of a busy table would rewrite the next level.
+const TOMBSTONE_WINDOW: usize = 32_768;
 /// The share of a memtable for its Bloom filter.
 const MEMTABLE_BLOOM_SHARE: f64 = 0.02;
 
@@ -134,6 +139,7 @@ pub struct RocksEngine {
     db: DB,
     safe_points: Arc<SafePoints>,
     config: RocksConfig,
+    gaps: Gaps,
     writes: AtomicU64,
     flushes: AtomicU64,
 }
@@ -144,7 +150,7 @@ impl fmt::Debug for RocksEngine {
     }
 }
 
-fn storage(error: rocksdb::Error) -> EngineError {
+pub(super) fn storage(error: rocksdb::Error) -> EngineError {
     EngineError::Storage(error.into_string())
 }
 
@@ -169,8 +175,14 @@ impl RocksEngine {
             )])
             .collect();
         let db = DB::open_cf_descriptors(&db_options(), dir, families).map_err(storage)?;
-        let engine =
-            Self { db, safe_points, config, writes: AtomicU64::new(0), flushes: AtomicU64::new(0) };
+        let engine = Self {
+            db,
+            safe_points,
+            config,
+            gaps: Gaps::default(),
+            writes: AtomicU64::new(0),
+            flushes: AtomicU64::new(0),
+        };
         engine.check_format(fresh)?;
         Ok(engine)
     }
@@ -233,6 +245,16 @@ impl RocksEngine {
         let mut above = in_batch.max().map(<[u8]>::to_vec).max(stored).unwrap_or_default();
         above.push(0);
         Ok(above)
+    }
+
+    fn file_bytes(&self, cf: Cf, span: &KeySpan) -> Result<u64, EngineError> {
+        let (start, mut end) = (cf.bound(&span.start), cf.bound(&span.end));
+        if end.is_empty() {
+            // Above every key, deleted or not: the first byte of a key is a small tag.
+            end = self.above_all(cf, &Batch::new())?.max(vec![u8::MAX]).into();
+        }
+        let range = Range::new(&start, &end);
+        Ok(self.db.get_approximate_sizes_cf(self.family(cf), &[range]).iter().sum())
     }
 
     fn int_property(&self, cf: Cf, name: &properties::PropName) -> u64 {
@@ -351,6 +373,11 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
             table.set_block_restart_interval(BLOCK_RESTART_KEYS);
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_SHARE);
+            options.add_compact_on_deletion_collector_factory(
+                TOMBSTONE_WINDOW,
+                TOMBSTONE_WINDOW / 2,
+                0.0,
+            );
         }
         Cf::History | Cf::Local => {}
     }
@@ -412,14 +439,19 @@ impl Engine for RocksEngine {
         self.writes.fetch_add(1, Ordering::Relaxed);
         let mut options = WriteOptions::default();
         options.disable_wal(true);
+        let _writing = self.gaps.fill(batch.ops().filter_map(|op| match op {
+            BatchOp::Put { cf: Cf::Latest, key, .. } => Some(key),
+            BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
+        }));
         self.db.write_opt(out, &options).map_err(storage)
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_> {
+        let epoch = self.gaps.epoch();
         let snapshot = self.db.snapshot();
         let mut reading = ReadOptions::default();
         reading.set_snapshot(&snapshot);
-        Box::new(RocksSnapshot { engine: self, reading, snapshot })
+        Box::new(RocksSnapshot { engine: self, reading, snapshot, epoch })
     }
 
     fn flush(&self) -> Result<(), EngineError> {
@@ -461,6 +493,7 @@ impl Engine for RocksEngine {
     }
 
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
+        let _writing = self.gaps.fill_all();
         for (cf, path) in files {
             let mut options = IngestExternalFileOptions::default();
             // A mark found at startup repeats the ingestion, so the files must stay.
@@ -473,17 +506,11 @@ impl Engine for RocksEngine {
     }
 
     fn approximate_bytes(&self, span: &KeySpan) -> Result<u64, EngineError> {
-        let mut bytes = 0;
-        for cf in Cf::DATA {
-            let (start, mut end) = (cf.bound(&span.start), cf.bound(&span.end));
-            if end.is_empty() {
-                end = self.above_all(cf, &Batch::new())?.into();
-            }
-            let range = Range::new(&start, &end);
-            let sizes = self.db.get_approximate_sizes_cf(self.family(cf), &[range]);
-            bytes += sizes.iter().sum::<u64>();
-        }
-        Ok(bytes)
+        Cf::DATA.into_iter().map(|cf| self.file_bytes(cf, span)).sum()
+    }
+
+    fn ended_bytes(&self, span: &KeySpan) -> Result<u64, EngineError> {
+        Ok(self.file_bytes(Cf::History, span)? + self.file_bytes(Cf::Locks, span)?)
     }
 
     fn safe_points(&self) -> &SafePoints {
@@ -497,7 +524,9 @@ impl Engine for RocksEngine {
             let (start, end) = (cf.bound(&span.start), cf.bound(&span.end));
             let mut options = rocksdb::CompactOptions::default();
             // Files already at the bottom hold what the filter is to drop.
-            options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::Force);
+            options.set_bottommost_level_compaction(
+                rocksdb::BottommostLevelCompaction::ForceOptimized,
+            );
             let (start, end) = (Some(&start[..]), (!end.is_empty()).then_some(&end[..]));
             self.db.compact_range_cf_opt(self.family(cf), start, end, &options);
         }
@@ -566,6 +595,8 @@ struct RocksSnapshot<'a> {
     /// For all reads of single keys; it points to `snapshot`.
     reading: ReadOptions,
     snapshot: Snapshot<'a>,
+    /// The epoch of the gaps before the snapshot was taken.
+    epoch: u64,
 }
 
 impl EngineSnapshot for RocksSnapshot<'_> {
@@ -597,56 +628,12 @@ impl EngineSnapshot for RocksSnapshot<'_> {
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(lower);
-        if !upper.is_empty() {
-            options.set_iterate_upper_bound(upper.max(lower));
+        let (RocksEngine { db, gaps, .. }, family) = (self.engine, self.engine.family(cf));
+        if cf == Cf::Latest && lower < upper {
+            let rows = Rows { db, family, snapshot: &self.snapshot, gaps, epoch: self.epoch };
+            return Box::new(JumpingIter::new(rows, lower, upper));
         }
-        let family = self.engine.family(cf);
-        Box::new(RocksIter(self.snapshot.raw_iterator_cf_opt(family, options)))
-    }
-}
-
-struct RocksIter<'a>(DBRawIterator<'a>);
-
-impl EngineIter for RocksIter<'_> {
-    fn seek(&mut self, key: &[u8]) {
-        self.0.seek(key);
-    }
-
-    fn seek_before(&mut self, key: &[u8]) {
-        self.0.seek_for_prev(key);
-        if self.0.key() == Some(key) {
-            self.0.prev();
-        }
-    }
-
-    fn seek_first(&mut self) {
-        self.0.seek_to_first();
-    }
-
-    fn seek_last(&mut self) {
-        self.0.seek_to_last();
-    }
-
-    fn next(&mut self) {
-        if self.0.valid() {
-            self.0.next();
-        }
-    }
-
-    fn prev(&mut self) {
-        if self.0.valid() {
-            self.0.prev();
-        }
-    }
-
-    fn item(&self) -> Option<(&[u8], &[u8])> {
-        self.0.item()
-    }
-
-    fn status(&self) -> Result<(), EngineError> {
-        self.0.status().map_err(storage)
+        Box::new(PlainIter(self.snapshot.raw_iterator_cf_opt(family, bounded(lower, upper))))
     }
 }
 

@@ -90,16 +90,16 @@ impl SafePointTable {
         starts.push(Bytes::new());
         starts.sort();
         starts.dedup();
-        let segments: Vec<_> = starts
-            .into_iter()
-            .map(|at| {
-                let covering = ranges
-                    .iter()
-                    .filter(|(start, end, _)| *start <= at && (end.is_empty() || at < *end));
-                let lowest = covering.map(|(_, _, ts)| *ts).min();
-                (at, lowest.unwrap_or(Timestamp::ZERO))
-            })
-            .collect();
+        let mut lowest: Vec<Option<Timestamp>> = vec![None; starts.len()];
+        for (start, end, ts) in &ranges {
+            let first = starts.partition_point(|at| at < start);
+            let covered = starts[first..].iter().take_while(|at| end.is_empty() || *at < end);
+            for (_, lowest) in covered.zip(&mut lowest[first..]) {
+                *lowest = Some(lowest.map_or(*ts, |known| known.min(*ts)));
+            }
+        }
+        let lowest = lowest.into_iter().map(|ts| ts.unwrap_or(Timestamp::ZERO));
+        let segments: Vec<_> = starts.into_iter().zip(lowest).collect();
         assert!(
             segments.windows(2).all(|w| w[0].0 < w[1].0),
             "segments are in order and do not overlap"

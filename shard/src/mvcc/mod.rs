@@ -6,6 +6,7 @@
 //! deleted or never there, and only below the range's last-delete watermark can `history` have a
 //! version of it (rule R5).
 
+mod deletes;
 mod history;
 mod read;
 mod scan;
@@ -20,9 +21,11 @@ use quorate_txn::state::{DecodeError, Lock};
 
 use crate::engine::EngineError;
 
+pub use deletes::RecentDeletes;
 pub use history::{Event, History, history};
 pub use read::{get, get_each};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
+pub use version::row_bytes;
 pub use view::{EngineView, apply_mutations};
 
 /// The timestamp of a read, and how it treats locks.

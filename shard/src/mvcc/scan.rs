@@ -50,6 +50,9 @@ pub struct ScanRequest {
     pub after: Timestamp,
     /// When to pause.
     pub limits: ScanLimits,
+    /// All keys of the span that were deleted after the read timestamp, and perhaps others, in
+    /// order. Without them the scan searches `history`.
+    pub deleted: Option<Vec<Bytes>>,
 }
 
 /// How a scan ended. The rows returned are correct in each case.
@@ -113,7 +116,7 @@ struct Scanner<'a> {
     view: &'a dyn EngineSnapshot,
     request: &'a ScanRequest,
     latest: Box<dyn EngineIter + 'a>,
-    history: Option<HistoryKeys<'a>>,
+    history: Option<EndedKeys<'a>>,
     lock: Option<(Bytes, Box<Lock>)>,
     /// Rows that are still locks (rule P10), the next one last.
     decided: Vec<(Bytes, Option<Bytes>)>,
@@ -142,7 +145,7 @@ impl<'a> Scanner<'a> {
         let mut latest = view.iter(Cf::Latest, &span.start, &span.end);
         start(&mut *latest, request.reverse);
         let history = (at.read_ts() < at.delete_watermark)
-            .then(|| HistoryKeys::new(view, request))
+            .then(|| EndedKeys::new(view, request))
             .transpose()?;
         let lock = match at.locks {
             Locks::InSnapshot(_) => first_blocking_lock(view, request)?,
@@ -184,7 +187,7 @@ impl<'a> Scanner<'a> {
 
     /// While `latest` is the only cursor left, returns its rows up to one that needs a closer look.
     fn plain_rows(&mut self, row: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Step {
-        let has_ended_keys = self.history.as_ref().is_some_and(|history| history.key.is_some());
+        let has_ended_keys = self.history.as_ref().is_some_and(|history| history.key().is_some());
         if has_ended_keys || self.lock.is_some() || !self.decided.is_empty() {
             return Step::Go;
         }
@@ -206,7 +209,7 @@ impl<'a> Scanner<'a> {
     /// Which cursor has the next key. A lock comes before a row of its key.
     fn next(&self) -> Next {
         let latest = self.latest.item().map(|(key, _)| key);
-        let ended = self.history.as_ref().and_then(|h| h.key.as_ref());
+        let ended = self.history.as_ref().and_then(|h| h.key());
         let row = match (latest, ended) {
             (None, None) => None,
             (Some(key), None) => Some((key, Next::Row)),
@@ -245,7 +248,7 @@ impl<'a> Scanner<'a> {
             self.move_latest();
         }
         if let Some(history) = &mut self.history
-            && history.key.as_ref() == Some(&key)
+            && history.key() == Some(&key)
         {
             history.advance()?;
         }
@@ -262,7 +265,7 @@ impl<'a> Scanner<'a> {
     ) -> Result<Step, ViewError> {
         let (key, bytes) = self.latest.item().expect("`next` has seen it");
         if let Some(history) = &mut self.history
-            && history.key.as_deref() == Some(key)
+            && history.key().is_some_and(|ended| ended == key)
         {
             history.advance()?;
         }
@@ -372,6 +375,40 @@ fn start(iter: &mut dyn EngineIter, reverse: bool) {
         iter.seek_last();
     } else {
         iter.seek_first();
+    }
+}
+
+/// A cursor over the keys that may be in `history` alone.
+enum EndedKeys<'a> {
+    /// The request's list, the next key last.
+    Listed(Vec<&'a Bytes>),
+    Searched(HistoryKeys<'a>),
+}
+
+impl<'a> EndedKeys<'a> {
+    fn new(view: &'a dyn EngineSnapshot, request: &'a ScanRequest) -> Result<Self, ViewError> {
+        Ok(match &request.deleted {
+            Some(keys) if request.reverse => Self::Listed(keys.iter().collect()),
+            Some(keys) => Self::Listed(keys.iter().rev().collect()),
+            None => Self::Searched(HistoryKeys::new(view, request)?),
+        })
+    }
+
+    fn key(&self) -> Option<&Bytes> {
+        match self {
+            Self::Listed(keys) => keys.last().copied(),
+            Self::Searched(history) => history.key.as_ref(),
+        }
+    }
+
+    fn advance(&mut self) -> Result<(), ViewError> {
+        match self {
+            Self::Listed(keys) => {
+                keys.pop();
+                Ok(())
+            }
+            Self::Searched(history) => history.advance(),
+        }
     }
 }
 

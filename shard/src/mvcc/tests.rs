@@ -270,6 +270,17 @@ fn looks() -> impl Strategy<Value = Vec<Look>> {
     prop::collection::vec(look, 1..12)
 }
 
+fn recent_deletes(model: &Model) -> RecentDeletes {
+    let mut deletes = Vec::new();
+    for (key, events) in &model.keys {
+        deletes.extend(events.iter().filter(|(_, value)| value.is_none()).map(|(ts, _)| (ts, key)));
+    }
+    deletes.sort();
+    let mut recent = RecentDeletes::new(Timestamp::ZERO);
+    deletes.into_iter().for_each(|(ts, key)| recent.add(key, Timestamp(*ts)));
+    recent
+}
+
 fn check_look(look: &Look, now: u64, model: &Model, snapshot: &dyn EngineSnapshot) {
     let read_ts = Timestamp(now.saturating_sub(look.back).max(1));
     if below_safe_point(read_ts, Timestamp(model.safe_point)) {
@@ -293,8 +304,19 @@ fn check_look(look: &Look, now: u64, model: &Model, snapshot: &dyn EngineSnapsho
         }
         for reverse in [false, true] {
             let (span, at, limits) = (span.clone(), at.clone(), look.limits);
-            let request = ScanRequest { span, reverse, at, after: Timestamp::ZERO, limits };
+            let request =
+                ScanRequest { span, reverse, at, after: Timestamp::ZERO, limits, deleted: None };
             assert_eq!(scanned(snapshot, request.clone()), expected(model, &request));
+            let deletes = recent_deletes(model);
+            let (mut listed, mut rows) = (request.clone(), [Vec::new(), Vec::new()]);
+            listed.deleted = deletes.after(read_ts, &request.span);
+            let [searched, listed] = [(&request, 0), (&listed, 1)].map(|(request, at)| {
+                scan(snapshot, request, &mut |key, value| {
+                    rows[at].push((key.to_vec(), value.to_vec()));
+                    true
+                })
+            });
+            assert_eq!((listed, &rows[1]), (searched, &rows[0]), "with the list of deletes");
         }
     }
     check_view(snapshot, &span, &at, model);
@@ -356,7 +378,8 @@ fn check_changes(after: Timestamp, upto: Timestamp, model: &Model, snapshot: &dy
     };
     let rows = |at: &ReadAt, after| {
         let (span, limits) = (KeySpan::default(), ScanLimits::default());
-        let request = ScanRequest { span, reverse: false, at: at.clone(), after, limits };
+        let request =
+            ScanRequest { span, reverse: false, at: at.clone(), after, limits, deleted: None };
         let mut rows = BTreeMap::new();
         let end = scan(snapshot, &request, &mut |key, value| {
             rows.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
@@ -388,6 +411,9 @@ fn check_view(snapshot: &dyn EngineSnapshot, span: &KeySpan, at: &ReadAt, model:
     for span in (0..9).map(|i| KeySpan::key(&key_of(i))).chain([whole]) {
         let found = view.first_event_after(&span, after, upto).expect("reads");
         assert_eq!(found.map(|e| e.key), want(&span).map(|e| e.key), "{span:?}");
+        let deletes = parking_lot::Mutex::new(recent_deletes(model));
+        let listed = EngineView::new(snapshot, span.clone()).with_deletes(&deletes);
+        assert_eq!(listed.first_event_after(&span, after, upto), Ok(want(&span)), "{span:?}");
         let lock = view.first_foreign_lock(&span, OWN).expect("reads");
         let foreign = model.locks.iter().find(|(key, (txn, ..))| span.contains(key) && *txn != OWN);
         assert_eq!(lock.map(|(key, _)| key), foreign.map(|(key, _)| key.clone()));

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
 use quorate_txn::keys;
@@ -13,7 +14,7 @@ use quorate_txn::state::{
 
 use super::read::{first_interval_after, interval_at, last_interval};
 use super::version::{VersionRef, read_version};
-use super::{damaged, engine_failed};
+use super::{RecentDeletes, damaged, engine_failed};
 use crate::engine::{Batch, Cf, EngineSnapshot, KeySpan};
 
 /// After this many absent keys, a view looks up how far the gap in the family extends: a bulk load
@@ -37,12 +38,27 @@ pub struct EngineView<'a> {
     /// No gap is followed further than this: `locks` may have countless deleted keys to step over.
     last_key: Option<&'a [u8]>,
     gaps: RefCell<[Gap; Cf::ALL.len()]>,
+    deletes: Option<&'a Mutex<RecentDeletes>>,
 }
 
 impl<'a> EngineView<'a> {
     /// The range with these bounds.
     pub fn new(snapshot: &'a dyn EngineSnapshot, span: KeySpan) -> Self {
-        Self { snapshot, span, refusals_stand: true, last_key: None, gaps: RefCell::default() }
+        Self {
+            snapshot,
+            span,
+            refusals_stand: true,
+            last_key: None,
+            gaps: RefCell::default(),
+            deletes: None,
+        }
+    }
+
+    /// Lets checks of spans use the range's recent deletes instead of `history`.
+    #[must_use]
+    pub fn with_deletes(mut self, deletes: &'a Mutex<RecentDeletes>) -> Self {
+        self.deletes = Some(deletes);
+        self
     }
 
     /// Sets the greatest key of the command that reads this view.
@@ -148,6 +164,32 @@ impl<'a> EngineView<'a> {
         Ok(ts.map(|ts| Event { key: key.clone(), ts }))
     }
 
+    /// The least key with an event in `(after, upto]`. Such a key is among `deleted`, or has a
+    /// version that started after `after`.
+    fn first_changed(
+        &self,
+        span: &KeySpan,
+        deleted: &[Bytes],
+        (after, upto): (Timestamp, Timestamp),
+    ) -> Result<Option<Event>, ViewError> {
+        let mut events =
+            deleted.iter().filter_map(|key| self.event_of_key(key, after, upto).transpose());
+        let ended = events.next().transpose()?;
+        let end = ended.as_ref().map_or_else(|| span.end.clone(), |it| keys::next_key(&it.key));
+        let mut iter = self.snapshot.iter(Cf::Latest, &span.start, &end);
+        iter.seek_first();
+        while let Some((key, value)) = iter.item() {
+            if read_version(value, |version| version.commit_ts)? > after
+                && let Some(event) = self.event_of_key(&Bytes::copy_from_slice(key), after, upto)?
+            {
+                return Ok(Some(event));
+            }
+            iter.next();
+        }
+        iter.status().map_err(engine_failed)?;
+        Ok(ended)
+    }
+
     /// The least key in `latest` whose version starts in `(after, upto]`.
     fn first_start(
         &self,
@@ -236,6 +278,9 @@ impl StateView for EngineView<'_> {
     ) -> Result<Option<Event>, ViewError> {
         if span.end == keys::next_key(&span.start) {
             return self.event_of_key(&span.start, after, upto);
+        }
+        if let Some(deleted) = self.deletes.and_then(|deletes| deletes.lock().after(after, span)) {
+            return self.first_changed(span, &deleted, (after, upto));
         }
         let started = self.first_start(span, after, upto)?;
         // History need not be searched beyond a key that is found already.

@@ -38,8 +38,10 @@ pub const LIVE_FOR: Duration = Duration::from_secs(5);
 pub const PLACE_EVERY: Duration = Duration::from_millis(500);
 /// How often one leader may move for balance.
 pub const SPREAD_EVERY: Duration = Duration::from_secs(3);
-/// The most leaderships that move to the gateways using them in one round.
+/// The leaderships that may move in one round.
 pub const LEADS_AT_ONCE: usize = 8;
+/// A node with many leaderships may move one in so many.
+pub const LEADS_SHARE: usize = 4;
 /// The rounds for which a new leadership is not moved.
 pub const LEAD_SETTLES: u32 = 2;
 /// A range with fewer requests between two rounds has no preferred node.
@@ -87,6 +89,16 @@ pub const MERGE_AGAIN: Duration = Duration::from_secs(60);
 pub const SETTLE_EVERY: Duration = Duration::from_secs(1);
 /// A replica that has had no leader for this long checks whether it is still a member.
 pub const LONELY_AFTER: Duration = Duration::from_secs(10);
+/// How often the node looks for spans that a compaction would shrink.
+pub const COMPACTIONS_EVERY: Duration = Duration::from_secs(10);
+/// A range with fewer bytes of old versions is not compacted for them.
+pub const ENDED_BYTES_MIN: u64 = 1 << 20;
+/// Nor is a range whose files are more than so many times as large as its old versions.
+pub const ENDED_SHARE: u64 = 10;
+/// A range with more entries between two flushes leaves its compactions to RocksDB.
+pub const BUSY_ENTRIES: u64 = 1_000;
+/// The ranges that one maintenance task changes together, so that they share log writes.
+pub const RANGES_AT_ONCE: usize = 256;
 /// How often the disk is polled.
 pub const DISK_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of one maintenance step.
@@ -111,6 +123,10 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub const SERVER_GRACE: Duration = Duration::from_millis(500);
 /// The mover pauses for this multiple of the time it worked.
 pub const MOVES_SHARE: u32 = 20;
+/// The same while no replica moves.
+pub const IDLE_MOVES_SHARE: u32 = 200;
+/// The longest pause by [`IDLE_MOVES_SHARE`].
+pub const IDLE_MOVES_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long one move of a replica may take.
 pub const MOVE_TIMEOUT: Duration = CALL_TIMEOUT_MAX;
 /// Replicas that a node gets at a time.

@@ -5,17 +5,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use quorate_proto::{NodeId, RangeId, Timestamp};
 use quorate_txn::config::{READERS_HOLD_MAX, TXN_FLOOR_LAG};
 use quorate_txn::injected_bugs::Bug;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Node;
-use super::config::{DROPS_MAX, READERS_REMEMBERED, STEP_TIMEOUT};
+use super::config::{DROPS_MAX, RANGES_AT_ONCE, READERS_REMEMBERED, STEP_TIMEOUT};
 use super::offsets::Seen;
 use super::runtime;
 use crate::engine::KeySpan;
-use crate::range::{META_RANGE, Replica, span_of};
+use crate::range::{META_RANGE, Replica, floors_of};
 
 /// The last thing that happened in a range, floors aside.
 #[derive(Debug, Clone, Copy)]
@@ -31,42 +33,65 @@ impl Node {
     /// below them, so that idle ranges stay quiet.
     pub(super) async fn raise_floors(&self, activity: &mut HashMap<RangeId, Activity>) {
         let now = self.ranges.clock.now();
-        let led = self.led();
         let (windows, oldest_read) = (self.windows(), self.oldest_read());
-        activity.retain(|range, _| led.iter().any(|replica| replica.range == *range));
-        for replica in led.iter().filter(|replica| replica.range != META_RANGE) {
-            let state = replica.state();
-            let seen = activity.entry(replica.range).or_insert(Activity { applied: 0, at: now });
-            if state.applied_index != seen.applied {
-                *seen = Activity { applied: state.applied_index, at: now };
-            }
-            let txn_floor = match Bug::FloorUnheeded.is_injected() {
-                true => now,
-                false => now.bound_before(TXN_FLOOR_LAG),
-            };
-            let span = span_of(&replica.descriptor());
-            let safe_point = self.given_up(&span, windows.as_deref(), now, oldest_read);
-            let passes = |floor: Timestamp, old: u64| floor > seen.at && old < seen.at.0;
-            let busy = seen.at == now;
-            let due = busy
-                || passes(txn_floor, state.txn_floor)
-                || passes(safe_point, state.safe_point)
-                || self.has_droppable_records(replica).await;
-            if !due {
-                continue;
-            }
-            // One command drops some of the records below the floor.
-            for _ in 0..DROPS_MAX {
-                let deadline = Instant::now() + STEP_TIMEOUT;
-                if replica.raise_floors(safe_point, txn_floor, deadline).await.is_err() {
-                    break;
-                }
-                seen.applied = replica.state().applied_index;
-                if !self.has_droppable_records(replica).await {
-                    break;
-                }
+        let txn_floor = match Bug::FloorUnheeded.is_injected() {
+            true => now,
+            false => now.bound_before(TXN_FLOOR_LAG),
+        };
+        let (mut before, mut due) = (std::mem::take(activity), Vec::new());
+        let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE).collect();
+        for (replica, has_records) in self.with_droppable_records(led).await {
+            let (applied, floors) =
+                (replica.applied_index(), floors_of(&replica.core.lock().state));
+            let seen = before.remove(&replica.range).filter(|seen| seen.applied == applied);
+            let seen = seen.unwrap_or(Activity { applied, at: now });
+            let safe_point = self.given_up(&replica.span(), windows.as_deref(), now, oldest_read);
+            let passes = |floor: Timestamp, old: Timestamp| floor > seen.at && old < seen.at;
+            activity.insert(replica.range, seen);
+            if seen.at == now
+                || has_records
+                || passes(txn_floor, floors.txn_floor)
+                || passes(safe_point, floors.safe_point)
+            {
+                due.push((replica, seen, safe_point));
             }
         }
+        // Each look for records takes a thread.
+        let looking = &Mutex::new(());
+        for some in due.chunks(RANGES_AT_ONCE) {
+            let raises = some.iter().map(|(replica, seen, safe_point)| async move {
+                (
+                    replica.range,
+                    self.raise_floors_of(replica, *seen, (*safe_point, txn_floor), looking).await,
+                )
+            });
+            activity.extend(join_all(raises).await);
+        }
+    }
+
+    /// Raises the floors of one range, and returns its activity afterwards.
+    async fn raise_floors_of(
+        &self,
+        replica: &Arc<Replica>,
+        mut seen: Activity,
+        (safe_point, txn_floor): (Timestamp, Timestamp),
+        looking: &Mutex<()>,
+    ) -> Activity {
+        // One command drops some of the records below the floor.
+        for _ in 0..DROPS_MAX {
+            let deadline = Instant::now() + STEP_TIMEOUT;
+            if replica.raise_floors(safe_point, txn_floor, deadline).await.is_err() {
+                break;
+            }
+            // Any other entry since the last look counts as activity in the next round.
+            seen.applied += 1;
+            let _one_at_a_time = looking.lock().await;
+            let found = self.with_droppable_records(vec![replica.clone()]).await;
+            if !found.iter().any(|(_, has_records)| *has_records) {
+                break;
+            }
+        }
+        seen
     }
 
     /// The GC windows of tables; `None` while they are not known.
@@ -94,10 +119,14 @@ impl Node {
         self.given_up(span, self.windows().as_deref(), now, self.oldest_read())
     }
 
-    async fn has_droppable_records(&self, replica: &Arc<Replica>) -> bool {
-        let replica = replica.clone();
-        let look = move || replica.has_droppable_records();
-        runtime::blocking(self.config.workers_as_tasks, look).await.unwrap_or(false)
+    /// Each replica, and whether it has records below its floor.
+    async fn with_droppable_records(
+        &self,
+        replicas: Vec<Arc<Replica>>,
+    ) -> Vec<(Arc<Replica>, bool)> {
+        let judge = |replica: Arc<Replica>| (replica.clone(), replica.has_droppable_records());
+        let look = move || replicas.into_iter().map(judge).collect();
+        runtime::blocking(self.config.workers_as_tasks, look).await.unwrap_or_default()
     }
 
     /// The oldest read timestamp of a running transaction, as far as nodes have reported.

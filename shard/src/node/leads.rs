@@ -5,13 +5,17 @@
 //! goals do not move a leadership back and forth. A new leadership is left alone until its use is
 //! known.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use futures::future::join_all;
 use quorate_proto::{NodeId, RangeId, pb};
 
 use super::Node;
-use super::config::{LEAD_SETTLES, LEADS_AT_ONCE, STEP_TIMEOUT, USES_CLEAR_PERCENT, USES_MIN};
+use super::config::{
+    LEAD_SETTLES, LEADS_AT_ONCE, LEADS_SHARE, RANGES_AT_ONCE, STEP_TIMEOUT, USES_CLEAR_PERCENT,
+    USES_MIN,
+};
 use crate::range::Replica;
 
 /// For how many rounds each range has been led here.
@@ -53,51 +57,60 @@ impl Node {
                 Some(_) | None => free.push(replica),
             }
         }
-        let live = self.live();
-        let mut moved = 0;
-        for (replica, node) in wanted {
-            if moved == LEADS_AT_ONCE {
-                return;
-            }
-            if live.contains(&node)
-                && self.still_takes_leads(node).await
-                && self.move_lead(replica.range, node).await
-            {
-                moved += 1;
-            }
-        }
-        if moved == 0 {
-            self.spread(free, &live).await;
+        let (live, most) = (self.live(), LEADS_AT_ONCE.max(leads.0.len() / LEADS_SHARE));
+        wanted.retain(|(_, node)| live.contains(node));
+        let wanted = wanted.into_iter().map(|(replica, node)| (replica.range, node)).collect();
+        if self.move_leads(wanted, most).await == 0 {
+            self.move_leads(self.spread(free, &live, most), most).await;
         }
     }
 
-    /// Moves some of these leaderships to the live nodes that lead the fewest, while that makes the
-    /// numbers more even.
-    async fn spread(&self, mut free: Vec<Arc<Replica>>, live: &[NodeId]) {
+    /// Moves up to `most` leaderships in batches, and returns how many have moved.
+    async fn move_leads(&self, mut moves: Vec<(RangeId, NodeId)>, most: usize) -> usize {
+        for node in BTreeSet::from_iter(moves.iter().map(|(_, node)| *node)) {
+            if !self.still_takes_leads(node).await {
+                moves.retain(|(_, to)| *to != node);
+            }
+        }
+        let mut moved = 0;
+        while moved < most && !moves.is_empty() {
+            let batch = moves.drain(..moves.len().min(most - moved).min(RANGES_AT_ONCE));
+            let done = join_all(batch.map(|(range, node)| self.move_lead(range, node))).await;
+            moved += done.into_iter().filter(|has_moved| *has_moved).count();
+        }
+        moved
+    }
+
+    /// Up to `most` moves of these leaderships to the live nodes that lead the fewest, while that
+    /// makes the numbers more even.
+    fn spread(
+        &self,
+        mut free: Vec<Arc<Replica>>,
+        live: &[NodeId],
+        most: usize,
+    ) -> Vec<(RangeId, NodeId)> {
         let mut leaders: BTreeMap<NodeId, u64> = live.iter().map(|node| (*node, 0)).collect();
         for load in self.loads.lock().iter() {
             if let Some(count) = leaders.get_mut(&NodeId(load.node_id)) {
                 *count = load.leaders;
             }
         }
-        let mut given = 0;
-        while given < LEADS_AT_ONCE as u64 {
+        let (led, mut moves) = (self.led().len(), Vec::new());
+        while moves.len() < most
+            && let Some((count, node)) = leaders.iter().map(|(node, count)| (*count, *node)).min()
             // Other leaders transfer to the same nodes meanwhile, so each further transfer needs a
             // wider gap.
-            let led = (self.led().len() as u64).saturating_sub(given);
-            let poorer = leaders.iter().filter(|(_, count)| **count + 1 < led);
-            let offers = poorer.filter_map(|(node, count)| {
-                Some((*count, *node, free.iter().rposition(|replica| votes(replica, *node))?))
-            });
-            let Some((count, node, at)) = offers.min() else { return };
-            if self.still_takes_leads(node).await && self.move_lead(free[at].range, node).await {
-                free.remove(at);
-                given += 1;
-                leaders.insert(node, count + 1);
-            } else {
-                leaders.remove(&node);
+            && count + 1 < led.saturating_sub(2 * moves.len()) as u64
+        {
+            match free.iter().rposition(|replica| votes(replica, node)) {
+                Some(at) => {
+                    moves.push((free.remove(at).range, node));
+                    leaders.insert(node, count + 1);
+                }
+                None => drop(leaders.remove(&node)),
             }
         }
+        moves
     }
 
     /// Transfers to the first of these nodes that accepts: one may just have died.

@@ -3,6 +3,7 @@
 //! * *keeper*: the clock's bound (T3) and the disk (S5). Nothing else may hold it up.
 //! * *reporter*: reports the ranges led here to the meta range.
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
+//! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
 //! * *settler*: cleans up after merges (`merges`).
 //! * *placer*: for the ranges led here: leadership transfers (`leads`), floors, splits by size and
 //!   load. Each leader decides for its own ranges. Where replicas are is decided by the leader of
@@ -26,7 +27,7 @@ use tokio::time::Instant;
 use super::config::*;
 use super::leads::Leads;
 use super::{Node, identity, runtime};
-use crate::engine::{KeySpan, find_split_key};
+use crate::engine::find_split_key;
 use crate::range::{META_RANGE, Replica, SweepCursor};
 
 /// Rounds of something, one at a time.
@@ -74,7 +75,7 @@ impl Node {
     pub(super) fn start_house_keeping(self: &Arc<Self>) -> Vec<tokio::task::JoinHandle<()>> {
         let (keeper, reporter) = (self.clone(), self.clone());
         let (pinger, placer, asker) = (self.clone(), self.clone(), self.clone());
-        let (rejoiner, settler) = (self.clone(), self.clone());
+        let (rejoiner, settler, compactor) = (self.clone(), self.clone(), self.clone());
         vec![
             runtime::spawn(async move { keeper.keep().await }),
             runtime::spawn(async move { reporter.report_on().await }),
@@ -83,6 +84,7 @@ impl Node {
             runtime::spawn(async move { asker.ask_on().await }),
             runtime::spawn(async move { rejoiner.rejoin_loop().await }),
             runtime::spawn(async move { settler.settle_on().await }),
+            runtime::spawn(async move { compactor.compact_on().await }),
         ]
     }
 
@@ -160,11 +162,16 @@ impl Node {
 
     /// Sends a report to the meta range and returns whether it was accepted.
     async fn report(&self, routes: Vec<pb::RangeRoute>) -> bool {
-        let size = |replica: &Arc<Replica>| pb::RangeSize {
-            range_id: replica.range.0,
-            bytes: replica.state().bytes,
-            requests: replica.load.a_second(self.ranges.clock.monotonic()),
-            apart: replica.state().apart,
+        let now = self.ranges.clock.monotonic();
+        let size = |replica: &Arc<Replica>| {
+            let requests = replica.load.a_second(now);
+            let state = &replica.core.lock().state;
+            pb::RangeSize {
+                range_id: replica.range.0,
+                bytes: state.bytes,
+                requests,
+                apart: state.apart,
+            }
         };
         let request = Ask::Report(pb::ReportRequest {
             node: Some(self.info()),
@@ -232,7 +239,11 @@ impl Node {
             if now >= move_again {
                 self.move_replicas().await;
                 // A cluster with very many ranges is checked less often.
-                move_again = Instant::now() + now.elapsed() * MOVES_SHARE;
+                let mut pause = now.elapsed() * MOVES_SHARE;
+                if self.moves.lock().is_idle() {
+                    pause = pause.max(IDLE_MOVES_PAUSE_MAX.min(now.elapsed() * IDLE_MOVES_SHARE));
+                }
+                move_again = Instant::now() + pause;
             }
             if self.leaves() {
                 self.hand_over_all().await;
@@ -275,8 +286,7 @@ impl Node {
         cursors: &mut HashMap<RangeId, SweepCursor>,
     ) {
         let before = self.ranges.clock.now().bound_before(age);
-        let led = self.led();
-        cursors.retain(|range, _| led.iter().any(|replica| replica.range == *range));
+        cursors.retain(|range, _| self.leads(*range));
         self.finish_leftovers(&self.sweeping, |replica| {
             replica.sweep(cursors.entry(replica.range).or_default(), before)
         });
@@ -317,10 +327,12 @@ impl Node {
 
     async fn split_large(self: &Arc<Self>) {
         for replica in self.led().into_iter().filter(|replica| replica.range != META_RANGE) {
-            let descriptor = replica.descriptor();
-            let span = KeySpan::new(descriptor.start.clone(), descriptor.end.clone());
-            let bytes = self.ranges.engine.approximate_bytes(&span).unwrap_or_default();
-            if bytes.max(replica.state().bytes) <= self.config.range_bytes_max {
+            let (span, mut bytes) = (replica.span(), replica.core.lock().state.bytes);
+            // Old versions count too, while there may be any.
+            if replica.newest_write() > replica.safe_point() {
+                bytes = bytes.max(self.ranges.engine.approximate_bytes(&span).unwrap_or_default());
+            }
+            if bytes <= self.config.range_bytes_max {
                 continue;
             }
             let ranges = self.ranges.clone();
@@ -338,15 +350,18 @@ impl Node {
     async fn split_unlike(&self) {
         let placements = self.gateway.get().and_then(|gateway| gateway.placements());
         let bounds = placements.into_iter().flatten().flat_map(|(span, _)| [span.start, span.end]);
+        let by_start = || {
+            let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
+            led.map(|replica| (replica.span().start, replica)).collect::<BTreeMap<_, _>>()
+        };
+        let mut led = None;
         for key in bounds {
-            let inside = |replica: &Arc<Replica>| {
-                let range = replica.descriptor();
-                range.start < key && (range.end.is_empty() || key < range.end)
-            };
-            let mut led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
-            if let Some(replica) = led.find(inside) {
-                let answer = self.split_at(&replica, key).await;
+            let before = led.get_or_insert_with(by_start).range(..key.clone()).next_back();
+            if let Some((_, replica)) = before.filter(|(_, replica)| replica.span().contains(&key))
+            {
+                let answer = self.split_at(replica, key).await;
                 tracing::info!(range = %replica.range, ?answer, "split between tables");
+                led = None;
             }
         }
     }

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::config::{LONELY_AFTER, MERGE_AGAIN, MERGES_AT_ONCE, SETTLE_EVERY, STEP_TIMEOUT};
 use super::{Node, runtime};
 use crate::range::config::MERGED_BYTES_MAX;
-use crate::range::{Cluster as _, META_RANGE, Replica, errors, meta, version_of};
+use crate::range::{Cluster as _, META_RANGE, Replica, errors, version_of};
 
 /// The merge threshold is smaller than the split threshold by this factor.
 const ROOM: u64 = 2;
@@ -78,14 +78,12 @@ impl Node {
         }
         let placements = self.gateway.get().map_or_else(|| Some(Vec::new()), |g| g.placements());
         let Some(placements) = placements else { return };
-        let Ok(stored) = meta::routes(&*self.ranges.engine.snapshot(), b"", b"", usize::MAX) else {
-            return;
-        };
+        let Ok(stored) = self.stored_routes() else { return };
         let mut moves = self.moves.lock();
         let now = self.ranges.clock.monotonic();
         moves.forget_all_but(&stored, now);
-        let neighbour = |route: pb::RangeRoute| {
-            let descriptor = route.descriptor.unwrap_or_default();
+        let neighbour = |route: &pb::RangeRoute| {
+            let descriptor = route.descriptor.clone().unwrap_or_default();
             let range = RangeId(descriptor.range_id);
             let size = moves.size(range).filter(|_| !moves.is_busy(range, now));
             let start = &descriptor.start;
@@ -93,7 +91,7 @@ impl Node {
                 placements.iter().any(|(keys, _)| keys.start == *start || keys.end == *start);
             Neighbour { descriptor, leader: NodeId(route.leader_node_id), size, bound }
         };
-        let ranges: Vec<Neighbour> = stored.into_iter().map(neighbour).collect();
+        let ranges: Vec<Neighbour> = stored.iter().map(neighbour).collect();
         let limits = (self.config.range_bytes_max, self.config.range_requests_max);
         for (left, right) in pairs(&ranges, limits.0, limits.1).into_iter().take(MERGES_AT_ONCE) {
             let mut record = merged(left, right);
@@ -138,7 +136,7 @@ impl Node {
     async fn settle_merges(&self, lonely: &mut Lonely) {
         let now = Instant::now();
         let replicas = self.ranges.replicas();
-        lonely.retain(|range, _| replicas.iter().any(|replica| replica.range == *range));
+        lonely.retain(|range, _| self.ranges.replica(*range).is_some());
         for replica in replicas.iter().filter(|replica| replica.range != META_RANGE) {
             // A replica that is merging another range and has fallen behind may be obsolete like
             // any other.

@@ -13,7 +13,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Connector as _, NodeId, Timestamp, pb};
 use tokio::time::Instant;
 
-use super::config::{META_RETRY, STEP_TIMEOUT};
+use super::config::{META_RETRY, RANGES_AT_ONCE, STEP_TIMEOUT};
 use super::merges::located_at;
 use super::mover::STANDINGS_FORMAT;
 use super::{Node, runtime};
@@ -390,8 +390,10 @@ impl Node {
                 self.register(replica, Some(node), u32::MAX, deadline).await?;
             }
         }
-        for route in request.routes {
-            self.write_route(replica, route, deadline).await?;
+        for routes in request.routes.chunks(RANGES_AT_ONCE) {
+            let writes =
+                routes.iter().map(|route| self.write_route(replica, route.clone(), deadline));
+            futures::future::join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
         }
         let term = replica.lead()?;
         let nodes = self.stored_nodes()?;

@@ -23,6 +23,7 @@
 )]
 
 pub mod clock;
+mod compactions;
 pub mod config;
 pub mod connector;
 mod data_dir;
@@ -197,9 +198,9 @@ pub trait GatewayHook: Send + Sync {
     }
 
     /// The sessions of this node's gateway that a request names. They get the request's signal.
-    fn sessions(&self, request: &pb::SessionsRequest) -> Vec<pb::ClientSession> {
+    fn sessions(&self, request: &pb::SessionsRequest) -> pb::SessionsResponse {
         let _ = request;
-        Vec::new()
+        pb::SessionsResponse::default()
     }
 
     /// Serves a request for the table locks of a session on another node.

@@ -47,9 +47,16 @@ pub(crate) struct Moves {
     resting: BTreeMap<NodeId, Instant>,
     /// The span of a running `REBALANCE`, until nothing is left to move.
     rebalancing: Option<KeySpan>,
+    /// The stored routes, and the index of the meta range at which they were read.
+    routes: Option<(u64, Arc<[pb::RangeRoute]>)>,
 }
 
 impl Moves {
+    /// Whether no replica moves, and no rebalancing was asked for.
+    pub fn is_idle(&self) -> bool {
+        self.running.is_empty() && self.rebalancing.is_none()
+    }
+
     /// Takes a node's report. `full_at` is the current time, if the node's disk is full.
     pub fn record_report(
         &mut self,
@@ -272,13 +279,27 @@ impl Node {
         Ok(placement::spread(&view, &ranges.collect()))
     }
 
+    /// All routes of the meta range. They are decoded again only after it has changed.
+    pub(super) fn stored_routes(&self) -> Result<Arc<[pb::RangeRoute]>, pb::RangeError> {
+        let applied = self.ranges.replica(META_RANGE).map(|meta| meta.applied_index());
+        if let Some((read_at, routes)) = &self.moves.lock().routes
+            && Some(*read_at) == applied
+        {
+            return Ok(routes.clone());
+        }
+        let routes = meta::routes(&*self.ranges.engine.snapshot(), b"", b"", usize::MAX);
+        let routes: Arc<[_]> = routes.map_err(errors::unavailable)?.into();
+        self.moves.lock().routes = applied.map(|applied| (applied, routes.clone()));
+        Ok(routes)
+    }
+
     /// The cluster as it is known here.
     fn view(&self) -> Result<View, pb::RangeError> {
         let nodes = self.stored_nodes()?;
         // What is over by now is in the rows that are read after this.
         let running: Vec<Move> =
             self.moves.lock().running.values().map(|(moved, _)| moved.clone()).collect();
-        let stored = meta::routes(&*self.ranges.engine.snapshot(), b"", b"", usize::MAX);
+        let stored = self.stored_routes()?;
         let nodes = nodes.iter().filter(|node| node.standing() != pb::NodeStanding::Removed);
         let nodes = nodes.map(|node| {
             let locality = node.locality.parse().unwrap_or_default();
@@ -290,9 +311,9 @@ impl Node {
         let placements = self.gateway.get().map_or_else(|| Some(Vec::new()), |g| g.placements());
         let placements =
             placements.ok_or_else(|| errors::unavailable("the tables' settings are not known"))?;
-        let range = |route: pb::RangeRoute| {
-            let descriptor = route.descriptor?;
-            let placement = placement_of(&span_of(&descriptor), &placements);
+        let range = |route: &pb::RangeRoute| {
+            let descriptor = route.descriptor.as_ref()?;
+            let placement = placement_of(&span_of(descriptor), &placements);
             let range = RangeId(descriptor.range_id);
             let voter = |r: &pb::Replica| r.role() == pb::ReplicaRole::Voter;
             Some(RangeView {
@@ -311,8 +332,7 @@ impl Node {
                 within: placement.within,
             })
         };
-        let ranges: Vec<_> =
-            stored.map_err(errors::unavailable)?.into_iter().filter_map(range).collect();
+        let ranges: Vec<_> = stored.iter().filter_map(range).collect();
         let awaits_sizes = self.moves.lock().awaits_sizes(&ranges, self.ranges.clock.monotonic());
         Ok(View {
             nodes,
@@ -371,9 +391,11 @@ impl Node {
 
     /// The load of each node, for the response to a report.
     pub(super) fn node_loads(&self) -> Result<Vec<pb::NodeLoad>, pb::RangeError> {
-        let snapshot = self.ranges.engine.snapshot();
-        let bytes = |range| self.moves.lock().bytes(range);
-        let mut loads = meta::loads(&*snapshot, bytes).map_err(errors::unavailable)?;
+        let (nodes, routes) = (self.stored_nodes()?, self.stored_routes()?);
+        let mut loads = {
+            let moves = self.moves.lock();
+            meta::loads(&nodes, &routes, |range| moves.bytes(range))
+        };
         for load in &mut loads {
             let node = NodeId(load.node_id);
             let silent = self.silent_for(node).as_millis();

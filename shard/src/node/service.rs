@@ -180,9 +180,7 @@ impl Node {
             }
             Some(Ask::Sessions(request)) => {
                 let sessions = self.gateway.get().map(|gateway| gateway.sessions(&request));
-                Ok(Answer::Sessions(pb::SessionsResponse {
-                    sessions: sessions.unwrap_or_default(),
-                }))
+                Ok(Answer::Sessions(sessions.unwrap_or_default()))
             }
             Some(Ask::TableLocks(request)) => Ok(Answer::TableLocks(match self.gateway.get() {
                 Some(gateway) => gateway.lock_tables(&request).await,
@@ -427,6 +425,11 @@ impl Node {
     }
 
     /// The replicas that lead with a valid lease now.
+    /// Whether this node serves a range as its leader.
+    pub(super) fn leads(&self, range: quorate_proto::RangeId) -> bool {
+        self.ranges.replica(range).is_some_and(|replica| replica.serves())
+    }
+
     pub(super) fn led(&self) -> Vec<Arc<crate::range::Replica>> {
         let replicas = self.ranges.replicas();
         replicas.into_iter().filter(|replica| replica.serves()).collect()

@@ -69,9 +69,7 @@ impl Worker {
     }
 
     /// Checks on each tick whether held entries can be applied.
-    pub(super) fn resume_held(&mut self) {
-        let held = self.groups.iter().filter(|(_, group)| !group.held.is_empty());
-        let held: Vec<RangeId> = held.map(|(range, _)| *range).collect();
+    pub(super) fn resume_held(&mut self, held: Vec<RangeId>) {
         for range in held {
             self.resume(range);
             let Some(group) = self.groups.get_mut(&range) else { continue };
@@ -148,7 +146,9 @@ impl Worker {
     fn write(&mut self, unwritten: &mut Unwritten) {
         let Unwritten { batch, ranges, born, replicas_changed } = std::mem::take(unwritten);
         let leaves = |range: &RangeId| self.groups.get(range).is_some_and(|group| group.destroy);
-        if ranges.iter().any(leaves)
+        let leaving: Vec<RangeId> = ranges.iter().copied().filter(leaves).collect();
+        self.doomed.extend(&leaving);
+        if !leaving.is_empty()
             && let Err(error) = self.node.deps.engine.flush()
         {
             // A removal takes the log with it: what was applied before, perhaps a split, is not

@@ -30,6 +30,7 @@ const _: () = assert!(
     LEADER_WAIT.as_millis() * 9 >= LEASE.as_millis() * 10,
     "a new leader waits one lease out on a clock that may run 10 % fast (rule L2)"
 );
+const _: () = assert!(HEARTBEAT_TICKS > 1, "quiet leases are renewed between two heartbeats");
 const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS, "two lost heartbeats are no election");
 
 /// A group without traffic for this many ticks goes quiet (rule L6).

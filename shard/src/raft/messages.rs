@@ -344,7 +344,6 @@ impl Worker {
             for bucket in pair.answered(&heartbeat, mine, now) {
                 self.wake_bucket(from, bucket, true, now);
             }
-            self.renew_quiet_leases(now);
         } else {
             let (answer, unequal) = pair.receive(&heartbeat, mine, now);
             for bucket in unequal {
@@ -388,10 +387,9 @@ impl Worker {
                 self.wake(range, now);
             }
         }
-        self.renew_quiet_leases(now);
     }
 
-    fn renew_quiet_leases(&mut self, now: Duration) {
+    pub(super) fn renew_quiet_leases(&mut self, now: Duration) {
         for (range, group) in &mut self.groups {
             let Some(quiet) = group.quiet.as_ref().filter(|quiet| quiet.led) else { continue };
             let bucket = bucket_of(*range);

@@ -131,8 +131,8 @@ impl Worker {
 
     /// Removes replicas that applied their own removal.
     pub(super) fn remove_destroyed(&mut self) {
-        let doomed = self.groups.iter().filter(|(_, group)| group.destroy);
-        let doomed: Vec<RangeId> = doomed.map(|(range, _)| *range).collect();
+        let mut doomed = std::mem::take(&mut self.doomed);
+        doomed.retain(|range| self.groups.get(range).is_some_and(|group| group.destroy));
         for range in doomed {
             let now = self.now();
             self.destroy(range, now);

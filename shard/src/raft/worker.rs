@@ -44,6 +44,8 @@ pub(crate) struct Worker {
     pub rng: StdRng,
     pub outbox: Outbox,
     pub dirty: BTreeSet<RangeId>,
+    /// Groups that have applied their own removal.
+    pub doomed: BTreeSet<RangeId>,
     pub failed: Option<String>,
     pub next_look: Duration,
     pub early_votes: VecDeque<(Duration, pb::RaftMessage)>,
@@ -64,6 +66,7 @@ impl Worker {
             rng: StdRng::seed_from_u64(seed),
             outbox: Outbox::default(),
             dirty: BTreeSet::new(),
+            doomed: BTreeSet::new(),
             failed: None,
             next_look: Duration::ZERO,
             early_votes: VecDeque::new(),
@@ -192,8 +195,12 @@ impl Worker {
         }
         self.next_tick = now + TICK;
         self.ticks += 1;
-        for (range, group) in &mut self.groups {
-            if group.quiet.is_none() && group.shared.takes_part() {
+        let mut held = Vec::new();
+        for (range, group) in self.groups.iter_mut().filter(|(_, group)| group.quiet.is_none()) {
+            if !group.held.is_empty() {
+                held.push(*range);
+            }
+            if group.shared.takes_part() {
                 group.tick(&self.node, now, &mut self.rng);
                 group.publish(now);
                 if group.may_quiet() {
@@ -204,11 +211,14 @@ impl Worker {
             }
         }
         self.tick_quiet(now);
-        self.resume_held();
+        self.resume_held(held);
         if self.ticks.is_multiple_of(u64::from(HEARTBEAT_TICKS)) {
             // Quiet messages of this pass must be in the frames before.
             self.round();
             self.send_pair_heartbeats();
+        } else {
+            // Once for each round of heartbeats, however many nodes answer.
+            self.renew_quiet_leases(now);
         }
         self.look_after_logs(now);
     }

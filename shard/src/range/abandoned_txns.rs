@@ -8,7 +8,7 @@ use quorate_txn::recovery::AbandonedTxn;
 use quorate_txn::state::{Lock, Record, decode_record_key};
 
 use super::config::{SWEEP_FOUND_MAX, SWEEP_ROWS_MAX};
-use super::replica::{Replica, span_of};
+use super::replica::Replica;
 use crate::engine::{Cf, EngineSnapshot, KeySpan};
 
 /// The position of a range's sweep: the keys to resume from in the two families; empty is the
@@ -17,6 +17,8 @@ use crate::engine::{Cf, EngineSnapshot, KeySpan};
 pub struct SweepCursor {
     records: Bytes,
     locks: Bytes,
+    /// The applied index at which the range had neither records nor locks.
+    empty_at: Option<u64>,
 }
 
 impl Replica {
@@ -30,10 +32,16 @@ impl Replica {
         cursor: &mut SweepCursor,
         before: Timestamp,
     ) -> Result<Vec<AbandonedTxn>, ViewError> {
-        let span = span_of(&self.descriptor());
+        let applied = self.applied_index();
+        if cursor.empty_at == Some(applied) {
+            return Ok(Vec::new());
+        }
+        let span = self.span();
+        let mut is_empty = cursor.records.is_empty() && cursor.locks.is_empty();
         let snapshot = self.node.engine.snapshot();
         let mut found = Vec::new();
         cursor.records = walk(&*snapshot, Cf::Txns, &span, &cursor.records, &mut |key, value| {
+            is_empty = false;
             let record = Record::decode(value).map_err(damaged("txns"))?;
             let (anchor, id) = decode_record_key(key).map_err(damaged("txns"))?;
             found.extend(AbandonedTxn::of_record(&anchor, id, &record, before));
@@ -44,11 +52,13 @@ impl Replica {
             return Ok(found);
         }
         cursor.locks = walk(&*snapshot, Cf::Locks, &span, &cursor.locks, &mut |key, value| {
+            is_empty = false;
             let lock = Lock::decode(value).map_err(damaged("locks"))?;
             let key = Bytes::copy_from_slice(key);
             found.extend(AbandonedTxn::of_lock(&key, &lock, before));
             Ok(found.len() < SWEEP_FOUND_MAX)
         })?;
+        cursor.empty_at = is_empty.then_some(applied);
         Ok(found)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{NodeId, PeerId, Timestamp, pb};
+use quorate_proto::{NodeId, PARTS_FORMAT, PeerId, Timestamp, pb};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use tokio::time::Instant;
 
@@ -13,6 +13,7 @@ use super::errors::{self, Outcome};
 use super::merge::MERGES_FORMAT;
 use super::replica::{Replica, format_of, version_of};
 use super::requests::now;
+use crate::engine::KeySpan;
 use crate::raft::{ChangeError, RaftHandle, ReplicaChange};
 
 /// The next step from the current replicas to the wanted ones.
@@ -76,6 +77,8 @@ impl Replica {
         let peers = before.replicas.len() as u64;
         let first = self.cluster()?.allocate(1 + peers).await?;
         let term = self.lead()?;
+        let right = KeySpan::new(request.key.clone(), before.end.clone());
+        let (right_bytes, left_bytes) = self.divide_bytes(&right).map_err(|e| self.broken(&e))?;
         let waiter = {
             let mut core = self.core.lock();
             let now = core.descriptor();
@@ -98,6 +101,8 @@ impl Replica {
                 right_range_id: first,
                 right_peer_ids: (first + 1..=first + peers).collect(),
                 apart: !request.by_itself && format_of(&core.state) >= MERGES_FORMAT,
+                right_bytes: (format_of(&core.state) >= PARTS_FORMAT).then_some(right_bytes),
+                left_bytes,
             });
             let proposed = self.propose(&mut core, term, None, body);
             if proposed.is_err() {

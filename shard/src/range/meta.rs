@@ -111,20 +111,17 @@ pub fn settings(view: &dyn EngineSnapshot) -> Result<pb::ClusterSettings, String
 
 /// How many replicas and leaders each node has, by the descriptors, and how many bytes by what is
 /// known of each range.
-///
-/// # Errors
-/// The rows do not decode.
 pub fn loads(
-    view: &dyn EngineSnapshot,
+    nodes: &[pb::NodeInfo],
+    routes: &[pb::RangeRoute],
     bytes: impl Fn(RangeId) -> u64,
-) -> Result<Vec<pb::NodeLoad>, String> {
+) -> Vec<pb::NodeLoad> {
     let load = |node: &pb::NodeInfo| {
         (node.node_id, pb::NodeLoad { node_id: node.node_id, ..pb::NodeLoad::default() })
     };
-    let mut loads: BTreeMap<u64, pb::NodeLoad> = nodes(view)?.iter().map(load).collect();
-    let from = keys::meta_range(&[0])[..3].to_vec();
-    walk(view, &from, &ranges_end(), &mut |route: pb::RangeRoute| {
-        let descriptor = route.descriptor.unwrap_or_default();
+    let mut loads: BTreeMap<u64, pb::NodeLoad> = nodes.iter().map(load).collect();
+    for route in routes {
+        let Some(descriptor) = &route.descriptor else { continue };
         let bytes = bytes(RangeId(descriptor.range_id));
         for replica in &descriptor.replicas {
             if let Some(load) = loads.get_mut(&replica.node_id) {
@@ -135,9 +132,8 @@ pub fn loads(
         if let Some(load) = loads.get_mut(&route.leader_node_id) {
             load.leaders += 1;
         }
-        true
-    })?;
-    Ok(loads.into_values().collect())
+    }
+    loads.into_values().collect()
 }
 
 /// Applies a command of the meta range.
@@ -199,7 +195,7 @@ fn set_standing(
     };
     if set.standing() == pb::NodeStanding::Removed {
         let here = |load: &pb::NodeLoad| load.node_id == set.node_id && load.replicas > 0;
-        if loads(view, |_| 0)?.iter().any(here) {
+        if loads(&nodes(view)?, &routes(view, b"", b"", usize::MAX)?, |_| 0).iter().any(here) {
             return refused("the node still has replicas");
         }
     }

@@ -20,6 +20,7 @@
 
 mod abandoned_txns;
 pub mod admin;
+mod clear;
 mod closed;
 mod cluster;
 pub mod config;
@@ -34,6 +35,7 @@ mod reads;
 pub mod replica;
 mod requests;
 pub mod scan;
+mod sizes;
 mod writes;
 
 pub use abandoned_txns::SweepCursor;
@@ -41,7 +43,7 @@ pub use cluster::Cluster;
 pub use machine::Factory;
 pub use meta::{BOOTSTRAP_NODE, FIRST_DB_RANGE, META_RANGE};
 pub use replica::{RangeEvents, Ranges, Replica};
-pub(crate) use replica::{format_of, span_of, version_of};
+pub(crate) use replica::{floors_of, format_of, span_of, version_of};
 pub use scan::{NoPrograms, ScanEngine, ScanRun};
 
 #[cfg(test)]

@@ -450,10 +450,13 @@ impl Replica {
             false => Some(self.node.programs.start(&request.program).map_err(errors::invalid)?),
         };
         let snapshot = self.node.engine.snapshot();
+        let at = self.at(begun);
+        let read_ts = Some(at.window.read_ts).filter(|ts| *ts < at.delete_watermark);
         let scan = mvcc::ScanRequest {
             span: span.clone(),
             reverse: request.reverse,
-            at: self.at(begun),
+            deleted: read_ts.and_then(|ts| self.deletes.lock().after(ts, span)),
+            at,
             after,
             limits: limits(request),
         };
@@ -516,7 +519,7 @@ impl Replica {
             let bounds = span_of(&core.descriptor());
             let leader = self.leader(&mut core, term)?;
             let snapshot = self.node.engine.snapshot();
-            let view = EngineView::new(&*snapshot, bounds);
+            let view = EngineView::new(&*snapshot, bounds).with_deletes(&self.deletes);
             match leader.check(request, &floors, &view).map_err(|e| self.broken(&e))? {
                 ReadStart::Clear(_) => {}
                 ReadStart::Wait(waiting) => return Ok(Attempt::Wait(waiting)),

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::{NodeId, OLDEST_FORMAT, PeerId, RangeId, Timestamp, pb};
-use quorate_txn::apply::Floors;
+use quorate_txn::apply::{Floors, Mutation};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys;
@@ -25,6 +25,7 @@ use super::locks::Parked;
 use super::scan::ScanEngine;
 use crate::disk::DiskGuard;
 use crate::engine::{Engine, KeySpan};
+use crate::mvcc::RecentDeletes;
 use crate::raft::{GroupShared, ProposeError, RaftHandle};
 
 /// A request that waits for an entry of the log.
@@ -86,6 +87,10 @@ pub struct Replica {
     delete_watermark: AtomicU64,
     /// The safe point, raised in the same way.
     safe_point: AtomicU64,
+    /// The last deletes, recorded in the same way.
+    pub(crate) deletes: Mutex<RecentDeletes>,
+    /// The newest write that this replica has applied since the node started.
+    newest_write: AtomicU64,
     /// How often its rows were about to leave, or back; odd: they are not there.
     rows: AtomicU64,
     /// Whether the range is frozen, and whether it is merging another. For callers that must not
@@ -193,6 +198,8 @@ impl Replica {
             refusals: AtomicUsize::new(0),
             delete_watermark: AtomicU64::new(state.delete_watermark),
             safe_point: AtomicU64::new(state.safe_point),
+            deletes: Mutex::new(RecentDeletes::new(Timestamp(state.delete_watermark))),
+            newest_write: AtomicU64::new(0),
             rows: AtomicU64::new(0),
             frozen: AtomicBool::new(state.frozen.is_some()),
             taking: AtomicBool::new(state.taking.is_some()),
@@ -221,6 +228,45 @@ impl Replica {
     pub(crate) fn raise_marks(&self, state: &pb::RangeState) {
         self.delete_watermark.fetch_max(state.delete_watermark, Ordering::SeqCst);
         self.safe_point.fetch_max(state.safe_point, Ordering::SeqCst);
+    }
+
+    /// Like [`Self::raise_marks`], for the changes of a command.
+    pub(crate) fn note_changes(&self, state: &pb::RangeState, mutations: &[Mutation]) {
+        self.raise_marks(state);
+        let mut newest = Timestamp::ZERO;
+        for mutation in mutations {
+            match mutation {
+                Mutation::PutLatest { version, .. } => newest = newest.max(version.commit_ts),
+                Mutation::RemoveLatest { key } => {
+                    newest = newest.max(Timestamp(state.delete_watermark));
+                    self.deletes.lock().add(key, Timestamp(state.delete_watermark));
+                }
+                Mutation::RaiseTxnFloor(floor) => self.deletes.lock().forget_upto(*floor),
+                _ => {}
+            }
+        }
+        self.newest_write.fetch_max(newest.0, Ordering::Relaxed);
+    }
+
+    /// Like [`Self::raise_marks`], for rows that come from another range or node.
+    pub(crate) fn note_foreign_rows(&self, state: &pb::RangeState) {
+        self.raise_marks(state);
+        *self.deletes.lock() = RecentDeletes::new(Timestamp(state.delete_watermark));
+    }
+
+    /// The newest write that this replica has applied since the node started.
+    pub(crate) fn newest_write(&self) -> Timestamp {
+        Timestamp(self.newest_write.load(Ordering::Relaxed))
+    }
+
+    /// The index of the last entry that was applied here.
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.core.lock().state.applied_index
+    }
+
+    /// The range's bounds.
+    pub(crate) fn span(&self) -> KeySpan {
+        self.core.lock().state.descriptor.as_ref().map(span_of).unwrap_or_default()
     }
 
     /// Not older than any snapshot of the engine taken before.

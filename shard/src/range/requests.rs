@@ -111,6 +111,7 @@ fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Heartbeat(r) => Some(r.anchor.clone()),
         Ask::Hint(r) => r.keys.first().cloned(),
         Ask::Split(r) => Some(r.key.clone()),
+        Ask::ClearSpan(r) => Some(r.start.clone()),
         Ask::Lock(r) => r.keys.first().cloned(),
         Ask::Unlock(r) => r.keys.first().cloned(),
         Ask::TransferLeader(_)
@@ -174,6 +175,7 @@ impl Replica {
             Ask::Lock(r) => self.lock(epoch, &r, deadline).await,
             Ask::Unlock(r) => self.unlock(&r),
             Ask::Split(r) => Box::pin(self.split(epoch, r, deadline)).await,
+            Ask::ClearSpan(r) => Box::pin(self.clear_span(epoch, r, deadline)).await,
             Ask::Merge(r) => Box::pin(self.merge(&r, deadline)).await,
             Ask::Freeze(r) => Box::pin(self.freeze(&r, deadline)).await,
             Ask::IsTaking(r) => self.is_taking(&r),

@@ -658,6 +658,8 @@ fn a_command_of_another_term_or_epoch_changes_nothing() {
 fn commands_behind_a_split_change_nothing() {
     let mut alone = Alone::new();
     let split = pb::SplitCommand {
+        right_bytes: None,
+        left_bytes: 0,
         key: key("m"),
         right_range_id: 9,
         right_peer_ids: vec![90],

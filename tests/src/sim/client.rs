@@ -81,6 +81,16 @@ impl Client {
         Ok((rows.into_iter().map(|row| filled(row).collect()).collect(), touched))
     }
 
+    /// Lets the node free the storage of dropped tables, and search for more.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn collect_garbage(&mut self) -> Result<(), Failed> {
+        let round = self.up.gateway.collect_garbage(true);
+        let result = runtime::unless(self.up.life.over.cancelled(), round).await;
+        result.ok_or(Failed::Broken)?.map(drop).map_err(Failed::Sql)
+    }
+
     /// Sends a transaction of `quorate verify`.
     pub async fn send(&mut self, attempt: &mut impl Attempt) -> ClientOutcome {
         let mut link = Sending { client: self, committing: false };

@@ -22,6 +22,7 @@ pub mod client;
 pub mod clock;
 pub mod constraints;
 pub mod disk;
+mod drops;
 mod families;
 pub mod faults;
 pub mod lists;

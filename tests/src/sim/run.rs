@@ -78,6 +78,11 @@ impl Setup {
         if self.seed % 3 == 2 { tiny } else { Limits::default() }
     }
 
+    /// Whether tables are dropped and cleared. These seeds have the small limits.
+    fn has_drops(&self) -> bool {
+        self.seed % 6 == 5
+    }
+
     /// Whether migrations run: in one of five seeds, and in the healthy ones.
     fn has_migrations(&self) -> bool {
         self.seed % 5 == 1 || self.is_healthy()
@@ -315,6 +320,7 @@ async fn work(
         let splits = setup.is_healthy().then(|| workload.clone().split(rng.random()));
         tasks.extend(splits.map(runtime::spawn));
     }
+    tasks.extend(setup.has_drops().then(|| runtime::spawn(bank.clone().drop_on(rng.random()))));
     if setup.has_migrations() {
         tasks.extend(start_migrations(setup, rng, &machines[0], (bank, trace)).await?);
     }

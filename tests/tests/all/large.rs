@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
+use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
@@ -172,4 +172,84 @@ async fn an_index_is_loaded_beside_writers() {
     assert_eq!((count(&writer, "t").await, count(&writer, &through_index).await), (STORED, STORED));
     run(&writer, &format!("INSERT INTO t SELECT -g, g FROM generate_series(2, {next}, 2) g")).await;
     assert_eq!(refusal(&writer, "INSERT INTO t VALUES (0, -1)").await, "23505");
+}
+
+/// The bytes of a node's files of rows.
+fn stored_bytes(folder: &std::path::Path) -> u64 {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let size = |entry: std::fs::DirEntry| match entry.path() {
+        path if path.is_dir() => stored_bytes(&path),
+        path if path.extension().is_some_and(|it| it == "sst") => {
+            entry.metadata().map_or(0, |it| it.len())
+        }
+        _ => 0,
+    };
+    entries.map(size).sum()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dropped_tables_and_old_versions_give_their_disk_back_after_a_restart() {
+    let _permit = permit::exclusive().await;
+    let args = ["--replicas", "1", "--gc-window-s", "30"].map(String::from).into();
+    let mut cluster = Cluster::start(Options { nodes: 1, args, ..Options::default() }).await;
+    let client = connect(&cluster.url(0)).await;
+    // 4 MB each that do not compress.
+    for table in ["kept", "dropped", "emptied", "updated"] {
+        let rows = "SELECT g AS id, (SELECT string_agg(md5(g || ' ' || i || random()), '') \
+                    FROM generate_series(1, 64) i) AS v FROM generate_series(1, 2000) g";
+        run(&client, &format!("CREATE TABLE {table} AS {rows}")).await;
+    }
+    run(&client, "ALTER TABLE dropped ADD PRIMARY KEY (id)").await;
+    run(&client, "ALTER TABLE dropped SPLIT AT VALUES (500), (1500)").await;
+    let size = "(SELECT) s WHERE pg_table_size('dropped') BETWEEN 4000000 AND 4400000";
+    wait_until_async("the size is known", PATIENCE, async || count(&client, size).await == 1).await;
+    let now: String = client.query_one("SELECT now()::text", &[]).await.expect("a time").get(0);
+    run(&client, "DROP TABLE dropped; TRUNCATE emptied; UPDATE updated SET v = ''").await;
+    assert_eq!(count(&client, &format!("dropped AS OF SYSTEM TIME '{now}'")).await, 2000);
+
+    assert!(cluster.terminate(0).success());
+    cluster.restart(0);
+    let folder = cluster.data_dir(0);
+    wait_until_async("the rows are in files", PATIENCE, async || stored_bytes(&folder) > 8 << 20)
+        .await;
+    let limit = 2 * PATIENCE;
+    wait_until_async("the disk is back", limit, async || stored_bytes(&folder) < 4_600_000).await;
+    let client = connect(&cluster.url(0)).await;
+    assert_eq!(count(&client, "kept WHERE length(v) = 2048").await, 2000);
+    assert_eq!((count(&client, "emptied").await, count(&client, "updated").await), (0, 2000));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
+    let _permit = permit::exclusive().await;
+    let cluster = Cluster::three().await;
+    let (first, second) = (connect(&cluster.url(0)).await, connect(&cluster.url(1)).await);
+    run(&first, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    run(&first, "INSERT INTO t SELECT g, 0 FROM generate_series(1, 600) g").await;
+    run(&second, "UPDATE t SET v = 1 WHERE id <= 30; DELETE FROM t WHERE id = 600").await;
+    assert_eq!(count(&second, "t WHERE v = 1").await, 30);
+    run(&first, "ANALYZE t").await;
+    let usage = "SELECT ARRAY[n_tup_ins, n_tup_upd, n_tup_del, n_live_tup, seq_scan, seq_tup_read, \
+                 idx_scan, idx_tup_fetch, analyze_count, \
+                 (last_analyze > now() - interval '1h')::int] \
+                 FROM pg_stat_user_tables WHERE relname = 't' AND schemaname = 'public'";
+    let usage: Vec<i64> = first.query_one(usage, &[]).await.expect("a row").get(0);
+    assert_eq!(usage, [600, 30, 1, 599, 1, 599, 2, 31, 1, 1]);
+
+    let points = Vec::from_iter((1..150).map(|point| format!("({})", 4 * point))).join(", ");
+    run(&first, &format!("ALTER TABLE t SPLIT AT VALUES {points}")).await;
+    for (order, expected) in
+        [("", Vec::from_iter(1..600)), ("DESC", Vec::from_iter((1..600).rev()))]
+    {
+        let query = format!("SELECT id FROM t ORDER BY id {order}");
+        let rows = second.query(&query, &[]).await.expect("the rows");
+        assert_eq!(Vec::from_iter(rows.iter().map(|row| row.get::<_, i32>(0))), expected);
+        // A leader that moves costs another round.
+        wait_until_async("150 ranges take 7 rounds", PATIENCE, async || {
+            let plan =
+                second.query(&format!("EXPLAIN ANALYZE {query}"), &[]).await.expect("a plan");
+            plan.iter().any(|line| line.get::<_, &str>(0).contains("ranges=150, rpc_rounds=7,"))
+        })
+        .await;
+    }
 }

@@ -86,8 +86,13 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
+        crate_folder: "shard/log",
+        may_use: &["proto"],
+        knows_nothing_of: &["rocksdb", "datafusion", "sqlparser", "pgwire"],
+    },
+    Arrow {
         crate_folder: "shard",
-        may_use: &["txn", "proto"],
+        may_use: &["log", "txn", "proto"],
         knows_nothing_of: &["datafusion", "sqlparser", "pgwire"],
     },
     Arrow {

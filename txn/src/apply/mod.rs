@@ -326,6 +326,7 @@ pub fn apply(
         | Body::Thaw(_)
         | Body::Merge(_)
         | Body::KeepApart(_)
+        | Body::ClearSpan(_)
         | Body::SetCluster(_) => return Err(ApplyError::NotTxn),
     };
     assert!(

@@ -231,6 +231,7 @@ fn name(body: &range_request::Body) -> &'static str {
         B::Freeze(_) => "freeze",
         B::IsTaking(_) => "is_taking",
         B::KeepApart(_) => "keep_apart",
+        B::ClearSpan(_) => "clear_span",
         B::Lock(_) => "lock",
         B::Unlock(_) => "unlock",
         B::CloseTimestamp(_) => "close_timestamp",

@@ -83,15 +83,15 @@ impl Range {
                 self.leader.rows.give_up(id, keys, unlock.sequence, now);
                 Ok(Body::Unlock(pb::UnlockResponse {}))
             }
-            B::RaiseSafePoint(raise) => self.apply(&C::RaiseFloors(pb::RaiseFloorsCommand {
-                safe_point: raise.safe_point,
-                txn_floor: raise.txn_floor,
-            })),
+            &B::RaiseSafePoint(pb::RaiseSafePointRequest { safe_point, txn_floor }) => {
+                self.apply(&C::RaiseFloors(pb::RaiseFloorsCommand { safe_point, txn_floor }))
+            }
             B::Split(_)
             | B::Merge(_)
             | B::Freeze(_)
             | B::IsTaking(_)
             | B::KeepApart(_)
+            | B::ClearSpan(_)
             | B::TransferLeader(_)
             | B::ChangeReplicas(_)
             | B::CloseTimestamp(_) => Err(invalid("not here")),

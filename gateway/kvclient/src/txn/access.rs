@@ -246,6 +246,15 @@ impl KvTxn for Txn {
         }
     }
 
+    async fn shares_of(
+        &self,
+        span: Span,
+        reverse: bool,
+        most: usize,
+    ) -> SqlResult<(Vec<Span>, Option<Span>)> {
+        self.kv.shares_of(span, reverse, most).await
+    }
+
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
         large::check_row(op.key.len() + op.value.as_ref().map_or(0, Bytes::len))?;
         let mut own = self.own.lock();

@@ -27,7 +27,7 @@ impl Admin<'_> {
         for table in tables_of(&catalog, &asked.tables)? {
             let owner = access.owner(On::Object(table.id));
             if access.is_superuser(role) || access.has_rights_of(role, owner) {
-                self.gateway.analyzer.analyze(&TableDef::readable(&table), &catalog).await?;
+                self.gateway.analyzer.analyze(&TableDef::readable(&table), &catalog, false).await?;
             } else if !asked.tables.is_empty() {
                 let name = parts(&table.name).1;
                 let message = format!("skipping \"{name}\" --- only its owner can analyze it");

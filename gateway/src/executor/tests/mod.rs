@@ -1,6 +1,7 @@
 //! Sessions over a cluster in memory.
 
 mod altering;
+mod garbage;
 mod implicit;
 mod privileges;
 mod statistics;

@@ -211,7 +211,8 @@ impl Lowerer<'_, '_> {
         meter: Option<(Arc<Meter>, bool)>,
     ) -> SqlResult<LogicalPlanBuilder> {
         let (txn, spans) = (Arc::clone(&self.builder.frame.run()?.txn), self.spans(scan)?);
-        leaf(Arc::new(TableScan { txn, spans, reader: Arc::new(reader), schema, meter }))
+        let (reader, usage) = (Arc::new(reader), self.builder.usage(scan));
+        leaf(Arc::new(TableScan { txn, spans, reader, schema, meter, usage }))
     }
 
     fn scan(

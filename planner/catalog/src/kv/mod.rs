@@ -41,6 +41,17 @@ pub trait KvTxn: Send + Sync + Debug {
         pages
     }
 
+    /// The shares that the first `most` ranges have of a span, or the last with `reverse`, and the
+    /// rest of the span.
+    async fn shares_of(
+        &self,
+        span: Span,
+        _reverse: bool,
+        _most: usize,
+    ) -> SqlResult<(Vec<Span>, Option<Span>)> {
+        Ok((vec![span], None))
+    }
+
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
 

@@ -43,6 +43,7 @@ use quorate_types::{PgType, watchdog};
 use self::observed::Observed;
 use crate::actual::{Actual, Meter};
 use crate::plan::{Node, Plan, Planned};
+use crate::statistics::usage::ScanUsage;
 use crate::{Frame, Slot};
 
 /// Whether an operator has another row, once it knows.
@@ -172,6 +173,12 @@ impl<'a> Builder<'a> {
 
     fn actual(&self, plan: &Plan) -> Option<Arc<Actual>> {
         self.counts.then(|| Arc::clone(&plan.actual))
+    }
+
+    /// Where a scan counts itself and its rows.
+    pub fn usage(&self, scan: &crate::plan::Scan) -> ScanUsage {
+        let is_whole = scan.reads_rows() && !scan.access.is_selective();
+        ScanUsage { table: self.planned.usage.of(scan.table.def.id), is_sequential: is_whole }
     }
 
     /// Under `EXPLAIN ANALYZE`, the meter for a run of an operator in the batch engine.

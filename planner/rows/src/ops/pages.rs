@@ -1,4 +1,5 @@
-//! The pages of a scan, in its order. A long scan reads several parts of its span at a time.
+//! The pages of a scan, in its order. A long scan reads several parts of its span at a time,
+//! and a scan of many small ranges asks each node once for many of them.
 //!
 //! The distribution of rows in a span is unknown. The keys that the last page covered predict how
 //! far the next ones reach; a wrong guess costs time and changes no row.
@@ -28,6 +29,13 @@ const PARTS: usize = 4;
 /// No further parts are read while this many wait for an earlier one.
 const PARTS_MAX: usize = 3 * PARTS;
 
+/// A page with fewer rows is short, unless it has all that were asked for.
+const SHORT_ROWS: u64 = 2_000;
+/// After so many short pages, a scan reads several ranges at a time.
+const SHORT_PAGES_MIN: u64 = 3;
+/// The most rows of one round over many ranges.
+const ROUND_ROWS: u64 = 32_000;
+
 /// Bytes of a key that count for its distance to another.
 const DIGITS: usize = 64;
 
@@ -46,12 +54,19 @@ pub struct Pages {
     rows_read: u64,
     /// How far the last full page has reached, a little less.
     stride: Option<Distance>,
+    /// The pages since the last one that was not short, and their rows.
+    short: (u64, u64),
 }
 
 impl Pages {
     /// The pages of these spans, in order.
     pub fn new(spans: Vec<Span>) -> Self {
-        Self { parts: spans.into_iter().map(Part::New).collect(), rows_read: 0, stride: None }
+        Self {
+            parts: spans.into_iter().map(Part::New).collect(),
+            rows_read: 0,
+            stride: None,
+            short: (0, 0),
+        }
     }
 
     /// Whether a page may follow.
@@ -73,6 +88,12 @@ impl Pages {
         let span = match self.parts.pop_front() {
             None => return Ok(None),
             Some(Part::Read(page)) => return page.map(|own| Some(self.with_following(own))),
+            Some(Part::Unread(span)) if self.short.0 >= SHORT_PAGES_MIN => {
+                match Box::pin(self.over_ranges(txn, request(span.clone()))).await? {
+                    Some(page) => return Ok(Some(self.with_following(page))),
+                    None => span,
+                }
+            }
             Some(Part::New(span) | Part::Unread(span)) => span,
         };
         let cuts = ahead && self.rows_read >= LONG && self.parts.len() < PARTS_MAX;
@@ -81,9 +102,46 @@ impl Pages {
             return Box::pin(self.side_by_side(txn, scans)).await;
         }
         let start = span.start.clone();
-        let mut page = txn.scan(request(span)).await?;
+        let scan = request(span);
+        let rows_max = scan.rows_max.unwrap_or(u64::MAX);
+        let mut page = txn.scan(scan).await?;
+        self.count_short(&page, rows_max);
         self.note(ahead.then_some(&start), &mut page);
         Ok(Some(page))
+    }
+
+    /// Counts a page that has probably ended with its range.
+    fn count_short(&mut self, page: &ScanPage, rows_max: u64) {
+        let (pages, rows) = self.short;
+        self.short = match page.rows_read < rows_max.min(SHORT_ROWS) {
+            true => (pages + 1, rows + page.rows_read),
+            false => (0, 0),
+        };
+    }
+
+    /// Reads a page of each of the next ranges in one round, and returns the first; `None` if the
+    /// span is in one range. A round at most quadruples the ranges that were short.
+    async fn over_ranges(
+        &mut self,
+        txn: &Arc<dyn KvTxn>,
+        scan: ScanRequest,
+    ) -> SqlResult<Option<ScanPage>> {
+        let (pages, rows) = self.short;
+        let rows_max = (4 * rows / pages).max(FIRST_ROWS).min(scan.rows_max.unwrap_or(u64::MAX));
+        let most = (3 * pages).min(ROUND_ROWS / rows_max.max(1)).clamp(1, SPANS_PER_ROUND as u64);
+        let (shares, rest) = txn.shares_of(scan.span.clone(), scan.reverse, most as usize).await?;
+        if shares.len() < 2 {
+            return Ok(None);
+        }
+        let request = |span| ScanRequest { span, rows_max: Some(rows_max), ..scan.clone() };
+        let read = Arc::clone(txn).scan_each(shares.into_iter().map(request).collect()).await;
+        read.iter().flatten().for_each(|page| self.count_short(page, rows_max));
+        rest.into_iter().for_each(|rest| self.parts.push_front(Part::Unread(rest)));
+        for mut page in read.into_iter().rev() {
+            page.iter_mut().for_each(|page| self.note(None, page));
+            self.parts.push_front(Part::Read(page));
+        }
+        self.first_read()
     }
 
     /// Reads the first rows of many new spans in one round.
@@ -132,6 +190,11 @@ impl Pages {
             }
             self.parts.push_front(Part::Read(page));
         }
+        self.first_read()
+    }
+
+    /// Takes the page that has just been put first.
+    fn first_read(&mut self) -> SqlResult<Option<ScanPage>> {
         match self.parts.pop_front() {
             Some(Part::Read(page)) => page.map(Some),
             Some(Part::New(_) | Part::Unread(_)) | None => {

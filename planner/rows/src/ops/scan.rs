@@ -58,6 +58,7 @@ pub(super) struct Scan {
     /// The prefix of the table's rows.
     rows_prefix: Bytes,
     actual: Option<Arc<Actual>>,
+    usage: crate::statistics::usage::ScanUsage,
     decoding: Decoding,
     /// The id and the slot of each decoded column.
     columns: Vec<(ColumnId, Slot)>,
@@ -127,6 +128,7 @@ impl Scan {
             searcher: searcher.transpose()?,
             rows_prefix: def.index_prefix(IndexId::PRIMARY),
             actual: builder.actual(whole),
+            usage: builder.usage(plan),
             decoding: Decoding::new(RowLayout::new(def, &ids)?),
             columns,
             pushed_columns,
@@ -155,6 +157,7 @@ impl Scan {
     /// Starts with rows that were read ahead, and the spans that are left.
     pub fn preload(&mut self, (rows, spans): Found, frame: &mut Frame) -> SqlResult<()> {
         frame.rows_read += rows.len() as u64;
+        self.usage.read(rows.len());
         self.receive(rows.into_iter())?;
         self.unread.points.clear();
         self.unread.spans = spans;
@@ -186,6 +189,7 @@ impl Scan {
     }
 
     fn start(&mut self) -> SqlResult<()> {
+        self.usage.began();
         let (plan, spans) = (&*self.plan, std::mem::take(&mut self.unread.spans));
         let may_push = self.engine.is_some() && !spans.is_empty();
         self.page_rows = match self.wanted.map(|own| own.rows.max(1)) {
@@ -322,6 +326,7 @@ impl Scan {
 
     fn receive_page(&mut self, pages: Unpaged, page: ScanPage, frame: &mut Frame) -> SqlResult<()> {
         frame.rows_read += page.rows_read;
+        self.usage.read(page.rows_read as usize);
         self.is_short = self.page_rows.is_some_and(|most| page.rows_read >= most);
         match (&page.output, &self.pushed, &self.engine) {
             (Some(output), Some(pushed), _) => {
@@ -367,6 +372,10 @@ impl Operator for Scan {
                 }
             } else if self.getting.is_some() {
                 let values = ready!(finish(&mut self.getting, cx))?;
+                // Rows behind the entries of a page were counted with it.
+                if !self.has_paged {
+                    self.usage.read(values.iter().flatten().count());
+                }
                 let mut keys = std::mem::take(&mut self.asked);
                 self.receive(
                     keys.drain(..).zip(values).filter_map(|(key, value)| Some((key, value?))),

@@ -61,6 +61,7 @@ impl Planning<'_> {
             engine: self.engine.filter(|_| self.placement != Placement::Rows).cloned(),
             placement: self.placement,
             bases: planner.estimator.bases,
+            usage: self.statistics.map(|it| it.usage().clone()).unwrap_or_default(),
             subplans: planner.subplans,
             columns,
         };

@@ -146,6 +146,8 @@ pub struct Planned {
     pub placement: Placement,
     /// The statistics that the plan relies on.
     pub bases: Vec<Basis>,
+    /// Where the operators count their scans and writes.
+    pub(crate) usage: Arc<crate::statistics::usage::Usage>,
 }
 
 /// What planning may use.
@@ -168,6 +170,7 @@ impl Planned {
         let (main, (ctes, writes, subplans, bases)) =
             (Main::Query(Selection { plan, outputs: Vec::new() }), Default::default());
         Self {
+            usage: Arc::default(),
             main,
             ctes,
             writes,

@@ -5,6 +5,7 @@
 
 mod gather;
 mod table;
+pub mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,9 +45,15 @@ pub struct Statistics {
     entries: Mutex<BTreeMap<ObjectId, Arc<Entry>>>,
     /// The storages for which plans have missed statistics.
     missed: Mutex<BTreeSet<ObjectId>>,
+    usage: Arc<usage::Usage>,
 }
 
 impl Statistics {
+    /// What the statements of this node have done with tables.
+    pub fn usage(&self) -> &Arc<usage::Usage> {
+        &self.usage
+    }
+
     fn entry(&self, storage: ObjectId) -> Arc<Entry> {
         Arc::clone(self.entries.lock().entry(storage).or_default())
     }

@@ -21,6 +21,7 @@ use crate::eval::{Program, Test};
 use crate::ops::reads::GETS_PER_REQUEST;
 use crate::ops::{Boxed, Builder, Reset, slots};
 use crate::plan::Change;
+use crate::statistics::usage::{Figure, TableUsage};
 use crate::{Frame, RowBuffer, Slot};
 
 pub(super) struct Action {
@@ -63,6 +64,7 @@ pub(super) struct Leaf {
     pub target: Arc<Target>,
     pub shape: Shape,
     triggers: RowTriggers,
+    usage: Arc<TableUsage>,
     /// For each of its columns, the place in the statement's table; `None` if it is that table.
     places: Option<Vec<Option<usize>>>,
     pub arbiters: Vec<IndexId>,
@@ -179,6 +181,7 @@ impl Writer {
                 shape: Shape::new(builder, shape)?,
                 triggers: RowTriggers::new(builder, &shape.triggers)?,
                 decoding: None,
+                usage: builder.planned.usage.of(shape.def.id),
                 places: (shape.def.id != table.id)
                     .then(|| shape.def.columns.iter().map(place).collect()),
                 arbiters: modify
@@ -392,6 +395,7 @@ impl Writer {
         pending: &mut Pending,
     ) -> SqlResult<()> {
         pending.insert(&self.leaves[leaf].target, &row, entries, frame)?;
+        self.leaves[leaf].usage.wrote(Figure::Inserts);
         pending.flush(frame.run()?).await?;
         self.after([None, Some((leaf, &row))], frame, pending).await?;
         if self.returning.is_some() && self.command == Command::Insert {
@@ -452,9 +456,11 @@ impl Writer {
                 pending.writes.delete(before);
                 let target = &self.leaves[*other].target;
                 pending.insert(target, row, entries_of(target, row)?, frame)?;
+                self.leaves[*other].usage.wrote(Figure::Inserts);
             }
             (None, None) => pending.writes.delete(before),
         }
+        self.leaves[leaf].usage.wrote(stays.map_or(Figure::Deletes, |_| Figure::Updates));
         pending.flush(frame.run()?).await?;
         let new = new.as_ref().map(|(leaf, row)| (*leaf, row));
         self.after([Some((leaf, &old)), new], frame, pending).await?;

@@ -16,7 +16,7 @@ use crate::mvcc::{EngineView, apply_mutations};
 use crate::raft::{Effect, Handover, LogEntry};
 use crate::range::merge::apply::TakenOver;
 use crate::range::replica::{floors_of, format_of, span_of, version_of};
-use crate::range::{errors, merge, meta};
+use crate::range::{clear, errors, merge, meta};
 
 /// An entry with more changes does not list them in `touched`; the batch is written before the next
 /// entry.
@@ -127,6 +127,12 @@ impl Machine {
                 state.apart = command.apart;
                 Ok(changed(Ok(())))
             }
+            Command::ClearSpan(command) => {
+                clear::apply(command, state, batch);
+                self.all_touched = true;
+                self.replica.raise_marks(state);
+                Ok(Work::answer(Answer::ClearSpan(pb::ClearSpanResponse::default())))
+            }
             Command::RaiseFormat(raise) => self.raise_format(raise, state),
             Command::RegisterNode(register)
                 if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
@@ -175,7 +181,7 @@ impl Machine {
         let node = self.replica.node.clone();
         let snapshot = node.engine.snapshot();
         let view = EngineView::new(&*snapshot, span).with_refusals(!self.refusals.is_empty());
-        let view = view.up_to(apply::last_key(body));
+        let view = view.up_to(apply::last_key(body)).with_deletes(&self.replica.deletes);
         let applied = apply::apply(body, &floors, &view)
             .map_err(|e| format!("entry {} of {}: {e}", entry.index, self.replica.range))?;
         let mut bytes = i128::from(state.bytes);
@@ -189,7 +195,7 @@ impl Machine {
         state.safe_point = floors.safe_point.0;
         state.txn_floor = floors.txn_floor.0;
         state.delete_watermark = floors.delete_watermark.0;
-        self.replica.raise_marks(state);
+        self.replica.note_changes(state, &applied.mutations);
         apply_mutations(&applied.mutations, batch);
         let mut work = Work::answer(applied.answer);
         work.mutations = applied.mutations;
@@ -283,10 +289,15 @@ impl Machine {
         let mut cut = left;
         cut.end = split.key.clone();
         cut.epoch = Some(epoch);
-        state.bytes /= 2;
+        let right_bytes = split.right_bytes.unwrap_or(state.bytes / 2);
+        state.bytes = split.right_bytes.map_or(right_bytes, |_| split.left_bytes);
         state.descriptor = Some(cut.clone());
-        let right_state =
-            pb::RangeState { descriptor: Some(right.clone()), apart: split.apart, ..state.clone() };
+        let right_state = pb::RangeState {
+            descriptor: Some(right.clone()),
+            apart: split.apart,
+            bytes: right_bytes,
+            ..state.clone()
+        };
         self.refusals.retain(|(key, _)| *key < split.key);
         let answer = pb::SplitResponse { left: Some(cut), right: Some(right) };
         let mut work = Work::answer(Answer::Split(answer));
@@ -319,7 +330,7 @@ impl Machine {
         };
         self.refusals.extend(taken.refusals.iter().cloned());
         self.all_touched = true;
-        self.replica.raise_marks(state);
+        self.replica.note_foreign_rows(state);
         let descriptor = state.descriptor.clone();
         let mut work = Work::answer(Answer::Merge(pb::MergeResponse { descriptor }));
         work.change = Some(Change::Merged(Box::new(taken)));

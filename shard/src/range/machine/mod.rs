@@ -354,7 +354,7 @@ impl RangeMachine for Machine {
         self.all_touched = false;
         self.count_refusals(state);
         let replica = self.replica.clone();
-        replica.raise_marks(state);
+        replica.note_foreign_rows(state);
         {
             let mut core = replica.core.lock();
             replica.adopt(&mut core, state);

@@ -37,6 +37,7 @@ pub(super) fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> b
         | Command::Freeze(_)
         | Command::Thaw(_)
         | Command::Merge(_)
+        | Command::ClearSpan(_)
         | Command::KeepApart(_) => true,
         Command::RaiseFloors(_)
         | Command::MetaReport(_)

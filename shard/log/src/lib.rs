@@ -5,6 +5,8 @@
 //! The log is also where a node keeps the metadata that must be durable before anything in the
 //! engine is (marks of rule S4, the clock's bound of rule T3, its identity).
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod batch;
 mod cache;
 mod check;

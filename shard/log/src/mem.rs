@@ -24,7 +24,6 @@ struct State {
     unsynced: Vec<LogOp>,
     synced: Content,
     /// What there was to be read after each sync.
-    #[cfg(test)]
     syncs: Option<Vec<Content>>,
 }
 
@@ -129,7 +128,6 @@ impl MemLog {
 
     /// What crashes would have left, one after each sync since the last call; none before the
     /// first.
-    #[cfg(test)]
     pub fn after_each_sync(&self) -> Vec<Self> {
         let syncs = self.state.lock().syncs.replace(Vec::new());
         let log = |synced: Content| {
@@ -149,11 +147,8 @@ impl MemLog {
             for op in std::mem::take(&mut state.unsynced) {
                 state.synced.apply(&op);
             }
-            #[cfg(test)]
-            {
-                let State { synced, syncs, .. } = &mut *state;
-                syncs.iter_mut().for_each(|syncs| syncs.push(synced.clone()));
-            }
+            let State { synced, syncs, .. } = &mut *state;
+            syncs.iter_mut().for_each(|syncs| syncs.push(synced.clone()));
         }
     }
 

@@ -158,7 +158,7 @@ fn a_failed_sync_ends_the_process_before_any_writer_takes_it_for_done() {
     std::os::unix::fs::symlink("/dev/null", first).expect("links");
     let name = "a_failed_sync_ends_the_process_before_any_writer_takes_it_for_done";
     let child = std::process::Command::new(std::env::current_exe().expect("a running program"))
-        .args(["--exact", &format!("log::store::tests::{name}"), "--nocapture"])
+        .args(["--exact", &format!("store::tests::{name}"), "--nocapture"])
         .env(CHILD, root.path())
         .output()
         .expect("it runs");

@@ -1,0 +1,292 @@
+//! Frees the storage of dropped tables and indexes (rule I3).
+//!
+//! A small span is deleted row by row at once. A larger one is recorded in the system keyspace,
+//! under its first key, with the end of the drop's barrier and its last bound. Every gateway asks
+//! the ranges to clear recorded spans, and deletes a record when all of them have done so.
+//!
+//! A gateway may die before it records a span, and earlier releases recorded none. So each gateway
+//! also searches the keys between the catalog's tables.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_kvclient::internal::{delete_all, write_all};
+use quorate_kvclient::sender::Outgoing;
+use quorate_kvclient::{Txn, runtime};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, TableDef};
+use quorate_planner::error::SqlError;
+use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_proto::{PARTS_FORMAT, Timestamp};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
+use quorate_txn::keys::{self, SystemClass, TABLE_TAG, prefix_end};
+
+use super::changer::SchemaChanger;
+use crate::config::CLEARS_AT_ONCE;
+
+/// A span with more bytes than this is cleared, however few rows it has.
+const DELETED_BYTES_MAX: usize = 1 << 20;
+
+/// The restores of the cluster, whose tables are not in the catalog yet.
+#[async_trait::async_trait]
+pub(crate) trait Restores: Sync {
+    /// The keys that they write.
+    async fn storage(&self) -> Result<Vec<Span>, SqlError>;
+}
+
+fn whole(prefix: Bytes) -> Span {
+    let end = prefix_end(&prefix);
+    Span::new(prefix, end)
+}
+
+fn record_key(span: &Span) -> Bytes {
+    keys::system_key(SystemClass::Garbage, &span.start)
+}
+
+fn decode_record((key, value): (Bytes, Bytes)) -> Result<(Span, Timestamp), SqlError> {
+    let (since, _) = value
+        .split_first_chunk()
+        .ok_or_else(|| SqlError::corrupt("the record of a dropped table is damaged"))?;
+    let start = key.slice(keys::system_prefix(SystemClass::Garbage).len()..);
+    Ok((Span::new(start, value.slice(since.len()..)), Timestamp(u64::from_be_bytes(*since))))
+}
+
+/// The keys that the catalog and running restores use, or may use later: the end of each span by
+/// its start.
+#[derive(Debug, Default)]
+struct Used(BTreeMap<Bytes, Bytes>);
+
+impl Used {
+    fn of(catalog: &CatalogSnapshot) -> Self {
+        let mut used = Self::default();
+        for table in catalog.tables() {
+            std::iter::once(&**table)
+                .chain(table.before.as_deref())
+                .for_each(|it| used.add_table(it));
+        }
+        for sequence in catalog.sequences() {
+            used.add(whole(keys::table_prefix(sequence.id.0)));
+        }
+        used
+    }
+
+    fn add_table(&mut self, table: &TableDef) {
+        for index in &table.indexes {
+            self.add(whole(table.index_prefix(index.id)));
+        }
+        let future = table.index_prefix(IndexId(table.next_index_id));
+        self.add(Span::new(future, prefix_end(&table.prefix())));
+    }
+
+    fn add(&mut self, mut span: Span) {
+        while let Some((start, end)) = self.last_met_by(&span) {
+            self.0.remove(&start);
+            span = Span::new(span.start.min(start), span.end.max(end));
+        }
+        self.0.insert(span.start, span.end);
+    }
+
+    /// The last used span that has a key of this one.
+    fn last_met_by(&self, span: &Span) -> Option<(Bytes, Bytes)> {
+        let mut below = self.0.range::<[u8], _>((Unbounded, Excluded(&span.end[..])));
+        let (start, end) = below.next_back().filter(|(_, end)| **end > span.start)?;
+        Some((start.clone(), end.clone()))
+    }
+
+    fn meets(&self, span: &Span) -> bool {
+        self.last_met_by(span).is_some()
+    }
+
+    /// The other keys of tables.
+    fn gaps(&self) -> Vec<Span> {
+        let all = whole(Bytes::from_static(&[TABLE_TAG]));
+        let starts = std::iter::once(&all.start).chain(self.0.values());
+        let gaps = starts.zip(self.0.keys().chain([&all.end]));
+        let gaps = gaps.map(|(start, end)| Span::new(start.clone(), end.clone()));
+        gaps.filter(|gap| !gap.is_empty()).collect()
+    }
+
+    /// The table or else the index around a row that is in a gap.
+    fn unused_around(&self, key: &[u8]) -> Option<Span> {
+        let (storage, index) = keys::table_and_index(key)?;
+        let table = whole(keys::table_prefix(storage));
+        Some(if self.meets(&table) { whole(keys::index_prefix(storage, index)) } else { table })
+    }
+}
+
+impl SchemaChanger {
+    /// Frees spans in the background, after the barrier of the change that dropped them. What a
+    /// failure leaves is found by the next search.
+    pub(super) fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
+        if garbage.is_empty() {
+            return;
+        }
+        let changer = self.clone();
+        runtime::spawn(async move {
+            for span in garbage {
+                if let Err(error) = changer.discard(span).await {
+                    return tracing::debug!(%error, "dropped storage is freed later");
+                }
+            }
+        });
+    }
+
+    async fn discard(&self, span: Span) -> Result<(), SqlError> {
+        // A recorded index keeps its id when its build fails, and may be built again.
+        if self.holds_much(&span).await?
+            && !Used::of(&*self.catalog.refresh().await?).meets(&span)
+            && self.cluster.has_format(PARTS_FORMAT).await?
+        {
+            let value = [&self.kv.clock().now().0.to_be_bytes(), &span.end[..]].concat();
+            write_all(&self.kv, vec![WriteOp::put(record_key(&span), value)]).await
+        } else {
+            delete_all(&self.kv, span.clone()).await?;
+            self.cluster.unsplit_all(&span.start, &span.end).await
+        }
+    }
+
+    /// Whether a span holds more than one small transaction would delete.
+    async fn holds_much(&self, span: &Span) -> Result<bool, SqlError> {
+        let (txn, rows_max) = (Txn::begin(self.kv.clone(), true), self.kv.large.limits().part_keys);
+        let (mut left, mut rows, mut bytes) = (Some(span.clone()), 0, 0);
+        while let Some(span) = left {
+            let request =
+                ScanRequest { rows_max: Some(rows_max as u64 + 1), ..ScanRequest::all(span) };
+            let page = txn.scan(request).await?;
+            rows += page.rows.len();
+            bytes += page.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+            if rows > rows_max || bytes > DELETED_BYTES_MAX {
+                return Ok(true);
+            }
+            left = page.resume;
+        }
+        Ok(false)
+    }
+
+    /// Clears the recorded spans that are due. With `searches` it also searches for other spans,
+    /// and returns whether the cluster's format has allowed that.
+    pub(crate) async fn collect_garbage(
+        &self,
+        restores: &dyn Restores,
+        searches: bool,
+    ) -> Result<bool, SqlError> {
+        self.clear_recorded(restores).await?;
+        if !searches || !self.cluster.has_format(PARTS_FORMAT).await? {
+            return Ok(false);
+        }
+        self.find_leaks(restores).await.map(|()| true)
+    }
+
+    /// The recorded spans, each with the time since which it is unused.
+    async fn recorded(&self) -> Result<Vec<(Span, Timestamp)>, SqlError> {
+        let (txn, mut records) = (Txn::begin(self.kv.clone(), true), Vec::new());
+        let mut left = Some(whole(keys::system_prefix(SystemClass::Garbage)));
+        while let Some(span) = left {
+            let page = txn.scan(ScanRequest::all(span)).await?;
+            records.extend(page.rows);
+            left = page.resume;
+        }
+        records.into_iter().map(decode_record).collect()
+    }
+
+    /// What is used now, and the version of its catalog. The markers are read first: a restore's
+    /// ids pass from its marker to the catalog.
+    async fn used(&self, restores: &dyn Restores) -> Result<(Used, u64), SqlError> {
+        let restored = restores.storage().await?;
+        let catalog = self.catalog.refresh().await?;
+        let mut used = Used::of(&catalog);
+        restored.into_iter().filter(|span| !span.is_empty()).for_each(|span| used.add(span));
+        Ok((used, catalog.version()))
+    }
+
+    /// Asks the ranges to clear each recorded span.
+    async fn clear_recorded(&self, restores: &dyn Restores) -> Result<(), SqlError> {
+        let records = self.recorded().await?;
+        if records.is_empty() {
+            return Ok(());
+        }
+        let (used, _) = self.used(restores).await?;
+        for (span, since) in records {
+            if used.meets(&span) {
+                tracing::error!(key = %keys::Pretty(&span.start), "storage in use was to be freed");
+            } else if self.clear(span.clone(), since).await? {
+                self.cluster.unsplit_all(&span.start, &span.end).await?;
+            } else {
+                continue;
+            }
+            write_all(&self.kv, vec![WriteOp::delete(record_key(&span))]).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether every range has cleared its share of the span.
+    async fn clear(&self, span: Span, since: Timestamp) -> Result<bool, SqlError> {
+        let sender = self.kv.sender();
+        let (mut left, mut is_clear) = (Some(span), true);
+        while let Some(span) = left {
+            let shares;
+            (shares, left) = self.kv.shares_of(span, false, CLEARS_AT_ONCE).await?;
+            let request = |Span { start, end }| {
+                let key = start.clone();
+                let clear = pb::ClearSpanRequest { start, end, unused_since: since.0 };
+                Outgoing { key, body: range_request::Body::ClearSpan(clear) }
+            };
+            let answers = sender.round(shares.into_iter().map(request).collect(), ATTEMPT_TIMEOUT);
+            let answers = answers.await;
+            let done = range_response::Body::ClearSpan(pb::ClearSpanResponse { is_clear: true });
+            let is_done = |answer: &Result<_, _>| answer.as_ref().is_ok_and(|it| *it == done);
+            is_clear &= answers.iter().all(is_done);
+            // Ranges of one table share their safe point, more or less.
+            if answers.iter().all(|answer| answer.is_ok() && !is_done(answer)) {
+                break;
+            }
+        }
+        Ok(is_clear)
+    }
+
+    /// Finds storage that has rows, and that neither the catalog nor a record names.
+    async fn find_leaks(&self, restores: &dyn Restores) -> Result<(), SqlError> {
+        let (mut known, _) = self.used(restores).await?;
+        self.recorded().await?.into_iter().for_each(|(span, _)| known.add(span));
+        let (mut gaps, mut found) = (known.gaps(), Vec::new());
+        while !gaps.is_empty() {
+            let some = gaps.split_off(gaps.len().saturating_sub(CLEARS_AT_ONCE));
+            let first_row =
+                |gap: &Span| ScanRequest { rows_max: Some(1), ..ScanRequest::all(gap.clone()) };
+            let txn = Arc::new(Txn::begin(self.kv.clone(), true));
+            for (gap, page) in
+                some.iter().zip(txn.scan_each(some.iter().map(first_row).collect()).await)
+            {
+                let page = page?;
+                // A block may use a sequence that is not in the catalog yet.
+                let row = page.rows.first().filter(|(key, _)| !is_sequence_value(key));
+                let Some(leak) = row.and_then(|(key, _)| known.unused_around(key)) else {
+                    gaps.extend(page.resume);
+                    continue;
+                };
+                gaps.extend(
+                    Some(Span::new(leak.end.clone(), gap.end.clone())).filter(|it| !it.is_empty()),
+                );
+                found.push(leak);
+            }
+        }
+        if found.is_empty() {
+            return Ok(());
+        }
+        // Storage that had a row and is not in a later catalog is never used again.
+        let (used, version) = self.used(restores).await?;
+        self.barrier.wait_for_all(version).await?;
+        for span in found.into_iter().filter(|span| !used.meets(span)) {
+            tracing::info!(key = %keys::Pretty(&span.start), "frees storage that no table uses");
+            self.discard(span).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_sequence_value(key: &[u8]) -> bool {
+    key.get(keys::table_prefix(0).len()..)
+        == Some(quorate_planner::catalog::sequences::VALUE_SUFFIX)
+}
