@@ -29,12 +29,18 @@ pub fn decode_range_state_key(key: &[u8]) -> Option<RangeId> {
     Some(RangeId(u64::from_be_bytes(id.try_into().ok()?)))
 }
 
-/// The mark of a cleared span that awaits its compaction. The value is the span's end.
-pub fn cleared_key(start: &[u8]) -> Vec<u8> {
-    [&[CLEARED], start].concat()
+/// The mark of a cleared span that awaits its compaction. The value is the span's end. The index
+/// of the range's log keeps a second mark from being removed with the first.
+pub fn cleared_key(start: &[u8], index: u64) -> Vec<u8> {
+    [&[CLEARED], start, &index.to_be_bytes()].concat()
 }
 
-/// The bounds `[lower, upper)` of these marks. The span's start follows `lower` in a key.
+/// The start of the span in the key of such a mark.
+pub fn cleared_start(key: &[u8]) -> &[u8] {
+    key.get(1..key.len().saturating_sub(size_of::<u64>())).unwrap_or_default()
+}
+
+/// The bounds `[lower, upper)` of these marks.
 pub fn cleared_bounds() -> ([u8; 1], [u8; 1]) {
     ([CLEARED], [CLEARED + 1])
 }

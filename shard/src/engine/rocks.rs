@@ -45,7 +45,7 @@ use super::{
 
 /// Default size of the block cache of a process.
 pub const CACHE_BYTES: usize = 64 << 20;
-/// A memtable of `latest` or `history` is flushed (with all others) at this size: small, so that
+/// A memtable of rows or locks is flushed (with all others) at this size: small, so that
 /// three nodes in one process stay small and the Raft log can be cut often.
 pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
 /// The memtable size of the families with little content.
@@ -354,8 +354,9 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
     table.set_format_version(5);
     let mut options = Options::default();
     let write_buffer = match cf {
-        Cf::Latest | Cf::History => config.write_buffer_bytes,
-        Cf::Locks | Cf::Txns | Cf::Local => config.write_buffer_bytes.min(SMALL_WRITE_BUFFER_BYTES),
+        // Locks hold whole rows, and a full memtable flushes all families.
+        Cf::Latest | Cf::History | Cf::Locks => config.write_buffer_bytes,
+        Cf::Txns | Cf::Local => config.write_buffer_bytes.min(SMALL_WRITE_BUFFER_BYTES),
     };
     options.set_write_buffer_size(write_buffer);
     options.set_max_write_buffer_number(3);

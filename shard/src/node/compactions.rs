@@ -51,7 +51,7 @@ fn compact_cleared(engine: &dyn Engine) -> Result<(), EngineError> {
         let mut marks = snapshot.iter(Cf::Local, &lower, &upper);
         marks.seek_first();
         marks.take_while(false, &mut |key, end| {
-            let start = Bytes::copy_from_slice(&key[lower.len()..]);
+            let start = Bytes::copy_from_slice(local::cleared_start(key));
             spans.push(KeySpan::new(start, Bytes::copy_from_slice(end)));
             unmarks.delete(Cf::Local, key);
             true

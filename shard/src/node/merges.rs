@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::config::{LONELY_AFTER, MERGE_AGAIN, MERGES_AT_ONCE, SETTLE_EVERY, STEP_TIMEOUT};
 use super::{Node, runtime};
+use crate::raft::LeaseState;
 use crate::range::config::MERGED_BYTES_MAX;
 use crate::range::{Cluster as _, META_RANGE, Replica, errors, version_of};
 
@@ -64,6 +65,10 @@ fn merged(left: &Neighbour, right: &Neighbour) -> pb::RangeMove {
         state: State::Running as i32,
         ..pb::RangeMove::default()
     }
+}
+
+fn has_leader(lease: &LeaseState) -> bool {
+    lease.leader || lease.leader_node.is_some()
 }
 
 /// For how long replicas have had no leader.
@@ -143,7 +148,7 @@ impl Node {
             let stopped = || replica.state().frozen.is_some();
             let settled = if replica.is_merging() && (replica.lead().is_ok() || stopped()) {
                 self.settle_merge(replica).await
-            } else if self.has_leader(replica.range) {
+            } else if has_leader(&replica.group.lease()) {
                 lonely.remove(&replica.range);
                 continue;
             } else if now >= *lonely.entry(replica.range).or_insert(now + LONELY_AFTER) {
@@ -165,8 +170,7 @@ impl Node {
     }
 
     pub(super) fn has_leader(&self, range: RangeId) -> bool {
-        let lease = self.raft.lease(range);
-        lease.is_some_and(|lease| lease.leader || lease.leader_node.is_some())
+        self.raft.lease(range).as_ref().is_some_and(has_leader)
     }
 
     /// A frozen range resumes if it will not be merged, and is removed if it was.

@@ -293,6 +293,7 @@ impl Worker {
             group.shared.let_in();
         }
         self.groups.insert(range, group);
+        self.awake.insert(range);
         self.dirty.insert(range);
         Ok(())
     }

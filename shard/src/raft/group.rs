@@ -56,6 +56,8 @@ pub(crate) struct Quiet {
     pub last_index: u64,
     pub led: bool,
     pub nodes: Vec<NodeId>,
+    /// The voters, which do not change while the group is quiet.
+    pub voters: [Vec<u64>; 2],
 }
 
 /// A received snapshot that Raft has taken but the driver has not installed.
@@ -299,15 +301,17 @@ impl Group {
         }
     }
 
-    fn voters(&self) -> [Vec<u64>; 2] {
+    pub fn voters(&self) -> [Vec<u64>; 2] {
         let conf = self.raw.raft.prs().conf().to_conf_state();
         [conf.voters, conf.voters_outgoing]
     }
 
     /// When the lease ends by what was answered, whether or not it is served under.
     fn lease_end(&self, now: Duration) -> Duration {
-        let [incoming, outgoing] = self.voters();
-        self.rounds.end(self.peer.0, [&incoming, &outgoing], now).unwrap_or_default()
+        let end = |[incoming, outgoing]: &[Vec<u64>; 2]| {
+            self.rounds.end(self.peer.0, [incoming, outgoing], now).unwrap_or_default()
+        };
+        self.quiet.as_ref().map_or_else(|| end(&self.voters()), |quiet| end(&quiet.voters))
     }
 
     /// Shows request tasks the current role and lease.

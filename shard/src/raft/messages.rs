@@ -172,6 +172,7 @@ impl Worker {
             Ok(mut group) => {
                 group.learn(&incoming.to);
                 self.groups.insert(range, group);
+                self.awake.insert(range);
                 true
             }
             Err(why) => {
@@ -461,7 +462,8 @@ impl Worker {
                 false => bucket.add_followed((range, term, last_index), now),
             }
         }
-        group.quiet = Some(Quiet { since: now, term, last_index, led, nodes });
+        let voters = group.voters();
+        group.quiet = Some(Quiet { since: now, term, last_index, led, nodes, voters });
         group.raw.mut_store().shrink();
         group.raw.raft.maybe_free_inflight_buffers();
         RaftMetrics::inc(&self.node.metrics.groups_quieted);
@@ -472,6 +474,7 @@ impl Worker {
     pub(super) fn wake(&mut self, range: RangeId, _now: Duration) {
         let Some(group) = self.groups.get_mut(&range) else { return };
         let Some(quiet) = group.quiet.take() else { return };
+        self.awake.insert(range);
         group.touch();
         for node in &quiet.nodes {
             let pair = self.pairs.entry(*node).or_default();

@@ -44,6 +44,8 @@ pub(crate) struct Worker {
     pub rng: StdRng,
     pub outbox: Outbox,
     pub dirty: BTreeSet<RangeId>,
+    /// The groups that are not quiet, and some that were not at the last tick.
+    pub awake: BTreeSet<RangeId>,
     /// Groups that have applied their own removal.
     pub doomed: BTreeSet<RangeId>,
     pub failed: Option<String>,
@@ -66,6 +68,7 @@ impl Worker {
             rng: StdRng::seed_from_u64(seed),
             outbox: Outbox::default(),
             dirty: BTreeSet::new(),
+            awake: BTreeSet::new(),
             doomed: BTreeSet::new(),
             failed: None,
             next_look: Duration::ZERO,
@@ -196,7 +199,9 @@ impl Worker {
         self.next_tick = now + TICK;
         self.ticks += 1;
         let mut held = Vec::new();
-        for (range, group) in self.groups.iter_mut().filter(|(_, group)| group.quiet.is_none()) {
+        self.awake.retain(|range| self.groups.get(range).is_some_and(|it| it.quiet.is_none()));
+        for range in &self.awake {
+            let Some(group) = self.groups.get_mut(range) else { continue };
             if !group.held.is_empty() {
                 held.push(*range);
             }

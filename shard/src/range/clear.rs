@@ -30,7 +30,7 @@ pub(super) fn apply(command: &pb::ClearSpanCommand, state: &mut pb::RangeState, 
     for cf in CLEARED {
         batch.delete_range(cf, &cf.bound(&command.start), &cf.bound(&command.end));
     }
-    batch.put(Cf::Local, &local::cleared_key(&command.start), &command.end);
+    batch.put(Cf::Local, &local::cleared_key(&command.start, state.applied_index), &command.end);
 }
 
 impl Replica {

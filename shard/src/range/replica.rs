@@ -434,7 +434,7 @@ pub struct Ranges {
     node: NodeId,
     raft: OnceLock<RaftHandle>,
     cluster: OnceLock<Weak<dyn Cluster>>,
-    replicas: RwLock<HashMap<RangeId, Arc<Replica>>>,
+    replicas: RwLock<BTreeMap<RangeId, Arc<Replica>>>,
     descriptors: RwLock<BTreeMap<RangeId, pb::RangeDescriptor>>,
     /// Rule T3: nothing is served above the persisted bound; 0 is no limit.
     clock_bound: AtomicU64,
@@ -496,9 +496,7 @@ impl Ranges {
 
     /// All replicas here, by range.
     pub fn replicas(&self) -> Vec<Arc<Replica>> {
-        let mut all: Vec<_> = self.replicas.read().values().cloned().collect();
-        all.sort_by_key(|replica| replica.range);
-        all
+        self.replicas.read().values().cloned().collect()
     }
 
     pub(crate) fn add(&self, replica: &Arc<Replica>) {
@@ -564,7 +562,8 @@ impl Ranges {
 impl Replica {
     /// Whether the replica leads with a valid lease now, and is not frozen.
     pub fn serves(&self) -> bool {
-        self.lead().is_ok() && !self.frozen.load(Ordering::SeqCst)
+        // The first test spares a follower the error of the second.
+        self.group.lease().leader && self.lead().is_ok() && !self.frozen.load(Ordering::SeqCst)
     }
 
     /// The rest of the cluster.

@@ -19,8 +19,9 @@ use futures::stream::FuturesUnordered;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::config::{PARTS_AT_ONCE, SETTLE_PAUSE_MAX};
 use quorate_txn::coordinator::{AbortReason, Outcome};
+use quorate_txn::keys::{SystemClass, system_prefix};
 use quorate_txn::state::{TxnMeta, Verdict};
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -161,6 +162,9 @@ impl Coordinator {
         let least = self.requests.prepare(first).await?;
         let least = least.max(self.prepare_rest(&mut parts, client).await?);
         let (requests, clock) = (&self.requests, self.requests.kv.clock());
+        if let Some(right) = self.lapsed_right() {
+            right.renew().await?;
+        }
         let above = requests.seal().await?.max(least);
         while let wait = clock.wait_until_passed(above)
             && !wait.is_zero()
@@ -170,7 +174,13 @@ impl Coordinator {
         let ts = clock.now();
         // A barrier that ends without this gateway ends after this check, so its readers meet a
         // sealed record.
-        if let Some(right) = self.right.as_ref().filter(|right| !right.is_valid()) {
+        if let Some(right) = self.lapsed_right() {
+            // A renewal reads the catalog, and would wait for this transaction's sealed part.
+            let catalog = system_prefix(SystemClass::Catalog);
+            if requests.first_keys.lock().iter().any(|key| key.starts_with(&catalog)) {
+                let message = "the catalog could not be read in time while the change committed";
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message).into());
+            }
             right.renew().await?;
         }
         errors::check_own_clock(clock)?;
@@ -179,6 +189,10 @@ impl Coordinator {
         }
         requests.check(parts.into_checks(), ts).await?;
         Ok(ts)
+    }
+
+    fn lapsed_right(&self) -> Option<&Arc<dyn ReadRight>> {
+        self.right.as_ref().filter(|right| !right.is_valid())
     }
 
     async fn prepare_rest(

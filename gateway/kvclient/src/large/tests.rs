@@ -155,3 +155,37 @@ async fn a_scan_with_a_limit_reads_only_that_much_of_the_buffer() {
     }
     assert_eq!(pages, ["ab", "ce", "g", "np", "r"]);
 }
+
+/// A right that lapses at the seal. Its renewal never ends, like one that meets a sealed part.
+struct LapsesAtSeal(Arc<FakeNode>);
+
+impl std::fmt::Debug for LapsesAtSeal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LapsesAtSeal")
+    }
+}
+
+impl crate::snapshot::ReadRight for LapsesAtSeal {
+    fn is_valid(&self) -> bool {
+        count(&self.0, "seal") == 0
+    }
+
+    fn renew(&self) -> futures::future::BoxFuture<'_, SqlResult<()>> {
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test]
+async fn a_sealed_schema_change_does_not_wait_for_its_own_part() {
+    use quorate_txn::keys::{SystemClass, system_key};
+    let (node, kv) = small_limits();
+    let txn = Txn::begin(kv.clone(), true);
+    for key in KEYS.map(Bytes::from).into_iter().chain([system_key(SystemClass::Catalog, b"t")]) {
+        txn.write(WriteOp::put(key, "new")).unwrap();
+    }
+    let mut intent = txn.intent().unwrap();
+    intent.right = Some(Arc::new(LapsesAtSeal(node.clone())));
+    let commit = crate::runtime::within(std::time::Duration::from_secs(60), kv.commit(intent));
+    let error = commit.await.expect("it ends").unwrap_err();
+    assert_eq!((error.sqlstate.to_string(), node.locks()), (String::from("40001"), 0));
+}
