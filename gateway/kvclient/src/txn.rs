@@ -104,6 +104,8 @@ pub(super) struct Own {
     buffer_bytes_max: usize,
     /// The commit looks for duplicates of new keys, even of those that later statements add.
     defers_duplicates: bool,
+    /// How many new unique keys the statements have asked for.
+    added_keys: usize,
     charge: Charge,
 }
 
@@ -144,6 +146,7 @@ impl Txn {
         let snapshot = Snapshot::now(kv.clock(), kv.sender().connector().own());
         let begun = kv.clock().physical();
         let own = Own {
+            added_keys: 0,
             isolation,
             locking: explicit,
             in_block: explicit,

@@ -253,3 +253,21 @@ async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
         .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_load_without_key_locks_still_finds_every_duplicate() {
+    let _permit = permit::exclusive().await;
+    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let (loader, other) = (connect(&cluster.url(0)).await, connect(&cluster.url(0)).await);
+    let load = |rows: &str| format!("INSERT INTO t SELECT generate_series({rows})");
+    run(&loader, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (30500)").await;
+    run(&loader, &format!("BEGIN; {}; SAVEPOINT loaded", load("1, 20000"))).await;
+    for taken in ["19999, 21000", "30000, 31000"] {
+        assert_eq!(refusal(&loader, &load(taken)).await, "23505");
+        run(&loader, "ROLLBACK TO loaded").await;
+    }
+    run(&loader, &load("40000, 41000")).await;
+    run(&other, "INSERT INTO t VALUES (40500)").await;
+    assert_eq!(refusal(&loader, "COMMIT").await, "23505");
+    assert_eq!(count(&other, "t").await, 2);
+}

@@ -1,21 +1,59 @@
 //! Locks the unique keys that a statement adds or references, and learns in the same call whether
 //! they have a row (rule W1 in docs/protocol.md).
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_catalog::kv::{Addition, KvTxn as _, LockStrength, RowLock};
+use quorate_catalog::kv::{Addition, KvTxn as _, LockStrength, RowLock, ScanRequest, Span};
 use quorate_proto::{Timestamp, pb};
 use quorate_syntax::locking::IsolationLevel;
+use quorate_txn::keys::{next_key, table_and_index};
 use quorate_types::error::SqlResult;
 
 use super::Txn;
 use crate::costs::add_micros;
 use crate::errors;
 use crate::locks::{Locked, Seen, Wanted};
+use crate::pages::{Past, progress};
+
+/// A transaction that has added so many unique keys is a load.
+const LOAD_KEYS: usize = 16_384;
+/// The least keys of a request for which a load looks for an empty span.
+const LOAD_BATCH_KEYS: usize = 128;
 
 impl Txn {
+    /// Counts keys that a statement adds, and returns whether they are a batch of a load.
+    fn is_large(&self, keys: &[Bytes]) -> bool {
+        let added = &mut self.own.lock().added_keys;
+        *added += keys.len();
+        *added > LOAD_KEYS && keys.len() >= LOAD_BATCH_KEYS
+    }
+
+    /// Whether no stored row lies between the least and the greatest of these keys in any index.
+    /// Such keys are not worth a lock and a look-up each.
+    async fn are_apart(&self, keys: &[Bytes]) -> SqlResult<bool> {
+        let mut bounds = BTreeMap::new();
+        for key in keys {
+            let (least, greatest) = bounds.entry(table_and_index(key)).or_insert((key, key));
+            (*least, *greatest) = (key.min(least), key.max(greatest));
+        }
+        for (least, greatest) in bounds.into_values() {
+            let mut left = Some(Span::new(least.clone(), next_key(greatest)));
+            while let Some(span) = left {
+                let first = ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) };
+                match self.stored_page(&first, Bytes::new(), Past::default()).await? {
+                    Some((page, clipped, _)) if page.rows.is_empty() => {
+                        left = progress(&first, &clipped, &page).1;
+                    }
+                    _ => return Ok(false),
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// Makes a lock request, and returns its result with the time that it took.
     pub(super) async fn lock_for(
         &self,
@@ -59,6 +97,13 @@ impl Txn {
         addition: Addition,
     ) -> SqlResult<Vec<Option<Bytes>>> {
         self.snapshot.may_be_read().await?;
+        if addition == Addition::Insert
+            && self.is_large(&keys)
+            && Box::pin(self.are_apart(&keys)).await?
+        {
+            // The commit tests these keys.
+            return self.written(|it| keys.iter().map(|key| Ok(it.get(key)?.flatten())).collect());
+        }
         let (stored, read_at) = (self.unwritten(&keys)?, self.read_ts());
         let how = RowLock::of_write(LockStrength::Update);
         let (locked, waited) =

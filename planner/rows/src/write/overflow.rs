@@ -7,9 +7,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use quorate_catalog::kv::{KvTxn, LockStrength, RowLock, ScanRequest, Span, WriteOp};
+use quorate_catalog::kv::{LockStrength, RowLock, WriteOp};
 use quorate_spill::RunWriter;
-use quorate_txn::keys::{next_key, table_and_index};
 use quorate_types::error::SqlResult;
 
 use super::entries::KEY_BYTES;
@@ -22,8 +21,6 @@ const MEMORY_BYTES: usize = 16 << 20;
 const CHARGE_BYTES: usize = 64 << 10;
 /// The keys that are read back before other tasks get a turn.
 const KEYS_AT_ONCE: usize = 4_096;
-/// So many new keys without a row between them count as a load.
-const LOAD_KEYS_MIN: usize = 256;
 
 // Each mark stands for the set of that name in `Pending` or `Writes`.
 const CHANGED: u8 = 1;
@@ -45,20 +42,6 @@ fn decode(mut records: Bytes) -> (u8, Option<Bytes>) {
         last = (marks & PUT != 0).then_some(value).or(last);
     }
     (all, last)
-}
-
-/// Whether any key from the first to the last of some sorted keys has a row.
-async fn has_row_among(keys: &[Bytes], txn: &dyn KvTxn) -> SqlResult<bool> {
-    let bounds = keys.first().zip(keys.last());
-    let mut left = bounds.map(|(first, last)| Span::new(first.clone(), next_key(last)));
-    while let Some(span) = left {
-        let page = txn.scan(ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) }).await?;
-        if !page.rows.is_empty() {
-            return Ok(true);
-        }
-        left = page.resume;
-    }
-    Ok(false)
 }
 
 async fn let_others_run() {
@@ -167,12 +150,7 @@ impl Pending {
             if !removed.is_empty() {
                 run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
             }
-            for same in new.chunk_by(|a, b| table_and_index(a) == table_and_index(b)) {
-                // A load into empty storage locks no single keys. Its commit tests them again.
-                if same.len() < LOAD_KEYS_MIN || has_row_among(same, &*run.txn).await? {
-                    check_absent(same, &*run.txn, &run.catalog).await?;
-                }
-            }
+            check_absent(&new, &*run.txn, &run.catalog).await?;
             let_others_run().await;
         }
         for (number, entry) in self.spilled.entries(&[], None, false).enumerate() {
