@@ -42,16 +42,15 @@ impl Bank {
         runtime::pause(2 * OFFSET_MAX + Duration::from_millis(1)).await;
         let (now, _) = client.texts("SELECT now()::text").await?;
         let past = format!("BEGIN AS OF SYSTEM TIME '{}'", now[0][0]);
-        let count = async |mut client: Client| {
-            client.query(&past).await?;
-            client.texts(&format!("SELECT count(*)::text FROM {name}")).await.map(|(rows, _)| rows)
-        };
-        let before = count(connect(rng)?).await?;
+        // A historical transaction takes no table lock, and keeps its catalog.
+        let (mut reader, count) = (connect(rng)?, format!("SELECT count(*)::text FROM {name}"));
+        reader.query(&past).await?;
+        let (before, _) = reader.texts(&count).await?;
         client.query(&format!("DROP TABLE {name}")).await?;
         for _ in 0..2 {
             self.pause(rng.random_range(0..PAUSE_MAX_MS)).await;
             connect(rng)?.collect_garbage().await?;
-            let after = count(connect(rng)?).await?;
+            let (after, _) = reader.texts(&count).await?;
             if after != before {
                 self.trace()
                     .violation(format_args!("{past}: {name} had {before:?}, has {after:?}"));

@@ -26,6 +26,7 @@ mod drops;
 mod families;
 pub mod faults;
 pub mod lists;
+mod loads;
 pub mod machine;
 pub mod migrations;
 pub mod net;

@@ -78,9 +78,18 @@ impl Setup {
         if self.seed % 3 == 2 { tiny } else { Limits::default() }
     }
 
-    /// Whether tables are dropped and cleared. These seeds have the small limits.
-    fn has_drops(&self) -> bool {
-        self.seed % 6 == 5
+    /// Some seeds with the small limits also load indexes beside a writer, or drop tables.
+    async fn start_bulk_work(
+        &self,
+        bank: &Arc<Bank>,
+        rng: &mut StdRng,
+    ) -> Option<tokio::task::JoinHandle<()>> {
+        if self.seed % 30 == 23 {
+            // Few builds come to their end under faults, so the first ones precede the faults.
+            bank.clone().load_indexes(0..2, rng.random()).await;
+            return Some(runtime::spawn(bank.clone().load_indexes(2..u32::MAX, rng.random())));
+        }
+        (self.seed % 6 == 5).then(|| runtime::spawn(bank.clone().drop_on(rng.random())))
     }
 
     /// Whether migrations run: in one of five seeds, and in the healthy ones.
@@ -320,7 +329,7 @@ async fn work(
         let splits = setup.is_healthy().then(|| workload.clone().split(rng.random()));
         tasks.extend(splits.map(runtime::spawn));
     }
-    tasks.extend(setup.has_drops().then(|| runtime::spawn(bank.clone().drop_on(rng.random()))));
+    tasks.extend(setup.start_bulk_work(bank, rng).await);
     if setup.has_migrations() {
         tasks.extend(start_migrations(setup, rng, &machines[0], (bank, trace)).await?);
     }

@@ -204,14 +204,18 @@ async fn dropped_tables_and_old_versions_give_their_disk_back_after_a_restart() 
     let size = "(SELECT) s WHERE pg_table_size('dropped') BETWEEN 4000000 AND 4400000";
     wait_until_async("the size is known", PATIENCE, async || count(&client, size).await == 1).await;
     let now: String = client.query_one("SELECT now()::text", &[]).await.expect("a time").get(0);
+    let reader = connect(&cluster.url(0)).await;
+    run(&reader, &format!("BEGIN AS OF SYSTEM TIME '{now}'")).await;
+    assert_eq!(count(&reader, "kept").await, 2000);
     run(&client, "DROP TABLE dropped; TRUNCATE emptied; UPDATE updated SET v = ''").await;
-    assert_eq!(count(&client, &format!("dropped AS OF SYSTEM TIME '{now}'")).await, 2000);
+    assert_eq!(count(&reader, "dropped").await, 2000);
+    run(&reader, "COMMIT").await;
 
+    // A node that stops writes its rows to files.
     assert!(cluster.terminate(0).success());
-    cluster.restart(0);
     let folder = cluster.data_dir(0);
-    wait_until_async("the rows are in files", PATIENCE, async || stored_bytes(&folder) > 8 << 20)
-        .await;
+    assert!(stored_bytes(&folder) > 8 << 20);
+    cluster.restart(0);
     let limit = 2 * PATIENCE;
     wait_until_async("the disk is back", limit, async || stored_bytes(&folder) < 4_600_000).await;
     let client = connect(&cluster.url(0)).await;
@@ -245,10 +249,10 @@ async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
         let rows = second.query(&query, &[]).await.expect("the rows");
         assert_eq!(Vec::from_iter(rows.iter().map(|row| row.get::<_, i32>(0))), expected);
         // A leader that moves costs another round.
-        wait_until_async("150 ranges take 7 rounds", PATIENCE, async || {
+        wait_until_async("150 ranges take 6 rounds", PATIENCE, async || {
             let plan =
                 second.query(&format!("EXPLAIN ANALYZE {query}"), &[]).await.expect("a plan");
-            plan.iter().any(|line| line.get::<_, &str>(0).contains("ranges=150, rpc_rounds=7,"))
+            plan.iter().any(|line| line.get::<_, &str>(0).contains("ranges=150, rpc_rounds=6,"))
         })
         .await;
     }

@@ -1,0 +1,68 @@
+//! Builds indexes of tables that a writer changes all the while (rule I2). Afterwards each row has
+//! exactly one entry.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use super::bank::{Bank, STUCK_AFTER};
+use super::client::{Client, Failed};
+use super::runtime;
+
+const ROWS: i64 = 30;
+/// The indexed column has values below this.
+const VALUES: u32 = 40;
+/// The pause between two tables.
+const PAUSE_MS: u64 = 200;
+
+impl Bank {
+    /// Indexes these tables, one after the other, until the bank stops.
+    pub async fn load_indexes(self: Arc<Self>, tables: Range<u32>, seed: u64) {
+        let mut rng = StdRng::seed_from_u64(seed);
+        for table in tables.take_while(|_| !self.stopped()) {
+            let name = format!("loaded_{table}");
+            match runtime::within(STUCK_AFTER, self.load_index(&name, &mut rng)).await {
+                Some(Ok(())) => self.trace().event(format_args!("{name} has its index")),
+                Some(Err(why)) => self.trace().event(format_args!("{name}: {why}")),
+                None => self.trace().event(format_args!("{name} takes long")),
+            }
+            self.pause(PAUSE_MS).await;
+        }
+    }
+
+    async fn load_index(&self, name: &str, rng: &mut StdRng) -> Result<(), Failed> {
+        let mut connect = || Client::connect(&self.up_from(rng.random()).ok_or(Failed::Broken)?);
+        let (mut builder, mut writer) = (connect()?, connect()?);
+        builder.query(&format!("CREATE TABLE {name} (id int PRIMARY KEY, n int)")).await?;
+        builder.query(&format!("INSERT INTO {name} SELECT generate_series(1, {ROWS}), 0")).await?;
+        let is_over = AtomicBool::new(false);
+        let build = async {
+            let built = builder.query(&format!("CREATE INDEX ON {name} (n)")).await;
+            is_over.store(true, Ordering::SeqCst);
+            built
+        };
+        let write = async {
+            while !is_over.load(Ordering::SeqCst) {
+                let (id, n) = (rng.random_range(1..=ROWS), rng.random_range(0..VALUES));
+                // The index must agree with the rows whatever became of this write.
+                let _ = writer.query(&format!("UPDATE {name} SET n = {n} WHERE id = {id}")).await;
+                runtime::pause(Duration::from_millis(5)).await;
+            }
+        };
+        futures::future::join(build, write).await.0?;
+        // Each look-up of a value reads the index alone.
+        let entries = format!(
+            "SELECT count(*) FROM generate_series(0, {VALUES}) g, \
+             LATERAL (SELECT id FROM {name} WHERE n = g LIMIT 1000) i"
+        );
+        let found = builder.query(&entries).await?;
+        if found != [[Some(ROWS)]] {
+            self.trace().violation(format_args!("{name} has {ROWS} rows, its index {found:?}"));
+        }
+        Ok(())
+    }
+}
