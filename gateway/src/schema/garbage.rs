@@ -134,7 +134,8 @@ impl SchemaChanger {
     }
 
     async fn discard(&self, span: Span) -> Result<(), SqlError> {
-        // A recorded index keeps its id when its build fails, and may be built again.
+        // An index that the catalog keeps after its build has failed may be built again under the
+        // same id, so its span must not be cleared later.
         if self.holds_much(&span).await?
             && !Used::of(&*self.catalog.refresh().await?).meets(&span)
             && self.cluster.has_format(PARTS_FORMAT).await?
@@ -238,7 +239,7 @@ impl SchemaChanger {
             let done = range_response::Body::ClearSpan(pb::ClearSpanResponse { is_clear: true });
             let is_done = |answer: &Result<_, _>| answer.as_ref().is_ok_and(|it| *it == done);
             is_clear &= answers.iter().all(is_done);
-            // Ranges of one table share their safe point, more or less.
+            // If it is too early for all of these ranges, the others can wait for the next round.
             if answers.iter().all(|answer| answer.is_ok() && !is_done(answer)) {
                 break;
             }

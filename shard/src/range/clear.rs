@@ -74,7 +74,7 @@ impl Replica {
 
     /// Whether a span may hold locks, and whether it holds versions.
     fn contents(&self, term: u64, span: &KeySpan) -> Result<(bool, bool), pb::RangeError> {
-        // A part is stored under its first key, which may lie below the span.
+        // A part is stored under its first key alone, so any part of the range counts.
         let has_parts = self.leader(&mut self.core.lock(), term)?.has_parts();
         let snapshot = self.node.engine.snapshot();
         let has =

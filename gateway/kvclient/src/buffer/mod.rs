@@ -218,7 +218,7 @@ impl WriteBuffer {
     pub fn view(&mut self) -> View {
         self.command.0 += 1;
         let view = Arc::new(self.command);
-        self.views.retain(|own| own.strong_count() > 0);
+        self.views.retain(|view| view.strong_count() > 0);
         self.views.push(Arc::downgrade(&view));
         View(view)
     }

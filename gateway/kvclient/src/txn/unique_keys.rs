@@ -25,7 +25,7 @@ const LOAD_BATCH_KEYS: usize = 128;
 
 impl Txn {
     /// Counts keys that a statement adds, and returns whether they are a batch of a load.
-    fn is_large(&self, keys: &[Bytes]) -> bool {
+    fn count_as_load(&self, keys: &[Bytes]) -> bool {
         let added = &mut self.own.lock().added_keys;
         *added += keys.len();
         *added > LOAD_KEYS && keys.len() >= LOAD_BATCH_KEYS
@@ -33,7 +33,7 @@ impl Txn {
 
     /// Whether no stored row lies between the least and the greatest of these keys in any index.
     /// Such keys are not worth a lock and a look-up each.
-    async fn are_apart(&self, keys: &[Bytes]) -> SqlResult<bool> {
+    async fn fall_into_empty_spans(&self, keys: &[Bytes]) -> SqlResult<bool> {
         let mut bounds = BTreeMap::new();
         for key in keys {
             let (least, greatest) = bounds.entry(table_and_index(key)).or_insert((key, key));
@@ -98,8 +98,8 @@ impl Txn {
     ) -> SqlResult<Vec<Option<Bytes>>> {
         self.snapshot.may_be_read().await?;
         if addition == Addition::Insert
-            && self.is_large(&keys)
-            && Box::pin(self.are_apart(&keys)).await?
+            && self.count_as_load(&keys)
+            && Box::pin(self.fall_into_empty_spans(&keys)).await?
         {
             // The commit tests these keys.
             return self.written(|it| keys.iter().map(|key| Ok(it.get(key)?.flatten())).collect());
