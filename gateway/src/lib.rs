@@ -290,7 +290,10 @@ impl Gateway {
         self.check_clock()?;
         txn.check_clock()?;
         if self.kv.large.is_large(&intent) {
-            Box::pin(self.cluster.learn_parts_format(intent.bytes)).await?;
+            let has_parts = Box::pin(self.cluster.learn_parts_format(intent.bytes)).await?;
+            if !has_parts && intent.bytes > large::ENTRY_BYTES_MAX {
+                intent = Box::pin(txn.commit_ahead(intent)).await?;
+            }
             intent.right = Some(Arc::new(pin.right()));
         }
         if !self.catalog.is_fresh() {

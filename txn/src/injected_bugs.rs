@@ -119,6 +119,12 @@ pub enum Bug {
     DropsUnreported,
     /// B2: writers meet the lock of a part only at its first key.
     PartsOverlooked,
+    /// B3: a rollback does not undo the writes that are on disk.
+    SpilledWritesKept,
+    /// I1: the rows of a rewrite are not tested for duplicate keys.
+    LoadUntested,
+    /// D3: a unique index is not compared with its rows.
+    EntriesUncounted,
     /// B4: readers can push a transaction that is sealed.
     SealUnheeded,
     /// I2: an index keeps the entries of rows that changed while it was loaded.
@@ -137,11 +143,11 @@ pub enum Bug {
     RetriedAfterSending,
 }
 
-const _: () = assert!((Bug::RetriedAfterSending as u8) < 64, "each has a bit");
+const _: () = assert!((Bug::RetriedAfterSending as u8) < 128, "each has a bit");
 
 #[cfg(feature = "injected-bugs")]
 thread_local! {
-    static MADE: Cell<u64> = const { Cell::new(0) };
+    static MADE: Cell<u128> = const { Cell::new(0) };
 }
 
 impl Bug {

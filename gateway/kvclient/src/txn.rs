@@ -102,14 +102,20 @@ pub(super) struct Own {
     reader: Option<Reader>,
     /// The memory at which the buffer spills.
     buffer_bytes_max: usize,
-    /// The commit looks for duplicates of new keys, even of those that later statements add.
-    defers_duplicates: bool,
+    /// The storages that the transaction has copied in order to commit ahead.
+    pub(super) replaced: Vec<u64>,
     /// How many new unique keys the statements have asked for.
     added_keys: usize,
     charge: Charge,
 }
 
 impl Own {
+    /// The approximate size of all writes and checks.
+    fn bytes(&self) -> usize {
+        let spilled = usize::try_from(self.buffer.spilled_bytes()).unwrap_or(usize::MAX);
+        spilled.saturating_add(self.buffer.bytes() + self.locked.bytes())
+    }
+
     /// Charges the memory of the current state plus `more` bytes.
     fn charge(&mut self, more: usize) -> Result<(), SqlError> {
         self.charge.set(self.buffer.bytes() + self.locked.bytes() + more)
@@ -160,7 +166,7 @@ impl Txn {
             right: None,
             reader: None,
             buffer_bytes_max: kv.large.limits().buffer_bytes,
-            defers_duplicates: false,
+            replaced: Vec::new(),
             charge: Ledger::shared().charge(),
         };
         Self {
@@ -324,12 +330,6 @@ impl Txn {
         }
     }
 
-    /// Leaves the search for stored duplicates of new keys to the commit, unless the transaction
-    /// is a block. Its one statement then saves a read for each row.
-    pub fn defer_duplicates(&self) {
-        self.own.lock().defers_duplicates = true;
-    }
-
     /// Locks a key that was not read.
     ///
     /// # Errors
@@ -462,6 +462,11 @@ impl Txn {
         !self.own.lock().buffer.is_empty()
     }
 
+    /// The approximate size of the commit.
+    pub fn written_bytes(&self) -> usize {
+        self.own.lock().bytes()
+    }
+
     /// The input of the commit; `None` if nothing was written. Rows that were only locked or read
     /// then need no check, because a read-only transaction serializes at its snapshot.
     pub fn intent(&self) -> Option<Intent> {
@@ -473,13 +478,12 @@ impl Txn {
             let times = self.snapshot.times.lock();
             checks.extend(times.checks());
         }
-        let spilled_bytes = usize::try_from(own.buffer.spilled_bytes()).unwrap_or(usize::MAX);
         Some(Intent {
             id: self.id,
             anchor,
             writes: own.buffer.to_writes(),
             spilled: own.buffer.spilled_writes(),
-            bytes: spilled_bytes.saturating_add(own.buffer.bytes() + own.locked.bytes()),
+            bytes: own.bytes(),
             checks,
             start: None,
             lock_owner: self.locks.owner(),

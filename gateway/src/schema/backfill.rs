@@ -16,6 +16,7 @@ use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
 use quorate_planner::types::FormatSettings;
+use quorate_txn::injected_bugs::Bug;
 
 use super::catalog::CatalogStore;
 use super::online_fill::OnlineFill;
@@ -190,7 +191,8 @@ impl Backfiller {
                 txn.scan(ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) }).await?;
             left = page.resume;
             jobs::step(page.rows.len()).await?;
-            for entry in source.entries(&page.rows, txn).await? {
+            for mut entry in source.entries(&page.rows, txn).await? {
+                entry.must_be_absent &= !Bug::LoadUntested.is_injected();
                 writer.write(entry).map_err(cannot_be_unique)?;
             }
             if left.is_some() && is_one_commit.is_none() {

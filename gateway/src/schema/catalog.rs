@@ -48,7 +48,7 @@ pub struct Placement {
 /// * A pin whose commit has begun is open until no copy of that commit can be admitted.
 pub struct CatalogStore {
     pub(super) kv: Arc<KvClient>,
-    gc_window: Duration,
+    pub(super) gc_window: Duration,
     /// The same copy as in `pins`, for readers that need no pin.
     current: RwLock<Committed>,
     pub(super) pins: Mutex<PinTable>,

@@ -15,14 +15,16 @@ use bytes::Bytes;
 use quorate_kvclient::internal::{delete_all, write_all};
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::{Txn, runtime};
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, TableDef};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, TableDef, version_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_proto::{PARTS_FORMAT, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, SystemClass, TABLE_TAG, prefix_end};
 
+use super::block_commit::take_turn;
 use super::changer::SchemaChanger;
 use crate::config::CLEARS_AT_ONCE;
 
@@ -204,7 +206,10 @@ impl SchemaChanger {
 
     /// Asks the ranges to clear each recorded span.
     async fn clear_recorded(&self, restores: &dyn Restores) -> Result<(), SqlError> {
-        let records = self.recorded().await?;
+        let (mut records, now) = (self.recorded().await?, self.kv.clock().now());
+        // The ranges decide. This only saves asking them during the GC window.
+        let is_due = |since: Timestamp| since.bound_after(self.catalog.gc_window) <= now;
+        records.retain(|(_, since)| is_due(*since) || Bug::ClearedUnderReaders.is_injected());
         if records.is_empty() {
             return Ok(());
         }
@@ -247,6 +252,15 @@ impl SchemaChanger {
         Ok(is_clear)
     }
 
+    /// Writes the catalog's version again. A block that has committed rows ahead (rule I1) has read
+    /// the version before that, so it has now committed or never will.
+    async fn end_commits_ahead(&self) -> Result<(), SqlError> {
+        let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
+        let version = txn.get(vec![version_key()]).await?.pop().flatten();
+        txn.write(WriteOp { key: version_key(), value: version, must_be_absent: false })?;
+        txn.commit_writes().await
+    }
+
     /// Finds storage that has rows, and that neither the catalog nor a record names.
     async fn find_leaks(&self, restores: &dyn Restores) -> Result<(), SqlError> {
         let (mut known, _) = self.used(restores).await?;
@@ -276,6 +290,7 @@ impl SchemaChanger {
         if found.is_empty() {
             return Ok(());
         }
+        self.end_commits_ahead().await?;
         // Storage that had a row and is not in a later catalog is never used again.
         let (used, version) = self.used(restores).await?;
         self.barrier.wait_for_all(version).await?;

@@ -69,8 +69,9 @@ impl SchemaChanger {
             fill.repair(snapshot.read_ts(), Repair::RemoveStale(&snapshot)).await?;
         }
         self.advance(work, locker).await?;
-        let changed = fill.repair(snapshot.read_ts(), Repair::AddMissing).await?;
-        match changed == 0 || fill.is_complete().await? {
+        fill.repair(snapshot.read_ts(), Repair::AddMissing).await?;
+        // A duplicate that one transaction has inserted and deleted is not among the changes.
+        match fill.is_complete().await? {
             true => Ok(()),
             false => fill.fill_all().await,
         }

@@ -15,6 +15,7 @@ use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, S
 use quorate_planner::plan::Planner;
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_proto::Timestamp;
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::prefix_end;
 
 use super::backfill::rows_of;
@@ -180,7 +181,7 @@ impl OnlineFill {
     /// Whether each row has its entry (rule D3). In a unique index, the writer of a duplicate may
     /// have removed or replaced the entry of another row. No entry is stale, so counting suffices.
     pub async fn is_complete(&self) -> SqlResult<bool> {
-        if !self.index.unique {
+        if !self.index.unique || Bug::EntriesUncounted.is_injected() {
             return Ok(true);
         }
         jobs::phase("validating");

@@ -42,6 +42,9 @@ impl DdlOp {
             DdlOp::Advance(work) => alter_work::advance(catalog, *work, &mut change)?,
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
             DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,
+            DdlOp::Rewrite(table) => {
+                alter_work::rewrite(catalog, *table, ObjectId(ids()), &mut change)?;
+            }
             DdlOp::Load(work) => alter_work::load(catalog, *work, &mut change)?,
             DdlOp::TakeBack(work) => alter_work::take_back(catalog, *work, &mut change)?,
             DdlOp::DropIndex { names, if_exists } => {

@@ -178,7 +178,7 @@ impl DdlOp {
             Self::CreateIndex(new) if new.is_new() => COPY_FORMAT,
             Self::CreateOf(new) if new.kind == RelationKind::Table => 1,
             Self::CreateOf(_) | Self::DropView { .. } => COPY_FORMAT,
-            Self::Hold(_) => COPY_FORMAT,
+            Self::Hold(_) | Self::Rewrite(_) => COPY_FORMAT,
             Self::Load(_) => quorate_proto::PARTS_FORMAT,
             Self::AlterTable { alterations, .. } if alterations.iter().any(Alteration::is_new) => {
                 COPY_FORMAT

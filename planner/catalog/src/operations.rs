@@ -293,6 +293,8 @@ pub enum DdlOp {
     /// Reserves the table for a transaction block that alters it: other writers are blocked until
     /// the block ends.
     Hold(ObjectId),
+    /// Copies a table unchanged to new storage.
+    Rewrite(ObjectId),
     /// Begins the bulk load of a new index, or begins it again (rule I2).
     Load(Work),
     /// `DROP INDEX`
@@ -463,7 +465,7 @@ impl DdlOp {
             DdlOp::Rebuild { .. } | DdlOp::Convert => "REINDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
-            DdlOp::Hold(_) => "ALTER TABLE",
+            DdlOp::Hold(_) | DdlOp::Rewrite(_) => "ALTER TABLE",
             DdlOp::AlterRelation { tag, .. } => tag,
             DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
             DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",

@@ -1,5 +1,5 @@
-//! Builds indexes of tables that a writer changes all the while (rule I2). Afterwards each row has
-//! exactly one entry.
+//! Fills tables through savepoints (rule B3), tries a rewrite with a duplicate key (I1), and builds
+//! indexes beside a writer (I2, D3). Afterwards each row is there, and has exactly one entry.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +25,9 @@ impl Bank {
         let mut rng = StdRng::seed_from_u64(seed);
         for table in tables.take_while(|_| !self.stopped()) {
             let name = format!("loaded_{table}");
-            match runtime::within(STUCK_AFTER, self.load_index(&name, &mut rng)).await {
+            match runtime::within(STUCK_AFTER, self.load_index(&name, table % 3 == 2, &mut rng))
+                .await
+            {
                 Some(Ok(())) => self.trace().event(format_args!("{name} has its index")),
                 Some(Err(why)) => self.trace().event(format_args!("{name}: {why}")),
                 None => self.trace().event(format_args!("{name} takes long")),
@@ -34,22 +36,55 @@ impl Bank {
         }
     }
 
-    async fn load_index(&self, name: &str, rng: &mut StdRng) -> Result<(), Failed> {
+    async fn fill(&self, name: &str, client: &mut Client) -> Result<(), Failed> {
+        let insert = |sign| {
+            format!("INSERT INTO {name} SELECT {sign}g, g FROM generate_series(1, {ROWS}) g")
+        };
+        let create = format!("CREATE TABLE {name} (id int PRIMARY KEY, n int)");
+        let (kept, undone) = (insert('+'), insert('-'));
+        for sql in [&create, "BEGIN", &kept, "SAVEPOINT s", &undone, "ROLLBACK TO s", "COMMIT"] {
+            client.query(sql).await?;
+        }
+        // The last row would get the key of the first, so this must fail.
+        let rewrite = format!("ALTER TABLE {name} ALTER id TYPE bigint USING id % ({ROWS} - 1)");
+        let _ = client.query(&rewrite).await;
+        let found = client.query(&format!("SELECT count(*) FROM {name}")).await?;
+        if found != [[Some(ROWS)]] {
+            self.trace().violation(format_args!("{name} got {ROWS} rows, and has {found:?}"));
+        }
+        Ok(())
+    }
+
+    async fn load_index(
+        &self,
+        name: &str,
+        is_unique: bool,
+        rng: &mut StdRng,
+    ) -> Result<(), Failed> {
         let mut connect = || Client::connect(&self.up_from(rng.random()).ok_or(Failed::Broken)?);
         let (mut builder, mut writer) = (connect()?, connect()?);
-        builder.query(&format!("CREATE TABLE {name} (id int PRIMARY KEY, n int)")).await?;
-        builder.query(&format!("INSERT INTO {name} SELECT generate_series(1, {ROWS}), 0")).await?;
+        self.fill(name, &mut builder).await?;
+        let kind = if is_unique { "UNIQUE" } else { "" };
         let is_over = AtomicBool::new(false);
         let build = async {
-            let built = builder.query(&format!("CREATE INDEX ON {name} (n)")).await;
+            let built = builder.query(&format!("CREATE {kind} INDEX ON {name} (n)")).await;
             is_over.store(true, Ordering::SeqCst);
             built
         };
         let write = async {
             while !is_over.load(Ordering::SeqCst) {
                 let (id, n) = (rng.random_range(1..=ROWS), rng.random_range(0..VALUES));
-                // The index must agree with the rows whatever became of this write.
-                let _ = writer.query(&format!("UPDATE {name} SET n = {n} WHERE id = {id}")).await;
+                // The index must agree with the rows whatever became of these writes.
+                if is_unique {
+                    let duplicate = format!("INSERT INTO {name} VALUES (0, {id})");
+                    let undo = format!("DELETE FROM {name} WHERE id = 0");
+                    for sql in ["BEGIN", &duplicate, &undo, "COMMIT"] {
+                        let _ = writer.query(sql).await;
+                    }
+                } else {
+                    let update = format!("UPDATE {name} SET n = {n} WHERE id = {id}");
+                    let _ = writer.query(&update).await;
+                }
                 runtime::pause(Duration::from_millis(5)).await;
             }
         };

@@ -86,8 +86,8 @@ impl Setup {
     ) -> Option<tokio::task::JoinHandle<()>> {
         if self.seed % 30 == 23 {
             // Few builds come to their end under faults, so the first ones precede the faults.
-            bank.clone().load_indexes(0..2, rng.random()).await;
-            return Some(runtime::spawn(bank.clone().load_indexes(2..u32::MAX, rng.random())));
+            bank.clone().load_indexes(0..3, rng.random()).await;
+            return Some(runtime::spawn(bank.clone().load_indexes(3..u32::MAX, rng.random())));
         }
         (self.seed % 6 == 5).then(|| runtime::spawn(bank.clone().drop_on(rng.random())))
     }

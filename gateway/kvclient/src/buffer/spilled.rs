@@ -11,6 +11,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use quorate_catalog::kv::{CommandId, Span};
 use quorate_proto::{Timestamp, pb};
 use quorate_spill::{Entries, RunWriter, Spill};
+use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::SqlResult;
 
 use super::{Buffered, Version};
@@ -83,7 +84,8 @@ impl Spilled {
     /// Undoes the writes of some commands. Returns whether these ids can no longer be used.
     pub fn undo(&mut self, commands: RangeInclusive<CommandId>) -> bool {
         let (first, last) = commands.into_inner();
-        let has_any = !self.files.is_empty() && self.newest >= first;
+        let has_any =
+            !self.files.is_empty() && self.newest >= first && !Bug::SpilledWritesKept.is_injected();
         if has_any {
             self.undone.retain(|earlier| *earlier.start() < first);
             self.undone.push(first..=last);

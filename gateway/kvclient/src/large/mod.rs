@@ -1,6 +1,7 @@
 //! Large transactions: their limits, and their commit in parts (rules B2 to B4 in
 //! docs/protocol.md). Index builds, rewrites and restores write their rows this way too.
 
+mod ahead;
 mod commit;
 mod parts;
 mod pushes;

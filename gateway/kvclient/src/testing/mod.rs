@@ -69,6 +69,8 @@ pub struct FakeNode {
     pub log: Mutex<Vec<&'static str>>,
     /// A stale route that the meta range returns for the keys it covers.
     pub old_route: Mutex<Option<pb::RangeRoute>>,
+    /// The format of the cluster.
+    pub format: std::sync::atomic::AtomicU32,
     next_id: Mutex<u64>,
 }
 
@@ -96,6 +98,7 @@ impl FakeNode {
             calls: Mutex::new(Vec::new()),
             log: Mutex::new(Vec::new()),
             old_route: Mutex::new(None),
+            format: quorate_proto::NEWEST_FORMAT.into(),
             next_id: Mutex::new(100),
         })
     }
@@ -322,7 +325,7 @@ impl FakeNode {
             node_request::Body::Report(_) => {
                 let node = |id: &u64| pb::NodeInfo { node_id: *id, ..Default::default() };
                 let nodes = self.registered.lock().iter().map(node).collect();
-                let format = quorate_proto::NEWEST_FORMAT;
+                let format = self.format.load(std::sync::atomic::Ordering::Relaxed);
                 let report = pb::ReportResponse { nodes, format, ..Default::default() };
                 node_response::Body::Report(report)
             }

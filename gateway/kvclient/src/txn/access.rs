@@ -354,6 +354,13 @@ impl KvTxn for Txn {
     }
 
     async fn claim(&self, keys: Vec<Bytes>, addition: Addition) -> SqlResult<Vec<Option<Bytes>>> {
+        if addition == Addition::Insert
+            && self.count_as_load(&keys)
+            && Box::pin(self.fall_into_empty_spans(&keys)).await?
+        {
+            // The commit tests these keys.
+            return self.written(|it| keys.iter().map(|key| Ok(it.get(key)?.flatten())).collect());
+        }
         match self.locks_before_writing() && !keys.is_empty() {
             true => self.claim_keys(keys, addition).await,
             false => self.get(keys).await,
@@ -400,7 +407,7 @@ impl KvTxn for Txn {
 
     fn checks_at_commit(&self) -> bool {
         let own = self.own.lock();
-        !own.in_block && (own.buffer.is_empty() || own.defers_duplicates)
+        !own.in_block && own.buffer.is_empty()
     }
 
     fn stats(&self) -> KvStats {

@@ -25,7 +25,7 @@ const LOAD_BATCH_KEYS: usize = 128;
 
 impl Txn {
     /// Counts keys that a statement adds, and returns whether they are a batch of a load.
-    fn count_as_load(&self, keys: &[Bytes]) -> bool {
+    pub(super) fn count_as_load(&self, keys: &[Bytes]) -> bool {
         let added = &mut self.own.lock().added_keys;
         *added += keys.len();
         *added > LOAD_KEYS && keys.len() >= LOAD_BATCH_KEYS
@@ -33,7 +33,8 @@ impl Txn {
 
     /// Whether no stored row lies between the least and the greatest of these keys in any index.
     /// Such keys are not worth a lock and a look-up each.
-    async fn fall_into_empty_spans(&self, keys: &[Bytes]) -> SqlResult<bool> {
+    pub(super) async fn fall_into_empty_spans(&self, keys: &[Bytes]) -> SqlResult<bool> {
+        self.snapshot.may_be_read().await?;
         let mut bounds = BTreeMap::new();
         for key in keys {
             let (least, greatest) = bounds.entry(table_and_index(key)).or_insert((key, key));
@@ -97,13 +98,6 @@ impl Txn {
         addition: Addition,
     ) -> SqlResult<Vec<Option<Bytes>>> {
         self.snapshot.may_be_read().await?;
-        if addition == Addition::Insert
-            && self.count_as_load(&keys)
-            && Box::pin(self.fall_into_empty_spans(&keys)).await?
-        {
-            // The commit tests these keys.
-            return self.written(|it| keys.iter().map(|key| Ok(it.get(key)?.flatten())).collect());
-        }
         let (stored, read_at) = (self.unwritten(&keys)?, self.read_ts());
         let how = RowLock::of_write(LockStrength::Update);
         let (locked, waited) =

@@ -249,7 +249,8 @@ impl Executor {
     /// Checks deferred constraints and runs `ON COMMIT` actions.
     pub(crate) async fn before_commit(&mut self) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
-        self.empty_temporary().await
+        self.empty_temporary().await?;
+        self.rewrite_loaded().await
     }
 
     /// `SET CONSTRAINTS`

@@ -4,6 +4,7 @@ mod commit;
 mod ddl;
 mod declare;
 mod locks;
+mod older_format;
 
 mod set;
 

@@ -10,11 +10,6 @@ use quorate_planner::rows::{RowBuffer, Run, supervised};
 use quorate_planner::session::nested::Admit as _;
 
 use crate::executor::Executor;
-use crate::executor::transaction::State;
-
-/// After so many rows, a statement that is a transaction by itself leaves the search for stored
-/// duplicates to its commit. That saves a read for each row, but the error then names no line.
-const CHECKED_ROWS: usize = 20_000;
 
 /// A running bulk insert.
 pub struct BulkInsert {
@@ -64,12 +59,6 @@ impl BulkInsert {
         let Self { plan, events, .. } = self;
         self.rows +=
             executor.with_routines(&plan.demands(), |run| plan.write(rows, run, events)).await?;
-        if let State::Implicit(open) = &executor.txn.state
-            && self.rows >= CHECKED_ROWS
-            && !executor.situation.in_list
-        {
-            open.txn.defer_duplicates();
-        }
         Ok(())
     }
 
@@ -96,6 +85,7 @@ impl BulkInsert {
         let check =
             async |run: Run| supervised(&*run.session, insert.end_statement(events, &run)).await;
         executor.with_routines(&self.plan.demands(), check).await?;
+        executor.note_load(self.plan.table());
         Ok(self.rows)
     }
 }

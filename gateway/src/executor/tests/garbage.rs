@@ -10,7 +10,7 @@ use quorate_planner::kv::{KvTxn as _, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
-use quorate_txn::keys::{index_prefix, table_prefix};
+use quorate_txn::keys::{SystemClass, index_prefix, system_key, table_prefix};
 
 use super::{gateway, run, session};
 use crate::schema::key_names::CatalogNames;
@@ -44,8 +44,13 @@ async fn leaked_storage_is_freed_and_nothing_else() {
     ];
     let puts = keys.iter().map(|key| WriteOp::put(key.clone(), vec![1]));
     write_all(gateway.kv(), puts.collect()).await.unwrap();
+    // A large table whose gateway died between the drop and its record.
+    let large = (0..2000).map(|n| WriteOp::put(row(index_prefix(900_003, 1), &n.to_string()), ""));
+    write_all(gateway.kv(), large.collect()).await.unwrap();
     assert!(gateway.collect_garbage(true).await.unwrap());
 
+    let record = system_key(SystemClass::Garbage, &table_prefix(900_003));
+    assert!(Txn::begin(gateway.kv().clone(), true).get(vec![record]).await.unwrap()[0].is_some());
     let left = Txn::begin(gateway.kv().clone(), true).get(keys).await.unwrap();
     assert_eq!(
         Vec::from_iter(left.iter().map(Option::is_some)),

@@ -3,6 +3,7 @@
 mod altering;
 mod garbage;
 mod implicit;
+mod older_format;
 mod privileges;
 mod statistics;
 
