@@ -1,11 +1,14 @@
 //! The metrics of a node for Prometheus. `metrics.txt` lists every name with its type and labels.
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Context;
 
 use prometheus::core::Collector;
 use prometheus::{
     Counter, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounterVec, Opts, Registry, TextEncoder,
 };
+use quorate_planner::allocator::allocations;
 use quorate_planner::error::SqlState;
 use quorate_proto::{pb, tls};
 
@@ -31,6 +34,7 @@ pub struct SessionMetrics {
     /// The latency of commits.
     pub commits: Histogram,
     errors: IntCounterVec,
+    allocations: AtomicU64,
 }
 
 impl Default for SessionMetrics {
@@ -49,11 +53,22 @@ impl Default for SessionMetrics {
             statements: histogram("statement_seconds", help),
             commits: histogram("commit_seconds", "How long commits took."),
             errors,
+            allocations: AtomicU64::new(0),
         }
     }
 }
 
 impl SessionMetrics {
+    /// Runs the work of a session, and counts its allocations.
+    pub async fn counted<T>(&self, mut work: Pin<&mut impl Future<Output = T>>) -> T {
+        let step = |context: &mut Context<'_>| {
+            let (before, polled) = (allocations(), work.as_mut().poll(context));
+            self.allocations.fetch_add(allocations() - before, Ordering::Relaxed);
+            polled
+        };
+        std::future::poll_fn(step).await
+    }
+
     /// Counts an error that is sent to a client.
     pub fn failed(&self, state: SqlState) {
         self.errors.with_label_values(&[state.code()]).inc();
@@ -84,6 +99,11 @@ impl Scrape {
             ("repeated_statements", count(&commits.repeated), "Statements run again unseen."),
             ("replayed_transactions", count(&commits.replayed), "Blocks run again unseen."),
             ("recoveries", count(&commits.recoveries), "Transactions of others that were ended."),
+            (
+                "session_allocations",
+                count(&gateway.metrics.allocations),
+                "Allocations of sessions.",
+            ),
             ("plan_cache_hits", cache.hits, "Statements planned before."),
             ("plan_cache_misses", cache.misses, "Statements planned anew."),
         ];

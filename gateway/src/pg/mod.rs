@@ -181,7 +181,13 @@ async fn serve_one(
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;
     }
     get_ready(&mut wire, &gateway, &mut stopping).await?;
-    serve_session(Connection::new(wire, session, stopping.clone()), registration, stopping).await
+    serve_session(
+        &gateway,
+        Connection::new(wire, session, stopping.clone()),
+        registration,
+        stopping,
+    )
+    .await
 }
 
 /// Completes the startup, and then waits for a pending upgrade, so that the wait does not count
@@ -203,14 +209,18 @@ async fn get_ready(
 
 /// Serves a session, ends it, and then closes its connection.
 async fn serve_session(
+    gateway: &Gateway,
     mut connection: Connection,
     registration: Registration,
     mut stopping: Stopping,
 ) -> Result<(), WireError> {
-    let ended = tokio::select! {
-        biased;
-        ended = connection.serve() => ended,
-        () = stopping.reached(Stage::Abandoned) => Ok(()),
+    let ended = {
+        let serving = std::pin::pin!(connection.serve());
+        tokio::select! {
+            biased;
+            ended = gateway.metrics.counted(serving) => ended,
+            () = stopping.reached(Stage::Abandoned) => Ok(()),
+        }
     };
     let wire = connection.into_wire();
     drop(registration);

@@ -6,8 +6,9 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 
 thread_local! {
-    // The cell has no destructor and needs no initialisation, so using it never allocates.
+    // The cells have no destructor and need no initialisation, so using them never allocates.
     static BALANCE: Cell<isize> = const { Cell::new(0) };
+    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Bytes that this thread has allocated, less those that it has freed. Only the difference between
@@ -16,7 +17,14 @@ pub(crate) fn balance() -> isize {
     BALANCE.get()
 }
 
+/// How often this thread has allocated or resized a block.
+pub fn allocations() -> u64 {
+    ALLOCATIONS.get()
+}
+
+#[inline]
 fn count(allocated: usize, freed: usize) {
+    ALLOCATIONS.set(ALLOCATIONS.get() + u64::from(allocated > 0));
     BALANCE.set(BALANCE.get().wrapping_add_unsigned(allocated).wrapping_sub_unsigned(freed));
 }
 

@@ -155,6 +155,10 @@ pub struct EngineMetrics {
     pub reader_bytes: u64,
     /// Batches written since the start (a count).
     pub writes: u64,
+    /// Keys looked up and iterators made since the start (a count).
+    pub reads: u64,
+    /// Keys put or deleted since the start (a count).
+    pub changes: u64,
     /// Flushes asked for since the start (a count).
     pub flushes: u64,
 }

@@ -141,6 +141,8 @@ pub struct RocksEngine {
     config: RocksConfig,
     gaps: Gaps,
     writes: AtomicU64,
+    reads: AtomicU64,
+    changes: AtomicU64,
     flushes: AtomicU64,
 }
 
@@ -181,6 +183,8 @@ impl RocksEngine {
             config,
             gaps: Gaps::default(),
             writes: AtomicU64::new(0),
+            reads: AtomicU64::new(0),
+            changes: AtomicU64::new(0),
             flushes: AtomicU64::new(0),
         };
         engine.check_format(fresh)?;
@@ -438,6 +442,7 @@ impl Engine for RocksEngine {
             }
         }
         self.writes.fetch_add(1, Ordering::Relaxed);
+        self.changes.fetch_add(batch.len() as u64, Ordering::Relaxed);
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         let _writing = self.gaps.fill(batch.ops().filter_map(|op| match op {
@@ -544,6 +549,8 @@ impl Engine for RocksEngine {
             cache_bytes: self.config.cache.0.get_usage() as u64,
             reader_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
             writes: self.writes.load(Ordering::Relaxed),
+            reads: self.reads.load(Ordering::Relaxed),
+            changes: self.changes.load(Ordering::Relaxed),
             flushes: self.flushes.load(Ordering::Relaxed),
         }
     }
@@ -602,6 +609,7 @@ struct RocksSnapshot<'a> {
 
 impl EngineSnapshot for RocksSnapshot<'_> {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
+        self.engine.reads.fetch_add(1, Ordering::Relaxed);
         let family = self.engine.family(cf);
         let value =
             self.engine.db.get_pinned_cf_opt(family, key, &self.reading).map_err(storage)?;
@@ -617,6 +625,7 @@ impl EngineSnapshot for RocksSnapshot<'_> {
         keys: &[Bytes],
         read: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), EngineError> {
+        self.engine.reads.fetch_add(keys.len() as u64, Ordering::Relaxed);
         let (db, family) = (&self.engine.db, self.engine.family(cf));
         for (first, some) in (0..).step_by(KEYS_AT_ONCE).zip(keys.chunks(KEYS_AT_ONCE)) {
             for (place, value) in
@@ -629,6 +638,7 @@ impl EngineSnapshot for RocksSnapshot<'_> {
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {
+        self.engine.reads.fetch_add(1, Ordering::Relaxed);
         let (RocksEngine { db, gaps, .. }, family) = (self.engine, self.engine.family(cf));
         if cf == Cf::Latest && lower < upper {
             let rows = Rows { db, family, snapshot: &self.snapshot, gaps, epoch: self.epoch };

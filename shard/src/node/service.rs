@@ -392,6 +392,8 @@ impl Node {
             ("engine_cache_bytes", engine.cache_bytes, "Blocks of rows in the cache.", now),
             ("engine_reader_bytes", engine.reader_bytes, "Indexes of open files.", now),
             ("engine_writes_all", engine.writes, "Batches written to RocksDB.", total),
+            ("engine_reads_all", engine.reads, "Look-ups and iterators of RocksDB.", total),
+            ("engine_changes_all", engine.changes, "Keys put or deleted in RocksDB.", total),
             ("engine_flushes_all", engine.flushes, "Flushes of RocksDB.", total),
             ("log_used_bytes", self.log.used_bytes(), "The Raft log on disk.", now),
             ("disk_used_bytes", disk_used, "All data of the node on disk.", now),

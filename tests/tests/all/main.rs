@@ -11,6 +11,7 @@ mod compare;
 mod compat;
 mod conformity;
 mod copying;
+mod counts;
 mod crash;
 mod damage;
 mod definitions;

@@ -23,16 +23,21 @@ fn listed(text: &str) -> BTreeSet<String> {
     text.lines().filter_map(|line| line.strip_prefix("# TYPE ")).map(line).collect()
 }
 
+/// The metrics of a node that serves HTTP.
+pub async fn scrape(cluster: &Cluster, node: usize) -> String {
+    let output = cluster.said(node);
+    let addr = output.lines().rev().find_map(|line| line.strip_prefix("http: http://"));
+    let addr = addr.expect("the node serves HTTP").trim_end_matches('/');
+    http_answer(addr, "/metrics", Shown::Plain).await.expect("an answer")
+}
+
 /// The cluster is open, so it has no certificates; `certificates` tests their metric.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_serves_exactly_the_released_metrics() {
     let _permit = quorate_tests::permit::light().await;
     let args = vec!["--http-addr".into(), "127.0.0.1:0".into()];
     let cluster = Cluster::start(Options { args, ..Options::default() }).await;
-    let output = cluster.said(0);
-    let addr = output.lines().rev().find_map(|line| line.strip_prefix("http: http://"));
-    let addr = addr.expect("the node serves HTTP").trim_end_matches('/');
-    let scrape = async || http_answer(addr, "/metrics", Shown::Plain).await.expect("an answer");
+    let scrape = async || scrape(&cluster, 0).await;
     let has_offsets = async || scrape().await.contains("quorate_shard_clock_offset_us{");
     wait_until_async("a clock offset is measured", Duration::from_secs(60), has_offsets).await;
     let released = RELEASED.lines().filter(|line| !line.contains("_certificate_"));

@@ -1,0 +1,95 @@
+//! Budgets for short transactions on three nodes. The counts are exact, whatever the machine.
+
+use std::time::Duration;
+
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::{bank, permit};
+use tokio_postgres::Client;
+
+/// The transactions of one measurement.
+const RUNS: i32 = 10;
+/// Background work only adds to a count, so the least of so many measurements is the exact one.
+const MEASUREMENTS: i32 = 12;
+
+/// Allocations of the session, calls to ranges, and reads of RocksDB at the leader and a follower.
+type Counts = [u64; 4];
+
+/// The statements of each workload, which take a key, and their budget.
+const BUDGETS: [(&[&str], Counts); 4] = [
+    (&["SELECT n FROM stock WHERE id = $1"], [0, 0, 0, 0]),
+    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [0, 0, 0, 0]),
+    (&["INSERT INTO orders VALUES ($1, 0)"], [0, 0, 0, 0]),
+    (
+        &[
+            "BEGIN",
+            "SELECT n FROM stock WHERE id = $1",
+            "UPDATE stock SET n = n - 1 WHERE id = $1 RETURNING n",
+            "INSERT INTO orders VALUES (-$1::int, 1)",
+            "COMMIT",
+        ],
+        [0, 0, 0, 0],
+    ),
+];
+
+async fn totals(cluster: &Cluster, leader: usize) -> Counts {
+    let mut totals = [0; 4];
+    for (total, (node, name)) in totals.iter_mut().zip([
+        (leader, "quorate_session_allocations"),
+        (leader, "quorate_rpc_calls"),
+        (leader, "quorate_shard_engine_reads_all"),
+        ((leader + 1) % 3, "quorate_shard_engine_reads_all"),
+    ]) {
+        let text = crate::metrics::scrape(cluster, node).await;
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        *total = value.expect(name);
+    }
+    totals
+}
+
+async fn measure((cluster, leader): (&Cluster, usize), client: &Client, texts: &[&str]) -> Counts {
+    let (mut statements, mut least) = (Vec::new(), [u64::MAX; 4]);
+    for text in texts {
+        statements.push(client.prepare(text).await.expect(text));
+    }
+    for measurement in 0..MEASUREMENTS {
+        let before = totals(cluster, leader).await;
+        for key in (1..=RUNS).map(|run| measurement * RUNS + run) {
+            for statement in &statements {
+                let params = [&key as _];
+                let params = &params[..statement.params().len()];
+                client.execute(statement, params).await.expect("it runs");
+            }
+        }
+        for (least, (before, after)) in
+            least.iter_mut().zip(before.iter().zip(totals(cluster, leader).await))
+        {
+            *least = (*least).min((after - before) / u64::from(RUNS.unsigned_abs()));
+        }
+    }
+    least
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn short_transactions_keep_their_budgets() {
+    let _permit = permit::exclusive().await;
+    let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
+    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }).await;
+    cluster.wait_until_replicated(Duration::from_secs(120)).await;
+    let leader = cluster.leader_of_the_busiest_range().await;
+    let client = bank::connect(&cluster.url(leader)).await.expect("it answers");
+    for text in [
+        "CREATE TABLE stock (id int PRIMARY KEY, n int)",
+        "CREATE TABLE orders (id int PRIMARY KEY, n int)",
+        "INSERT INTO stock SELECT g, 0 FROM generate_series(1, 200) g",
+    ] {
+        client.batch_execute(text).await.expect(text);
+    }
+    let mut beyond = Vec::new();
+    for (texts, budget) in BUDGETS {
+        let counts = measure((&cluster, leader), &client, texts).await;
+        if counts.iter().zip(budget).any(|(count, most)| *count > most) {
+            beyond.push((texts, counts, budget));
+        }
+    }
+    assert_eq!(beyond, []);
+}
