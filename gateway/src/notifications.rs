@@ -113,6 +113,12 @@ impl PendingNotifications {
         self.0.lock().channels.clone()
     }
 
+    /// Whether there are neither notifications nor changes of channels.
+    pub fn is_unused(&self) -> bool {
+        let pending = self.0.lock();
+        pending.queued.is_empty() && pending.channels.is_empty()
+    }
+
     /// Whether there are no notifications.
     pub fn is_empty(&self) -> bool {
         self.0.lock().queued.is_empty()

@@ -27,7 +27,7 @@ pub use client::RemoteNode;
 pub use error::{CallError, RetryClass};
 pub use ids::{NodeId, PeerId, RangeId, Timestamp, TxnId};
 pub use locality::{Locality, NoLocality};
-pub use service::{CallServer, Connector, NodeService};
+pub use service::{CallServer, Connector, KeyRead, NodeService};
 
 /// The format of the first release: what is on disk and on the wire.
 pub const OLDEST_FORMAT: u32 = 1;

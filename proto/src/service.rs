@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
@@ -10,7 +11,7 @@ use tonic::{Status, Streaming};
 
 use crate::client::FRAME_BYTES_ENOUGH;
 use crate::error::CallError;
-use crate::pb;
+use crate::{Timestamp, TxnId, pb};
 
 /// One call to a node. Implemented by the node itself (same process: no network, no encoding)
 /// and by [`crate::RemoteNode`].
@@ -21,6 +22,38 @@ pub trait NodeService: Send + Sync + 'static {
     /// # Errors
     /// [`CallError`]; unless it is `unsent`, the work may or may not have been done.
     async fn call(&self, call: pb::Call) -> Result<pb::Reply, CallError>;
+
+    /// Reads a key for a caller that uses this node's clock. `None` if that takes a call.
+    fn read_now(&self, _read: &KeyRead<'_>) -> Option<Option<Bytes>> {
+        None
+    }
+
+    /// Answers such a caller without waiting. `None` if that takes a call, which may then repeat
+    /// the request.
+    fn answer_now(
+        &self,
+        _range: pb::RangeRef,
+        _request: &pb::range_request::Body,
+    ) -> Option<pb::range_response::Body> {
+        None
+    }
+}
+
+/// The fields of a [`pb::ReadRequest`] for one key, borrowed.
+#[derive(Debug)]
+pub struct KeyRead<'a> {
+    /// The range of the key.
+    pub range: pb::RangeRef,
+    /// The key.
+    pub key: &'a Bytes,
+    /// The reading transaction.
+    pub txn: TxnId,
+    /// The read timestamp.
+    pub read_ts: Timestamp,
+    /// The end of the uncertainty window (rule R2).
+    pub uncertain_upto: Timestamp,
+    /// A reading of this node's clock since the transaction began (rule R3), or zero.
+    pub observed: Timestamp,
 }
 
 /// Answers the frames of a `Calls` stream with a [`NodeService`]. Calls of one stream run

@@ -42,6 +42,7 @@ pub mod intent;
 pub mod internal;
 pub mod large;
 pub mod listing;
+mod local;
 pub mod locks;
 pub mod observed;
 mod pages;

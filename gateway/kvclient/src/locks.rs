@@ -235,6 +235,13 @@ impl Locks {
         Self { kv: kv.clone(), owner: Arc::new(owner) }
     }
 
+    /// Makes released locks those of a new owner. Returns false if something refers to the old one.
+    pub(crate) fn renew(&mut self) -> bool {
+        let Some(owner) = Arc::get_mut(&mut self.owner) else { return false };
+        (owner.id, *owner.state.get_mut()) = (TxnId(runtime::random_u128()), State::default());
+        true
+    }
+
     /// The id that this owner's requests carry.
     pub(crate) fn id(&self) -> TxnId {
         self.owner.id
@@ -288,6 +295,10 @@ impl Locks {
     /// Releases all locks at the end of the transaction.
     pub fn release(&self) {
         let mut state = self.owner.state.lock();
+        if state.sequence == 0 && Arc::strong_count(&self.owner) == 1 {
+            // The owner has made no request, and is not in the registry.
+            return;
+        }
         let (held, doubted) = (std::mem::take(&mut state.held), std::mem::take(&mut state.doubted));
         let spans: Vec<_> = std::mem::take(&mut state.spans)
             .into_values()
@@ -439,7 +450,7 @@ impl Locks {
         if wanted.wait != LockWait::Block {
             // A transaction that has ended here holds no locks, but its release may not have
             // reached the leader yet.
-            runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done()).await;
+            Box::pin(runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done())).await;
         }
         let mut keys: Vec<Bytes> = {
             let state = self.owner.state.lock();
@@ -463,9 +474,44 @@ impl Locks {
             self.kv.watch_locks(&self.owner);
         }
         for some in keys.chunks(ROWS_PER_REQUEST) {
-            self.lock_some(some.to_vec(), wanted, &mut found).await?;
+            if self.lock_locally(some, wanted, &mut found).is_none() {
+                Box::pin(self.lock_some(some.to_vec(), wanted, &mut found)).await?;
+            }
         }
         Ok(found)
+    }
+
+    /// Locks sorted keys of a range that this node leads, if that needs no waiting. After `None` the
+    /// caller requests them at once, because some may be locked or queued for.
+    fn lock_locally(&self, keys: &[Bytes], wanted: &Wanted, found: &mut Locked) -> Option<()> {
+        let local = self.kv.sender().local_range(keys.first()?)?;
+        if !local.covers(keys.last()?) || self.owner.state.lock().held.len() >= ROWS_LOCKED_MAX {
+            return None;
+        }
+        let request = self.request(keys.to_vec(), wanted, self.next_sequence());
+        let request = range_request::Body::Lock(request);
+        let (range_response::Body::Lock(locked), range_request::Body::Lock(asked)) =
+            (local.answer(&request)?, request)
+        else {
+            return None;
+        };
+        found.rounds += 1;
+        self.got(asked.keys, (wanted, false), locked, found);
+        Some(())
+    }
+
+    fn request(&self, keys: Vec<Bytes>, wanted: &Wanted, sequence: u64) -> pb::LockRequest {
+        pb::LockRequest {
+            owner: Some(pb::LockOwner { id: self.owner.id.to_bytes(), ..wanted.who.clone() }),
+            keys,
+            mode: i32::from(mode(wanted.strength)),
+            wait: i32::from(wait_of(wanted.wait)),
+            read_at: wanted.read_at.0,
+            sequence,
+            held_before: wanted.held_before,
+            purpose: i32::from(wanted.purpose),
+            ..pb::LockRequest::default()
+        }
     }
 
     async fn lock_some(
@@ -545,16 +591,9 @@ impl Locks {
         for (key, members) in groups {
             let some: Vec<Bytes> = members.into_iter().map(|i| keys[i].clone()).collect();
             let body = range_request::Body::Lock(pb::LockRequest {
-                owner: Some(pb::LockOwner { id: self.owner.id.to_bytes(), ..wanted.who.clone() }),
-                keys: some.clone(),
-                mode: i32::from(mode(wanted.strength)),
-                wait: i32::from(wait_of(wanted.wait)),
                 wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-                read_at: wanted.read_at.0,
-                sequence,
-                held_before: wanted.held_before,
-                purpose: i32::from(wanted.purpose),
                 escalates,
+                ..self.request(some.clone(), wanted, sequence)
             });
             rows.push(some);
             requests.push(Outgoing { key, body });

@@ -13,24 +13,33 @@ use quorate_proto::{NodeId, Timestamp};
 /// * Every reading was taken after the transaction chose its first read timestamp. (Moving that
 ///   forward makes no reading wrong.)
 #[derive(Debug, Default)]
-pub struct Observed(Mutex<BTreeMap<NodeId, Timestamp>>);
+pub struct Observed {
+    this_node: Option<(NodeId, Timestamp)>,
+    others: Mutex<BTreeMap<NodeId, Timestamp>>,
+}
 
 impl Observed {
     /// The observations of a transaction that has just chosen its read timestamp from the clock of
     /// node `own`.
     pub fn since(own: Option<NodeId>, read_ts: Timestamp) -> Self {
-        Self(Mutex::new(own.map(|own| (own, read_ts)).into_iter().collect()))
+        Self { this_node: own.map(|node| (node, read_ts)), others: Mutex::default() }
+    }
+
+    /// The reading of this node's clock; zero if there is none.
+    pub fn of_this_node(&self) -> Timestamp {
+        self.this_node.map_or(Timestamp::ZERO, |(_, clock)| clock)
     }
 
     /// Records the clock in a reply. `node` is the node that the reply names, which may differ from
     /// the one addressed.
     pub fn note(&self, node: NodeId, clock: Timestamp) {
-        self.0.lock().entry(node).or_insert(clock);
+        self.others.lock().entry(node).or_insert(clock);
     }
 
     /// Adds the observed reading of a node's clock to a read request for that node.
     pub fn put_into(&self, node: NodeId, request: &mut Body) {
-        let Some(clock) = self.0.lock().get(&node).copied() else { return };
+        let local = self.this_node.filter(|(this, _)| *this == node).map(|(_, clock)| clock);
+        let Some(clock) = local.or_else(|| self.others.lock().get(&node).copied()) else { return };
         match request {
             Body::Read(read) => (read.observed, read.observed_node) = (clock.0, node.0),
             Body::Scan(scan) => (scan.observed, scan.observed_node) = (clock.0, node.0),

@@ -206,6 +206,11 @@ impl Sender {
         }
     }
 
+    /// The cached route of the range that holds `key`.
+    pub(super) fn cached_route(&self, key: &[u8]) -> Option<Route> {
+        self.cache.lock().find(key)
+    }
+
     /// Caches a descriptor that a range has returned, and its leader if known.
     pub fn adopt(&self, descriptor: pb::RangeDescriptor, leader_node_id: u64) {
         self.cache.lock().insert(pb::RangeRoute { descriptor: Some(descriptor), leader_node_id });
@@ -300,6 +305,32 @@ impl Sender {
     /// Like [`Self::round`] for a transaction, which sends its observed clock readings to the nodes
     /// and records new ones (rule R3).
     pub async fn round_of(
+        &self,
+        observed: Option<&Observed>,
+        mut requests: Vec<Outgoing>,
+        timeout: Duration,
+    ) -> Vec<Result<range_response::Body, Failure>> {
+        if let [only] = &mut requests[..]
+            && let Some(answer) = self.answer_locally(observed, only)
+        {
+            return vec![Ok(answer)];
+        }
+        Box::pin(self.send_round(observed, requests, timeout)).await
+    }
+
+    /// The answer to a read or a scan that needs no call.
+    fn answer_locally(
+        &self,
+        observed: Option<&Observed>,
+        request: &mut Outgoing,
+    ) -> Option<range_response::Body> {
+        let observed = observed?;
+        let local = self.local_range(&request.key)?;
+        observed.put_into(self.connector.own()?, &mut request.body);
+        local.answer(&request.body)
+    }
+
+    async fn send_round(
         &self,
         observed: Option<&Observed>,
         requests: Vec<Outgoing>,

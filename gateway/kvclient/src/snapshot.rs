@@ -143,6 +143,21 @@ impl Snapshot {
         Ok(())
     }
 
+    /// Whether [`Self::may_be_read`] would succeed without waiting.
+    pub fn is_readable(&self) -> bool {
+        let is_valid = || self.right.as_ref().is_none_or(|right| right.is_valid());
+        let is_readable = self.stood.load(Ordering::Relaxed) || is_valid();
+        self.stood.fetch_or(is_readable, Ordering::Relaxed);
+        is_readable
+    }
+
+    /// Drops the reads and the right of a snapshot that is no longer used.
+    pub fn clear(&mut self) {
+        let times = self.times.get_mut();
+        (times.earlier, times.reads, times.changed) = Default::default();
+        self.right = None;
+    }
+
     /// Like [`Self::may_be_read`], for a later timestamp that the snapshot is about to advance to.
     ///
     /// # Errors

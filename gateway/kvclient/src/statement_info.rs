@@ -11,7 +11,7 @@ use super::{KvClient, errors};
 #[derive(Debug, Clone)]
 pub struct StatementInfo {
     /// The session's application.
-    pub application: String,
+    pub application: Arc<str>,
     /// The statement's text.
     pub statement: Arc<str>,
     /// `lock_timeout`
@@ -37,8 +37,8 @@ impl KvClient {
 impl Default for StatementInfo {
     fn default() -> Self {
         Self {
-            application: String::new(),
-            statement: Arc::from(""),
+            application: Arc::default(),
+            statement: Arc::default(),
             lock_timeout: None,
             session: 0,
         }

@@ -5,6 +5,7 @@
 //! [`Sender`]: super::sender::Sender
 
 mod access;
+mod reuse;
 mod unique_keys;
 
 use std::collections::BTreeSet;
@@ -30,6 +31,8 @@ use super::snapshot::{ReadRight, Snapshot};
 use super::statement_info::StatementInfo;
 use super::{KvClient, errors};
 use crate::runtime;
+pub use reuse::Ended;
+use reuse::renew;
 
 /// An open transaction. Reads of one statement may run in parallel.
 ///
@@ -110,6 +113,27 @@ pub(super) struct Own {
 }
 
 impl Own {
+    fn new(kv: &KvClient, explicit: bool, isolation: IsolationLevel) -> Self {
+        Self {
+            added_keys: 0,
+            isolation,
+            locking: explicit,
+            in_block: explicit,
+            locked_before: 0,
+            begun: false,
+            as_of: None,
+            deferred: None,
+            buffer: WriteBuffer::default(),
+            writer: None,
+            locked: LockedRows::default(),
+            right: None,
+            reader: None,
+            buffer_bytes_max: kv.large.limits().buffer_bytes,
+            replaced: Vec::new(),
+            charge: Ledger::shared().charge(),
+        }
+    }
+
     /// The approximate size of all writes and checks.
     fn bytes(&self) -> usize {
         let spilled = usize::try_from(self.buffer.spilled_bytes()).unwrap_or(usize::MAX);
@@ -123,6 +147,20 @@ impl Own {
 }
 
 impl Current {
+    fn new(info: StatementInfo, number: u64, row_locks_before: usize) -> Self {
+        let (overtaken, given, locked_rows, moves, keeps_all_locks) = Default::default();
+        Self {
+            info,
+            number,
+            row_locks_before,
+            overtaken,
+            given,
+            locked_rows,
+            moves,
+            keeps_all_locks,
+        }
+    }
+
     /// Notes rows that this attempt has locked. Beyond a limit, all locks are kept instead.
     fn note_locked(&self, keys: impl Iterator<Item = Bytes>) {
         let mut rows = self.locked_rows.lock();
@@ -151,24 +189,7 @@ impl Txn {
         let times_off = kv.clock().times_off();
         let snapshot = Snapshot::now(kv.clock(), kv.sender().connector().own());
         let begun = kv.clock().physical();
-        let own = Own {
-            added_keys: 0,
-            isolation,
-            locking: explicit,
-            in_block: explicit,
-            locked_before: 0,
-            begun: false,
-            as_of: None,
-            deferred: None,
-            buffer: WriteBuffer::default(),
-            writer: None,
-            locked: LockedRows::default(),
-            right: None,
-            reader: None,
-            buffer_bytes_max: kv.large.limits().buffer_bytes,
-            replaced: Vec::new(),
-            charge: Ledger::shared().charge(),
-        };
+        let own = Own::new(&kv, explicit, isolation);
         Self {
             id: TxnId(runtime::random_u128()),
             begun,
@@ -194,44 +215,62 @@ impl Txn {
     /// COMMITTED every statement does.
     #[must_use]
     pub fn statement(&self, info: StatementInfo) -> Self {
+        let mut next = self.duplicate();
+        next.advance(info);
+        next
+    }
+
+    /// Like [`Self::statement`], in place if nothing else refers to the handle.
+    pub fn begin_statement(self: &mut Arc<Self>, info: StatementInfo) {
+        match Arc::get_mut(self) {
+            Some(txn) => txn.advance(info),
+            None => *self = Arc::new(self.statement(info)),
+        }
+    }
+
+    fn advance(&mut self, info: StatementInfo) {
+        let clock = self.kv.clock();
         // Read before the clock, as when the transaction begins.
-        let times_off = self.kv.clock().times_off();
+        let times_off = clock.times_off();
         let mut own = self.own.lock();
         own.locked_before = own.locked.count();
         let first = !std::mem::replace(&mut own.begun, true);
         let each = own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none();
-        let snapshot = if first || each {
+        if first || each {
             let snapshot = match own.as_of {
-                Some(timestamp) => Snapshot::historical(timestamp, self.kv.clock()),
-                None => Snapshot::now(self.kv.clock(), self.kv.sender().connector().own()),
+                Some(timestamp) => Snapshot::historical(timestamp, clock),
+                None => Snapshot::now(clock, self.kv.sender().connector().own()),
             };
-            Arc::new(snapshot.read_by(own.right.clone()))
+            renew(&mut self.snapshot, snapshot.read_by(own.right.clone()));
         } else {
             self.snapshot.times.lock().next_statement();
-            self.snapshot.clone()
-        };
-        if let Some(all_before) = own.deferred.filter(|_| first) {
-            snapshot.has_seen(all_before);
         }
+        if let Some(all_before) = own.deferred.filter(|_| first) {
+            self.snapshot.has_seen(all_before);
+        }
+        let times = self.snapshot.times.lock();
         // Historical versions are held only when they are read, since many statements read nothing.
         if first && own.as_of.is_none() {
-            own.reader = Some(self.kv.running.enter(snapshot.times.lock().read_ts));
+            own.reader = Some(self.kv.running.enter(times.read_ts));
         }
-        let number = snapshot.times.lock().statements;
+        let (number, row_locks_before) = (times.statements, self.locks.mark());
+        renew(&mut self.current, Current::new(info, number, row_locks_before));
+        self.frozen = None;
+        if first {
+            self.times_off = times_off;
+        }
+    }
+
+    /// Another handle of the same statement.
+    pub(super) fn duplicate(&self) -> Self {
         Self {
             kv: self.kv.clone(),
             own: self.own.clone(),
             locks: self.locks.clone(),
-            snapshot,
-            current: Arc::new(Current {
-                info,
-                number,
-                row_locks_before: self.locks.mark(),
-                ..Current::default()
-            }),
+            snapshot: self.snapshot.clone(),
+            current: self.current.clone(),
             counters: self.counters.clone(),
             frozen: None,
-            times_off: if first { times_off } else { self.times_off },
             ..*self
         }
     }
@@ -239,16 +278,7 @@ impl Txn {
     /// A copy of this handle with another description, for work that is not a statement.
     #[must_use]
     pub fn with_info(&self, info: StatementInfo) -> Self {
-        Self {
-            kv: self.kv.clone(),
-            own: self.own.clone(),
-            locks: self.locks.clone(),
-            snapshot: self.snapshot.clone(),
-            current: Arc::new(Current { info, ..Current::default() }),
-            counters: self.counters.clone(),
-            frozen: None,
-            ..*self
-        }
+        Self { current: Arc::new(Current::new(info, 0, 0)), ..self.duplicate() }
     }
 
     /// Whether the next statement takes a new snapshot.

@@ -8,16 +8,7 @@ impl Txn {
     /// A handle of the current statement that does not see what is written from now on.
     pub(super) fn snapshot_of_writes(&self) -> Self {
         let view = self.frozen.clone().unwrap_or_else(|| self.own.lock().buffer.view());
-        Self {
-            kv: self.kv.clone(),
-            own: self.own.clone(),
-            locks: self.locks.clone(),
-            snapshot: self.snapshot.clone(),
-            current: self.current.clone(),
-            counters: self.counters.clone(),
-            frozen: Some(view),
-            ..*self
-        }
+        Self { frozen: Some(view), ..self.duplicate() }
     }
 
     /// Calls a function with the transaction's writes as this handle sees them.

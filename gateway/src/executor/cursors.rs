@@ -144,6 +144,11 @@ impl Cursors {
         rows
     }
 
+    /// Whether no cursor is open.
+    pub(super) fn is_empty(&mut self) -> bool {
+        self.0.get_mut().is_empty()
+    }
+
     /// Closes cursors at the end of a transaction. `WITH HOLD` cursors survive a commit.
     pub(super) fn end(&mut self, committed: bool) {
         self.0.get_mut().retain(|_, cursor| {

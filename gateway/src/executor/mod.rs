@@ -59,6 +59,7 @@ use settings::defs::ROLE;
 use settings::in_use::InUse;
 pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
+use statement::surroundings::Surroundings;
 use temporary::Temporary;
 use transaction::{Restrictions, Transaction};
 
@@ -124,6 +125,8 @@ pub struct Executor {
     pub(crate) has_committed: bool,
     /// The settings as the functions of the running statement see them.
     in_use: Option<Arc<InUse>>,
+    /// The values of an earlier statement, for the next one.
+    surroundings: Option<Surroundings>,
     /// Whether `set_config` was called since [`Self::take_configured`].
     configured: bool,
     /// The names given to `DEALLOCATE` since [`Self::take_deallocated`]; `None` stands for all.
@@ -171,6 +174,7 @@ impl Executor {
             nesting: Default::default(),
             has_committed: false,
             in_use: None,
+            surroundings: None,
             configured: false,
             deallocated: Vec::new(),
             gateway,

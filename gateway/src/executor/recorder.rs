@@ -41,8 +41,8 @@ impl Recorder {
     /// Starts a new timeline, unless the transaction is a retry of the current one.
     pub(super) fn begin_transaction(&mut self, is_retry: bool) {
         if !is_retry {
-            let next = Timeline::begin(self.now());
-            self.previous = std::mem::replace(&mut self.current, next);
+            std::mem::swap(&mut self.previous, &mut self.current);
+            self.current.restart(self.gateway.kv().clock().monotonic());
         }
     }
 

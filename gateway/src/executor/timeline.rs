@@ -9,6 +9,8 @@ use quorate_kvclient::costs::Costs;
 
 /// The most events kept for a transaction; later ones are only counted.
 const EVENTS_MAX: usize = 1_000;
+/// A timeline keeps the room for so many events from one transaction to the next.
+const EVENTS_KEPT: usize = 32;
 /// The longest statement text that is kept unshortened, in bytes.
 const TEXT_SHARED_MAX: usize = 1_000;
 
@@ -57,9 +59,11 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Starts the timeline of a transaction.
-    pub fn begin(now: Duration) -> Self {
-        Self { began: now, ..Self::default() }
+    /// Starts the timeline of another transaction.
+    pub fn restart(&mut self, now: Duration) {
+        (self.began, self.running) = (now, false);
+        self.events.clear();
+        self.events.shrink_to(EVENTS_KEPT);
     }
 
     fn push(&mut self, at: Duration, what: What, costs: Costs) {
@@ -182,7 +186,8 @@ mod tests {
     #[test]
     fn each_event_shows_what_it_has_cost() {
         let ms = Duration::from_millis;
-        let mut timeline = Timeline::begin(ms(100));
+        let mut timeline = Timeline::default();
+        timeline.restart(ms(100));
         let mut costs = Costs { rpc_rounds: 5, ..Costs::default() };
         timeline.statement(ms(101), &Arc::from("select 1"), costs);
         costs.rpc_rounds = 7;
@@ -205,7 +210,8 @@ mod tests {
     #[test]
     fn what_failed_shows_what_it_has_cost_until_then() {
         let ms = Duration::from_millis;
-        let mut timeline = Timeline::begin(ms(0));
+        let mut timeline = Timeline::default();
+        timeline.restart(ms(0));
         let mut costs = Costs::default();
         timeline.statement(ms(1), &Arc::from("select 1"), costs);
         costs.locking = ms(9);

@@ -1,14 +1,15 @@
 //! The life of a connection: messages in order, one at a time, each a request to the session.
 
-use std::io;
 use std::sync::Arc;
 
-use pgwire::messages::PgWireFrontendMessage;
+use bytes::BytesMut;
+use pgwire::messages::PgWireFrontendMessage as Message;
 use quorate_planner::error::SqlError;
 
-use super::wire::{Phase, Wire, WireError};
+use super::frequent;
+use super::wire::{Phase, Wire, WireError, decode};
 use crate::notifications::Listener;
-use crate::session::portals::{Binding, Failure, violation};
+use crate::session::portals::{Failure, violation};
 use crate::session::{Request, Session, ended_by_another, ends_session, node_stops, passed};
 use crate::shutdown::{Stage, Stopping};
 
@@ -21,6 +22,13 @@ pub struct Connection {
     session: Session,
     stopping: Stopping,
     skipping_to_sync: bool,
+}
+
+/// What ends a connection's wait.
+enum Event {
+    Frame(Result<BytesMut, WireError>),
+    Notification,
+    End(SqlError),
 }
 
 /// Waits until the listener, if there is one, has a notification.
@@ -48,43 +56,30 @@ impl Connection {
             if self.stopping.has_reached(Stage::Ending) {
                 return self.terminate(&node_stops()).await;
             }
-            let (idle, too_long) = self.session.idle_timeout().unzip();
-            let ends_at = match self.session.has_transaction() {
-                true => Stage::Ending,
-                false => Stage::Draining,
+            let frame = match self.wire.take_frame(Phase::Running) {
+                Ok(Some(frame)) if !self.session.activity().is_ended() => Ok(frame),
+                Ok(_) => match self.wait().await {
+                    Event::Frame(frame) => frame,
+                    Event::Notification => {
+                        self.session.put_notifications(&mut self.wire)?;
+                        self.wire.flush().await?;
+                        continue;
+                    }
+                    Event::End(why) => return self.terminate(&why).await,
+                },
+                Err(error) => Err(error),
             };
-            let activity = self.session.activity().clone();
-            let listener = self.session.listener().filter(|_| !self.session.has_transaction());
-            let message = tokio::select! {
-                biased;
-                () = activity.ended() => {
-                    return self.terminate(&ended_by_another()).await;
-                }
-                message = self.wire.next(Phase::Running) => message,
-                () = notified(listener) => {
-                    self.session.put_notifications(&mut self.wire)?;
-                    self.wire.flush().await?;
-                    continue;
-                }
-                () = passed(idle) => {
-                    return self.terminate(&too_long.unwrap_or_else(node_stops)).await;
-                }
-                () = self.stopping.reached(ends_at) => {
-                    return self.terminate(&node_stops()).await;
-                }
+            let handled = match frame {
+                Ok(frame) => self.handle(frame).await,
+                Err(error) => Err(error),
             };
-            let message = match message {
-                Ok(message) => message,
+            let handled = match handled {
+                Ok(handled) => handled,
                 Err(WireError::Closed) => return Ok(()),
-                Err(WireError::Protocol(text)) => {
-                    return self.terminate(&violation(text)).await;
-                }
+                Err(WireError::Protocol(text)) => return self.terminate(&violation(text)).await,
                 Err(other) => return Err(other),
             };
-            if matches!(message, PgWireFrontendMessage::Terminate(_)) {
-                return Ok(());
-            }
-            match self.handle(message).await {
+            match handled {
                 // Apply backpressure to a client that keeps sending without reading.
                 Ok(()) => {
                     let late = self.wire.gathered() > HELD_BYTES_MAX;
@@ -103,72 +98,82 @@ impl Connection {
         }
     }
 
+    /// Waits for the client's next message, or for something that comes before it.
+    async fn wait(&mut self) -> Event {
+        let (idle, too_long) = self.session.idle_timeout().unzip();
+        let has_transaction = self.session.has_transaction();
+        let ends_at = if has_transaction { Stage::Ending } else { Stage::Draining };
+        let listener = self.session.listener().filter(|_| !has_transaction);
+        tokio::select! {
+            biased;
+            () = self.session.activity().ended() => Event::End(ended_by_another()),
+            frame = self.wire.next_frame(Phase::Running) => Event::Frame(frame),
+            () = notified(listener) => Event::Notification,
+            () = passed(idle) => Event::End(too_long.unwrap_or_else(node_stops)),
+            () = self.stopping.reached(ends_at) => Event::End(node_stops()),
+        }
+    }
+
     async fn terminate(&mut self, why: &SqlError) -> Result<(), WireError> {
         Ok(self.session.end(why, &mut self.wire).await?)
     }
 
     /// Handles one message. After an error in an extended-protocol message, everything up to `Sync`
-    /// is skipped.
-    async fn handle(&mut self, message: PgWireFrontendMessage) -> Result<(), Failure> {
-        use PgWireFrontendMessage as Message;
-        if self.skipping_to_sync && !matches!(message, Message::Sync(_)) {
-            return Ok(());
-        }
-        if let Message::Bind(bind) = message {
-            let binding = Binding {
-                portal: bind.portal_name.unwrap_or_default(),
-                statement: bind.statement_name.unwrap_or_default(),
-                parameter_formats: bind.parameter_format_codes,
-                parameters: bind.parameters,
-                result_formats: bind.result_column_format_codes,
-                encoding: self.wire.encoding(),
-            };
-            return self.ask(Request::Bind(binding)).await;
-        }
-        let request = match &message {
-            Message::Sync(_) => Request::Sync,
-            Message::Query(query) => Request::Text(&query.query),
-            Message::Parse(parse) => Request::Prepare {
-                name: parse.name.clone().unwrap_or_default(),
-                text: &parse.query,
-                types: &parse.type_oids,
-            },
-            Message::Describe(describe) => {
-                let name = describe.name.as_deref().unwrap_or_default();
-                match describe.target_type {
-                    b'S' => Request::DescribeStatement(name),
-                    _ => Request::DescribePortal(name),
+    /// is skipped. The outer error ends the connection.
+    async fn handle(&mut self, frame: BytesMut) -> Result<Result<(), Failure>, WireError> {
+        let message;
+        let request = match frequent::request(&frame, self.wire.encoding()) {
+            Some(request) if self.skipping_to_sync && !matches!(request, Request::Sync) => None,
+            Some(request) => Some(request),
+            None => {
+                message = decode(frame, Phase::Running)?;
+                match &message {
+                    Message::Terminate(_) => return Err(WireError::Closed),
+                    _ if self.skipping_to_sync => None,
+                    Message::Flush(_) => return self.wire.flush().await.map(Ok),
+                    other => match request_of(other) {
+                        Ok(request) => request,
+                        Err(error) => {
+                            self.skipping_to_sync = true;
+                            return Ok(Err(error.into()));
+                        }
+                    },
                 }
-            }
-            Message::Execute(execute) => {
-                let limit = usize::try_from(execute.max_rows).ok().filter(|n| *n > 0);
-                Request::Execute {
-                    portal: execute.name.clone().unwrap_or_default(),
-                    rows_max: limit.unwrap_or(usize::MAX),
-                }
-            }
-            Message::Close(close) => {
-                let name = close.name.as_deref().unwrap_or_default();
-                match close.target_type {
-                    b'S' => Request::CloseStatement(name),
-                    _ => Request::ClosePortal(name),
-                }
-            }
-            Message::Flush(_) => return Ok(self.wire.flush().await.map_err(io::Error::from)?),
-            // Leftovers of a failed COPY: the protocol lets a client keep sending.
-            Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => return Ok(()),
-            other => {
-                self.skipping_to_sync = true;
-                return Err(violation(format!("unexpected message {other:?}")).into());
             }
         };
-        self.ask(request).await
-    }
-
-    async fn ask(&mut self, request: Request<'_>) -> Result<(), Failure> {
+        let Some(request) = request else { return Ok(Ok(())) };
         let is_extended = !matches!(request, Request::Sync | Request::Text(_));
         let result = self.session.execute(request, &mut self.wire).await;
         self.skipping_to_sync = is_extended && matches!(result, Err(Failure::Sql(_)));
-        result
+        Ok(result)
     }
+}
+
+/// The request of a message that `pgwire` has decoded, if it has one.
+fn request_of(message: &Message) -> Result<Option<Request<'_>>, SqlError> {
+    Ok(Some(match message {
+        Message::Query(query) => Request::Text(&query.query),
+        Message::Parse(parse) => Request::Prepare {
+            name: parse.name.clone().unwrap_or_default(),
+            text: &parse.query,
+            types: &parse.type_oids,
+        },
+        Message::Describe(describe) => {
+            let name = describe.name.as_deref().unwrap_or_default();
+            match describe.target_type {
+                b'S' => Request::DescribeStatement(name),
+                _ => Request::DescribePortal(name),
+            }
+        }
+        Message::Close(close) => {
+            let name = close.name.as_deref().unwrap_or_default();
+            match close.target_type {
+                b'S' => Request::CloseStatement(name),
+                _ => Request::ClosePortal(name),
+            }
+        }
+        // Leftovers of a failed COPY: the protocol lets a client keep sending.
+        Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => return Ok(None),
+        other => return Err(violation(format!("unexpected message {other:?}"))),
+    }))
 }

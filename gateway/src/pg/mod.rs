@@ -6,6 +6,7 @@
 
 pub mod connection;
 mod encoding;
+mod frequent;
 mod lobby;
 pub mod login;
 pub mod reply;

@@ -1,15 +1,13 @@
-//! Messages to the client: errors, notices, row descriptions and rows.
+//! Messages to the client: errors, notices and rows.
 
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
-use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
-use pgwire::messages::extendedquery::{
-    BindComplete, CloseComplete, ParseComplete, PortalSuspended,
-};
+use pgwire::messages::data::ParameterDescription;
+use pgwire::messages::extendedquery::{CloseComplete, PortalSuspended};
 use pgwire::messages::response::{
-    CommandComplete, EmptyQueryResponse, ErrorResponse, NoticeResponse, NotificationResponse,
-    ReadyForQuery, TransactionStatus,
+    EmptyQueryResponse, ErrorResponse, NoticeResponse, NotificationResponse, ReadyForQuery,
+    TransactionStatus,
 };
 use pgwire::messages::startup::ParameterStatus;
 use quorate_planner::encodings::TextEncoding;
@@ -76,18 +74,20 @@ pub fn ready(status: Status) -> PgWireBackendMessage {
 pub fn message(answer: Answer<'_>) -> PgWireBackendMessage {
     use PgWireBackendMessage as Message;
     match answer {
-        Answer::Parsed => Message::ParseComplete(ParseComplete::new()),
-        Answer::Bound => Message::BindComplete(BindComplete::new()),
+        Answer::Parsed
+        | Answer::Bound
+        | Answer::NoRows
+        | Answer::Columns(..)
+        | Answer::Complete(_) => {
+            unreachable!("the module `frequent` encodes these")
+        }
         Answer::Closed => Message::CloseComplete(CloseComplete::new()),
         Answer::Parameters(types) => {
             let oids = types.iter().map(PgType::oid).collect();
             Message::ParameterDescription(ParameterDescription::new(oids))
         }
-        Answer::Columns(columns, formats) => row_description(columns, formats),
-        Answer::NoRows => Message::NoData(NoData::new()),
         Answer::Empty => Message::EmptyQueryResponse(EmptyQueryResponse::new()),
         Answer::Suspended => Message::PortalSuspended(PortalSuspended::new()),
-        Answer::Complete(tag) => Message::CommandComplete(CommandComplete::new(tag)),
         Answer::CopyOut { columns, binary } => {
             let (format, columns, formats) = copy_shape(columns, binary);
             Message::CopyOutResponse(CopyOutResponse::new(format, columns, formats))
@@ -116,31 +116,12 @@ fn copy_shape(columns: usize, binary: bool) -> (i8, i16, Vec<i16>) {
     (i8::from(binary), count, vec![i16::from(binary); columns])
 }
 
-/// `RowDescription`
-fn row_description(columns: &[OutColumn], formats: &[Format]) -> PgWireBackendMessage {
-    let field = |(i, column): (usize, &OutColumn)| {
-        let code = match formats.get(i) {
-            Some(Format::Binary) => 1,
-            Some(Format::Text) | None => 0,
-        };
-        FieldDescription::new(
-            clean(&column.name),
-            i32::from_be_bytes(column.table_oid.to_be_bytes()),
-            column.column_no,
-            column.ty.oid(),
-            column.ty.typlen(),
-            column.ty.typmod(),
-            code,
-        )
-    };
-    let fields = columns.iter().enumerate().map(field).collect();
-    PgWireBackendMessage::RowDescription(RowDescription::new(fields))
-}
-
 /// The encoding of a row's cells.
 pub struct Cells<'a> {
-    /// The type and format of each column.
-    pub columns: &'a [(PgType, Format)],
+    /// The columns.
+    pub columns: &'a [OutColumn],
+    /// The format of each column.
+    pub formats: &'a [Format],
     /// The client's encoding, if it is not UTF-8.
     pub encoding: Option<TextEncoding>,
 }
@@ -170,7 +151,7 @@ pub fn data_row<'v>(
     output.put_u8(b'D');
     output.put_i32(0);
     output.put_i16(i16::try_from(cells.columns.len()).map_err(|_| too_wide())?);
-    for (value, (ty, format)) in values.zip(cells.columns) {
+    for ((value, OutColumn { ty, .. }), format) in values.zip(cells.columns).zip(cells.formats) {
         if *ty == PgType::Void {
             output.put_i32(0);
             continue;

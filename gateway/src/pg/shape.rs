@@ -3,33 +3,33 @@
 //! and treats an unterminated string as empty.
 
 /// A cursor over a message body.
-struct Body<'a>(&'a [u8]);
+pub struct Body<'a>(pub &'a [u8]);
 
 impl<'a> Body<'a> {
-    fn take(&mut self, n: usize) -> Option<&'a [u8]> {
+    pub fn take(&mut self, n: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(n)?;
         self.0 = rest;
         Some(taken)
     }
 
-    /// A string with its zero byte.
-    fn string(&mut self) -> Option<()> {
+    /// A string, without its zero byte.
+    pub fn string(&mut self) -> Option<&'a [u8]> {
         let end = self.0.iter().position(|byte| *byte == 0)?;
-        self.take(end + 1).map(|_| ())
+        self.take(end + 1).map(|string| &string[..end])
     }
 
-    fn count(&mut self) -> Option<usize> {
+    pub fn count(&mut self) -> Option<usize> {
         self.take(2).map(|bytes| usize::from(u16::from_be_bytes([bytes[0], bytes[1]])))
     }
 
-    /// Skips a count and that many fields of this width.
-    fn array(&mut self, width: usize) -> Option<()> {
+    /// The fields of this width that follow their count.
+    pub fn array(&mut self, width: usize) -> Option<&'a [u8]> {
         let count = self.count()?;
-        self.take(count * width).map(|_| ())
+        self.take(count * width)
     }
 
     /// A value with its length; -1 is NULL.
-    fn value(&mut self) -> Option<()> {
+    pub fn value(&mut self) -> Option<()> {
         let bytes = self.take(4)?;
         match i32::from_be_bytes(bytes.try_into().ok()?) {
             -1 => Some(()),
@@ -37,7 +37,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    fn end(&self) -> Option<()> {
+    pub fn end(&self) -> Option<()> {
         self.0.is_empty().then_some(())
     }
 }
@@ -50,7 +50,7 @@ pub fn fits(kind: u8, body: &[u8]) -> bool {
 
 fn walk(kind: u8, body: &mut Body<'_>) -> Option<()> {
     match kind {
-        b'Q' | b'f' => body.string()?,
+        b'Q' | b'f' => _ = body.string()?,
         b'P' => {
             body.string()?;
             body.string()?;

@@ -17,13 +17,14 @@ use quorate_kvclient::runtime;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
-use quorate_planner::types::{Format, PgType};
+use quorate_planner::types::Format;
 use quorate_proto::tls::link::encrypt_for_client;
 use quorate_proto::tls::{Certs, Identity, Link};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
-use super::{encoding, reply, shape};
+use super::{encoding, frequent, reply, shape};
 use crate::config::DISCONNECT_POLL_INTERVAL;
+use crate::executor::OutColumn;
 use crate::session::output::{Answer, Mark, Output, Piece};
 
 /// Output is written at this size even without a flush, so a slow client causes waiting instead of
@@ -31,6 +32,8 @@ use crate::session::output::{Answer, Mark, Output, Piece};
 const OUT_BYTES_MAX: usize = 64 << 10;
 /// The size of one read.
 const IN_CHUNK: usize = 8 << 10;
+/// The size of the input buffer that a session keeps.
+const IN_KEPT: usize = 2 << 10;
 /// Largest message a client may send, as in Postgres (1 GiB less one).
 const MESSAGE_BYTES_MAX: usize = 0x3fff_ffff;
 /// Largest startup packet, as in Postgres.
@@ -70,6 +73,8 @@ pub enum Phase {
 pub struct Wire {
     socket: Link,
     input: BytesMut,
+    /// A message has needed more than one read, so the input buffer may be large.
+    has_grown: bool,
     output: BytesMut,
     /// How often output was written out.
     flushes: u64,
@@ -85,6 +90,7 @@ impl Wire {
         Self {
             socket,
             input: BytesMut::new(),
+            has_grown: false,
             output: BytesMut::new(),
             flushes: 0,
             scratch: Vec::new(),
@@ -94,22 +100,34 @@ impl Wire {
 
     /// Waits for the next message.
     pub async fn next(&mut self, phase: Phase) -> Result<PgWireFrontendMessage, WireError> {
+        decode(self.next_frame(phase).await?, phase)
+    }
+
+    /// The bytes of the next message, if all have arrived.
+    pub fn take_frame(&mut self, phase: Phase) -> Result<Option<BytesMut>, WireError> {
+        let Some(len) = frame_len(&self.input, phase)?.filter(|len| self.input.len() >= *len)
+        else {
+            return Ok(None);
+        };
+        let frame = self.input.split_to(len);
+        if self.input.is_empty() && std::mem::take(&mut self.has_grown) {
+            // An idle session keeps no large buffer.
+            self.input = BytesMut::new();
+        }
+        match (self.encoding, phase) {
+            (Some(encoding), Phase::Running) => encoding::incoming(encoding, frame).map(Some),
+            _ => Ok(Some(frame)),
+        }
+    }
+
+    /// Waits for the bytes of the next message.
+    pub async fn next_frame(&mut self, phase: Phase) -> Result<BytesMut, WireError> {
         loop {
-            if let Some(len) = frame_len(&self.input, phase)?
-                && self.input.len() >= len
-            {
-                let frame = self.input.split_to(len);
-                if self.input.is_empty() {
-                    // An idle session keeps no buffer.
-                    self.input = BytesMut::new();
-                }
-                let frame = match (self.encoding, phase) {
-                    (Some(encoding), Phase::Running) => encoding::incoming(encoding, frame)?,
-                    _ => frame,
-                };
-                return decode(frame, phase);
+            if let Some(frame) = self.take_frame(phase)? {
+                return Ok(frame);
             }
-            self.input.reserve(IN_CHUNK);
+            self.has_grown |= !self.input.is_empty();
+            self.input.reserve(if self.has_grown { IN_CHUNK } else { IN_KEPT });
             match self.socket.read_buf(&mut self.input).await {
                 Ok(0) => return Err(WireError::Closed),
                 // Many clients close without `close_notify`. Messages have their own lengths.
@@ -238,15 +256,22 @@ impl Wire {
 
 impl Output for Wire {
     fn put(&mut self, answer: Answer<'_>) -> io::Result<()> {
-        Wire::put(self, &reply::message(answer)).map_err(io::Error::from)
+        let start = self.output.len();
+        if !frequent::put(&mut self.output, &answer) {
+            return Wire::put(self, &reply::message(answer)).map_err(io::Error::from);
+        }
+        if let Some(encoding) = self.encoding {
+            encoding::outgoing(encoding, &mut self.output, start);
+        }
+        Ok(())
     }
 
     fn row<'v>(
         &mut self,
         values: impl Iterator<Item = &'v Datum<'static>>,
-        columns: &[(PgType, Format)],
+        (columns, formats): (&[OutColumn], &[Format]),
     ) -> Result<(), SqlError> {
-        let cells = reply::Cells { columns, encoding: self.encoding };
+        let cells = reply::Cells { columns, formats, encoding: self.encoding };
         reply::data_row(&mut self.output, values, &cells, &mut self.scratch)
     }
 
@@ -345,7 +370,7 @@ fn frame_len(input: &[u8], phase: Phase) -> Result<Option<usize>, WireError> {
 
 /// A malformed frame is refused before `pgwire` reads it. If `pgwire` panics anyway, the panic is
 /// caught here, where it cannot have touched our state.
-fn decode(mut frame: BytesMut, phase: Phase) -> Result<PgWireFrontendMessage, WireError> {
+pub fn decode(mut frame: BytesMut, phase: Phase) -> Result<PgWireFrontendMessage, WireError> {
     let kind = frame.first().copied().unwrap_or(0);
     let malformed = || WireError::Protocol(format!("malformed message of type {:?}", kind as char));
     if phase == Phase::Running && !shape::fits(kind, frame.get(5..).unwrap_or_default()) {

@@ -2,8 +2,9 @@
 
 use quorate_planner::error::SqlError;
 
-use super::output::{Answer, Output};
+use super::output::{Answer, Output, Tag};
 use super::portals::{Failure, Portal};
+use super::statement_retry::Replay;
 use super::{Session, counted, duplicate};
 use crate::executor::Outcome;
 
@@ -36,36 +37,45 @@ impl Session {
 
     pub(super) async fn execute_named<O: Output>(
         &mut self,
-        name: String,
+        name: &str,
         limit: usize,
         out: &mut O,
     ) -> Result<(), Failure> {
         self.replay = None;
         let alone = limit == usize::MAX && self.executor.txn.is_idle();
-        match alone.then(|| self.portals.bound(&name)).flatten() {
-            Some(bound) if self.may_repeat(bound.prepared.kind()) => {
-                return self.execute_repeatable(name, bound, out).await;
-            }
-            _ => {}
-        }
-        let bound = self.block.is_some().then(|| self.portals.bound(&name)).flatten();
+        let bound = (alone || self.block.is_some()).then(|| self.portals.bound(name)).flatten();
+        let repeats = alone && bound.as_ref().is_some_and(|it| self.may_repeat(it.prepared.kind()));
+        let bound = bound.filter(|_| repeats || self.block.is_some());
         let (before, mut retry) = (out.mark(), self.retry());
-        while let Err(failure) = self.execute_portal(name.clone(), limit, out).await {
+        self.can_repeat = repeats;
+        while let Err(failure) = self.execute_portal(name, limit, out).await {
             let Some(bound) = &bound else { return Err(failure) };
-            self.replay_block(failure, &bound.prepared, before, &mut retry, out).await?;
-            self.portals.put_portal(name.clone(), bound.portal());
+            match repeats {
+                true => Box::pin(self.retry_after(failure, before, &mut retry, out)).await?,
+                false => {
+                    let replay =
+                        self.replay_block(failure, &bound.prepared, before, &mut retry, out);
+                    Box::pin(replay).await?;
+                }
+            }
+            self.portals.put_portal(name, bound.portal());
+        }
+        if let Some(bound) = bound.filter(|_| repeats) {
+            // The commit at `Sync` may have a conflict too.
+            let (name, after) = (name.to_owned(), out.mark());
+            self.replay = Some(Replay { name, bound, before, after, retry });
         }
         Ok(())
     }
 
     pub(super) async fn execute_portal<O: Output>(
         &mut self,
-        name: String,
+        name: &str,
         limit: usize,
         out: &mut O,
     ) -> Result<(), Failure> {
         // The portal is out of the map while it runs and goes back unless it fails.
-        let mut portal = self.portals.take_portal(&name)?;
+        let mut portal = self.portals.take_portal(name)?;
         let (idle, fresh) = (self.executor.txn.is_idle(), portal.is_fresh());
         if !fresh
             && let Err(error) = self.executor.txn.refuse_when_failed(&portal.prepared.statement)
@@ -87,19 +97,15 @@ impl Session {
         }
         let from = out.mark();
         let (sent, finished) = match &mut portal.rows {
-            Some(rows) => {
-                let formats = portal.formats.clone();
-                self.send_rows(rows, &formats, limit, out).await?
-            }
+            Some(rows) => self.send_rows(rows, &portal.formats, limit, out).await?,
             None => (0, true),
         };
         portal.sent += sent;
         let mut changed = sent;
         if finished {
             let mark = out.mark();
-            let tag = portal.tag.clone().unwrap_or_else(|| format!("SELECT {sent}"));
-            changed = changed.max(counted(&tag));
-            out.put(Answer::Complete(tag))?;
+            changed = changed.max(portal.tag.as_deref().map_or(0, counted));
+            out.put(Answer::Complete(Tag { command: portal.tag.as_deref(), rows: sent }))?;
             // Only answers that the next `Sync` commits may still be retracted.
             let held = self.held.filter(|held| out.length_since(*held).is_some());
             self.held = self.executor.txn.is_implicit().then(|| held.unwrap_or(mark));

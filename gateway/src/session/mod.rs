@@ -22,8 +22,12 @@ mod simple;
 mod statement_retry;
 mod transaction_retry;
 
+use std::borrow::Cow;
+use std::future::poll_fn;
 use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use quorate_kvclient::runtime;
@@ -33,7 +37,7 @@ use quorate_planner::types::{Format, style};
 use tokio::sync::Notify;
 
 use crate::Gateway;
-use crate::executor::interrupt::timed_out;
+use crate::executor::interrupt::{Interrupts, timed_out};
 use crate::executor::{
     Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
 };
@@ -63,7 +67,7 @@ pub enum Request<'a> {
         types: &'a [u32],
     },
     /// Creates a portal.
-    Bind(Binding),
+    Bind(Binding<'a>),
     /// Describes the parameters and columns of a statement.
     DescribeStatement(&'a str),
     /// Describes the columns of a portal.
@@ -71,7 +75,7 @@ pub enum Request<'a> {
     /// Runs a portal, or fetches more of it.
     Execute {
         /// The portal's name.
-        portal: String,
+        portal: Cow<'a, str>,
         /// The most rows to return.
         rows_max: usize,
     },
@@ -222,7 +226,7 @@ impl Session {
             },
             Request::Execute { portal, rows_max } => {
                 self.forget_last()?;
-                Box::pin(self.execute_named(portal, rows_max, out)).await
+                self.execute_named(&portal, rows_max, out).await
             }
             Request::CloseStatement(name) => {
                 self.portals.close_statement(name);
@@ -237,7 +241,11 @@ impl Session {
                 // The commit is not part of the preceding statement.
                 self.activity().set_cancelled(false);
                 self.restart_deadline();
-                let done = Box::pin(self.end_repeatable(out)).await;
+                let mut done = Ok(());
+                match self.executor.try_finish_implicit() {
+                    true => self.replay = None,
+                    false => done = Box::pin(self.end_repeatable(out)).await,
+                }
                 self.end_request(done, out).await
             }
         }
@@ -403,7 +411,9 @@ impl Session {
         in_portions: bool,
         out: &impl Output,
     ) -> Result<Outcome, SqlError> {
-        self.name_statement(prepared).await?;
+        if !matches!(prepared.kind(), StatementKind::Plan) {
+            Box::pin(self.name_statement(prepared)).await?;
+        }
         let situation = Situation {
             in_list: self.in_list,
             can_repeat: self.can_repeat,
@@ -416,28 +426,27 @@ impl Session {
         if !std::mem::take(&mut self.keeps_deadline) {
             self.restart_deadline();
         }
-        if prepared.decides_transaction() {
-            let outcome = self.executor.run(prepared, params, situation).await?;
-            if let StatementKind::Commit(true) | StatementKind::Rollback(true) = prepared.kind() {
-                // The portals belong to the transaction that has ended.
-                self.portals.drop_portals();
+        let (interrupts, cancelled) = (self.executor.client.interrupts.clone(), &self.cancelled);
+        let outcome = {
+            let running = pin!(self.executor.run(prepared, params, situation));
+            match prepared.decides_transaction() {
+                true => running.await,
+                false => interruptible(running, (&interrupts, cancelled), out).await,
             }
-            if !self.executor.txn.is_implicit() {
-                // The held answers are final now.
-                self.held = None;
-            }
-            return Ok(outcome);
+        };
+        if !prepared.decides_transaction() {
+            return outcome.map_err(|error| self.executor.txn.cut_off(error));
         }
-        let left = self.time_left();
-        let cancelled = self.cancelled.clone();
-        tokio::select! {
-            biased;
-            () = cancelled.notified() => Err(self.why_cancelled()),
-            outcome = self.executor.run(prepared, params, situation) => outcome,
-            () = passed(left) => Err(timed_out()),
-            () = out.gone() => Err(client_gone()),
+        let outcome = outcome?;
+        if let StatementKind::Commit(true) | StatementKind::Rollback(true) = prepared.kind() {
+            // The portals belong to the transaction that has ended.
+            self.portals.drop_portals();
         }
-        .map_err(|error| self.executor.txn.cut_off(error))
+        if !self.executor.txn.is_implicit() {
+            // The held answers are final now.
+            self.held = None;
+        }
+        Ok(outcome)
     }
 
     /// Why a statement was interrupted.
@@ -453,30 +462,20 @@ impl Session {
         limit: usize,
         out: &mut O,
     ) -> Result<(usize, bool), Failure> {
-        let shapes: Vec<_> =
-            rows.columns.iter().map(|c| c.ty).zip(formats.iter().copied()).collect();
         let text_format = self.executor.text_format(&rows.columns);
         let mut sent = 0;
         while sent < limit {
-            let cancelled = self.cancelled.clone();
-            let left = self.time_left();
-            let next = tokio::select! {
-                biased;
-                next = rows.next() => next?,
-                () = cancelled.notified() => return Err(self.why_cancelled().into()),
-                () = passed(left) => return Err(timed_out().into()),
-                () = out.gone() => return Err(client_gone().into()),
-            };
-            if !next {
+            let signals = (&*self.executor.client.interrupts, &*self.cancelled);
+            if !interruptible(pin!(rows.next()), signals, out).await? {
                 self.put_notices(out)?;
                 return Ok((sent, true));
             }
-            text_format.with(|| out.row(rows.values(), &shapes))?;
+            text_format.with(|| out.row(rows.values(), (&rows.columns, formats)))?;
             sent += 1;
             if out.is_full() {
                 self.held = None;
                 self.put_notices(out)?;
-                self.flush_rows(out).await?;
+                Box::pin(self.flush_rows(out)).await?;
             }
         }
         let exhausted = rows.is_exhausted().await?;
@@ -500,6 +499,34 @@ impl Session {
             () = passed(left) => Err(timed_out().into()),
         }
     }
+}
+
+/// Runs work until it is canceled, times out or loses its client. Only work that has to wait pays
+/// for watching these.
+async fn interruptible<T>(
+    mut work: Pin<&mut impl Future<Output = Result<T, SqlError>>>,
+    (interrupts, cancelled): (&Interrupts, &Notify),
+    out: &impl Output,
+) -> Result<T, SqlError> {
+    if let Poll::Ready(done) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
+        return done;
+    }
+    let mut stop = Box::pin(async {
+        tokio::select! {
+            biased;
+            () = cancelled.notified() => interrupts.why_cancelled(),
+            () = passed(interrupts.time_left()) => timed_out(),
+            () = out.gone() => client_gone(),
+        }
+    });
+    // The work has just been polled.
+    let mut is_first = true;
+    poll_fn(|cx| match stop.as_mut().poll(cx) {
+        Poll::Ready(error) => Poll::Ready(Err(error)),
+        Poll::Pending if std::mem::take(&mut is_first) => Poll::Pending,
+        Poll::Pending => work.as_mut().poll(cx),
+    })
+    .await
 }
 
 fn duplicate(name: &str) -> SqlError {

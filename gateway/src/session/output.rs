@@ -32,7 +32,7 @@ pub enum Answer<'a> {
     /// A portal has more rows than were asked for.
     Suspended,
     /// A statement has ended.
-    Complete(String),
+    Complete(Tag<'a>),
     /// `COPY` data follows, in binary or as text.
     CopyOut {
         /// The number of columns.
@@ -61,6 +61,24 @@ pub enum Answer<'a> {
     Fatal(&'a SqlError),
     /// The session is ready for the next request.
     Ready(Status),
+}
+
+/// The tag of a statement that has ended.
+#[derive(Debug)]
+pub struct Tag<'a> {
+    /// The tag of a command; `None` for a query.
+    pub command: Option<&'a str>,
+    /// The rows that a query has returned.
+    pub rows: usize,
+}
+
+impl std::fmt::Display for Tag<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.command {
+            Some(tag) => f.write_str(tag),
+            None => write!(f, "SELECT {}", self.rows),
+        }
+    }
 }
 
 /// A position in the output.
@@ -103,7 +121,7 @@ pub trait Output: Send + Sync {
     fn row<'v>(
         &mut self,
         values: impl Iterator<Item = &'v Datum<'static>>,
-        columns: &[(PgType, Format)],
+        columns: (&[OutColumn], &[Format]),
     ) -> Result<(), SqlError>;
 
     /// Appends `COPY` data.
@@ -180,7 +198,7 @@ impl Buffer {
 impl Output for Buffer {
     fn put(&mut self, answer: Answer<'_>) -> io::Result<()> {
         match answer {
-            Answer::Complete(tag) => self.given.push(Given::Complete(tag)),
+            Answer::Complete(tag) => self.given.push(Given::Complete(tag.to_string())),
             Answer::Notice(notice) => {
                 self.given.push(Given::Notice(notice.severity, notice.fields.message.clone()));
             }
@@ -193,11 +211,11 @@ impl Output for Buffer {
     fn row<'v>(
         &mut self,
         values: impl Iterator<Item = &'v Datum<'static>>,
-        columns: &[(PgType, Format)],
+        (columns, _): (&[OutColumn], &[Format]),
     ) -> Result<(), SqlError> {
         let texts = values
             .zip(columns)
-            .map(|(value, (ty, _))| quorate_planner::types::text::to_text(value, *ty));
+            .map(|(value, column)| quorate_planner::types::text::to_text(value, column.ty));
         self.given.push(Given::Row(texts.collect::<Result<_, _>>()?));
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! Prepared statements and portals of one session. The protocol and SQL (`PREPARE`, `EXECUTE`)
 //! share them.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
@@ -24,23 +24,46 @@ const PARAMS_BYTES_MAX: usize = 1 << 20;
 pub struct Portals {
     statements: HashMap<String, Arc<PreparedStatement>>,
     portals: HashMap<String, Portal>,
+    /// The unnamed portal, which nearly every statement uses.
+    unnamed: Option<Portal>,
+    /// The formats of the last result.
+    formats: Arc<[Format]>,
 }
 
 /// The arguments of a `Bind` message.
-#[derive(Debug, Default)]
-pub struct Binding {
+#[derive(Debug)]
+pub struct Binding<'a> {
     /// The name of the portal.
-    pub portal: String,
+    pub portal: Cow<'a, str>,
     /// The name of the statement.
-    pub statement: String,
+    pub statement: Cow<'a, str>,
     /// The parameter formats: none means text, and a single one applies to all.
-    pub parameter_formats: Vec<i16>,
-    /// The parameters; `None` is NULL.
-    pub parameters: Vec<Option<Bytes>>,
+    pub parameter_formats: &'a [[u8; 2]],
+    /// The parameters.
+    pub parameters: Parameters<'a>,
     /// The requested formats of the result columns.
-    pub result_formats: Vec<i16>,
+    pub result_formats: &'a [[u8; 2]],
     /// The encoding of text inside binary parameters, if it is not UTF-8.
     pub encoding: Option<TextEncoding>,
+}
+
+/// The parameters of a `Bind` message; `None` is NULL.
+#[derive(Debug)]
+pub struct Parameters<'a> {
+    /// The number of values.
+    pub count: usize,
+    /// Each value after its length, which is negative for NULL.
+    pub values: &'a [u8],
+}
+
+impl<'a> Iterator for Parameters<'a> {
+    type Item = Option<&'a [u8]>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.count = self.count.checked_sub(1)?;
+        let length = i32::from_be_bytes(*self.values.split_off(..4)?.first_chunk()?);
+        Some(usize::try_from(length).ok().and_then(|length| self.values.split_off(..length)))
+    }
 }
 
 /// A bound statement, perhaps half fetched.
@@ -50,7 +73,7 @@ pub struct Portal {
     /// The parameters, until the portal runs.
     pub params: Params,
     /// The format of each result column.
-    pub formats: Vec<Format>,
+    pub formats: Arc<[Format]>,
     /// The remaining rows, once the portal has run.
     pub rows: Option<RowSource>,
     /// The command tag, once the portal has run.
@@ -75,7 +98,7 @@ pub struct Bound {
     /// The parameters.
     pub params: Params,
     /// The format of each result column.
-    pub formats: Vec<Format>,
+    pub formats: Arc<[Format]>,
 }
 
 impl Bound {
@@ -89,9 +112,33 @@ impl Bound {
 }
 
 impl Portals {
+    fn portal(&self, name: &str) -> Option<&Portal> {
+        if name.is_empty() { self.unnamed.as_ref() } else { self.portals.get(name) }
+    }
+
+    /// The format of each result column: no code means text, and a single one applies to all.
+    pub fn formats(
+        &mut self,
+        codes: &[[u8; 2]],
+        columns: usize,
+    ) -> Result<Arc<[Format]>, SqlError> {
+        if codes.len() > 1 && codes.len() != columns {
+            return Err(violation(format!(
+                "bind message has {} result formats but query has {columns} columns",
+                codes.len()
+            )));
+        }
+        format_at(codes, 0)?;
+        let formats = (0..columns).map(|place| format_at(codes, place));
+        if !formats.clone().map(Result::ok).eq(self.formats.iter().copied().map(Some)) {
+            self.formats = formats.collect::<Result<_, _>>()?;
+        }
+        Ok(self.formats.clone())
+    }
+
     /// The inputs of a portal that has not run yet.
     pub fn bound(&self, name: &str) -> Option<Bound> {
-        let portal = self.portals.get(name)?;
+        let portal = self.portal(name)?;
         let small = size_of_params(&portal.params) <= PARAMS_BYTES_MAX;
         (portal.is_fresh() && small).then(|| Bound {
             prepared: portal.prepared.clone(),
@@ -123,17 +170,19 @@ impl Portals {
     /// A simple query ends the unnamed statement and portal.
     pub fn drop_unnamed(&mut self) {
         self.statements.remove("");
-        self.portals.remove("");
+        self.unnamed = None;
     }
 
     /// Portals live until the end of their transaction.
     pub fn drop_portals(&mut self) {
         self.portals.clear();
+        self.unnamed = None;
     }
 
     /// Closes the portals bound after a savepoint, which may have read rolled-back data.
     pub fn drop_portals_since(&mut self, savepoint: u64) {
         self.portals.retain(|_, portal| portal.savepoints < savepoint);
+        self.unnamed.take_if(|portal| portal.savepoints >= savepoint);
     }
 
     /// Closes a statement.
@@ -143,50 +192,65 @@ impl Portals {
 
     /// Closes a portal.
     pub fn close_portal(&mut self, name: &str) {
-        self.portals.remove(name);
+        self.remove_portal(name);
+    }
+
+    fn remove_portal(&mut self, name: &str) -> Option<Portal> {
+        if name.is_empty() { self.unnamed.take() } else { self.portals.remove(name) }
     }
 
     /// Creates a portal from a statement and its parameters. `savepoints` is the number that the
     /// session has set so far.
-    pub fn bind(&mut self, bind: Binding, savepoints: u64) -> Result<(), SqlError> {
+    pub fn bind(&mut self, bind: Binding<'_>, savepoints: u64) -> Result<(), SqlError> {
         let Binding { portal: portal_name, statement: name, .. } = bind;
         let prepared = self.find(&name)?.clone();
-        if !portal_name.is_empty() && self.portals.contains_key(&portal_name) {
+        if !portal_name.is_empty() && self.portals.contains_key(&*portal_name) {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_CURSOR,
                 format!("cursor \"{portal_name}\" already exists"),
             ));
         }
         let types = prepared.parameters();
-        if bind.parameters.len() != types.len() {
+        if bind.parameters.count != types.len() {
             return Err(violation(format!(
                 "bind message supplies {} parameters, but prepared statement \"{name}\" \
                  requires {}",
-                bind.parameters.len(),
+                bind.parameters.count,
                 types.len()
             )));
         }
-        let formats = parameter_formats(&bind.parameter_formats, types.len())?;
-        let mut params = Params::with_capacity(types.len());
-        for ((value, ty), format) in bind.parameters.iter().zip(types).zip(formats) {
-            params.push(parse_parameter(value.as_deref(), *ty, format, bind.encoding)?);
+        let codes = bind.parameter_formats;
+        if codes.len() > 1 && codes.len() != types.len() {
+            return Err(violation(format!(
+                "bind message has {} parameter formats but {} parameters",
+                codes.len(),
+                types.len()
+            )));
         }
-        let columns = prepared.columns().map_or(0, <[_]>::len);
-        let formats = column_formats(&bind.result_formats, columns)?;
+        format_at(codes, 0)?;
+        let mut params = Params::with_capacity(types.len());
+        for (place, (value, ty)) in bind.parameters.zip(types).enumerate() {
+            params.push(parse_parameter(value, *ty, format_at(codes, place)?, bind.encoding)?);
+        }
+        let formats =
+            self.formats(bind.result_formats, prepared.columns().map_or(0, <[_]>::len))?;
         let portal =
             Portal { prepared, params, formats, rows: None, tag: None, sent: 0, savepoints };
-        self.portals.insert(portal_name, portal);
+        self.put_portal(&portal_name, portal);
         Ok(())
     }
 
     /// Takes a portal out to run it.
     pub fn take_portal(&mut self, name: &str) -> Result<Portal, SqlError> {
-        self.portals.remove(name).ok_or_else(|| no_portal(name))
+        self.remove_portal(name).ok_or_else(|| no_portal(name))
     }
 
     /// Puts a portal back.
-    pub fn put_portal(&mut self, name: String, portal: Portal) {
-        self.portals.insert(name, portal);
+    pub fn put_portal(&mut self, name: &str, portal: Portal) {
+        match name {
+            "" => self.unnamed = Some(portal),
+            name => _ = self.portals.insert(name.to_owned(), portal),
+        }
     }
 
     /// Finds a prepared statement, or fails if there is none.
@@ -210,7 +274,7 @@ impl Portals {
 
     /// Describes the columns of a portal.
     pub fn describe_portal(&self, name: &str, out: &mut impl Output) -> Result<(), Failure> {
-        let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
+        let portal = self.portal(name).ok_or_else(|| no_portal(name))?;
         Ok(describe(&portal.prepared, &portal.formats, out)?)
     }
 }
@@ -247,32 +311,13 @@ pub fn violation(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, message)
 }
 
-/// The format of each result column: no code means text, and a single one applies to all.
-fn column_formats(codes: &[i16], columns: usize) -> Result<Vec<Format>, SqlError> {
-    let format = |code: &i16| match code {
+/// The format at a place: no code means text, and a single one applies to all.
+fn format_at(codes: &[[u8; 2]], place: usize) -> Result<Format, SqlError> {
+    match codes.get(place).or(codes.first()).map_or(0, |code| i16::from_be_bytes(*code)) {
         0 => Ok(Format::Text),
         1 => Ok(Format::Binary),
         other => Err(violation(format!("unsupported format code: {other}"))),
-    };
-    match codes {
-        [] => Ok(vec![Format::Text; columns]),
-        [one] => Ok(vec![format(one)?; columns]),
-        many if many.len() == columns => many.iter().map(format).collect(),
-        many => Err(violation(format!(
-            "bind message has {} result formats but query has {columns} columns",
-            many.len()
-        ))),
     }
-}
-
-fn parameter_formats(codes: &[i16], n: usize) -> Result<Vec<Format>, SqlError> {
-    if codes.len() > 1 && codes.len() != n {
-        return Err(violation(format!(
-            "bind message has {} parameter formats but {n} parameters",
-            codes.len()
-        )));
-    }
-    column_formats(codes, n)
 }
 
 fn parse_parameter(

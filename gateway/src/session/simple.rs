@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use quorate_planner::parse::Statement;
-use quorate_planner::types::Format;
 
-use super::output::{Answer, Output};
+use super::output::{Answer, Output, Tag};
 use super::portals::Failure;
 use super::{Session, counted};
 use crate::executor::{Outcome, PreparedStatement};
@@ -29,10 +28,10 @@ impl Session {
             if !std::mem::replace(&mut self.keeps_deadline, true) {
                 self.restart_deadline();
             }
-            let prepared = self.prepare(statement, &[]).await?;
+            let prepared = Box::pin(self.prepare(statement, &[])).await?;
             let (before, mut retry) = (out.mark(), self.retry());
             while let Err(failure) = self.run_one(&prepared, i == last, out).await {
-                self.replay_block(failure, &prepared, before, &mut retry, out).await?;
+                Box::pin(self.replay_block(failure, &prepared, before, &mut retry, out)).await?;
             }
         }
         self.end_implicit(out).await
@@ -68,10 +67,10 @@ impl Session {
             Outcome::Rows(rows) => (None, Some(rows)),
             Outcome::Copy(copying) => (Some(Box::pin(self.copy(copying, out)).await?), None),
         };
-        let (mut sent, mut formats) = (0, Vec::new());
+        let (mut sent, mut formats) = (0, Arc::default());
         let mut from = out.mark();
         if let Some(mut rows) = rows {
-            formats = vec![Format::Text; rows.columns.len()];
+            formats = self.portals.formats(&[], rows.columns.len())?;
             out.put(Answer::Columns(&rows.columns, &formats))?;
             from = out.mark();
             sent = self.send_rows(&mut rows, &formats, usize::MAX, out).await?.0;
@@ -81,7 +80,7 @@ impl Session {
         if last {
             self.end_implicit(out).await?;
         }
-        out.put(Answer::Complete(tag.unwrap_or_else(|| format!("SELECT {sent}"))))?;
+        out.put(Answer::Complete(Tag { command: tag.as_deref(), rows: sent }))?;
         let given = self.given(out, from);
         self.remember(prepared, idle, Vec::new(), &formats, given);
         Ok(())

@@ -136,20 +136,6 @@ impl Session {
         }
     }
 
-    /// Runs a portal with retries, and keeps it for a retry at `Sync`.
-    pub(super) async fn execute_repeatable<O: Output>(
-        &mut self,
-        name: String,
-        bound: Bound,
-        out: &mut O,
-    ) -> Result<(), Failure> {
-        let (before, mut retry) = (out.mark(), self.retry());
-        self.execute_until_done(&name, &bound, before, &mut retry, out).await?;
-        let after = out.mark();
-        self.replay = Some(Replay { name, bound, before, after, retry });
-        Ok(())
-    }
-
     /// Runs a stored portal, and recreates and reruns it after each conflict.
     async fn execute_until_done<O: Output>(
         &mut self,
@@ -160,9 +146,9 @@ impl Session {
         out: &mut O,
     ) -> Result<(), Failure> {
         self.can_repeat = true;
-        while let Err(failure) = self.execute_portal(name.to_owned(), usize::MAX, out).await {
+        while let Err(failure) = self.execute_portal(name, usize::MAX, out).await {
             self.retry_after(failure, before, retry, out).await?;
-            self.portals.put_portal(name.to_owned(), bound.portal());
+            self.portals.put_portal(name, bound.portal());
         }
         Ok(())
     }
@@ -175,9 +161,9 @@ impl Session {
             let Some(Replay { name, bound, before, retry, .. }) = &mut replay else {
                 return Err(failure);
             };
-            self.retry_after(failure, *before, retry, out).await?;
-            self.portals.put_portal(name.clone(), bound.portal());
-            self.execute_until_done(name, bound, *before, retry, out).await?;
+            Box::pin(self.retry_after(failure, *before, retry, out)).await?;
+            self.portals.put_portal(name, bound.portal());
+            Box::pin(self.execute_until_done(name, bound, *before, retry, out)).await?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use quorate_planner::parse::StatementKind;
 use quorate_planner::types::Format;
 use quorate_txn::injected_bugs::Bug;
 
-use super::output::{Answer, Mark, Output};
+use super::output::{Answer, Mark, Output, Tag};
 use super::portals::Failure;
 use super::retry::{Next, Retry, Scope};
 use super::{Session, ends_session};
@@ -40,7 +40,7 @@ pub(super) struct ReplayLog {
 struct Step {
     prepared: Arc<PreparedStatement>,
     params: Params,
-    formats: Vec<Format>,
+    formats: Arc<[Format]>,
     digest: u64,
 }
 
@@ -62,7 +62,7 @@ impl Session {
         prepared: &Arc<PreparedStatement>,
         idle: bool,
         params: Params,
-        formats: &[Format],
+        formats: &Arc<[Format]>,
         given: Option<u64>,
     ) {
         self.executor.statement_ended(0);
@@ -83,7 +83,7 @@ impl Session {
                 };
                 let Some(block) = &mut self.block else { return };
                 block.bytes += prepared.text_len() * BYTES_PER_CHARACTER + size_of_params(&params);
-                let (prepared, formats) = (prepared.clone(), formats.to_vec());
+                let (prepared, formats) = (prepared.clone(), formats.clone());
                 block.steps.push(Step { prepared, params, formats, digest });
                 if block.steps.len() > STEPS_MAX || block.bytes > BYTES_MAX {
                     self.block = None;
@@ -200,11 +200,9 @@ impl Session {
         self.executor.take_notices();
         let mut sent = 0;
         if let Some(mut rows) = rows {
-            let types = rows.columns.iter().map(|column| column.ty);
-            let shapes: Vec<_> = types.zip(step.formats.iter().copied()).collect();
             let text_format = self.executor.text_format(&rows.columns);
             while rows.next().await? {
-                text_format.with(|| out.row(rows.values(), &shapes))?;
+                text_format.with(|| out.row(rows.values(), (&rows.columns, &step.formats)))?;
                 sent += 1;
                 if out.length_since(mark).is_none_or(|length| length > RESULT_BYTES_MAX) {
                     return Ok(());
@@ -213,7 +211,7 @@ impl Session {
         }
         self.put_notices(out)?;
         self.executor.statement_ended(sent);
-        out.put(Answer::Complete(tag.unwrap_or_else(|| format!("SELECT {sent}"))))?;
+        out.put(Answer::Complete(Tag { command: tag.as_deref(), rows: sent }))?;
         Ok(())
     }
 }

@@ -203,6 +203,25 @@ pub trait EngineSnapshot: Send + Sync {
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_>;
 }
 
+/// What [`Engine::current`] returns.
+pub enum View<'a> {
+    /// The newest state at the time of each look-up.
+    Live(&'a dyn EngineSnapshot),
+    /// The state at one time.
+    Snapshot(Box<dyn EngineSnapshot + 'a>),
+}
+
+impl<'a> std::ops::Deref for View<'a> {
+    type Target = dyn EngineSnapshot + 'a;
+
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Live(live) => *live,
+            Self::Snapshot(snapshot) => &**snapshot,
+        }
+    }
+}
+
 /// Walks over rows of one column family, in both directions, within the bounds it was made with.
 pub trait EngineIter: Send {
     /// Moves to the first row at or above `key`.
@@ -244,6 +263,12 @@ pub trait Engine: Send + Sync + fmt::Debug {
 
     /// One view of all column families (rule R1).
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_>;
+
+    /// A view that may lack a snapshot: each look-up sees at least the writes that have returned
+    /// before it. It suits a single look-up, and a few keys that nobody changes meanwhile.
+    fn current(&self) -> View<'_> {
+        View::Snapshot(self.snapshot())
+    }
 
     /// Makes everything written so far durable, all column families as one (rule S2). Waits.
     ///

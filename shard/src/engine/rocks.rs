@@ -40,7 +40,7 @@ use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded};
 use super::safe_points::SafePointTable;
 use super::{
     Batch, BatchOp, Cf, Engine, EngineError, EngineIter, EngineMetrics, EngineSnapshot,
-    ExportedFile, KeySpan, SafePoints, checksum_file, local,
+    ExportedFile, KeySpan, SafePoints, View, checksum_file, local,
 };
 
 /// Default size of the block cache of a process.
@@ -140,6 +140,8 @@ pub struct RocksEngine {
     safe_points: Arc<SafePoints>,
     config: RocksConfig,
     gaps: Gaps,
+    /// For look-ups without a snapshot.
+    reading: ReadOptions,
     writes: AtomicU64,
     reads: AtomicU64,
     changes: AtomicU64,
@@ -182,6 +184,7 @@ impl RocksEngine {
             safe_points,
             config,
             gaps: Gaps::default(),
+            reading: ReadOptions::default(),
             writes: AtomicU64::new(0),
             reads: AtomicU64::new(0),
             changes: AtomicU64::new(0),
@@ -460,6 +463,10 @@ impl Engine for RocksEngine {
         Box::new(RocksSnapshot { engine: self, reading, snapshot, epoch })
     }
 
+    fn current(&self) -> View<'_> {
+        View::Live(self)
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         self.flushes.fetch_add(1, Ordering::Relaxed);
         let families = Cf::ALL.map(|cf| self.family(cf));
@@ -596,6 +603,19 @@ impl RocksEngine {
 #[expect(clippy::disallowed_methods, reason = "it waits for nothing: it paces itself")]
 fn rest() {
     std::thread::sleep(EXPORT_REST);
+}
+
+impl EngineSnapshot for RocksEngine {
+    fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        let value = self.db.get_pinned_cf_opt(self.family(cf), key, &self.reading);
+        Ok(value.map_err(storage)?.inspect(|value| read(value)).is_some())
+    }
+
+    fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        Box::new(PlainIter(self.db.raw_iterator_cf_opt(self.family(cf), bounded(lower, upper))))
+    }
 }
 
 struct RocksSnapshot<'a> {

@@ -23,7 +23,7 @@ use crate::engine::EngineError;
 
 pub use deletes::RecentDeletes;
 pub use history::{Event, History, history};
-pub use read::{get, get_each};
+pub use read::{get, get_each, visible_version};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
 pub use version::row_bytes;
 pub use view::{EngineView, apply_mutations};

@@ -7,7 +7,7 @@ use quorate_txn::keys;
 use quorate_txn::leader::DecidedLock;
 use quorate_txn::state::{Interval, Lock, cf_bound, decode_history_key, history_key};
 
-use super::version::read_version;
+use super::version::{VersionRef, read_version};
 use super::{Blocked, Locks, Read, ReadAt, damaged, engine_failed};
 use crate::engine::{Cf, EngineIter, EngineSnapshot};
 
@@ -22,6 +22,24 @@ pub fn get(view: &dyn EngineSnapshot, key: &[u8], at: &ReadAt) -> Result<Read, V
     })
     .map_err(engine_failed)?;
     decide(view, key, at, current.transpose()?)
+}
+
+/// The current value of a key, or its absence. `None` if the version starts after the timestamp, or
+/// cannot be read.
+pub fn visible_version(
+    view: &dyn EngineSnapshot,
+    key: &[u8],
+    read_ts: Timestamp,
+) -> Option<Option<Bytes>> {
+    let mut visible = Some(None);
+    let mut take = |bytes: &[u8]| {
+        let copy = |it: VersionRef<'_>| {
+            (it.commit_ts <= read_ts).then(|| Some(Bytes::copy_from_slice(it.value)))
+        };
+        visible = read_version(bytes, copy).ok().flatten();
+    };
+    view.read(Cf::Latest, key, &mut take).ok()?;
+    visible
 }
 
 /// Reads many keys at `at`, and passes each with its result to `take` until that returns false.

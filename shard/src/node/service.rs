@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
-use quorate_proto::{CallError, Locality, NodeId, NodeService, Timestamp, TxnId, pb};
+use quorate_proto::{CallError, KeyRead, Locality, NodeId, NodeService, Timestamp, TxnId, pb};
 use tokio::time::Instant;
 
 use super::config::{
@@ -102,9 +103,28 @@ impl NodeService for Node {
         reply.clock = self.ranges.clock.now().0;
         Ok(reply)
     }
+
+    fn read_now(&self, read: &KeyRead<'_>) -> Option<Option<Bytes>> {
+        let _guard = self.admit_gateway()?;
+        self.ranges.read_now(read)
+    }
+
+    fn answer_now(
+        &self,
+        range: pb::RangeRef,
+        request: &pb::range_request::Body,
+    ) -> Option<RangeAnswer> {
+        let _guard = self.admit_gateway()?;
+        self.ranges.answer_now(range, request)
+    }
 }
 
 impl Node {
+    /// Admits a request of this node's gateway, unless a call of it would be refused.
+    fn admit_gateway(&self) -> Option<InFlight<'_>> {
+        InFlight::begin(self).filter(|_| !self.membership.is_removed(self.id()))
+    }
+
     /// For a gateway that cannot reach the leader: serves the request or forwards it to the leader.
     /// The clock that the gateway observed is this node's, so the leader ignores it (R3).
     async fn serve_or_pass_on(

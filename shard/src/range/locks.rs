@@ -150,6 +150,18 @@ impl Replica {
         }
     }
 
+    /// The first attempt at a request. One that would wait keeps its place in the queue.
+    pub(super) fn try_lock(
+        &self,
+        epoch: Option<pb::Epoch>,
+        request: &pb::LockRequest,
+    ) -> Option<Attempt> {
+        match self.lock_step(epoch, request, &mut (0, Progress::default())).ok()? {
+            Step::Known(attempt) => Some(attempt),
+            Step::Park(..) => None,
+        }
+    }
+
     fn lock_step(
         &self,
         epoch: Option<pb::Epoch>,
@@ -165,11 +177,10 @@ impl Replica {
             if let Some(wait) = self.enter(&core, epoch, ReadSet::Keys(&request.keys))? {
                 return Ok(Step::Known(wait));
             }
-            let bounds = span_of(&core.descriptor());
-            let node = self.node.clone();
+            let node = &self.node;
             // Under the mutex: a key that left the lock table is visible in it (rule P1).
-            let snapshot = node.engine.snapshot();
-            let view = EngineView::new(&*snapshot, bounds);
+            let rows = node.engine.current();
+            let view = EngineView::new(&*rows, core.span()).with_deletes(&self.deletes);
             let mut woken = Vec::new();
             let leader = self.leader(&mut core, term)?;
             let now = node.clock.monotonic();

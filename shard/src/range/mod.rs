@@ -25,6 +25,7 @@ mod closed;
 mod cluster;
 pub mod config;
 pub mod errors;
+mod immediate;
 mod load;
 mod locks;
 pub mod machine;

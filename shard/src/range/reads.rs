@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{KeyRead, Timestamp, TxnId, pb};
 use quorate_txn::apply::{StateView as _, ViewError};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, Pretty};
@@ -174,6 +174,9 @@ impl Replica {
         what: ReadSet<'_>,
     ) -> Result<Option<Attempt>, pb::RangeError> {
         let leaving = match what {
+            ReadSet::Keys(asked) if core.has_keys(epoch, asked.iter()) => {
+                asked.iter().any(|key| core.leaving(key))
+            }
             ReadSet::Keys(asked) => {
                 // The key after each one is that key and a zero.
                 let mut ends = Vec::with_capacity(asked.iter().map(|key| key.len() + 1).sum());
@@ -271,6 +274,23 @@ impl Replica {
             return Ok(wait);
         }
         Ok(Attempt::Done(Answer::Read(pb::ReadResponse { values })))
+    }
+
+    /// Reads a key whose current version answers the read. One look-up needs no snapshot.
+    pub(super) fn read_current(&self, read: &KeyRead<'_>) -> Option<Option<Bytes>> {
+        let (epoch, what) = (read.range.epoch, ReadSet::Keys(std::slice::from_ref(read.key)));
+        let by = By { own: Some(read.txn), pushed: &[], closed: None };
+        let asked = Window::asked(read.read_ts.0, read.uncertain_upto.0, read.observed.0);
+        let begun = self.begin(epoch, what, asked, &by).ok()?.ok()?;
+        if !begun.decided.is_empty() {
+            return None;
+        }
+        let value = mvcc::visible_version(&*self.node.engine.current(), read.key, read.read_ts)?;
+        // Rule R5. The watermark is loaded after the look-up.
+        if value.is_none() && read.read_ts < self.delete_watermark() {
+            return None;
+        }
+        self.end(&begun, epoch, what).ok()?.is_none().then_some(value)
     }
 
     pub(crate) fn scan(&self, epoch: Option<pb::Epoch>, request: &pb::ScanRequest) -> Tried {

@@ -143,6 +143,22 @@ impl Core {
         self.state.descriptor.clone().unwrap_or_default()
     }
 
+    pub fn span(&self) -> KeySpan {
+        self.state.descriptor.as_ref().map(span_of).unwrap_or_default()
+    }
+
+    /// Whether this is the range's epoch, and the keys are its own.
+    pub fn has_keys<'k>(
+        &self,
+        epoch: Option<pb::Epoch>,
+        mut keys: impl Iterator<Item = &'k Bytes>,
+    ) -> bool {
+        self.state.descriptor.as_ref().is_some_and(|range| {
+            epoch.map_or(0, |epoch| epoch.version) == version_of(range)
+                && keys.all(|key| *key >= range.start && (range.end.is_empty() || *key < range.end))
+        })
+    }
+
     pub fn version(&self) -> u64 {
         self.state.descriptor.as_ref().map_or(0, version_of)
     }
@@ -266,7 +282,7 @@ impl Replica {
 
     /// The range's bounds.
     pub(crate) fn span(&self) -> KeySpan {
-        self.core.lock().state.descriptor.as_ref().map(span_of).unwrap_or_default()
+        self.core.lock().span()
     }
 
     /// Not older than any snapshot of the engine taken before.

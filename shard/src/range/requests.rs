@@ -94,7 +94,7 @@ impl Ranges {
 }
 
 /// A key the request is about, where it names one.
-fn first_key(body: &Ask) -> Option<bytes::Bytes> {
+pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
     let anchor = |txn: &Option<pb::TxnMeta>| txn.as_ref().map(|txn| txn.anchor.clone());
     match body {
         Ask::Read(r) => r.keys.first().cloned(),

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::errors::{self, Outcome};
 use super::replica::{Core, Replica, floors_of, format_of, span_of};
 use super::requests::Attempt;
+use crate::engine::View;
 use crate::mvcc::EngineView;
 
 /// What is known of an attempt to propose.
@@ -42,6 +43,12 @@ type Admit<'a> = dyn Fn(
     + Send
     + Sync
     + 'a;
+
+/// The keys and the checks of a write, and whether testing them takes only a few look-ups.
+type Touched<'a> = (&'a [&'a Bytes], &'a [pb::ReadCheck], bool);
+
+/// The most keys of a write that is tested without a snapshot.
+const SHORT_KEYS_MAX: usize = 100;
 
 /// The first format whose checks may ask for a key's presence alone.
 const PRESENCE_FORMAT: u32 = 12;
@@ -73,7 +80,8 @@ impl Replica {
                      clock: &mut dyn FnMut() -> Timestamp| {
             leader.admit_prepare(&request, floors, view, clock, now)
         };
-        self.write(epoch, &keys, &[], &admit, deadline).await
+        let is_short = request.writes.len() <= SHORT_KEYS_MAX;
+        self.write(epoch, (&keys, &[], is_short), &admit, deadline).await
     }
 
     pub(crate) async fn commit(
@@ -95,7 +103,8 @@ impl Replica {
                      clock: &mut dyn FnMut() -> Timestamp| {
             leader.admit_commit(&request, floors, view, clock)
         };
-        self.write(epoch, &keys, &request.checks, &admit, deadline).await
+        let is_short = request.writes.len() <= SHORT_KEYS_MAX && request.checks.is_empty();
+        self.write(epoch, (&keys, &request.checks, is_short), &admit, deadline).await
     }
 
     /// Rule S5. What only deletes is let through: it is how space comes back.
@@ -116,14 +125,13 @@ impl Replica {
     async fn write(
         self: &Arc<Self>,
         epoch: Option<pb::Epoch>,
-        keys: &[&Bytes],
-        checks: &[pb::ReadCheck],
+        touched: Touched<'_>,
         admit: &Admit<'_>,
         deadline: Instant,
     ) -> Outcome {
         let mut proposed = None;
         let known = self
-            .retry(deadline, || match self.try_write(epoch, keys, checks, admit)? {
+            .retry(deadline, || match self.try_write(epoch, touched, admit)? {
                 Proposed::Known(attempt) => Ok(attempt),
                 Proposed::Waiting(waiter) => {
                     proposed = Some(waiter);
@@ -141,8 +149,7 @@ impl Replica {
     fn try_write(
         &self,
         epoch: Option<pb::Epoch>,
-        keys: &[&Bytes],
-        checks: &[pb::ReadCheck],
+        (keys, checks, is_short): Touched<'_>,
         admit: &Admit<'_>,
     ) -> Result<Proposed, pb::RangeError> {
         let term = self.lead()?;
@@ -151,18 +158,18 @@ impl Replica {
             return Ok(Proposed::Known(wait));
         }
         let floors = floors_of(&core.state);
-        let bounds = span_of(&core.descriptor());
-        let node = self.node.clone();
+        let (node, bounds) = (&self.node, core.span());
         let leader = self.leader(&mut core, term)?;
-        // Taken under the mutex: a key that left the lock table is visible in it (rule P1).
-        let snapshot = node.engine.snapshot();
         let refusals = self.refusals.load(Ordering::Acquire) > 0;
         let last_key = keys.iter().max().map(|key| &key[..]);
-        let view = EngineView::new(&*snapshot, bounds).with_refusals(refusals).up_to(last_key);
+        // Under the mutex: a key that left the lock table is visible in it, and one that is not in
+        // the table does not change (rule P1).
+        let rows =
+            if is_short { node.engine.current() } else { View::Snapshot(node.engine.snapshot()) };
+        let view = EngineView::new(&*rows, bounds).with_deletes(&self.deletes);
+        let view = view.with_refusals(refusals).up_to(last_key);
         let mut clock = || node.clock.now();
         let admission = admit(leader, &floors, &view, &mut clock).map_err(|e| self.broken(&e))?;
-        drop(view);
-        drop(snapshot);
         match admission {
             Admission::Propose { ticket, body } => {
                 let waiter = self.propose(&mut core, term, Some(ticket), body)?;
@@ -190,6 +197,9 @@ impl Replica {
         asked: &[&Bytes],
         checks: &[pb::ReadCheck],
     ) -> Result<Option<Attempt>, pb::RangeError> {
+        if checks.is_empty() && !core.any_leaving() && core.has_keys(epoch, asked.iter().copied()) {
+            return Ok(None);
+        }
         let ends: Vec<Bytes> = asked.iter().map(|key| keys::next_key(key)).collect();
         let spans: Vec<_> = checks.iter().map(quorate_txn::keys::KeySpan::of_check).collect();
         let keys = asked.iter().zip(&ends).map(|(key, end)| (&key[..], &end[..]));

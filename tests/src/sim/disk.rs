@@ -247,6 +247,10 @@ impl Engine for SimEngine {
         self.inner().snapshot()
     }
 
+    fn current(&self) -> quorate_shard::engine::View<'_> {
+        self.inner().current()
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         self.doing("a flush", |engine| engine.flush())
     }

@@ -469,6 +469,19 @@ impl TableLocks {
         self.release_if(mark, |_| true)
     }
 
+    /// Releases all locks.
+    pub fn release(&self) {
+        let mut state = self.state.lock();
+        if state.order.iter().all(|(_, mode)| mode.is_weak()) {
+            let State { order, held, .. } = &mut *state;
+            order.iter().for_each(|(tag, _)| _ = held.remove(tag));
+            self.kv.table_locks.remove(self.session, order.drain(..));
+        } else {
+            drop(state);
+            self.back_to(0);
+        }
+    }
+
     fn release_if(&self, mark: usize, goes: impl Fn(TableMode) -> bool) -> Vec<TableLock> {
         let mut state = self.state.lock();
         let mark = mark.min(state.order.len());

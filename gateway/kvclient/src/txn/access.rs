@@ -24,7 +24,6 @@ use crate::errors::{self, Change};
 use crate::pages::{Past, progress};
 use crate::reads::{LockedRows, ReadSet};
 use crate::sender::{Failure, Outgoing};
-use crate::statement_info::StatementInfo;
 use crate::{large, runtime};
 
 impl Txn {
@@ -196,7 +195,18 @@ impl Txn {
 
 #[async_trait]
 impl KvTxn for Txn {
+    fn try_get(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {
+        let count = values.len();
+        let is_read = self.get_locally(keys, values).is_some();
+        values.truncate(if is_read { usize::MAX } else { count });
+        is_read
+    }
+
     async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError> {
+        let mut values = Vec::new();
+        if keys.is_empty() || self.try_get(&keys, &mut values) {
+            return Ok(values);
+        }
         let mut own: Vec<Option<Option<Bytes>>> =
             self.written(|it| keys.iter().map(|key| it.get(key)).collect::<SqlResult<_>>())?;
         for (key, value) in keys.iter().zip(&mut own) {
@@ -211,7 +221,7 @@ impl KvTxn for Txn {
             .map(|(k, _)| k.clone())
             .collect();
         if !stored.is_empty() {
-            let mut values = self.stored_values(&stored).await?.into_iter();
+            let mut values = Box::pin(self.stored_values(&stored)).await?.into_iter();
             for slot in own.iter_mut().filter(|slot| slot.is_none()) {
                 *slot = Some(values.next().expect("one value for each key that was asked"));
             }
@@ -303,7 +313,7 @@ impl KvTxn for Txn {
     }
 
     fn live(&self) -> Arc<dyn KvTxn> {
-        Arc::new(Self { current: self.current.clone(), ..self.with_info(StatementInfo::default()) })
+        Arc::new(self.duplicate())
     }
 
     fn nested(&self) -> Arc<dyn KvTxn> {
@@ -341,7 +351,7 @@ impl KvTxn for Txn {
         let (locked, waited) = self.lock_for(&keys, how, (purpose, read_at)).await?;
         self.current.note_locked(keys.iter().cloned());
         if let Some(row) = &locked.changed {
-            self.overtaken(locked.newest, row, waited).await?;
+            Box::pin(self.overtaken(locked.newest, row, waited)).await?;
         }
         if !how.for_write {
             let mut own = self.own.lock();

@@ -117,7 +117,7 @@ impl Txn {
             {
                 return Err(errors::already_exists(&self.kv, key));
             }
-            self.overtaken(locked.newest, change, waited).await?;
+            Box::pin(self.overtaken(locked.newest, change, waited)).await?;
         }
         let free = locked.seen.iter().filter(|(_, seen)| !seen.is_present).map(|(key, _)| key);
         let is_current = self.remember(read_at, |reads| reads.add_keys(free.cloned()));

@@ -1,5 +1,6 @@
 //! Begins, commits and rolls back the transaction of a session.
 
+use quorate_kvclient::commit::Committed;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::local;
 use quorate_planner::parse::TxnModes;
@@ -14,6 +15,14 @@ use crate::executor::transaction::{Modes, Open, State};
 impl Executor {
     /// Runs `BEGIN` or `START TRANSACTION`. The command tag follows the spelling in the text.
     pub(crate) fn begin(&mut self, modes: &TxnModes, text: &str) -> Result<Outcome, SqlError> {
+        let is_usual = self.txn.is_idle() && modes.as_of.is_none();
+        let done = tag(if text.starts_with(['b', 'B']) { "BEGIN" } else { "START TRANSACTION" });
+        if is_usual && self.settings.repeat_begin(modes) {
+            self.recorder.begin_transaction(self.situation.had_conflict);
+            self.txn.state = State::Block(self.txn.begin_txn(&self.settings, true));
+            return Ok(done);
+        }
+        let before = is_usual.then(|| self.settings.clone());
         if self.txn.in_block() {
             let text = "there is already a transaction in progress";
             self.notices.warn(SqlState::ACTIVE_SQL_TRANSACTION, text);
@@ -37,7 +46,8 @@ impl Executor {
             self.txn.apply_modes(&mut self.settings, &modes)?;
         }
         self.set_modes(modes, "transaction", true)?;
-        Ok(tag(if text.starts_with(['b', 'B']) { "BEGIN" } else { "START TRANSACTION" }))
+        before.into_iter().for_each(|before| self.settings.remember_begin(modes, before));
+        Ok(done)
     }
 
     pub(crate) async fn commit(&mut self, chain: bool) -> Result<Outcome, SqlError> {
@@ -66,9 +76,10 @@ impl Executor {
                 // Release the row locks even if something, such as a portal, still refers to the
                 // transaction.
                 before.end();
+                drop(before);
                 self.settings.transaction_ended(result.is_ok());
                 self.cursors.end(result.is_ok());
-                result?;
+                result?.into_iter().for_each(|open| self.txn.retire(open));
                 self.chained(modes)?;
                 Ok(tag("COMMIT"))
             }
@@ -170,7 +181,40 @@ impl Executor {
     /// # Errors
     /// Any error of a commit, such as `40001`, `23505` or `40003`.
     pub async fn finish_implicit(&mut self) -> Result<(), SqlError> {
+        match self.try_finish_implicit() {
+            true => Ok(()),
+            false => Box::pin(self.commit_implicit()).await,
+        }
+    }
+
+    /// Like [`Self::finish_implicit`], if there is nothing to commit. Returns whether that was so.
+    pub fn try_finish_implicit(&mut self) -> bool {
         self.take_over_settings();
+        let has_no_actions = self.cursors.is_empty() && self.temporary.on_commit.is_empty();
+        let only_reads = |open: &Open| {
+            !open.txn.has_writes()
+                && !open.schema.has_changes()
+                && open.token.is_none()
+                && open.deferred.is_empty()
+                && open.notifications.is_unused()
+        };
+        match std::mem::replace(&mut self.txn.state, State::Idle) {
+            State::Implicit(open) if has_no_actions && only_reads(&open) => {
+                self.recorder.end_statement(&open.txn);
+                let before = (self.recorder.now(), open.txn.costs());
+                self.recorder.commit(before, &open.txn, &Ok(Committed::Nothing));
+                self.txn.retire(open);
+                self.settings.transaction_ended(true);
+                true
+            }
+            other => {
+                self.txn.state = other;
+                self.txn.in_block()
+            }
+        }
+    }
+
+    async fn commit_implicit(&mut self) -> Result<(), SqlError> {
         if matches!(self.txn.state, State::Implicit(_))
             && let Err(error) = self.before_commit().await
         {
@@ -184,9 +228,10 @@ impl Executor {
                 let done = self.commit_open(open).await;
                 // Release the row locks even if something still refers to the transaction.
                 txn.end();
+                drop(txn);
                 self.settings.transaction_ended(done.is_ok());
                 self.cursors.end(done.is_ok());
-                done
+                done.map(|open| open.into_iter().for_each(|open| self.txn.retire(open)))
             }
             other => {
                 if matches!(other, State::Idle) {
@@ -199,12 +244,18 @@ impl Executor {
         }
     }
 
-    /// Commits an open transaction.
-    pub(crate) async fn commit_open(&mut self, mut open: Open) -> Result<(), SqlError> {
-        self.cursors.before_commit().await?;
+    /// Commits an open transaction. Returns it unless it has changed the schema.
+    pub(crate) async fn commit_open(
+        &mut self,
+        open: Box<Open>,
+    ) -> Result<Option<Box<Open>>, SqlError> {
+        if !self.cursors.is_empty() {
+            Box::pin(self.cursors.before_commit()).await?;
+        }
         self.txn.write_token(&open)?;
         let notifications = open.notifications.clone();
-        if !notifications.is_empty() || !notifications.channels().is_empty() {
+        let notifies = !notifications.is_unused();
+        if notifies {
             Box::pin(self.channels.before_commit(&self.client, &notifications, &open.txn)).await?;
         }
         let before = (self.recorder.now(), open.txn.costs());
@@ -226,30 +277,43 @@ impl Executor {
         let done = self.gateway.commit(&open.txn, &open.pin).await;
         self.recorder.commit(before, &open.txn, &done);
         done?;
-        if let Some(version) = version {
-            // The next schema change need not wait for the announcement of this one.
-            open.txn.end();
-            open.holds.committed();
-            // The barrier would wait for our own pin.
-            drop(open.pin);
-            let attached = std::mem::take(&mut open.schema.attached);
-            let late = Box::pin(self.gateway.schema.publish(open.schema, version)).await;
-            late.iter().for_each(|late| self.notices.note(late));
-            drop(open.table_locks);
-            self.txn.locks.released().await;
-            if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
-                let message = format!("a new partition lacks an index: {}", error.message);
-                self.notices.warn(error.sqlstate, message);
+        let left = match version {
+            Some(version) => {
+                Box::pin(self.publish_changes(*open, version)).await;
+                None
             }
+            None => Some(open),
+        };
+        if notifies {
+            Box::pin(self.channels.after_commit(&notifications)).await;
         }
-        self.channels.after_commit(&notifications).await;
-        Ok(())
+        Ok(left)
+    }
+
+    /// Announces the schema changes that a transaction has committed as this version.
+    async fn publish_changes(&mut self, mut open: Open, version: u64) {
+        // The next schema change need not wait for the announcement of this one.
+        open.txn.end();
+        open.holds.committed();
+        // The barrier would wait for our own pin.
+        drop(open.pin);
+        let attached = std::mem::take(&mut open.schema.attached);
+        let late = Box::pin(self.gateway.schema.publish(open.schema, version)).await;
+        late.iter().for_each(|late| self.notices.note(late));
+        drop(open.table_locks);
+        self.txn.locks.released().await;
+        if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
+            let message = format!("a new partition lacks an index: {}", error.message);
+            self.notices.warn(error.sqlstate, message);
+        }
     }
 
     /// Checks deferred constraints and runs `ON COMMIT` actions.
     pub(crate) async fn before_commit(&mut self) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
-        self.empty_temporary().await?;
+        if !self.temporary.on_commit.is_empty() {
+            Box::pin(self.empty_temporary()).await?;
+        }
         self.rewrite_loaded().await
     }
 

@@ -342,7 +342,7 @@ impl Executor {
         let author = Author { role, style: self.settings.style() };
         let (notices, changed) = match &mut self.txn.state {
             State::Block(open) | State::Implicit(open) => {
-                let Open { txn, pin, schema: pending, holds, .. } = open;
+                let Open { txn, pin, schema: pending, holds, .. } = &mut **open;
                 let releases = &self.releases;
                 let block = Block { txn, pin, pending, holds, releases };
                 Box::pin(self.gateway.schema.change_in_block(block, op, author)).await?

@@ -33,7 +33,7 @@ pub struct CachedSettings {
     /// The duration from which a statement is logged as slow.
     pub log_after: Option<Duration>,
     /// The client's name for itself.
-    pub application_name: String,
+    pub application_name: std::sync::Arc<str>,
     /// The role chosen by `SET ROLE`.
     pub role: Option<String>,
 }
@@ -60,7 +60,7 @@ impl CachedSettings {
             idle_in_block: limit("idle_in_transaction_session_timeout"),
             idle: limit("idle_session_timeout"),
             log_after: settings.own_value("log_min_duration_statement").and_then(|own| span(own)),
-            application_name: settings.builtin("application_name").into_owned(),
+            application_name: settings.builtin("application_name").into(),
             role: (role != NO_ROLE).then(|| role.into_owned()),
         }
     }

@@ -56,6 +56,16 @@ impl InUse {
         (state.settings, state.privileges) = (settings, privileges);
     }
 
+    /// Prepares the view for another statement.
+    pub fn renew(&self, settings: &SessionSettings, privileges: Privileges) {
+        let mut state = self.0.lock();
+        if !state.settings.is_same(settings) {
+            state.settings = settings.clone();
+        }
+        state.privileges = privileges;
+        state.changes.clear();
+    }
+
     /// Removes and returns the changes that `set_config` has made.
     pub fn take_changes(&self) -> Vec<Change> {
         std::mem::take(&mut self.0.lock().changes)

@@ -1,6 +1,7 @@
 //! Session settings (`SET`, `SHOW`, `RESET`): their values, and how transactions change and undo
 //! them. The definitions are in `defs`.
 
+mod begun;
 mod cache;
 pub(super) mod defs;
 pub(super) mod in_use;
@@ -69,6 +70,7 @@ pub struct SessionSettings {
     style: FormatSettings,
     path: SearchPath,
     cached: OnceLock<Arc<CachedSettings>>,
+    begun: Option<Arc<begun::Begun>>,
 }
 
 /// Settings as they were at a savepoint, shared until they are changed.
@@ -173,6 +175,7 @@ impl SessionSettings {
             style: FormatSettings::default(),
             path: SearchPath::default(),
             cached: OnceLock::new(),
+            begun: None,
         }
     }
 
@@ -412,7 +415,7 @@ impl SessionSettings {
 
     /// Undoes `SET LOCAL` at the end of a transaction, and `SET` too after a rollback.
     pub fn transaction_ended(&mut self, committed: bool) {
-        if self.undo.is_empty() {
+        if self.undo.is_empty() || self.undo_begin() {
             return;
         }
         let meaning = AFFECT_MEANING.iter().any(|name| self.undo.contains_key(*name));

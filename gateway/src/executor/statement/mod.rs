@@ -7,3 +7,4 @@ mod prepare;
 pub(super) mod prepared;
 pub(super) mod requests;
 mod run;
+pub(super) mod surroundings;

@@ -188,11 +188,20 @@ impl Executor {
                 let info = self.txn.statement_info(&self.settings, &statement.text);
                 self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
             }
-            self.in_use = Some(self.settings_in_use());
             let mut serving = plan.can_nest().then(Box::<Serving>::default);
-            let admission =
-                plan.may_call_routines().then(|| self.nested_admission() as Arc<dyn Admit>);
-            let context = self.context(params.clone(), portions, admission, serving.as_deref())?;
+            let context = match plan.may_call_routines() {
+                true => {
+                    self.in_use = Some(self.settings_in_use());
+                    let values =
+                        self.session_values(Some(self.nested_admission()), serving.as_deref());
+                    self.context(Arc::new(values?), portions)?
+                }
+                false => {
+                    let values = self.plain_session_values()?;
+                    self.context(values, portions)?
+                }
+            };
+            let context = ExecContext { params: params.clone(), ..context };
             let outcome = match &mut serving {
                 Some(serving) => {
                     Box::pin(self.serving(
@@ -231,65 +240,64 @@ impl Executor {
 
     fn context(
         &self,
-        params: Params,
+        session: Arc<SessionValues>,
         portions: bool,
+    ) -> Result<ExecContext, SqlError> {
+        let open = self.txn.running()?;
+        // The statement must not see writes made between its portions.
+        let txn = if portions { open.txn.view() } else { open.txn.clone() };
+        let (catalog, nesting) = (open.catalog().clone(), self.nesting);
+        Ok(ExecContext { txn, params: Params::new(), session, catalog, nesting })
+    }
+
+    pub(super) fn session_values(
+        &self,
         admission: Option<Arc<dyn Admit>>,
         serving: Option<&Serving>,
-    ) -> Result<ExecContext, SqlError> {
+    ) -> Result<SessionValues, SqlError> {
         let open = self.txn.running()?;
         let begun = open.txn.begun_at().to_micros();
         let Privileges { role, newer, .. } = self.privileges();
-        // The statement must not see writes made between its portions.
-        let txn = if portions { open.txn.view() } else { open.txn.clone() };
-        Ok(ExecContext {
-            txn,
-            params,
-            session: Arc::new(SessionValues {
-                user: self.client.role_name(&self.settings).to_owned(),
-                session_user: self.client.user.clone(),
-                role,
-                database: self.client.database.clone(),
-                backend_pid: self.client.backend_pid,
-                txn_time_us: begun,
-                statement_time_us: self.gateway.kv().clock().physical().to_micros(),
-                node_started_us: self.gateway.began.to_micros(),
-                style: self.settings.style(),
+        Ok(SessionValues {
+            user: self.client.role_name(&self.settings).to_owned(),
+            session_user: self.client.user.clone(),
+            role,
+            database: self.client.database.clone(),
+            backend_pid: self.client.backend_pid,
+            txn_time_us: begun,
+            statement_time_us: self.gateway.kv().clock().physical().to_micros(),
+            node_started_us: self.gateway.began.to_micros(),
+            style: self.settings.style(),
 
-                names: Some((open.catalog().clone(), self.planner_settings.path.clone())),
-                settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
-                sequences: Some(Arc::new(
-                    sequences::Access::new(
-                        self.gateway.sequences.clone(),
-                        open.catalog().clone(),
-                        self.sequences.clone(),
-                        role,
-                    )
-                    .with_rights_of(newer)
-                    .after_restarts(&open.txn, &open.schema.restarted),
-                )),
-                notify: Some(open.notifications.clone()),
-                channels: self.channels.names(),
-                activity: Some(self.gateway.sessions.clone()),
-                node: Some(self.gateway.cluster.clone()),
-                statistics: Some(self.gateway.planner().statistics().clone()),
-                addresses: self.client.addresses,
-                advisory: Some(self.advisory.clone()),
-                deferred: Some(open.deferred.clone()),
-                routines: admission.as_ref().map(|_| {
-                    self.gateway
-                        .planner()
-                        .routines(
-                            &self.planner_settings,
-                            serving.map(|it| it.requests.link.clone()),
-                        )
-                        .with_fixed_role(self.nesting.is_role_fixed.then_some(role))
-                }),
-                admission,
-                notices: Some(self.notices.clone()),
-                interrupt: Some(self.client.interrupts.clone()),
+            names: Some((open.catalog().clone(), self.planner_settings.path.clone())),
+            settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
+            sequences: Some(Arc::new(
+                sequences::Access::new(
+                    self.gateway.sequences.clone(),
+                    open.catalog().clone(),
+                    self.sequences.clone(),
+                    role,
+                )
+                .with_rights_of(newer)
+                .after_restarts(&open.txn, &open.schema.restarted),
+            )),
+            notify: Some(open.notifications.clone()),
+            channels: self.channels.names(),
+            activity: Some(self.gateway.sessions.clone()),
+            node: Some(self.gateway.cluster.clone()),
+            statistics: Some(self.gateway.planner().statistics().clone()),
+            addresses: self.client.addresses,
+            advisory: Some(self.advisory.clone()),
+            deferred: Some(open.deferred.clone()),
+            routines: admission.as_ref().map(|_| {
+                self.gateway
+                    .planner()
+                    .routines(&self.planner_settings, serving.map(|it| it.requests.link.clone()))
+                    .with_fixed_role(self.nesting.is_role_fixed.then_some(role))
             }),
-            catalog: open.catalog().clone(),
-            nesting: self.nesting,
+            admission,
+            notices: Some(self.notices.clone()),
+            interrupt: Some(self.client.interrupts.clone()),
         })
     }
 
@@ -299,7 +307,7 @@ impl Executor {
         &self,
         serving: Option<&Serving>,
     ) -> Result<ExecContext, SqlError> {
-        self.context(Params::new(), false, Some(self.nested_admission()), serving)
+        self.context(Arc::new(self.session_values(Some(self.nested_admission()), serving)?), false)
     }
 }
 

@@ -26,6 +26,7 @@ use crate::schema::catalog::CatalogStore;
 
 pub(super) use modes::{Modes, on_or_off, spelled};
 pub(super) use open::Open;
+use open::Spare;
 pub(super) use savepoints::Savepoint;
 use usage::{Entered, NestedUsage};
 
@@ -45,11 +46,11 @@ pub(crate) enum State {
     /// No transaction is open.
     Idle,
     /// The transaction of one statement, or of all statements before one `Sync`.
-    Implicit(Open),
+    Implicit(Box<Open>),
     /// Between `BEGIN` and its end.
-    Block(Open),
+    Block(Box<Open>),
     /// A failed block. Only its end is accepted, or `ROLLBACK TO` if it has a savepoint.
-    Failed(Option<Open>),
+    Failed(Option<Box<Open>>),
 }
 
 /// The transaction state of a session.
@@ -61,6 +62,8 @@ pub(crate) struct Transaction {
     /// The table locks. Those that are taken while a statement is prepared precede its transaction.
     pub(super) locks: Arc<TableLocks>,
     pub(super) state: State,
+    /// The memory of the last transaction, for the next one.
+    spare: Option<Spare>,
     /// Whether the block is an implicit transaction in which a routine runs commands. A timeout
     /// drops the statement, which then cannot restore the state itself.
     is_block_implicit: bool,
@@ -82,6 +85,7 @@ impl Transaction {
             home,
             advisory,
             state: State::Idle,
+            spare: None,
             is_block_implicit: false,
             failed_modes: Modes::default(),
             savepoints_set: 0,
@@ -173,10 +177,18 @@ impl Transaction {
         self.status() != Status::Idle
     }
 
-    pub(crate) fn begin_txn(&self, settings: &SessionSettings, explicit: bool) -> Open {
+    pub(crate) fn begin_txn(&mut self, settings: &SessionSettings, explicit: bool) -> Box<Open> {
         let level = settings.cached().isolation;
-        let txn = Txn::begin_at(self.kv.clone(), explicit, level);
-        Open::new(txn, (&self.store, &self.home), &self.advisory, &self.locks)
+        let (txn, queues) = match self.spare.take() {
+            Some(Spare { txn, queues }) => (txn.begin_at(explicit, level), queues),
+            None => (Arc::new(Txn::begin_at(self.kv.clone(), explicit, level)), Default::default()),
+        };
+        Open::new((txn, queues), (&self.store, &self.home), &self.advisory, &self.locks)
+    }
+
+    /// Ends a transaction after its commit, and keeps its memory.
+    pub(crate) fn retire(&mut self, open: Box<Open>) {
+        self.spare = open.retire();
     }
 
     /// Restarts the open block with no work done and the same `now()`. Returns `false` if the block
@@ -196,20 +208,22 @@ impl Transaction {
         before: &Txn,
         token: Option<String>,
         keep_locks: bool,
-    ) -> Open {
-        let txn = before.replacement(keep_locks);
-        let open = Open::new(txn, (&self.store, &self.home), &self.advisory, &self.locks);
-        Open { token, ..open }
+    ) -> Box<Open> {
+        let txn = (Arc::new(before.replacement(keep_locks)), Default::default());
+        let mut open = Open::new(txn, (&self.store, &self.home), &self.advisory, &self.locks);
+        open.token = token;
+        open
     }
 
     /// Starts a statement in the open transaction.
     pub(crate) fn next_statement(&mut self, settings: &SessionSettings, text: &Arc<str>) {
         let info = self.statement_info(settings, text);
         if let State::Implicit(open) | State::Block(open) = &mut self.state {
-            if !open.txn.has_begun() {
-                open.usage.first_catalog = open.schema.view.base.catalog.clone();
+            let catalog = &open.schema.view.base.catalog;
+            if !Arc::ptr_eq(catalog, &open.usage.first_catalog) && !open.txn.has_begun() {
+                open.usage.first_catalog = catalog.clone();
             }
-            open.txn = Arc::new(open.txn.statement(info));
+            open.txn.begin_statement(info);
         }
     }
 

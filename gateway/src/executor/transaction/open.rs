@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::table_locks::TableLocks;
+use quorate_kvclient::txn::Ended;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::rows::write::queue::Deferred;
@@ -45,19 +46,37 @@ pub(crate) struct Open {
     pub(crate) advisory: OfTransaction,
 }
 
+/// The queues of deferred checks and of notifications.
+type Queues = (Arc<Deferred>, Arc<PendingNotifications>);
+
+/// What the next transaction of a session can use again.
+pub(super) struct Spare {
+    pub txn: Ended,
+    /// Both are empty.
+    pub queues: Queues,
+}
+
 impl Open {
+    /// Ends the transaction, and returns its memory if nothing else refers to it.
+    pub(super) fn retire(self) -> Option<Spare> {
+        let Self { txn, deferred, notifications, .. } = self;
+        let is_unused = deferred.is_unused() && notifications.is_unused();
+        let queues = if is_unused { (deferred, notifications) } else { Queues::default() };
+        Some(Spare { txn: txn.retire()?, queues })
+    }
+
     /// Wraps a transaction that begins with the newest catalog of a database.
     pub(crate) fn new(
-        txn: Txn,
+        (txn, (deferred, notifications)): (Arc<Txn>, Queues),
         (store, home): (&Arc<CatalogStore>, &DatabaseName),
         advisory: &Arc<Advisory>,
         locks: &Arc<TableLocks>,
-    ) -> Self {
+    ) -> Box<Self> {
         let pin = store.pin();
         let (right, view) = (pin.right(), CatalogView::new(store.committed(), home));
         txn.use_catalog(right.clone());
-        Self {
-            txn: Arc::new(txn),
+        Box::new(Self {
+            txn,
             pin,
             usage: Usage {
                 locks: locks.clone(),
@@ -69,11 +88,11 @@ impl Open {
             holds: Holds::default(),
             loaded: Vec::new(),
             savepoints: Vec::new(),
-            deferred: Arc::default(),
+            deferred,
             token: None,
-            notifications: Arc::default(),
+            notifications,
             advisory: OfTransaction(advisory.clone()),
-        }
+        })
     }
 
     /// Whether the next statement may use another catalog.
@@ -95,7 +114,7 @@ impl Open {
 
     /// Handles a failed statement. Returns the transaction if it has a savepoint to return to. The
     /// locks acquired since the last savepoint are released in either case.
-    pub(crate) fn after_failure(self) -> Option<Self> {
+    pub(crate) fn after_failure(self: Box<Self>) -> Option<Box<Self>> {
         match self.savepoints.last() {
             Some(last) => last.release_locks_since(&self),
             None => {

@@ -202,6 +202,6 @@ pub(crate) struct LocksOfTransaction(pub Arc<TableLocks>);
 
 impl Drop for LocksOfTransaction {
     fn drop(&mut self) {
-        self.0.back_to(0);
+        self.0.release();
     }
 }

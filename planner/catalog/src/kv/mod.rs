@@ -27,6 +27,11 @@ pub trait KvTxn: Send + Sync + Debug {
     /// visible.
     async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError>;
 
+    /// Like [`KvTxn::get`] if that needs no waiting: appends the values and returns true.
+    fn try_get(&self, _keys: &[Bytes], _values: &mut Vec<Option<Bytes>>) -> bool {
+        false
+    }
+
     /// One page of a scan. Own buffered writes are visible. The caller goes on with
     /// [`ScanPage::resume`] until it is `None` or it has had enough.
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError>;

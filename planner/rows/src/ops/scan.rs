@@ -5,6 +5,7 @@
 //! rows, it has them filtered beside the data.
 
 use std::collections::VecDeque;
+use std::mem::take;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -82,6 +83,8 @@ pub(super) struct Scan {
     is_short: bool,
     /// The keys of the read under way.
     asked: Vec<Bytes>,
+    /// Their values, once they are read.
+    values: Vec<Option<Bytes>>,
     searching: Option<BoxFuture<'static, SqlResult<Candidates>>>,
     getting: Option<BoxFuture<'static, SqlResult<Vec<Option<Bytes>>>>>,
     paging: Option<Paging>,
@@ -145,6 +148,7 @@ impl Scan {
             page_rows: None,
             is_short: false,
             asked: Vec::new(),
+            values: Vec::new(),
             searching: None,
             getting: None,
             paging: None,
@@ -190,7 +194,7 @@ impl Scan {
 
     fn start(&mut self) -> SqlResult<()> {
         self.usage.began();
-        let (plan, spans) = (&*self.plan, std::mem::take(&mut self.unread.spans));
+        let (plan, spans) = (&*self.plan, take(&mut self.unread.spans));
         let may_push = self.engine.is_some() && !spans.is_empty();
         self.page_rows = match self.wanted.map(|own| own.rows.max(1)) {
             None => (may_push && (!plan.filter.is_empty() || !plan.access.is_selective()))
@@ -286,6 +290,19 @@ impl Scan {
         Ok(())
     }
 
+    /// Takes the keys that were asked for and exist.
+    fn receive_values(&mut self) -> SqlResult<()> {
+        let (mut keys, mut values) = (take(&mut self.asked), take(&mut self.values));
+        // Rows behind the entries of a page were counted with it.
+        if !self.has_paged {
+            self.usage.read(values.iter().flatten().count());
+        }
+        let pairs = keys.drain(..).zip(values.drain(..));
+        self.receive(pairs.filter_map(|(key, value)| Some((key, value?))))?;
+        (self.asked, self.values) = (keys, values);
+        Ok(())
+    }
+
     /// Starts the next read. Returns false if there is nothing left.
     fn request(&mut self, frame: &mut Frame) -> SqlResult<bool> {
         if self.is_short && self.behind.is_empty() {
@@ -302,6 +319,9 @@ impl Scan {
             self.asked.extend(self.behind.drain(..most.min(self.behind.len())));
         }
         if !self.asked.is_empty() {
+            if frame.run()?.txn.try_get(&self.asked, &mut self.values) {
+                return self.receive_values().map(|()| true);
+            }
             let (txn, keys) = (Arc::clone(&frame.run()?.txn), self.asked.clone());
             self.getting = Some(Box::pin(async move { txn.get(keys).await }));
             return Ok(true);
@@ -371,16 +391,8 @@ impl Operator for Scan {
                     return row(true);
                 }
             } else if self.getting.is_some() {
-                let values = ready!(finish(&mut self.getting, cx))?;
-                // Rows behind the entries of a page were counted with it.
-                if !self.has_paged {
-                    self.usage.read(values.iter().flatten().count());
-                }
-                let mut keys = std::mem::take(&mut self.asked);
-                self.receive(
-                    keys.drain(..).zip(values).filter_map(|(key, value)| Some((key, value?))),
-                )?;
-                self.asked = keys;
+                self.values = ready!(finish(&mut self.getting, cx))?;
+                self.receive_values()?;
             } else if self.paging.is_some() {
                 if let (pages, Some(page)) = ready!(finish(&mut self.paging, cx))? {
                     self.receive_page(pages, page, frame)?;
@@ -403,6 +415,7 @@ impl Operator for Scan {
         self.output = Default::default();
         if how == Reset::Release {
             self.ready.shrink_to(128);
+            self.values.shrink_to(128);
             self.behind.shrink_to(128);
             self.unread.points.shrink_to(128);
         }

@@ -103,6 +103,11 @@ impl Deferred {
         self.checks.lock().len()
     }
 
+    /// Whether no check is queued and no mode is set.
+    pub fn is_unused(&self) -> bool {
+        self.is_empty() && self.modes.lock().is_empty()
+    }
+
     /// Whether no check is queued.
     pub fn is_empty(&self) -> bool {
         self.checks.lock().is_empty()

@@ -1,0 +1,87 @@
+//! Requests to ranges that this node leads, as function calls. Whatever has to wait, or fails, is
+//! left to an ordinary request.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_proto::{KeyRead, NodeService};
+use quorate_txn::clock::Standing;
+
+use crate::ranges::covers;
+use crate::sender::Sender;
+use crate::txn::Txn;
+
+/// More keys than these are read faster by one request.
+const KEYS_MAX: usize = 256;
+
+/// A range whose leader is this node, as far as the gateway knows.
+pub(crate) struct LocalRange {
+    node: Arc<dyn NodeService>,
+    range: Arc<pb::RangeDescriptor>,
+}
+
+impl LocalRange {
+    fn name(&self) -> pb::RangeRef {
+        pb::RangeRef { range_id: self.range.range_id, epoch: self.range.epoch }
+    }
+
+    pub fn covers(&self, key: &[u8]) -> bool {
+        covers(&self.range, key)
+    }
+
+    pub fn answer(&self, request: &range_request::Body) -> Option<range_response::Body> {
+        self.node.answer_now(self.name(), request)
+    }
+}
+
+impl Sender {
+    /// The range of a key, if this node leads it and its clock is not off (rule T3).
+    pub(crate) fn local_range(&self, key: &[u8]) -> Option<LocalRange> {
+        let (route, this_node) = (self.cached_route(key)?, self.connector().own()?);
+        let is_off = matches!(self.clock().standing(), Standing::Off { .. });
+        if route.leader_node_id != this_node.0 || is_off {
+            return None;
+        }
+        Some(LocalRange { node: self.connector().node(this_node)?, range: route.range })
+    }
+}
+
+impl Txn {
+    /// Appends the values of some keys. After `None`, the values that were appended do not count.
+    pub(crate) fn get_locally(
+        &self,
+        keys: &[Bytes],
+        values: &mut Vec<Option<Bytes>>,
+    ) -> Option<()> {
+        if keys.len() > KEYS_MAX || self.snapshot.past.is_some() || !self.snapshot.is_readable() {
+            return None;
+        }
+        let local = self.kv.sender().local_range(keys.first()?)?;
+        let (read_ts, uncertain_upto) = self.timestamps();
+        let observed = self.snapshot.observed.of_this_node();
+        let mut stored = 0;
+        for key in keys {
+            values.push(match self.written(|it| it.get(key)).ok()? {
+                Some(value) => value,
+                None if self.locks.is_unshared(key) => None,
+                None => {
+                    let (range, txn) = (local.name(), self.id);
+                    let read = KeyRead { range, key, txn, read_ts, uncertain_upto, observed };
+                    let value = local.covers(key).then(|| local.node.read_now(&read))??;
+                    stored += 1;
+                    self.remember(read_ts, |reads| reads.add_keys([key.clone()]))
+                        .then_some(value)?
+                }
+            });
+        }
+        self.check_clock().ok()?;
+        if stored > 0 {
+            self.counters.ranges.fetch_add(1, Ordering::Relaxed);
+            self.counters.rpc_rounds.fetch_add(1, Ordering::Relaxed);
+            self.counters.rows_read.fetch_add(stored, Ordering::Relaxed);
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,61 @@
+//! Keeps the session's values from one statement to the next, for statements without routines.
+
+use std::sync::Arc;
+
+use quorate_planner::error::SqlResult;
+use quorate_planner::session::SessionValues;
+
+use crate::executor::Executor;
+use crate::executor::privileges::Privileges;
+use crate::executor::settings::in_use::InUse;
+
+/// The values of the last such statement, and its view of the settings.
+pub(crate) struct Surroundings {
+    values: Arc<SessionValues>,
+    in_use: Arc<InUse>,
+}
+
+fn is_same<T: ?Sized, U>(known: Option<&Arc<T>>, current: &Arc<U>) -> bool {
+    known.is_some_and(|known| std::ptr::addr_eq(Arc::as_ptr(known), Arc::as_ptr(current)))
+}
+
+impl Executor {
+    /// The values for a statement that calls no routine. Also sets the settings that it uses.
+    pub(super) fn plain_session_values(&mut self) -> SqlResult<Arc<SessionValues>> {
+        // These values would keep a transaction alive, or go stale without notice.
+        let is_lasting = self.txn.running()?.schema.restarted.is_empty()
+            && self.txn.newer_catalog().is_none()
+            && self.cursors.is_empty()
+            && self.channels.listener().is_none();
+        if is_lasting && let Some(values) = self.renewed_values() {
+            return Ok(values);
+        }
+        let in_use = self.settings_in_use();
+        self.in_use = Some(in_use.clone());
+        let values = Arc::new(self.session_values(None, None)?);
+        self.surroundings = is_lasting.then(|| Surroundings { values: values.clone(), in_use });
+        Ok(values)
+    }
+
+    /// The last values with the times of this statement, unless more has changed or they are in use.
+    fn renewed_values(&mut self) -> Option<Arc<SessionValues>> {
+        let (open, privileges) = (self.txn.open()?, self.privileges());
+        let Privileges { catalog, role, .. } = &privileges;
+        let Surroundings { values: shared, in_use } = self.surroundings.as_mut()?;
+        let values = Arc::get_mut(shared)?;
+        let (known_catalog, path) = values.names.as_ref()?;
+        let holds = Arc::ptr_eq(known_catalog, catalog)
+            && *path == self.planner_settings.path
+            && values.role == *role
+            && values.user == self.client.role_name(&self.settings)
+            && is_same(values.deferred.as_ref(), &open.deferred)
+            && is_same(values.notify.as_ref(), &open.notifications);
+        holds.then_some(())?;
+        values.txn_time_us = open.txn.begun_at().to_micros();
+        values.statement_time_us = self.gateway.kv().clock().physical().to_micros();
+        values.style = self.settings.style();
+        in_use.renew(&self.settings, privileges);
+        self.in_use = Some(in_use.clone());
+        Some(shared.clone())
+    }
+}
