@@ -125,6 +125,8 @@ pub enum Bug {
     LoadUntested,
     /// D3: a unique index is not compared with its rows.
     EntriesUncounted,
+    /// P15: a tested command is trusted although its transaction was decided since the test.
+    DecisionsOverlooked,
     /// B4: readers can push a transaction that is sealed.
     SealUnheeded,
     /// I2: an index keeps the entries of rows that changed while it was loaded.
@@ -148,6 +150,23 @@ const _: () = assert!((Bug::RetriedAfterSending as u8) < 128, "each has a bit");
 #[cfg(feature = "injected-bugs")]
 thread_local! {
     static MADE: Cell<u128> = const { Cell::new(0) };
+    static IS_AUDITED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes this thread compare each shortcut with the work that it replaces.
+#[cfg(feature = "injected-bugs")]
+pub fn audit() {
+    IS_AUDITED.set(true);
+}
+
+/// Whether this thread compares shortcuts with the work that they replace.
+#[inline]
+pub fn is_audited() -> bool {
+    #[cfg(feature = "injected-bugs")]
+    let is_audited = IS_AUDITED.get();
+    #[cfg(not(feature = "injected-bugs"))]
+    let is_audited = false;
+    is_audited
 }
 
 impl Bug {

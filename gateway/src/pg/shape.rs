@@ -6,7 +6,7 @@
 pub struct Body<'a>(pub &'a [u8]);
 
 impl<'a> Body<'a> {
-    pub fn take(&mut self, n: usize) -> Option<&'a [u8]> {
+    pub(super) fn take(&mut self, n: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(n)?;
         self.0 = rest;
         Some(taken)
@@ -18,7 +18,7 @@ impl<'a> Body<'a> {
         self.take(end + 1).map(|string| &string[..end])
     }
 
-    pub fn count(&mut self) -> Option<usize> {
+    pub(super) fn count(&mut self) -> Option<usize> {
         self.take(2).map(|bytes| usize::from(u16::from_be_bytes([bytes[0], bytes[1]])))
     }
 
@@ -37,7 +37,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    pub fn end(&self) -> Option<()> {
+    pub(super) fn end(&self) -> Option<()> {
         self.0.is_empty().then_some(())
     }
 }

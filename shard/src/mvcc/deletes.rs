@@ -10,6 +10,8 @@ use crate::engine::KeySpan;
 
 /// The memory that the keys of one range may take.
 const BYTES_MAX: usize = 256 << 10;
+/// Searching more deletes for one key costs more than a look into `history`.
+const SEARCHED_MAX: usize = 128;
 /// The memory of an entry besides its key.
 const ENTRY_BYTES: usize = 64;
 
@@ -57,6 +59,12 @@ impl RecentDeletes {
             self.complete_after = self.complete_after.max(ts);
             self.bytes -= key.len() + ENTRY_BYTES;
         }
+    }
+
+    /// Whether a key may have been deleted after a timestamp. Only the newest deletes are searched.
+    pub fn may_have(&self, key: &[u8], after: Timestamp) -> bool {
+        let mut later = self.deletes.iter().rev().take_while(|(ts, _)| *ts > after).enumerate();
+        after < self.complete_after || later.any(|(place, it)| place == SEARCHED_MAX || it.1 == key)
     }
 
     /// The keys of a span that may have been deleted after a timestamp, in order. `None` if the

@@ -26,7 +26,7 @@ pub use history::{Event, History, history};
 pub use read::{get, get_each, visible_version};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
 pub use version::row_bytes;
-pub use view::{EngineView, apply_mutations};
+pub use view::{EngineView, Prepared, apply_mutations};
 
 /// The timestamp of a read, and how it treats locks.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //! engine, and their changes as a batch for it.
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -39,7 +40,11 @@ pub struct EngineView<'a> {
     last_key: Option<&'a [u8]>,
     gaps: RefCell<[Gap; Cf::ALL.len()]>,
     deletes: Option<&'a Mutex<RecentDeletes>>,
+    prepared: Option<&'a Prepared>,
 }
+
+/// Locks that are known without a look-up, each with the current version of its key.
+pub type Prepared = HashMap<Bytes, (Lock, Option<Version>)>;
 
 impl<'a> EngineView<'a> {
     /// The range with these bounds.
@@ -51,6 +56,7 @@ impl<'a> EngineView<'a> {
             last_key: None,
             gaps: RefCell::default(),
             deletes: None,
+            prepared: None,
         }
     }
 
@@ -58,6 +64,13 @@ impl<'a> EngineView<'a> {
     #[must_use]
     pub fn with_deletes(mut self, deletes: &'a Mutex<RecentDeletes>) -> Self {
         self.deletes = Some(deletes);
+        self
+    }
+
+    /// Takes these locks and their versions from memory.
+    #[must_use]
+    pub fn with_prepared(mut self, prepared: &'a Prepared) -> Self {
+        self.prepared = Some(prepared);
         self
     }
 
@@ -240,6 +253,9 @@ fn interval_event(interval: &Interval, after: Timestamp, upto: Timestamp) -> Opt
 
 impl StateView for EngineView<'_> {
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError> {
+        if let Some((_, version)) = self.prepared.and_then(|known| known.get(key)) {
+            return Ok(version.clone());
+        }
         let decode = |bytes: &[u8]| {
             read_version(bytes, |VersionRef { commit_ts, local_ts, value }| Version {
                 commit_ts,
@@ -260,6 +276,9 @@ impl StateView for EngineView<'_> {
     }
 
     fn lock(&self, key: &[u8]) -> Result<Option<Lock>, ViewError> {
+        if let Some((lock, _)) = self.prepared.and_then(|known| known.get(key)) {
+            return Ok(Some(lock.clone()));
+        }
         let decode = |bytes: &[u8]| Lock::decode(bytes).map_err(damaged("locks"));
         self.outside_gap(Cf::Locks, key, || self.decoded(Cf::Locks, key, decode))
     }
@@ -340,6 +359,10 @@ impl StateView for EngineView<'_> {
         }
         iter.status().map_err(engine_failed)?;
         Ok(found)
+    }
+
+    fn may_be_deleted_after(&self, key: &[u8], after: Timestamp) -> bool {
+        self.deletes.is_none_or(|deletes| deletes.lock().may_have(key, after))
     }
 
     fn refusals_stand(&self) -> bool {

@@ -43,6 +43,7 @@ mod heartbeats;
 mod merging;
 mod plants;
 mod row_locks;
+mod trusting;
 
 const STEP: Duration = Duration::from_millis(10);
 const CALL_TIMEOUT: Duration = Duration::from_millis(100);

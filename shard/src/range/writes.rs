@@ -171,7 +171,12 @@ impl Replica {
         let mut clock = || node.clock.now();
         let admission = admit(leader, &floors, &view, &mut clock).map_err(|e| self.broken(&e))?;
         match admission {
-            Admission::Propose { ticket, body } => {
+            Admission::Propose { ticket, mut body } => {
+                if let Command::Commit(pb::CommitCommand { tested_at: Some(index), .. })
+                | Command::Prepare(pb::PrepareCommand { tested_at: Some(index), .. }) = &mut body
+                {
+                    *index = core.state.applied_index;
+                }
                 let waiter = self.propose(&mut core, term, Some(ticket), body)?;
                 Ok(Proposed::Waiting(waiter))
             }

@@ -84,8 +84,9 @@ fn inside(seed: u64, options: &Options) -> i32 {
     let dir = process::dir_of(std::process::id());
     let trace = Arc::new(Trace::new(options.show_trace));
     process::end_at_panic(&trace, seed, options.tail);
-    if let Some(plant) = options.plant {
-        plant.make();
+    match options.plant {
+        Some(plant) => plant.make(),
+        None => quorate_txn::injected_bugs::audit(),
     }
     if let Err(why) = process::log(options.log) {
         eprintln!("{why}");

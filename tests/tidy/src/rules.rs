@@ -13,7 +13,7 @@ pub const RULES_PATH: &str = "docs/protocol.md";
 const RULES: [(char, usize, usize); 13] = [
     ('T', 1, 4),
     ('L', 1, 7),
-    ('P', 1, 14),
+    ('P', 1, 15),
     ('W', 1, 3),
     ('D', 1, 6),
     ('I', 1, 3),

@@ -77,7 +77,7 @@ pub fn below_txn_floor(txn: &TxnMeta, floors: &Floors) -> Option<Refusal> {
 }
 
 /// Whether the write was read before: an insert that only asks for absence was not.
-fn was_read(write: &pb::LoggedWrite) -> bool {
+pub(crate) fn was_read(write: &pb::LoggedWrite) -> bool {
     !(write.must_be_absent && write.read_at == 0)
 }
 

@@ -43,12 +43,10 @@ pub(super) fn replace(
     }
 }
 
+type Tested = Result<Result<Vec<Found>, pb::RangeError>, ApplyError>;
+
 /// Tests the writes against the state. Returns what each found, or the error for the committer.
-fn test(
-    command: &pb::CommitCommand,
-    txn: &TxnMeta,
-    view: &dyn StateView,
-) -> Result<Result<Vec<Found>, pb::RangeError>, ApplyError> {
+fn test(command: &pb::CommitCommand, txn: &TxnMeta, view: &dyn StateView) -> Tested {
     let mut all = Vec::with_capacity(command.writes.len());
     for write in &command.writes {
         match view.lock(&write.key)? {
@@ -82,6 +80,16 @@ pub fn apply(
     floors: &Floors,
     view: &dyn StateView,
 ) -> Result<Applied, ApplyError> {
+    apply_with(command, floors, view, |txn| test(command, txn, view))
+}
+
+/// Like [`apply`], with another test of the writes and reads.
+pub(super) fn apply_with(
+    command: &pb::CommitCommand,
+    floors: &Floors,
+    view: &dyn StateView,
+    test: impl FnOnce(&TxnMeta) -> Tested,
+) -> Result<Applied, ApplyError> {
     let txn = match meta_of(command.txn.as_ref()) {
         Ok(txn) => txn,
         Err(error) => return Ok(Applied::error(error)),
@@ -101,7 +109,7 @@ pub fn apply(
     {
         return Ok(Applied::error(error));
     }
-    let found = match test(command, &txn, view)? {
+    let found = match test(&txn)? {
         Ok(found) => found,
         Err(error) => return Ok(Applied::error(error)),
     };

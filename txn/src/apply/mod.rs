@@ -37,6 +37,7 @@ pub mod prepare;
 pub mod raise_floors;
 pub mod resolve;
 pub mod seal;
+pub mod tested;
 pub mod verdict;
 
 use std::fmt;
@@ -122,6 +123,10 @@ pub trait StateView {
         floor: Timestamp,
         limit: usize,
     ) -> Result<Vec<(Bytes, TxnId)>, ViewError>;
+    /// Whether a key may have been deleted after a timestamp; `true` if that is not known.
+    fn may_be_deleted_after(&self, _key: &[u8], _after: Timestamp) -> bool {
+        true
+    }
     /// Whether any refusal stands in the range; `true` if that is not known. An implementation
     /// that mirrors refusals in memory spares a look-up per written key (rule P5).
     fn refusals_stand(&self) -> bool {
@@ -196,6 +201,24 @@ pub enum Mutation {
     RaiseSafePoint(Timestamp),
     /// Raises the transaction floor (never lowers it).
     RaiseTxnFloor(Timestamp),
+}
+
+impl Mutation {
+    /// The user key whose state changes.
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Self::PutLatest { key, .. }
+            | Self::RemoveLatest { key }
+            | Self::PutInterval { key, .. }
+            | Self::PutLock { key, .. }
+            | Self::RemoveLock { key }
+            | Self::PutRecord { key, .. }
+            | Self::RemoveRecord { key, .. } => Some(key),
+            Self::RaiseDeleteWatermark(_) | Self::RaiseSafePoint(_) | Self::RaiseTxnFloor(_) => {
+                None
+            }
+        }
+    }
 }
 
 impl fmt::Display for Mutation {

@@ -180,10 +180,12 @@ impl ApplyRunner {
             read_at: w.read_at,
             known_absent: args.has("known-absent"),
             must_be_absent: w.must_be_absent,
+            replaced: None,
         });
         Ok(match name {
             "prepare" => Body::Prepare(pb::PrepareCommand {
                 part: None,
+                tested_at: None,
                 txn,
                 writes: logged.collect(),
                 record: args.record(),
@@ -194,6 +196,7 @@ impl ApplyRunner {
             "commit" => Body::Commit(pb::CommitCommand {
                 txn,
                 writes: logged.collect(),
+                tested_at: None,
                 checks: args.checks()?,
                 commit_ts: args.ts("ts")?.0,
                 local_ts: args.ts("ts")?.0,
@@ -283,6 +286,7 @@ fn commit(id: u128, ts: u64, writes: Vec<pb::LoggedWrite>) -> pb::command::Body 
         checks: Vec::new(),
         commit_ts: ts << 32,
         local_ts: ts << 32,
+        tested_at: None,
     })
 }
 

@@ -19,7 +19,7 @@ use crate::apply::checks::{self, Standing};
 use crate::apply::{Floors, StateView, ViewError, invalid, meta_of};
 use crate::config::MAX_CLOCK_OFFSET;
 use crate::injected_bugs::Bug;
-use crate::state::TxnMeta;
+use crate::state::{TxnMeta, Version};
 
 /// What becomes of a prepare or one-range commit.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,7 +29,7 @@ pub enum Admission {
     Propose {
         /// The command's place in the table.
         ticket: Ticket,
-        /// The command.
+        /// The command. The caller sets the index of a test (rule P15).
         body: pb::command::Body,
     },
     /// Known without a proposal: check the lease and answer.
@@ -58,7 +58,12 @@ pub(super) struct Candidate<'a> {
 struct Passed {
     writes: Vec<pb::LoggedWrite>,
     newest: Timestamp,
+    /// The writes have the versions that they replace, and apply need not test them (rule P15).
+    is_tested: bool,
 }
+
+/// The most bytes of replaced versions that a command carries.
+const REPLACED_BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn error(error: pb::RangeError) -> Admission {
     Admission::Answer(pb::range_response::Body::Error(error))
@@ -122,6 +127,7 @@ impl LeaderState {
             &|passed, ts| {
                 pb::command::Body::Prepare(pb::PrepareCommand {
                     txn: request.txn.clone(),
+                    tested_at: passed.is_tested.then_some(0),
                     writes: passed.writes,
                     record: request.record,
                     keys: request.keys.clone(),
@@ -161,6 +167,7 @@ impl LeaderState {
             &|passed, ts| {
                 pb::command::Body::Commit(pb::CommitCommand {
                     txn: request.txn.clone(),
+                    tested_at: passed.is_tested.then_some(0),
                     writes: passed.writes,
                     checks: request.checks.clone(),
                     commit_ts: ts.0,
@@ -184,7 +191,9 @@ impl LeaderState {
         }
         let keys = candidate.writes.iter().map(|w| &w.key);
         // Before waiting: a retry whose verdict is known does not wait.
-        match checks::standing(&candidate.txn, keys, view)? {
+        let standing = checks::standing(&candidate.txn, keys, view)?;
+        let is_first = standing == Standing::None;
+        match standing {
             Standing::Decided(_) if !candidate.prepares && Bug::VerdictOverlooked.is_injected() => {
             }
             Standing::Decided(verdict) => return Ok(Admission::Answer(decided(verdict.to_pb()))),
@@ -203,7 +212,9 @@ impl LeaderState {
         // The row locks of a transaction end with its one-range commit.
         let row_locks_end = candidate.lock_owner.filter(|_| !candidate.prepares);
         self.table.take(ticket, candidate.txn.id, candidate.writes, row_locks_end);
-        let admission = self.propose(ticket, candidate, floors, view, clock, command);
+        let admission = self.propose(ticket, candidate, floors, view, clock, &|passed, ts| {
+            command(Passed { is_tested: passed.is_tested && is_first, ..passed }, ts)
+        });
         if !matches!(admission, Ok(Admission::Propose { .. })) {
             self.release(ticket);
         }
@@ -281,6 +292,7 @@ impl LeaderState {
         let mut passed = Passed {
             writes: candidate.writes.iter().map(logged).collect(),
             newest: Timestamp::ZERO,
+            is_tested: true,
         };
         let own = |key: &[u8]| {
             let held = self.table.held(key);
@@ -293,17 +305,35 @@ impl LeaderState {
         {
             return Ok(Err(error));
         }
+        let mut replaced_bytes = 0;
         for write in &mut passed.writes {
             if own(&write.key) {
+                passed.is_tested = false;
                 continue;
             }
-            match checks::test_write(write, view)? {
+            // Without a delete since the read, the watermark stands in for the key's history.
+            let read_at =
+                if checks::was_read(write) { Timestamp(write.read_at) } else { Timestamp::MAX };
+            let skips_history = !view.may_be_deleted_after(&write.key, read_at);
+            write.known_absent = skips_history;
+            let found = match checks::test_write(write, view)? {
                 Err(error) => return Ok(Err(error)),
-                Ok(found) => {
-                    write.known_absent = found.latest.is_none() && found.newest.is_zero();
-                    passed.newest = passed.newest.max(found.newest);
-                }
-            }
+                Ok(found) => found,
+            };
+            write.known_absent = found.latest.is_none() && found.newest.is_zero();
+            passed.newest = passed.newest.max(found.newest);
+            let Some(Version { commit_ts, local_ts, value }) = found.latest else {
+                passed.newest = passed.newest.max(if skips_history {
+                    floors.delete_watermark
+                } else {
+                    found.newest
+                });
+                continue;
+            };
+            replaced_bytes += value.len();
+            passed.is_tested &= replaced_bytes <= REPLACED_BYTES_MAX;
+            let replaced = pb::Replaced { commit_ts: commit_ts.0, local_ts: local_ts.0, value };
+            write.replaced = passed.is_tested.then_some(replaced);
         }
         Ok(Ok(passed))
     }
@@ -332,5 +362,6 @@ pub(super) fn logged(write: &pb::Write) -> pb::LoggedWrite {
         read_at: write.read_at,
         known_absent: false,
         must_be_absent: write.must_be_absent,
+        replaced: None,
     }
 }

@@ -54,6 +54,7 @@ impl LeaderState {
             min_commit_ts: ts.0,
             local_ts: ts.0,
             part: Some(part::pack(packed)),
+            tested_at: None,
         });
         Ok(Admission::Propose { ticket, body })
     }

@@ -83,7 +83,7 @@ impl LeaderState {
             {
                 return Ok(wait);
             }
-            let seen = (purpose != pb::LockPurpose::Rows).then(|| newest_event(key, view));
+            let seen = (purpose != pb::LockPurpose::Rows).then(|| newest_event(key, request, view));
             let (is_present, event) = seen.transpose()?.unwrap_or_default();
             let (is_needed, is_awaited) = self.need_of(key, (id, purpose), is_present);
             // Another transaction may be committing the row right now; only a blocking request
@@ -200,17 +200,22 @@ impl LeaderState {
             if let Some(wait) = self.wait_for_writer(key, view)? {
                 return Ok(wait);
             }
-            self.note_change(request, key, newest_event(key, view)?.1, &mut done);
+            self.note_change(request, key, newest_event(key, request, view)?.1, &mut done);
         }
         done.skipped = std::mem::take(&mut progress.skipped).into_iter().collect();
         Ok(Locking::Done(pb::LockResponse { is_heeded: true, ..done }))
     }
 }
 
-/// Whether a key has a row, and when it was last written or deleted.
-fn newest_event(key: &Bytes, view: &dyn StateView) -> Result<(bool, Option<Timestamp>), ViewError> {
+/// Whether a key has a row, and when it was last written, or deleted since the request's read.
+fn newest_event(
+    key: &Bytes,
+    request: &pb::LockRequest,
+    view: &dyn StateView,
+) -> Result<(bool, Option<Timestamp>), ViewError> {
     Ok(match view.latest(key)? {
         Some(version) => (true, Some(version.commit_ts)),
+        None if !view.may_be_deleted_after(key, Timestamp(request.read_at)) => (false, None),
         None => (false, view.newest_end(key)?),
     })
 }

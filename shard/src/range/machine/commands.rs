@@ -6,21 +6,18 @@ use prost::Message as _;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{OLDEST_FORMAT, Timestamp, pb};
-use quorate_txn::apply::{self, Mutation};
-use quorate_txn::injected_bugs::Bug;
+use quorate_txn::apply::{self, Applied, ApplyError, Mutation, tested};
+use quorate_txn::injected_bugs::{Bug, is_audited};
 use quorate_txn::state::RecordState;
 
 use super::Machine;
+use super::trust::Trust;
 use crate::engine::Batch;
-use crate::mvcc::{EngineView, apply_mutations};
+use crate::mvcc::{EngineView, Prepared, apply_mutations};
 use crate::raft::{Effect, Handover, LogEntry};
 use crate::range::merge::apply::TakenOver;
 use crate::range::replica::{floors_of, format_of, span_of, version_of};
 use crate::range::{clear, errors, merge, meta};
-
-/// An entry with more changes does not list them in `touched`; the batch is written before the next
-/// entry.
-const TOUCHED_MAX: usize = 256;
 
 /// A change of bounds.
 pub(super) enum Change {
@@ -62,12 +59,15 @@ impl Machine {
             return Err(why.clone());
         }
         self.forget_row_locks(entry.term);
-        let command = command_of(entry).map_err(|e| e.to_string())?;
+        let command = match self.decoded.take() {
+            Some((index, command)) if index == entry.index => command,
+            _ => command_of(entry).map_err(|e| e.to_string())?,
+        };
         let Some(body) = &command.body else {
             return Err(String::from("a command this release does not know"));
         };
-        let descriptor = state.descriptor.clone().unwrap_or_default();
-        let mut work = if let Some(error) = self.refuses(&command, entry.term, &descriptor) {
+        let descriptor = state.descriptor.as_ref().ok_or("an entry for a range without bounds")?;
+        let mut work = if let Some(error) = self.refuses(&command, entry.term, descriptor) {
             Work::error(error)
         } else if state.frozen.is_some() && !concerns_frozen(body) {
             Work::error(errors::unavailable("the range has stopped, to be merged"))
@@ -80,6 +80,9 @@ impl Machine {
             Command::Freeze(_) => Some(Change::Frozen),
             _ => None,
         });
+        if work.change.is_some() || matches!(body, Command::ClearSpan(_)) {
+            self.trust = Trust::after(entry.index);
+        }
         Ok(work)
     }
 
@@ -176,20 +179,24 @@ impl Machine {
         state: &mut pb::RangeState,
         batch: &mut Batch,
     ) -> Result<Work, String> {
-        let span = span_of(&state.descriptor.clone().unwrap_or_default());
         let mut floors = floors_of(state);
-        let node = self.replica.node.clone();
-        let snapshot = node.engine.snapshot();
-        let view = EngineView::new(&*snapshot, span).with_refusals(!self.refusals.is_empty());
-        let view = view.up_to(apply::last_key(body)).with_deletes(&self.replica.deletes);
-        let applied = apply::apply(body, &floors, &view)
-            .map_err(|e| format!("entry {} of {}: {e}", entry.index, self.replica.range))?;
+        let is_trusted = self.trust.holds_for(body);
+        let applied = match is_trusted {
+            true => tested::apply(body, &floors),
+            false => self.look_up_and_apply(body, state, &self.trust.prepared),
+        };
+        assert!(
+            !is_audited() || applied == self.look_up_and_apply(body, state, &Prepared::new()),
+            "rule P15: look-ups give the same result for {body:?}"
+        );
+        let applied =
+            applied.map_err(|e| format!("entry {} of {}: {e}", entry.index, self.replica.range))?;
+        self.trust.note(body, (entry.index, entry.data.len()), &applied.mutations);
         let mut bytes = i128::from(state.bytes);
-        self.all_touched |= applied.mutations.len() > TOUCHED_MAX;
         for mutation in &applied.mutations {
             floors.absorb(mutation);
             bytes += size_change(mutation);
-            self.note(mutation);
+            self.note_refusal(mutation);
         }
         state.bytes = u64::try_from(bytes.max(0)).unwrap_or(u64::MAX);
         state.safe_point = floors.safe_point.0;
@@ -202,31 +209,30 @@ impl Machine {
         Ok(work)
     }
 
-    /// Keeps `touched` and `refusals` up to date.
-    fn note(&mut self, mutation: &Mutation) {
-        let key = match mutation {
-            Mutation::PutRecord { key, id, record } => {
-                match record.state {
-                    RecordState::Refused => self.refusals.insert((key.clone(), *id)),
-                    _ => self.refusals.remove(&(key.clone(), *id)),
-                };
-                key
+    fn look_up_and_apply(
+        &self,
+        body: &Command,
+        state: &pb::RangeState,
+        prepared: &Prepared,
+    ) -> Result<Applied, ApplyError> {
+        let span = state.descriptor.as_ref().map(span_of).unwrap_or_default();
+        let snapshot = self.replica.node.engine.snapshot();
+        let view = EngineView::new(&*snapshot, span).with_refusals(!self.refusals.is_empty());
+        let view = view.up_to(apply::last_key(body)).with_deletes(&self.replica.deletes);
+        apply::apply(body, &floors_of(state), &view.with_prepared(prepared))
+    }
+
+    fn note_refusal(&mut self, mutation: &Mutation) {
+        match mutation {
+            Mutation::PutRecord { key, id, record } if record.state == RecordState::Refused => {
+                self.refusals.insert((key.clone(), *id));
             }
-            Mutation::RemoveRecord { key, id } => {
+            Mutation::PutRecord { key, id, .. } | Mutation::RemoveRecord { key, id }
+                if !self.refusals.is_empty() =>
+            {
                 self.refusals.remove(&(key.clone(), *id));
-                key
             }
-            Mutation::PutLatest { key, .. }
-            | Mutation::RemoveLatest { key }
-            | Mutation::PutInterval { key, .. }
-            | Mutation::PutLock { key, .. }
-            | Mutation::RemoveLock { key } => key,
-            Mutation::RaiseDeleteWatermark(_)
-            | Mutation::RaiseSafePoint(_)
-            | Mutation::RaiseTxnFloor(_) => return,
-        };
-        if !self.all_touched {
-            self.touched.insert(key.clone());
+            _ => {}
         }
     }
 
