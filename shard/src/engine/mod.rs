@@ -15,6 +15,7 @@ pub mod maintain;
 pub mod mem;
 pub mod rocks;
 mod rocks_iter;
+mod row_cache;
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -37,6 +37,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::gaps::Gaps;
 use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded};
+use super::row_cache::RowCache;
 use super::safe_points::SafePointTable;
 use super::{
     Batch, BatchOp, Cf, Engine, EngineError, EngineIter, EngineMetrics, EngineSnapshot,
@@ -50,12 +51,16 @@ pub const CACHE_BYTES: usize = 64 << 20;
 pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
 /// The memtable size of the families with little content.
 pub const SMALL_WRITE_BUFFER_BYTES: usize = 8 << 20;
-/// All memtables of a node together.
-pub const WRITE_BUFFERS_BYTES_MAX: usize = 96 << 20;
+/// With a large cache a memtable grows up to this size, so that fewer files are compacted.
+const WRITE_BUFFER_BYTES_MAX: usize = 128 << 20;
+/// All memtables of a node together take as much as so many full ones.
+const WRITE_BUFFERS: usize = 3;
 /// The least number of files that RocksDB may keep open.
 const OPEN_FILES_MIN: u64 = 512;
 /// The greatest number of open files: 4 TiB in files of 64 MiB.
 const OPEN_FILES_MAX: u64 = 65_536;
+/// The row cache gets one in so many bytes of the caches.
+const ROW_CACHE_SHARE: usize = 3;
 /// The least size of a shard of the block cache. A shard cannot hold a larger block, and RocksDB's
 /// own 512 KiB is less than one large row.
 const CACHE_SHARD_BYTES_MIN: usize = 4 << 20;
@@ -90,23 +95,21 @@ const BLOOM_BITS_PER_KEY: f64 = 10.0;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 const INFO_LOG_FILES_MAX: usize = 4;
 
-const _: () = assert!(
-    2 * WRITE_BUFFER_BYTES <= WRITE_BUFFERS_BYTES_MAX,
-    "`latest` and `history` fill their memtables before the node's limit flushes early"
-);
-
-/// The block cache; nodes of one process share one by sharing clones.
+/// The block cache, and the size of the row cache. Nodes of one process share the blocks by sharing
+/// clones.
 #[derive(Clone)]
-pub struct BlockCache(Cache);
+pub struct BlockCache(Cache, usize);
 
 impl BlockCache {
-    /// A cache of this many bytes.
+    /// Caches of this many bytes together.
     pub fn new(bytes: usize) -> Self {
+        let row_bytes = bytes / ROW_CACHE_SHARE;
+        let bytes = bytes - row_bytes;
         let shard_bits = (bytes / CACHE_SHARD_BYTES_MIN).max(1).ilog2().min(CACHE_SHARD_BITS_MAX);
         let mut options = LruCacheOptions::default();
         options.set_capacity(bytes);
         options.set_num_shard_bits(shard_bits.cast_signed());
-        Self(Cache::new_lru_cache_opts(&options))
+        Self(Cache::new_lru_cache_opts(&options), row_bytes)
     }
 }
 
@@ -125,6 +128,14 @@ pub struct RocksConfig {
     pub write_buffer_bytes: usize,
 }
 
+impl RocksConfig {
+    /// The settings for a cache, whose size stands for the memory of the machine.
+    pub fn with_cache(cache: BlockCache) -> Self {
+        let write_buffer_bytes = (cache.1 / 4).clamp(WRITE_BUFFER_BYTES, WRITE_BUFFER_BYTES_MAX);
+        Self { cache, write_buffer_bytes }
+    }
+}
+
 impl Default for RocksConfig {
     fn default() -> Self {
         Self { cache: BlockCache::new(CACHE_BYTES), write_buffer_bytes: WRITE_BUFFER_BYTES }
@@ -140,6 +151,7 @@ pub struct RocksEngine {
     safe_points: Arc<SafePoints>,
     config: RocksConfig,
     gaps: Gaps,
+    rows: RowCache,
     /// For look-ups without a snapshot.
     reading: ReadOptions,
     writes: AtomicU64,
@@ -178,10 +190,11 @@ impl RocksEngine {
                 family_options(Cf::Local, &config, None),
             )])
             .collect();
-        let db = DB::open_cf_descriptors(&db_options(), dir, families).map_err(storage)?;
+        let db = DB::open_cf_descriptors(&db_options(&config), dir, families).map_err(storage)?;
         let engine = Self {
             db,
             safe_points,
+            rows: RowCache::new(config.cache.1),
             config,
             gaps: Gaps::default(),
             reading: ReadOptions::default(),
@@ -328,7 +341,7 @@ fn open_files_max() -> i32 {
     i32::try_from((limit / 4).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)).unwrap_or(i32::MAX)
 }
 
-fn db_options() -> Options {
+fn db_options(config: &RocksConfig) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
@@ -336,7 +349,9 @@ fn db_options() -> Options {
     options.set_atomic_flush(true);
     options.set_enable_pipelined_write(false);
     options.set_paranoid_checks(true);
-    options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES_MAX);
+    options.set_db_write_buffer_size(
+        WRITE_BUFFERS * config.write_buffer_bytes.max(WRITE_BUFFER_BYTES),
+    );
     options.set_max_open_files(open_files_max());
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_bytes_per_sync(1 << 20);
@@ -391,6 +406,8 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
     }
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
+    // Files of level 0 are soon compacted.
+    options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
     options.set_level_compaction_dynamic_level_bytes(true);
     if let (Cf::History, Some(points)) = (cf, safe_points) {
         options.set_compaction_filter_factory(HistoryFilters(points.clone()));
@@ -452,7 +469,16 @@ impl Engine for RocksEngine {
             BatchOp::Put { cf: Cf::Latest, key, .. } => Some(key),
             BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
         }));
-        self.db.write_opt(out, &options).map_err(storage)
+        self.db.write_opt(out, &options).map_err(storage)?;
+        for op in batch.ops() {
+            match op {
+                BatchOp::Put { cf: Cf::Latest, key, value } => self.rows.written(key, Some(value)),
+                BatchOp::Delete { cf: Cf::Latest, key } => self.rows.written(key, None),
+                BatchOp::DeleteRange { cf: Cf::Latest, .. } => self.rows.clear(),
+                BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => {}
+            }
+        }
+        Ok(())
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_> {
@@ -515,6 +541,7 @@ impl Engine for RocksEngine {
                 .ingest_external_file_cf_opts(self.family(*cf), &options, vec![path])
                 .map_err(storage)?;
         }
+        self.rows.clear();
         Ok(())
     }
 
@@ -553,7 +580,7 @@ impl Engine for RocksEngine {
         EngineMetrics {
             file_bytes: Cf::ALL.map(|cf| self.int_property(cf, properties::TOTAL_SST_FILES_SIZE)),
             unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
-            cache_bytes: self.config.cache.0.get_usage() as u64,
+            cache_bytes: (self.config.cache.0.get_usage() + self.rows.bytes()) as u64,
             reader_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
             writes: self.writes.load(Ordering::Relaxed),
             reads: self.reads.load(Ordering::Relaxed),
@@ -607,9 +634,16 @@ fn rest() {
 
 impl EngineSnapshot for RocksEngine {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
+        let miss = match (cf == Cf::Latest).then(|| self.rows.read(key, read)) {
+            Some(Ok(())) => return Ok(true),
+            cached => cached.and_then(Result::err),
+        };
         self.reads.fetch_add(1, Ordering::Relaxed);
         let value = self.db.get_pinned_cf_opt(self.family(cf), key, &self.reading);
-        Ok(value.map_err(storage)?.inspect(|value| read(value)).is_some())
+        let Some(value) = value.map_err(storage)? else { return Ok(false) };
+        miss.into_iter().for_each(|miss| self.rows.fill(miss, key, &value));
+        read(&value);
+        Ok(true)
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {

@@ -79,10 +79,7 @@ fn open_storage(config: &NodeConfig) -> Result<Opened, OpenError> {
         Storage::Folder(dir) => dir,
     };
     let system = |e: std::io::Error| OpenError::System(format!("{}: {e}", dir.display()));
-    let rocks = RocksConfig {
-        cache: config.cache.clone().unwrap_or_else(|| RocksConfig::default().cache),
-        ..RocksConfig::default()
-    };
+    let rocks = config.cache.clone().map_or_else(RocksConfig::default, RocksConfig::with_cache);
     let engine =
         RocksEngine::open(&dir.join(data_dir::ROWS), rocks).map_err(|error| match &error {
             EngineError::Storage(why) => locked(dir, why).unwrap_or(OpenError::Engine(error)),

@@ -89,7 +89,7 @@ pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
 /// How often the driver reads back what is durable and truncates its logs below it.
 pub const COMPACT_EVERY: Duration = Duration::from_secs(2);
 /// A flush is asked for when this many log entries of one group are applied but not durable.
-pub const UNFLUSHED_ENTRIES_MAX: u64 = 20_000;
+pub const UNFLUSHED_ENTRIES_MAX: u64 = 100_000;
 /// The longest time between flushes, if anything was applied.
 pub const FLUSH_EVERY: Duration = Duration::from_secs(30);
 /// A replica this far behind no longer holds the log back: it will get a snapshot.

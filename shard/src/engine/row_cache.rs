@@ -1,0 +1,190 @@
+//! [`RowCache`]: the current versions of rows that were read recently. A hit costs one look-up in a
+//! hash table, whereas RocksDB asks each memtable, and the filter of each level.
+//!
+//! # Invariants
+//! * Once the write of a key has returned, the cache has the key's new version or none.
+
+use std::borrow::Borrow;
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, Hash, Hasher};
+
+use foldhash::fast::RandomState;
+use parking_lot::Mutex;
+
+const SHARDS: usize = 256;
+/// Longer rows are not cached.
+const ROW_BYTES_MAX: usize = 4 << 10;
+/// The memory of a row besides its key and value.
+const ROW_OVERHEAD: usize = 48;
+
+/// The length of the key in two bytes, the key, and the value.
+#[derive(Debug)]
+struct Row(Box<[u8]>);
+
+impl Row {
+    fn new(key: &[u8], value: &[u8]) -> Option<Self> {
+        let length = u16::try_from(key.len()).ok()?.to_le_bytes();
+        (key.len() + value.len() <= ROW_BYTES_MAX)
+            .then(|| Self([&length, key, value].concat().into()))
+    }
+
+    fn key_and_value(&self) -> (&[u8], &[u8]) {
+        self.0[2..].split_at(usize::from(u16::from_le_bytes([self.0[0], self.0[1]])))
+    }
+}
+
+impl Borrow<[u8]> for Row {
+    fn borrow(&self) -> &[u8] {
+        self.key_and_value().0
+    }
+}
+
+impl Hash for Row {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key_and_value().0.hash(state);
+    }
+}
+
+impl PartialEq for Row {
+    fn eq(&self, other: &Self) -> bool {
+        self.key_and_value().0 == other.key_and_value().0
+    }
+}
+
+impl Eq for Row {}
+
+/// Rows in two generations. When the young one is full the old one is dropped, and a row that is
+/// used moves to the young one.
+#[derive(Debug, Default)]
+struct Shard {
+    young: HashSet<Row, RandomState>,
+    old: HashSet<Row, RandomState>,
+    /// The bytes that were added to the young generation, and to the old one.
+    bytes: [usize; 2],
+    /// The number of writes, by which a reader notices that its version may be stale.
+    writes: u64,
+}
+
+impl Shard {
+    fn add(&mut self, row: Row, generation_bytes: usize) {
+        if self.bytes[0] >= generation_bytes {
+            self.old = std::mem::take(&mut self.young);
+            self.bytes = [0, self.bytes[0]];
+        }
+        self.bytes[0] += row.0.len() + ROW_OVERHEAD;
+        self.young.replace(row);
+    }
+
+    fn remove(&mut self, key: &[u8]) -> bool {
+        let young = self.young.take(key);
+        self.bytes[0] -= young.as_ref().map_or(0, |row| row.0.len() + ROW_OVERHEAD);
+        young.is_some() || self.old.remove(key)
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct RowCache {
+    shards: Box<[Mutex<Shard>]>,
+    hasher: RandomState,
+    generation_bytes: usize,
+}
+
+/// The right to cache the version that is looked up after a miss.
+pub(super) struct Miss(u64);
+
+impl RowCache {
+    pub fn new(bytes: usize) -> Self {
+        let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
+        Self { shards, hasher: RandomState::default(), generation_bytes: bytes / SHARDS / 2 }
+    }
+
+    fn shard(&self, key: &[u8]) -> &Mutex<Shard> {
+        &self.shards[self.hasher.hash_one(key) as usize % SHARDS]
+    }
+
+    /// Passes the cached version of a key to `read`.
+    pub fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), Miss> {
+        let mut shard = self.shard(key).lock();
+        if let Some(row) = shard.young.get(key) {
+            read(row.key_and_value().1);
+            return Ok(());
+        }
+        let row = shard.old.take(key).ok_or(Miss(shard.writes))?;
+        read(row.key_and_value().1);
+        shard.add(row, self.generation_bytes);
+        Ok(())
+    }
+
+    /// Caches a version, unless a write may have replaced it since the miss.
+    pub fn fill(&self, miss: Miss, key: &[u8], value: &[u8]) {
+        let Some(row) = Row::new(key, value) else { return };
+        let mut shard = self.shard(key).lock();
+        if shard.writes == miss.0 {
+            shard.remove(key);
+            shard.add(row, self.generation_bytes);
+        }
+    }
+
+    /// Follows a write that RocksDB already shows. A row that was not cached stays so.
+    pub fn written(&self, key: &[u8], value: Option<&[u8]>) {
+        let mut shard = self.shard(key).lock();
+        shard.writes += 1;
+        if shard.remove(key)
+            && let Some(row) = value.and_then(|value| Row::new(key, value))
+        {
+            shard.add(row, self.generation_bytes);
+        }
+    }
+
+    /// Follows a change of unknown keys that RocksDB already shows.
+    pub fn clear(&self) {
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            *shard = Shard { writes: shard.writes + 1, ..Shard::default() };
+        }
+    }
+
+    /// The memory in use, or a little more.
+    pub fn bytes(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().bytes.iter().sum::<usize>()).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cached(cache: &RowCache, key: &[u8]) -> Result<Vec<u8>, Miss> {
+        let mut found = Vec::new();
+        cache.read(key, &mut |value| found = value.to_vec()).map(|()| found)
+    }
+
+    #[test]
+    fn a_version_that_was_read_before_a_write_is_not_cached_after_it() {
+        let cache = RowCache::new(1 << 20);
+        let changes: [&dyn Fn(); 2] = [&|| cache.written(b"k", Some(b"new")), &|| cache.clear()];
+        for change in changes {
+            let miss = cached(&cache, b"k").unwrap_err();
+            change();
+            cache.fill(miss, b"k", b"old");
+            assert!(cached(&cache, b"k").is_err());
+        }
+        cache.fill(cached(&cache, b"k").unwrap_err(), b"k", b"new");
+        cache.written(b"k", Some(b"newer"));
+        assert_eq!(cached(&cache, b"k").ok().as_deref(), Some(&b"newer"[..]));
+        cache.written(b"k", None);
+        assert!(cached(&cache, b"k").is_err());
+    }
+
+    #[test]
+    fn rows_in_use_stay_and_the_memory_is_bounded() {
+        let cache = RowCache::new(1 << 20);
+        cache.fill(cached(&cache, b"hot").unwrap_err(), b"hot", b"row");
+        for key in (0..100_000u32).map(u32::to_be_bytes) {
+            cache.fill(cached(&cache, &key).unwrap_err(), &key, &[0; 100]);
+            assert!(cached(&cache, b"hot").is_ok());
+        }
+        assert!(cache.bytes() < 1_200_000, "{}", cache.bytes());
+    }
+}
