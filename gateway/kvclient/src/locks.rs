@@ -10,6 +10,8 @@
 //! * An owner is in the registry while it holds or requests rows, and its gateway sends keep-alives
 //!   for it.
 
+mod attempt;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,6 +6,7 @@
 
 mod access;
 mod reuse;
+mod together;
 mod unique_keys;
 
 use std::collections::BTreeSet;
@@ -109,6 +110,8 @@ pub(super) struct Own {
     pub(super) replaced: Vec<u64>,
     /// How many new unique keys the statements have asked for.
     added_keys: usize,
+    /// The parents that the statement has locked with its unique keys, before it checks them.
+    locked_parents: Vec<bytes::Bytes>,
     charge: Charge,
 }
 
@@ -116,6 +119,7 @@ impl Own {
     fn new(kv: &KvClient, explicit: bool, isolation: IsolationLevel) -> Self {
         Self {
             added_keys: 0,
+            locked_parents: Vec::new(),
             isolation,
             locking: explicit,
             in_block: explicit,

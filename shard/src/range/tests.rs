@@ -617,6 +617,7 @@ fn logged(name: &str) -> pb::LoggedWrite {
 
 fn commit_command(id: u128, name: &str) -> Command {
     Command::Commit(pb::CommitCommand {
+        tested_at: None,
         txn: Some(meta(id, name, Timestamp(10))),
         writes: vec![logged(name)],
         checks: Vec::new(),

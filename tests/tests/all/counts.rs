@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::{bank, permit};
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
 
 /// The transactions of one measurement.
 const RUNS: i32 = 10;
@@ -92,4 +93,52 @@ async fn short_transactions_keep_their_budgets() {
         }
     }
     assert_eq!(beyond, []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_at_another_node_reads_and_locks_in_one_round() {
+    let _permit = permit::exclusive().await;
+    let cluster = Cluster::start(Options::replicated(3, 3)).await;
+    cluster.wait_until_replicated(Duration::from_secs(120)).await;
+    let leader = cluster.leader_of_the_busiest_range().await;
+    let client = bank::connect(&cluster.url((leader + 1) % 3)).await.expect("it answers");
+    let other = bank::connect(&cluster.url(leader)).await.expect("it answers");
+    for text in [
+        "CREATE TABLE stock (id int PRIMARY KEY, n int)",
+        "CREATE TABLE orders (id int PRIMARY KEY, item int REFERENCES stock)",
+        "INSERT INTO stock SELECT g, 0 FROM generate_series(1, 200) g",
+        "BEGIN",
+    ] {
+        client.batch_execute(text).await.expect(text);
+    }
+    for text in [
+        "UPDATE stock SET n = n + 1 WHERE id = 1",
+        "SELECT n + 1 FROM stock WHERE id = 2 FOR UPDATE",
+        "INSERT INTO orders VALUES (1, 3)",
+        "UPDATE stock SET n = 1 WHERE id = 999",
+    ] {
+        let plan = client.query(&format!("EXPLAIN ANALYZE {text}"), &[]).await.expect(text);
+        let plan: Vec<&str> = plan.iter().map(|line| line.get(0)).collect();
+        assert!(plan.iter().any(|line| line.contains("rpc_rounds=1,")), "{text}: {plan:#?}");
+    }
+    for id in [1, 2, 3] {
+        let text = format!("SELECT FROM stock WHERE id = {id} FOR UPDATE NOWAIT");
+        let error = other.batch_execute(&text).await.expect_err("the row is locked");
+        assert_eq!(error.code(), Some(&SqlState::LOCK_NOT_AVAILABLE));
+    }
+    let unlocked = "SET lock_timeout = '30s'; BEGIN; INSERT INTO stock VALUES (999, 0); COMMIT";
+    other.batch_execute(unlocked).await.expect("a key without a row does not stay locked");
+    for (text, code) in [
+        ("INSERT INTO orders VALUES (2, 500)", SqlState::FOREIGN_KEY_VIOLATION),
+        (
+            "WITH gone AS (DELETE FROM stock WHERE id = 4) INSERT INTO orders VALUES (2, 4)",
+            SqlState::FOREIGN_KEY_VIOLATION,
+        ),
+        ("INSERT INTO orders VALUES (1, 5)", SqlState::UNIQUE_VIOLATION),
+    ] {
+        client.batch_execute("SAVEPOINT before").await.expect("a savepoint");
+        assert_eq!(client.batch_execute(text).await.expect_err(text).code(), Some(&code));
+        client.batch_execute("ROLLBACK TO before").await.expect("it goes on");
+    }
+    client.batch_execute("COMMIT").await.expect("it commits");
 }

@@ -377,6 +377,14 @@ impl KvTxn for Txn {
         }
     }
 
+    async fn get_to_lock(&self, key: Bytes, how: RowLock) -> SqlResult<Option<Bytes>> {
+        self.read_and_lock(key, how).await
+    }
+
+    async fn claim_with_parents(&self, keys: &[Bytes], parents: &[Bytes]) -> SqlResult<bool> {
+        self.lock_with_parents(keys, parents).await
+    }
+
     async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
         self.reference_keys(keys).await
     }

@@ -73,7 +73,7 @@ impl Txn {
     }
 
     /// The keys that the transaction has not written.
-    fn unwritten(&self, keys: &[Bytes]) -> SqlResult<Vec<Bytes>> {
+    pub(super) fn unwritten(&self, keys: &[Bytes]) -> SqlResult<Vec<Bytes>> {
         let is_unwritten = |key: &Bytes| self.written(|it| it.get(key)).map(|it| it.is_none());
         let kept = keys.iter().map(|key| Ok(is_unwritten(key)?.then(|| key.clone())));
         kept.filter_map(Result::transpose).collect()
@@ -142,7 +142,11 @@ impl Txn {
         self.current.note_locked(keys.iter().cloned());
         // At the higher levels, a row that has changed must also be in the snapshot.
         let takes_latest = self.isolation() == IsolationLevel::ReadCommitted;
+        let present = self.take_locked_parents()?;
         let known = |key: &Bytes| {
+            if present.contains(key) {
+                return Some(true);
+            }
             let seen = locked.seen.get(key).filter(|seen| takes_latest || !seen.is_changed)?;
             // That a parent is missing may be shown to the client, so it counts as a read.
             (takes_latest || seen.is_present).then_some(seen.is_present)

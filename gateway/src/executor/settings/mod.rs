@@ -496,7 +496,7 @@ mod tests {
     fn a_name_is_cut_off_and_a_longer_text_refused() {
         let mut s = settings();
         s.set("application_name", Some(&"ä".repeat(40)), false, false).unwrap();
-        assert_eq!(s.cached().application_name, "ä".repeat(31));
+        assert_eq!(*s.cached().application_name, "ä".repeat(31));
         let long = "x".repeat(TEXT_BYTES_MAX + 1);
         let error = s.set("search_path", Some(&long), false, false).unwrap_err();
         assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE);

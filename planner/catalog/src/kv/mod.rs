@@ -108,6 +108,18 @@ pub trait KvTxn: Send + Sync + Debug {
         self.get(keys).await
     }
 
+    /// Like [`KvTxn::get`] for a row that the statement locks next. The lock may be taken with the
+    /// read, and then fails like [`KvTxn::lock`].
+    async fn get_to_lock(&self, key: Bytes, _how: RowLock) -> SqlResult<Option<Bytes>> {
+        Ok(self.get(vec![key]).await?.pop().flatten())
+    }
+
+    /// Tries [`KvTxn::claim`] together with the locks for a later [`KvTxn::reference`]. Returns true
+    /// if all keys are free and claimed, and false if nothing was done.
+    async fn claim_with_parents(&self, _keys: &[Bytes], _parents: &[Bytes]) -> SqlResult<bool> {
+        Ok(false)
+    }
+
     /// Whether each key has a row. Such a row gets a `FOR KEY SHARE` lock.
     async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
         Ok(self.get(keys).await?.iter().map(Option::is_some).collect())

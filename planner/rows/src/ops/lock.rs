@@ -5,13 +5,13 @@ use std::task::{Context, ready};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_bind::tree::Expr;
+use quorate_bind::tree::{Expr, Op};
 use quorate_catalog::kv::{KvTxn, RowLock};
 use quorate_types::error::SqlResult;
 
 use super::reads::GETS_PER_REQUEST;
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, finish, row, slots};
-use crate::plan::Plan;
+use crate::plan::{Node, Plan};
 use crate::{Frame, RowBuffer, Slot};
 
 struct Lock {
@@ -114,6 +114,16 @@ impl Operator for Lock {
 
 impl Builder<'_> {
     pub(super) fn lock(&mut self, plan: &Plan, locks: &[(Expr, RowLock)]) -> SqlResult<Boxed> {
+        let mut below = &plan.inputs[0];
+        while let Node::Op(Op::Compute(_)) = below.node {
+            below = &below.inputs[0];
+        }
+        if let (Node::Scan(scan), [(_, how)]) = (&below.node, locks)
+            && scan.filter.is_empty()
+            && scan.reads_rows()
+        {
+            self.locked_scan = Some((Arc::clone(scan), *how));
+        }
         let (input, values) = self.typed(&plan.inputs[0], locks.iter().map(|(key, _)| key))?;
         let keys =
             values.into_iter().zip(locks).map(|((slot, _), (_, how))| (slot, *how)).collect();

@@ -127,6 +127,8 @@ pub struct Builder<'a> {
     pub(crate) read_ctes: Vec<quorate_bind::tree::CteId>,
     /// The columns that stay the same while the volatile subquery that is being built runs once.
     pub(crate) outer: Cols,
+    /// A scan whose rows are all locked next.
+    locked_scan: Option<(Arc<crate::plan::Scan>, quorate_catalog::kv::RowLock)>,
     depth: usize,
 }
 
@@ -139,6 +141,7 @@ impl<'a> Builder<'a> {
             operands: Vec::new(),
             read_ctes: Vec::new(),
             outer: Cols::new(),
+            locked_scan: None,
             depth: 0,
         }
     }

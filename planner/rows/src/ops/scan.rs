@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_bind::tree::Col;
-use quorate_catalog::kv::{ScanPage, ScanRequest};
+use quorate_catalog::kv::{RowLock, ScanPage, ScanRequest};
 use quorate_catalog::row::{self, Decoding, RowLayout};
 use quorate_catalog::{ColumnId, IndexId};
 use quorate_types::error::SqlResult;
@@ -66,6 +66,8 @@ pub(super) struct Scan {
     /// The columns that a program has to return.
     pushed_columns: Vec<(usize, Col)>,
     filter: Test,
+    /// The lock that each of its rows gets next.
+    lock: Option<RowLock>,
     engine: Option<Arc<dyn Engine>>,
     is_started: bool,
     is_filtering: bool,
@@ -135,6 +137,7 @@ impl Scan {
             decoding: Decoding::new(RowLayout::new(def, &ids)?),
             columns,
             pushed_columns,
+            lock: builder.locked_scan.take_if(|it| Arc::ptr_eq(&it.0, plan)).map(|(_, how)| how),
             filter: builder.test(&plan.filter)?,
             engine: builder.planned.engine.clone().filter(|_| is_pushable && has_key),
             is_started: false,
@@ -323,7 +326,13 @@ impl Scan {
                 return self.receive_values().map(|()| true);
             }
             let (txn, keys) = (Arc::clone(&frame.run()?.txn), self.asked.clone());
-            self.getting = Some(Box::pin(async move { txn.get(keys).await }));
+            self.getting = Some(match (self.lock, &self.asked[..]) {
+                (Some(how), [key]) => {
+                    let key = key.clone();
+                    Box::pin(async move { Ok(vec![txn.get_to_lock(key, how).await?]) })
+                }
+                _ => Box::pin(async move { txn.get(keys).await }),
+            });
             return Ok(true);
         }
         let Some(mut pages) = self.pages.take().filter(Unpaged::has_more) else { return Ok(false) };

@@ -11,6 +11,7 @@ use quorate_catalog::defs::Action;
 use quorate_catalog::foreign_keys::{referring_to_rows, same_columns};
 use quorate_catalog::rules::TriggerEvent;
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, ObjectId, TableDef};
+use quorate_txn::keys::table_and_index;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, owned};
 
@@ -171,6 +172,17 @@ fn identity(foreign_key: &Arc<ForeignKey>) -> usize {
 impl Events {
     pub(super) fn is_empty(&self) -> bool {
         self.list.is_empty()
+    }
+
+    /// The rows that the statement is certain to lock as parents.
+    pub(super) fn parent_rows(&self) -> impl Iterator<Item = &Bytes> {
+        self.list.iter().filter_map(|event| match event {
+            Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) => {
+                let is_row = table_and_index(entry).is_some_and(|it| it.1 == IndexId::PRIMARY.0);
+                (is_row && !foreign_key.def.deferrable).then_some(entry)
+            }
+            _ => None,
+        })
     }
 
     /// Appends the events of more rows.

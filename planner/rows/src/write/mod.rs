@@ -194,8 +194,11 @@ changes to other rows.";
         check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
         if checks {
             let mut keys = self.writes.wanted();
-            keys.retain(|key| !self.free.contains(key));
-            check_absent(&keys, &*run.txn, &run.catalog).await?;
+            keys.retain(|key| !self.free.contains(key) && !claims::is_row_id(&run.catalog, key));
+            let parents: Vec<Bytes> = self.events.parent_rows().cloned().collect();
+            if parents.is_empty() || !run.txn.claim_with_parents(&keys, &parents).await? {
+                check_absent(&keys, &*run.txn, &run.catalog).await?;
+            }
         }
         self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;
         Ok(self.events)
