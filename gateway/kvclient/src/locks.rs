@@ -483,8 +483,8 @@ impl Locks {
         Ok(found)
     }
 
-    /// Locks sorted keys of a range that this node leads, if that needs no waiting. After `None` the
-    /// caller requests them at once, because some may be locked or queued for.
+    /// Locks sorted keys of a range that this node leads, if that needs no waiting. After `None`
+    /// the caller requests them at once, because some may be locked or queued for.
     fn lock_locally(&self, keys: &[Bytes], wanted: &Wanted, found: &mut Locked) -> Option<()> {
         let local = self.kv.sender().local_range(keys.first()?)?;
         if !local.covers(keys.last()?) || self.owner.state.lock().held.len() >= ROWS_LOCKED_MAX {

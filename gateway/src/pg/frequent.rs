@@ -107,11 +107,13 @@ mod tests {
     use super::super::shape;
     use super::*;
 
+    /// Small numbers and zeros produce bodies that are nearly valid.
+    static BYTES: [u8; 7] = [0, 0, 0, 0, 0, 1, 255];
+
     proptest! {
-        /// Small numbers and zeros produce bodies that are nearly valid.
         #[test]
         fn a_bind_is_read_as_pgwire_reads_it(
-            body in prop::collection::vec(prop::sample::select(vec![0u8, 0, 0, 0, 0, 1, 255]), 8..18),
+            body in prop::collection::vec(prop::sample::select(&BYTES[..]), 8..18),
         ) {
             let length = u32::try_from(body.len() + 4).unwrap().to_be_bytes();
             let frame = [&b"B"[..], &length, &body].concat();

@@ -116,6 +116,19 @@ fn open_to_all() -> Notice {
     )
 }
 
+fn refusal_before_login(gateway: &Gateway, stopping: &Stopping, user: &str) -> Option<SqlError> {
+    if stopping.has_reached(Stage::Draining) {
+        return Some(startup::shutting_down());
+    }
+    if user.is_empty() {
+        return Some(startup::no_user());
+    }
+    (gateway.cancels.len() >= SESSIONS_MAX).then(|| {
+        let message = format!("this node already serves {SESSIONS_MAX} sessions");
+        SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message)
+    })
+}
+
 async fn serve_one(
     gateway: Arc<Gateway>,
     socket: TcpStream,
@@ -143,17 +156,7 @@ async fn serve_one(
         }
         Some(Err((_, e))) => return Err(e),
     };
-    if stopping.has_reached(Stage::Draining) {
-        return startup::reject(&mut wire, &startup::shutting_down()).await;
-    }
-    if hello.user.is_empty() {
-        return startup::reject(&mut wire, &startup::no_user()).await;
-    }
-    if gateway.cancels.len() >= SESSIONS_MAX {
-        let error = SqlError::new(
-            SqlState::TOO_MANY_CONNECTIONS,
-            format!("this node already serves {SESSIONS_MAX} sessions"),
-        );
+    if let Some(error) = refusal_before_login(&gateway, &stopping, &hello.user) {
         return startup::reject(&mut wire, &error).await;
     }
     let login = login::check(&gateway, &mut wire, &hello, address.map(|from| from.ip()));

@@ -24,9 +24,7 @@ impl DdlOp {
     ) -> SqlResult<CatalogChange> {
         let mut change = CatalogChange { version: catalog.version(), ..CatalogChange::default() };
         match self {
-            DdlOp::CreateTable { .. } => {
-                create_table(catalog, self, ids, now, &mut change)?;
-            }
+            DdlOp::CreateTable { .. } => create_table(catalog, self, ids, now, &mut change)?,
             DdlOp::DropTable { names, if_exists, cascade } => {
                 foreign_keys::before_drop(catalog, names, *cascade, &mut change)?;
                 for name in names {

@@ -1,5 +1,5 @@
-//! Applies a commit or a prepare without look-ups (rule P15). The leader has tested the command, and
-//! has added the versions that it replaces. The result is that of [`super::apply`].
+//! Applies a commit or a prepare without look-ups (rule P15). The leader has tested the command,
+//! and has added the versions that it replaces. The result is that of [`super::apply`].
 
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};

@@ -1,4 +1,4 @@
-//! Asks for locks once, without waiting. Such an attempt may run beside other requests of its owner.
+//! Asks for locks once, without waiting. An attempt may run beside other requests of its owner.
 
 use bytes::Bytes;
 use quorate_catalog::kv::LockWait;

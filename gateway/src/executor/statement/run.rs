@@ -189,18 +189,8 @@ impl Executor {
                 self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
             }
             let mut serving = plan.can_nest().then(Box::<Serving>::default);
-            let context = match plan.may_call_routines() {
-                true => {
-                    self.in_use = Some(self.settings_in_use());
-                    let values =
-                        self.session_values(Some(self.nested_admission()), serving.as_deref());
-                    self.context(Arc::new(values?), portions)?
-                }
-                false => {
-                    let values = self.plain_session_values()?;
-                    self.context(values, portions)?
-                }
-            };
+            let values = self.values_for(plan, serving.as_deref())?;
+            let context = self.context(values, portions)?;
             let context = ExecContext { params: params.clone(), ..context };
             let outcome = match &mut serving {
                 Some(serving) => {
@@ -236,6 +226,18 @@ impl Executor {
             Err(error) => self.statement_failed(error),
         }
         outcome
+    }
+
+    fn values_for(
+        &mut self,
+        plan: &Prepared,
+        serving: Option<&Serving>,
+    ) -> Result<Arc<SessionValues>, SqlError> {
+        if !plan.may_call_routines() {
+            return self.plain_session_values();
+        }
+        self.in_use = Some(self.settings_in_use());
+        self.session_values(Some(self.nested_admission()), serving).map(Arc::new)
     }
 
     fn context(

@@ -37,7 +37,7 @@ impl Executor {
         Ok(values)
     }
 
-    /// The last values with the times of this statement, unless more has changed or they are in use.
+    /// The last values with this statement's times, unless more has changed or they are in use.
     fn renewed_values(&mut self) -> Option<Arc<SessionValues>> {
         let (open, privileges) = (self.txn.open()?, self.privileges());
         let Privileges { catalog, role, .. } = &privileges;

@@ -114,8 +114,8 @@ pub trait KvTxn: Send + Sync + Debug {
         Ok(self.get(vec![key]).await?.pop().flatten())
     }
 
-    /// Tries [`KvTxn::claim`] together with the locks for a later [`KvTxn::reference`]. Returns true
-    /// if all keys are free and claimed, and false if nothing was done.
+    /// Tries [`KvTxn::claim`] together with the locks for a later [`KvTxn::reference`]. Returns
+    /// true if all keys are free and claimed, and false if nothing was done.
     async fn claim_with_parents(&self, _keys: &[Bytes], _parents: &[Bytes]) -> SqlResult<bool> {
         Ok(false)
     }

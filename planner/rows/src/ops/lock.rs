@@ -6,6 +6,7 @@ use std::task::{Context, ready};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_bind::tree::{Expr, Op};
+use quorate_catalog::IndexId;
 use quorate_catalog::kv::{KvTxn, RowLock};
 use quorate_types::error::SqlResult;
 
@@ -118,9 +119,11 @@ impl Builder<'_> {
         while let Node::Op(Op::Compute(_)) = below.node {
             below = &below.inputs[0];
         }
-        if let (Node::Scan(scan), [(_, how)]) = (&below.node, locks)
+        if let (Node::Scan(scan), [(key, how)]) = (&below.node, locks)
+            && key.as_column().is_some_and(|col| scan.table.key == Some(col))
+            && scan.access.index == IndexId::PRIMARY
             && scan.filter.is_empty()
-            && scan.reads_rows()
+            && scan.is_plain()
         {
             self.locked_scan = Some((Arc::clone(scan), *how));
         }

@@ -1,5 +1,5 @@
-//! What a replica remembers so that it can apply commands without look-ups (rule P15). Forgetting is
-//! always safe: the look-ups give the same result.
+//! What a replica remembers so that it can apply commands without look-ups (rule P15). Forgetting
+//! is always safe: the look-ups give the same result.
 
 use std::collections::VecDeque;
 
