@@ -109,6 +109,12 @@ pub const TRANSFER_TICKS_MAX: u32 = ELECTION_TICKS;
 /// A merge that cannot be applied for this many ticks never will be: the replica needs a snapshot.
 pub const HELD_TICKS_MAX: u32 = 2 * ELECTION_TICKS;
 
+/// A follower that commits do not wait for gets its entries at most once in this time, so that it
+/// writes and syncs them in batches. If another follower fails, one commit is delayed by this much.
+pub const SPARE_FOLLOWER_PERIOD: Duration = Duration::from_millis(8);
+/// Entries of more bytes than these are worth a frame of their own.
+pub const POSTPONED_BYTES_MAX: usize = 128 << 10;
+
 /// Frames waiting for one peer at most; more are dropped (Raft sends again).
 pub const FRAME_QUEUE_LEN: usize = 1024;
 /// How long to wait before another attempt to connect to a peer.

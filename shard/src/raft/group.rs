@@ -240,6 +240,26 @@ impl Group {
         self.node_of(peer).is_some_and(|to| disks.withholds_from(to, range))
     }
 
+    /// Whether the leader has a majority of followers that are ahead of this one. A follower that
+    /// fails or is slow falls behind, and so the choice changes.
+    pub fn is_spare(&self, peer: u64) -> bool {
+        let (raft, all) = (&self.raw.raft, self.raw.raft.prs());
+        let voters = all.conf().voters();
+        let rank = |id: u64| {
+            let progress = all.get(id).filter(|it| it.state == raft::ProgressState::Replicate)?;
+            voters.contains(id).then(|| (progress.matched, self.node_of(id)))
+        };
+        let Some(behind) = rank(peer).filter(|_| raft.lead_transferee.is_none()) else {
+            return false;
+        };
+        let (mut count, mut ahead) = (0, 0);
+        for id in all.iter().map(|(id, _)| *id).filter(|id| voters.contains(*id)) {
+            count += 1;
+            ahead += usize::from(id == raft.id || rank(id).is_some_and(|it| it > behind));
+        }
+        ahead > count / 2
+    }
+
     pub fn initialised(&self) -> bool {
         self.machine.is_some()
     }

@@ -211,6 +211,8 @@ pub(crate) struct NodeShared {
     /// This node's disk, if it is watched (rule S5).
     pub disk: OnceLock<Arc<DiskGuard>>,
     pub disks: RwLock<Arc<DiskView>>,
+    /// For each worker, its request to be woken when postponed messages are due.
+    pub timers: Vec<tokio::sync::Notify>,
     inboxes: Vec<mpsc::UnboundedSender<Input>>,
 }
 
@@ -235,6 +237,7 @@ impl NodeShared {
             flushing: AtomicBool::new(false),
             disk: OnceLock::new(),
             disks: RwLock::default(),
+            timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
             inboxes,
         };
         (Arc::new(shared), receivers)
@@ -252,6 +255,11 @@ impl NodeShared {
     /// Puts the input into the inbox of the range's worker; `false` once that has stopped.
     pub fn post(&self, range: RangeId, input: Input) -> bool {
         self.inboxes[self.worker_of(range)].send(input).is_ok()
+    }
+
+    pub fn wake(&self, worker: usize) {
+        // A stopped worker needs no message.
+        let _ = self.inboxes[worker].send(Input::Tick);
     }
 
     pub fn post_to_all(&self, mut make: impl FnMut() -> Input) {

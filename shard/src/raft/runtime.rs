@@ -15,7 +15,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::config::{INPUTS_PER_PASS_MAX, TICK};
+use super::config::{INPUTS_PER_PASS_MAX, SPARE_FOLLOWER_PERIOD, TICK};
 use super::handle::{Background, Input, NodeShared, RaftConfig, RaftDeps, RaftHandle};
 use super::start::recover;
 use super::worker::Worker;
@@ -62,8 +62,8 @@ impl Driver {
             let thread = std::thread::Builder::new().name(name);
             threads.push(thread.spawn(move || run_blocking(worker, inbox))?);
         }
-        let timer = runtime.spawn(tick(self.shared.clone()));
-        Ok(Running { shared: self.shared, threads, tasks: vec![timer] })
+        let tasks = spawn_timers(&self.shared, runtime);
+        Ok(Running { shared: self.shared, threads, tasks })
     }
 
     /// Runs the workers as tasks of the current runtime: for simulations, whose logs do not block.
@@ -72,7 +72,7 @@ impl Driver {
         for (worker, inbox) in self.workers {
             tasks.push(tokio::spawn(run_async(worker, inbox)));
         }
-        tasks.push(tokio::spawn(tick(self.shared.clone())));
+        tasks.extend(spawn_timers(&self.shared, &tokio::runtime::Handle::current()));
         Running { shared: self.shared, threads: Vec::new(), tasks }
     }
 }
@@ -135,6 +135,22 @@ pub(crate) fn drain(inbox: &mut mpsc::UnboundedReceiver<Input>, inputs: &mut Vec
             Ok(input) => inputs.push(input),
             Err(_) => return,
         }
+    }
+}
+
+fn spawn_timers(
+    shared: &Arc<NodeShared>,
+    runtime: &tokio::runtime::Handle,
+) -> Vec<tokio::task::JoinHandle<()>> {
+    let wakers = (0..shared.timers.len()).map(|worker| runtime.spawn(wake(shared.clone(), worker)));
+    wakers.chain([runtime.spawn(tick(shared.clone()))]).collect()
+}
+
+async fn wake(shared: Arc<NodeShared>, worker: usize) {
+    loop {
+        shared.timers[worker].notified().await;
+        tokio::time::sleep(SPARE_FOLLOWER_PERIOD).await;
+        shared.wake(worker);
     }
 }
 

@@ -30,6 +30,31 @@ fn one_three_and_five_replicas_elect_and_replicate() {
     }
 }
 
+#[test]
+fn a_follower_that_commits_do_not_need_syncs_in_batches_and_can_stand_in() {
+    let mut cluster = Cluster::new(3, 1);
+    cluster.write(RANGE, "first", "v");
+    let leader = cluster.leader(RANGE).unwrap();
+    cluster.run(SPARE_FOLLOWER_PERIOD * 2);
+    let syncs = |cluster: &Cluster, node| cluster.nodes[&node].metric("log_syncs");
+    let followers = (1..=3).filter(|node| *node != leader);
+    let before: Vec<_> = followers.map(|node| (node, syncs(&cluster, node))).collect();
+    for i in 0..20 {
+        cluster.write(RANGE, &format!("k{i}"), "v");
+    }
+    let mut counts: Vec<_> =
+        before.iter().map(|(node, before)| (syncs(&cluster, *node) - before, *node)).collect();
+    counts.sort_unstable();
+    assert!(counts[0].0 <= 1 && counts[1].0 == 20, "{counts:?}");
+    cluster.kill(counts[1].1);
+    for (key, longest) in [("a", 2 * SPARE_FOLLOWER_PERIOD), ("b", Duration::ZERO)] {
+        let token = cluster.propose(leader, RANGE, &format!("{key}=v")).unwrap();
+        let waited = cluster.wait("it is acknowledged", |c| c.acknowledged(leader, RANGE, token));
+        assert!(waited <= longest, "{key}: {waited:?}");
+    }
+    cluster.wait_value(counts[0].1, "k19", "v");
+}
+
 /// L2, L3: nothing is served before the wait is over, no proposal taken before the physical clock
 /// has passed the floor that the wait ended with.
 #[test]

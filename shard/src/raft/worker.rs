@@ -102,7 +102,7 @@ impl Worker {
             self.round();
         }
         self.remove_destroyed();
-        self.outbox.flush(&self.node);
+        self.outbox.flush(&self.node, self.number, now);
         if let Some(why) = &self.failed {
             self.node.deps.factory.fatal(None, why);
             let now = self.now();
@@ -119,7 +119,7 @@ impl Worker {
 
     fn take(&mut self, input: Input, now: Duration) {
         match input {
-            Input::Tick => {}
+            Input::Tick => self.outbox.timer_fired(),
             Input::Propose { range, term, token, data } => {
                 self.propose(range, term, token, data, now);
             }
@@ -255,7 +255,7 @@ impl Worker {
         RaftMetrics::inc(&self.node.metrics.passes);
         RaftMetrics::add(&self.node.metrics.ready_groups, readies.len() as u64);
         // A leader's own append runs beside those of its followers (Raft thesis, 10.2.1).
-        self.outbox.flush(&self.node);
+        self.outbox.flush(&self.node, self.number, now);
         self.apply(committed);
         self.persist_and_advance(readies, now);
     }
@@ -283,7 +283,7 @@ impl Worker {
             }
             self.send(range, messages, now);
         }
-        self.outbox.flush(&self.node);
+        self.outbox.flush(&self.node, self.number, now);
         self.apply(committed);
         let now = self.now();
         for range in ranges {
@@ -374,8 +374,10 @@ impl Worker {
                 _ => {}
             }
             let Ok(bytes) = message.write_to_bytes() else { continue };
-            if let Some((node, envelope)) = group.envelope(message.to, bytes) {
-                self.outbox.push(node, envelope);
+            let Some((node, envelope)) = group.envelope(message.to, bytes) else { continue };
+            match message.get_msg_type() == MessageType::MsgAppend && group.is_spare(message.to) {
+                true => self.outbox.push_for_later(node, envelope),
+                false => self.outbox.push(node, envelope),
             }
         }
         if announced {
