@@ -187,7 +187,7 @@ pub struct StartArgs {
     /// 5 % of the disk]
     #[arg(long, env = "QUORATE_DISK_RESERVE")]
     pub disk_reserve: Option<u64>,
-    /// Bytes of memory for cached blocks of data [default: a sixteenth of the machine's memory,
+    /// Bytes of memory for cached rows and blocks [default: a sixteenth of the machine's memory,
     /// from 64 MiB to 4 GiB]
     #[arg(long, env = "QUORATE_CACHE_BYTES")]
     pub cache_bytes: Option<u64>,

@@ -206,13 +206,18 @@ const TERMINATOR: u8 = 0x01;
 /// Appends `key` so that longer keys made of it sort by `key` first: `0x00` becomes `0x00 0xff`,
 /// the end is `0x00 0x01`.
 pub fn put_escaped(out: &mut BytesMut, key: &[u8]) {
-    for part in key.split_inclusive(|b| *b == ESCAPE) {
-        out.put_slice(part);
-        if part.ends_with(&[ESCAPE]) {
-            out.put_u8(ESCAPED_ZERO);
-        }
+    let mut place = out.len();
+    out.resize(place + escaped_len(key), ESCAPED_ZERO);
+    for byte in key {
+        out[place] = *byte;
+        place += 1 + usize::from(*byte == ESCAPE);
     }
-    out.put_slice(&[ESCAPE, TERMINATOR]);
+    out[place..].copy_from_slice(&[ESCAPE, TERMINATOR]);
+}
+
+/// The number of bytes that [`put_escaped`] appends.
+pub fn escaped_len(key: &[u8]) -> usize {
+    key.iter().map(|byte| 1 + usize::from(*byte == ESCAPE)).sum::<usize>() + 2
 }
 
 /// Takes a key written by [`put_escaped`] off the front: the key, and what follows it.

@@ -245,7 +245,7 @@ impl fmt::Display for Interval {
 /// The key in `history`. The interval that a read at `ts` may see is the first one at or after
 /// `history_key(key, ts.next())`.
 pub fn history_key(key: &[u8], end: Timestamp) -> Bytes {
-    let mut out = BytesMut::with_capacity(key.len() + 12);
+    let mut out = BytesMut::with_capacity(keys::escaped_len(key) + 8);
     keys::put_escaped(&mut out, key);
     out.put_u64(end.0);
     out.freeze()
@@ -267,7 +267,7 @@ pub fn cf_bound(bound: &[u8]) -> Bytes {
     if bound.is_empty() {
         return Bytes::new();
     }
-    let mut out = BytesMut::with_capacity(bound.len() + 4);
+    let mut out = BytesMut::with_capacity(keys::escaped_len(bound));
     keys::put_escaped(&mut out, bound);
     out.freeze()
 }
@@ -518,7 +518,7 @@ impl fmt::Display for Record {
 
 /// The key in `txns`.
 pub fn record_key(key: &[u8], id: TxnId) -> Bytes {
-    let mut out = BytesMut::with_capacity(key.len() + 20);
+    let mut out = BytesMut::with_capacity(keys::escaped_len(key) + 16);
     keys::put_escaped(&mut out, key);
     out.put_u128(id.0);
     out.freeze()

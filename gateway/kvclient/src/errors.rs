@@ -115,9 +115,19 @@ const STATEMENT_SHOWN: usize = 160;
 
 /// Shortens a text for display.
 pub fn shortened(text: &str) -> String {
+    let is_plain = |bytes: &[u8]| {
+        let pairs = bytes.iter().zip(bytes.iter().skip(1));
+        pairs.fold(true, |is_plain, (a, b)| is_plain & (*a >= b' ') & ((*a != b' ') | (*b != b' ')))
+    };
+    if text.len() <= STATEMENT_SHOWN && is_plain(text.as_bytes()) {
+        return text.trim_ascii().to_owned();
+    }
     let some = &text[..text.floor_char_boundary(4 * STATEMENT_SHOWN)];
     let mut line = String::with_capacity(some.len());
     for word in some.split_ascii_whitespace() {
+        if line.len() > STATEMENT_SHOWN && line.is_ascii() {
+            break;
+        }
         if !line.is_empty() {
             line.push(' ');
         }

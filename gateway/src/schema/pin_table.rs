@@ -56,6 +56,8 @@ pub struct PinTable {
     pub current: Committed,
     pub open: BTreeMap<u64, PinState>,
     next: u64,
+    /// An empty set whose memory the next pin takes.
+    spare_uses: BTreeSet<TableLock>,
     /// The end of each version's lease.
     good_until: BTreeMap<u64, Duration>,
 }
@@ -64,8 +66,18 @@ impl PinTable {
     /// Opens a pin without uses.
     pub fn pin(&mut self) -> u64 {
         self.next += 1;
-        self.open.insert(self.next, PinState::default());
+        let uses = std::mem::take(&mut self.spare_uses);
+        self.open.insert(self.next, PinState { uses, ..PinState::default() });
         self.next
+    }
+
+    /// Ends a pin.
+    pub fn unpin(&mut self, id: u64) {
+        if let Some(PinState { mut uses, .. }) = self.open.remove(&id) {
+            // Unlike `clear`, this keeps the root of the tree.
+            while uses.pop_first().is_some() {}
+            self.spare_uses = uses;
+        }
     }
 
     /// The catalog that a pin is at.

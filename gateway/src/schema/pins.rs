@@ -31,7 +31,7 @@ struct Pinned(PinRight);
 impl Drop for Pinned {
     fn drop(&mut self) {
         let PinRight { store, id, .. } = &self.0;
-        store.pins.lock().open.remove(id);
+        store.pins.lock().unpin(*id);
         store.unpinned.notify_waiters();
     }
 }

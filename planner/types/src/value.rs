@@ -112,8 +112,10 @@ pub fn value_from(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'_>> {
         PgType::Char(length) => {
             let text = std::str::from_utf8(bytes).map_err(|_| wrong())?;
             Datum::Bytes(match length {
-                Some(n) => Cow::Owned(crate::text::pad_char(text, n).into_bytes()),
-                None => Cow::Borrowed(bytes),
+                Some(n) if !text.is_ascii() || text.len() < n as usize => {
+                    Cow::Owned(crate::text::pad_char(text, n).into_bytes())
+                }
+                _ => Cow::Borrowed(bytes),
             })
         }
         PgType::Bytea | PgType::Array(_) | PgType::Simple(_) => Datum::Bytes(Cow::Borrowed(bytes)),

@@ -635,15 +635,14 @@ fn rest() {
 impl EngineSnapshot for RocksEngine {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
         let miss = match (cf == Cf::Latest).then(|| self.rows.read(key, read)) {
-            Some(Ok(())) => return Ok(true),
+            Some(Ok(is_present)) => return Ok(is_present),
             cached => cached.and_then(Result::err),
         };
         self.reads.fetch_add(1, Ordering::Relaxed);
         let value = self.db.get_pinned_cf_opt(self.family(cf), key, &self.reading);
-        let Some(value) = value.map_err(storage)? else { return Ok(false) };
-        miss.into_iter().for_each(|miss| self.rows.fill(miss, key, &value));
-        read(&value);
-        Ok(true)
+        let value = value.map_err(storage)?;
+        miss.into_iter().for_each(|miss| self.rows.fill(miss, key, value.as_deref()));
+        Ok(value.as_deref().map(read).is_some())
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {

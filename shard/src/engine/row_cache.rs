@@ -17,12 +17,13 @@ const ROW_BYTES_MAX: usize = 4 << 10;
 /// The memory of a row besides its key and value.
 const ROW_OVERHEAD: usize = 48;
 
-/// The length of the key in two bytes, the key, and the value.
+/// The length of the key in two bytes, the key, and the value. An empty value stands for absence.
 #[derive(Debug)]
 struct Row(Box<[u8]>);
 
 impl Row {
-    fn new(key: &[u8], value: &[u8]) -> Option<Self> {
+    fn new(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
+        let value = value.map_or(Some(&[][..]), |value| (!value.is_empty()).then_some(value))?;
         let length = u16::try_from(key.len()).ok()?.to_le_bytes();
         (key.len() + value.len() <= ROW_BYTES_MAX)
             .then(|| Self([&length, key, value].concat().into()))
@@ -103,21 +104,23 @@ impl RowCache {
         &self.shards[self.hasher.hash_one(key) as usize % SHARDS]
     }
 
-    /// Passes the cached version of a key to `read`.
-    pub fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), Miss> {
+    /// Passes the cached version of a key to `read`. Returns false if the key has none.
+    pub fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, Miss> {
+        let mut pass = |row: &Row| {
+            Some(row.key_and_value().1).filter(|it| !it.is_empty()).map(&mut *read).is_some()
+        };
         let mut shard = self.shard(key).lock();
         if let Some(row) = shard.young.get(key) {
-            read(row.key_and_value().1);
-            return Ok(());
+            return Ok(pass(row));
         }
         let row = shard.old.take(key).ok_or(Miss(shard.writes))?;
-        read(row.key_and_value().1);
+        let is_present = pass(&row);
         shard.add(row, self.generation_bytes);
-        Ok(())
+        Ok(is_present)
     }
 
-    /// Caches a version, unless a write may have replaced it since the miss.
-    pub fn fill(&self, miss: Miss, key: &[u8], value: &[u8]) {
+    /// Caches a version or its absence, unless a write may have replaced it since the miss.
+    pub fn fill(&self, miss: Miss, key: &[u8], value: Option<&[u8]>) {
         let Some(row) = Row::new(key, value) else { return };
         let mut shard = self.shard(key).lock();
         if shard.writes == miss.0 {
@@ -131,7 +134,7 @@ impl RowCache {
         let mut shard = self.shard(key).lock();
         shard.writes += 1;
         if shard.remove(key)
-            && let Some(row) = value.and_then(|value| Row::new(key, value))
+            && let Some(row) = value.and_then(|_| Row::new(key, value))
         {
             shard.add(row, self.generation_bytes);
         }
@@ -157,7 +160,7 @@ mod tests {
 
     fn cached(cache: &RowCache, key: &[u8]) -> Result<Vec<u8>, Miss> {
         let mut found = Vec::new();
-        cache.read(key, &mut |value| found = value.to_vec()).map(|()| found)
+        cache.read(key, &mut |value| found = value.to_vec()).map(|_| found)
     }
 
     #[test]
@@ -167,22 +170,25 @@ mod tests {
         for change in changes {
             let miss = cached(&cache, b"k").unwrap_err();
             change();
-            cache.fill(miss, b"k", b"old");
+            cache.fill(miss, b"k", Some(b"old"));
             assert!(cached(&cache, b"k").is_err());
         }
-        cache.fill(cached(&cache, b"k").unwrap_err(), b"k", b"new");
+        cache.fill(cached(&cache, b"k").unwrap_err(), b"k", Some(b"new"));
         cache.written(b"k", Some(b"newer"));
         assert_eq!(cached(&cache, b"k").ok().as_deref(), Some(&b"newer"[..]));
         cache.written(b"k", None);
-        assert!(cached(&cache, b"k").is_err());
+        cache.fill(cached(&cache, b"k").unwrap_err(), b"k", None);
+        assert_eq!(cache.read(b"k", &mut |_| {}).ok(), Some(false));
+        cache.written(b"k", Some(b"again"));
+        assert_eq!(cached(&cache, b"k").ok().as_deref(), Some(&b"again"[..]));
     }
 
     #[test]
     fn rows_in_use_stay_and_the_memory_is_bounded() {
         let cache = RowCache::new(1 << 20);
-        cache.fill(cached(&cache, b"hot").unwrap_err(), b"hot", b"row");
+        cache.fill(cached(&cache, b"hot").unwrap_err(), b"hot", Some(b"row"));
         for key in (0..100_000u32).map(u32::to_be_bytes) {
-            cache.fill(cached(&cache, &key).unwrap_err(), &key, &[0; 100]);
+            cache.fill(cached(&cache, &key).unwrap_err(), &key, Some(&[0; 100]));
             assert!(cached(&cache, b"hot").is_ok());
         }
         assert!(cache.bytes() < 1_200_000, "{}", cache.bytes());

@@ -409,7 +409,7 @@ impl Node {
         let [total, now] = [true, false];
         let others = [
             ("engine_unflushed_bytes", engine.unflushed_bytes, "Rows in memory alone.", now),
-            ("engine_cache_bytes", engine.cache_bytes, "Blocks of rows in the cache.", now),
+            ("engine_cache_bytes", engine.cache_bytes, "Rows and blocks in the caches.", now),
             ("engine_reader_bytes", engine.reader_bytes, "Indexes of open files.", now),
             ("engine_writes_all", engine.writes, "Batches written to RocksDB.", total),
             ("engine_reads_all", engine.reads, "Look-ups and iterators of RocksDB.", total),

@@ -17,9 +17,9 @@ type Counts = [u64; 4];
 
 /// The statements of each workload, which take a key, and their budget.
 const BUDGETS: [(&[&str], Counts); 4] = [
-    (&["SELECT n FROM stock WHERE id = $1"], [12, 0, 1, 0]),
-    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [92, 1, 1, 0]),
-    (&["INSERT INTO orders VALUES ($1, 0)"], [83, 1, 2, 0]),
+    (&["SELECT n FROM stock WHERE id = $1"], [10, 0, 1, 0]),
+    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [90, 1, 1, 0]),
+    (&["INSERT INTO orders VALUES ($1, 0)"], [81, 1, 1, 0]),
     (
         &[
             "BEGIN",
@@ -28,7 +28,7 @@ const BUDGETS: [(&[&str], Counts); 4] = [
             "INSERT INTO orders VALUES (-$1::int, 1)",
             "COMMIT",
         ],
-        [182, 1, 3, 0],
+        [180, 1, 2, 0],
     ),
 ];
 

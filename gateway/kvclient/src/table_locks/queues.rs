@@ -103,7 +103,11 @@ impl Queue {
 
 /// The table locks at one gateway.
 #[derive(Debug, Default)]
-pub struct Queues(BTreeMap<ObjectId, Queue>);
+pub struct Queues {
+    by_tag: BTreeMap<ObjectId, Queue>,
+    /// An empty queue whose memory the next one takes.
+    spare: Queue,
+}
 
 fn owner_of(session: u64) -> pb::LockOwner {
     pb::LockOwner { id: TxnId(session.into()).to_bytes(), session, ..pb::LockOwner::default() }
@@ -112,7 +116,8 @@ fn owner_of(session: u64) -> pb::LockOwner {
 impl Queues {
     /// Grants a request if nothing is in its way.
     pub fn try_lock(&mut self, request: Request) -> bool {
-        let queue = self.0.entry(request.tag).or_default();
+        let queue =
+            self.by_tag.entry(request.tag).or_insert_with(|| std::mem::take(&mut self.spare));
         let is_held = queue.holders.get(&request.session).is_some_and(|it| it.has(request.mode));
         if !is_held && queue.blockers(request).next().is_some() {
             return false;
@@ -133,7 +138,7 @@ impl Queues {
         if wait != TableLockWait::Drain && self.try_lock(request) {
             return true;
         }
-        let Some(queue) = self.0.get_mut(&request.tag) else { return true };
+        let Some(queue) = self.by_tag.get_mut(&request.tag) else { return true };
         if wait == TableLockWait::Try {
             return false;
         }
@@ -152,14 +157,14 @@ impl Queues {
 
     /// Records a lock that the other gateways have granted.
     pub fn force(&mut self, session: u64, (tag, mode): super::TableLock) {
-        let queue = self.0.entry(tag).or_default();
+        let queue = self.by_tag.entry(tag).or_default();
         queue.waiters.retain(|it| (it.request.session, it.request.mode) != (session, mode));
         queue.grant(session, mode);
     }
 
     /// Removes a lock, whether it is held or awaited. Returns whether a waiter may go on.
     pub fn remove(&mut self, session: u64, (tag, mode): super::TableLock) -> bool {
-        let Some(queue) = self.0.get_mut(&tag) else { return false };
+        let Some(queue) = self.by_tag.get_mut(&tag) else { return false };
         let waiters = queue.waiters.len();
         queue.waiters.retain(|it| (it.request.session, it.request.mode) != (session, mode));
         let mut is_news = queue.waiters.len() < waiters;
@@ -183,7 +188,7 @@ impl Queues {
         }
         let has_waiters = !queue.waiters.is_empty();
         if queue.is_empty() {
-            self.0.remove(&tag);
+            self.spare = self.by_tag.remove(&tag).unwrap_or_default();
         }
         is_news && has_waiters
     }
@@ -191,7 +196,7 @@ impl Queues {
     /// The waits, followed by the held locks unless `waiting_only` is set.
     pub fn list(&self, waiting_only: bool, now: Duration) -> Vec<pb::RowLock> {
         let mut all = Vec::new();
-        for (tag, queue) in &self.0 {
+        for (tag, queue) in &self.by_tag {
             all.extend(queue.waiters.iter().map(|Waiter { request, who, since, awaited }| {
                 let blockers =
                     awaited.clone().unwrap_or_else(|| queue.blockers(*request).collect());
@@ -207,7 +212,7 @@ impl Queues {
                 }
             }));
         }
-        for (tag, queue) in self.0.iter().filter(|_| !waiting_only) {
+        for (tag, queue) in self.by_tag.iter().filter(|_| !waiting_only) {
             for (session, modes) in &queue.holders {
                 all.extend(modes.iter().map(|mode| pb::RowLock {
                     key: row_of_table(*tag),
