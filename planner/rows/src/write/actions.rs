@@ -125,8 +125,10 @@ impl ActionPlans {
         run: &Run,
     ) -> SqlResult<bool> {
         let Some(search) = foreign_key.search(key)? else { return Ok(false) };
-        run.txn.keep(search.span)?;
-        self.admitted(foreign_key, Task::Find, run)?.query(run.clone(), search.values)?.next().await
+        let plan = self.admitted(foreign_key, Task::Find, run)?;
+        let is_found = plan.query(run.clone(), search.values)?.next().await?;
+        // Only now: the search may have advanced the read timestamp past a change of the span.
+        run.txn.keep(search.span).map(|()| is_found)
     }
 
     /// Runs the events of a statement, and all that follow from them.
@@ -328,12 +330,14 @@ impl Queue<'_> {
         let action = foreign_key.action(is_update);
         if !matches!(action, Action::NoAction | Action::Restrict) {
             let Some(search) = foreign_key.search(&key)? else { return Ok(()) };
-            self.run.txn.keep(search.span)?;
             let task = if is_update { Task::OnUpdate } else { Task::OnDelete };
             let plan = self.plans.admitted(&foreign_key, task, &self.run)?;
             let params = search.values.into_iter().chain(new.into_iter().flatten()).collect();
             let changes_rows = plan.planned().calls.may_write;
-            if self.write(&plan, foreign_key.child.id, params).await? == 0 && !changes_rows {
+            let count = self.write(&plan, foreign_key.child.id, params).await?;
+            // After the search, as in `has_children`.
+            self.run.txn.keep(search.span)?;
+            if count == 0 && !changes_rows {
                 return Ok(());
             }
             self.changed_tables.insert(foreign_key.child.id);
