@@ -49,6 +49,8 @@ pub enum StatementKind {
     Reset(Option<String>),
     /// `DISCARD ALL`
     DiscardAll,
+    /// `DISCARD SEQUENCES`
+    DiscardSequences,
     /// `DISCARD TEMP`
     DiscardTemporary,
     /// `SET CONSTRAINTS`

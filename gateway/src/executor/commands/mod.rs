@@ -78,6 +78,7 @@ impl Executor {
             Kind::SetConstraints { names, deferred } => {
                 self.set_constraints(names, *deferred).await
             }
+            Kind::DiscardSequences => Ok(self.discard_sequences()),
             Kind::DiscardTemporary => self.discard_temporary().await,
             Kind::Nothing(done) => Ok(tag(*done)),
             Kind::Deallocate(name) => {
@@ -89,7 +90,6 @@ impl Executor {
                 self.admin().unsplit_ranges(target, rows.as_deref()).await
             }
             Kind::Backup(command) => Box::pin(self.admin().backup_command(command)).await,
-
             Kind::Schedule(command) => Box::pin(self.admin().schedule_command(command)).await,
             Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
             Kind::Channel(command) => self.channel(command),
@@ -125,12 +125,18 @@ impl Executor {
         Ok(tag(command.tag()))
     }
 
+    fn discard_sequences(&mut self) -> Outcome {
+        // The kept values of the last statement refer to the old state.
+        (self.sequences, self.surroundings) = (Arc::default(), None);
+        tag("DISCARD SEQUENCES")
+    }
+
     async fn discard_all(&mut self) -> Result<Outcome, SqlError> {
         self.restrictions().outside_a_block("DISCARD ALL")?;
         self.settings.reset_all(false);
         self.advisory.unlock_all().await;
         self.channels.unlisten();
-        self.sequences = Arc::default();
+        self.discard_sequences();
         self.discard_temporary().await?;
         self.deallocated.push(None);
         Ok(tag("DISCARD ALL"))

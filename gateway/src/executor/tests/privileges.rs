@@ -113,6 +113,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
         K::Channel(_) | K::Empty | K::Begin(_) | K::Commit(_) | K::Rollback(_) | K::Savepoint(_)
         | K::RollbackTo(_) | K::Release(_) | K::SetTransaction(_) | K::SetCharacteristics(_)
         | K::Set(..) | K::TxnStatus(_) | K::Reset(_) | K::DiscardAll | K::DiscardTemporary
+        | K::DiscardSequences
         | K::SetConstraints { .. } | K::Nothing(_) | K::Deallocate(_) | K::Prepare { .. }
         | K::Execute { .. } | K::Fetch(_) | K::CloseCursor(_) | K::Maintenance(_)
         | K::Noted(..) => return None,

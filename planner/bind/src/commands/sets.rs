@@ -198,7 +198,7 @@ pub(super) fn discard(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let kinds: [(&str, StatementKind); 5] = [
         ("all", StatementKind::DiscardAll),
         ("plans", StatementKind::Nothing("DISCARD PLANS")),
-        ("sequences", StatementKind::Nothing("DISCARD SEQUENCES")),
+        ("sequences", StatementKind::DiscardSequences),
         ("temp", StatementKind::DiscardTemporary),
         ("temporary", StatementKind::DiscardTemporary),
     ];
