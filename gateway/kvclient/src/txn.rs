@@ -72,6 +72,8 @@ pub(super) struct Current {
     row_locks_before: usize,
     /// The rows this attempt has locked.
     locked_rows: Mutex<BTreeSet<Bytes>>,
+    /// The parents that it has locked with its unique keys, until it checks them.
+    locked_parents: Mutex<Vec<Bytes>>,
     /// How often the statement has advanced the read timestamp.
     pub(super) moves: AtomicU64,
     /// The number of earlier statements that have used the snapshot.
@@ -110,8 +112,6 @@ pub(super) struct Own {
     pub(super) replaced: Vec<u64>,
     /// How many new unique keys the statements have asked for.
     added_keys: usize,
-    /// The parents that the statement has locked with its unique keys, before it checks them.
-    locked_parents: Vec<bytes::Bytes>,
     charge: Charge,
 }
 
@@ -119,7 +119,6 @@ impl Own {
     fn new(kv: &KvClient, explicit: bool, isolation: IsolationLevel) -> Self {
         Self {
             added_keys: 0,
-            locked_parents: Vec::new(),
             isolation,
             locking: explicit,
             in_block: explicit,
@@ -160,6 +159,7 @@ impl Current {
             overtaken,
             given,
             locked_rows,
+            locked_parents: Mutex::default(),
             moves,
             keeps_all_locks,
         }

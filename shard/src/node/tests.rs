@@ -81,6 +81,7 @@ impl Cluster {
             cluster.open(i, start).await;
         }
         cluster.wait_for_replicas(count.min(3)).await;
+        cluster.wait_until_followers_agree().await;
         cluster
     }
 
@@ -124,6 +125,16 @@ impl Cluster {
             Some(())
         })
         .await;
+    }
+
+    /// A follower that is killed before it knows all voters cannot return without the leader.
+    async fn wait_until_followers_agree(&self) {
+        let agree = |range| {
+            let leader = self.leader_of(range)?.ranges().replica(range)?.descriptor();
+            let mut replicas = self.live().filter_map(|node| node.ranges().replica(range));
+            replicas.all(|replica| replica.descriptor() == leader).then_some(())
+        };
+        until("followers agree", || async { agree(META_RANGE).and(agree(FIRST_DB_RANGE)) }).await;
     }
 
     fn leader_of(&self, range: RangeId) -> Option<Arc<Node>> {

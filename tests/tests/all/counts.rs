@@ -19,7 +19,7 @@ type Counts = [u64; 4];
 const BUDGETS: [(&[&str], Counts); 4] = [
     (&["SELECT n FROM stock WHERE id = $1"], [10, 0, 1, 0]),
     (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [90, 1, 1, 0]),
-    (&["INSERT INTO orders VALUES ($1, 0)"], [81, 1, 1, 0]),
+    (&["INSERT INTO orders VALUES ($1, 0)"], [80, 1, 2, 0]),
     (
         &[
             "BEGIN",
@@ -141,4 +141,24 @@ async fn a_statement_at_another_node_reads_and_locks_in_one_round() {
         client.batch_execute("ROLLBACK TO before").await.expect("it goes on");
     }
     client.batch_execute("COMMIT").await.expect("it commits");
+    a_failed_statement_leaves_no_parent_behind(&client, &other).await;
+}
+
+async fn a_failed_statement_leaves_no_parent_behind(client: &Client, other: &Client) {
+    for (session, text, code) in [
+        (client, "ALTER TABLE stock ADD COLUMN name text UNIQUE", None),
+        (client, "UPDATE stock SET name = 'taken' WHERE id = 1", None),
+        (client, "CREATE TABLE pairs (id int PRIMARY KEY, n int UNIQUE DEFERRABLE)", None),
+        (client, "ALTER TABLE pairs ADD COLUMN item int REFERENCES stock", None),
+        (client, "BEGIN ISOLATION LEVEL READ COMMITTED; SAVEPOINT before", None),
+        (client, "INSERT INTO pairs VALUES (1, 1, 9), (2, 1, 9)", Some("23505")),
+        (client, "ROLLBACK TO before", None),
+        (other, "DELETE FROM stock WHERE id = 9", None),
+        (client, "INSERT INTO stock VALUES (9, 0, 'taken') ON CONFLICT DO NOTHING", None),
+        (client, "INSERT INTO orders VALUES (9, 9)", Some("23503")),
+    ] {
+        let error = session.batch_execute(text).await.err();
+        let found = error.as_ref().map(|error| error.code().map_or("lost", SqlState::code));
+        assert_eq!(found, code, "{text}");
+    }
 }

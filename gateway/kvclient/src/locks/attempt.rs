@@ -24,7 +24,9 @@ impl Attempt<'_> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let keys = self.forget(|_| true);
-        self.locks.release_keys(&keys);
+        if !keys.is_empty() {
+            self.locks.release_keys(&keys);
+        }
     }
 }
 

@@ -89,7 +89,7 @@ impl Txn {
             && self.remember(read_at, |reads| reads.add_keys(keys.iter().cloned()));
         if is_locked {
             self.current.note_locked(keys.iter().chain(&parents).cloned());
-            self.own.lock().locked_parents = parents;
+            *self.current.locked_parents.lock() = parents;
         } else {
             // A wait for a unique key must not hold a parent, which its writer may want to delete.
             free.into_iter().for_each(|_| self.locks.release_keys(keys));
@@ -100,7 +100,7 @@ impl Txn {
 
     /// The parents that [`Self::lock_with_parents`] has locked, and that still exist.
     pub(super) fn take_locked_parents(&self) -> SqlResult<Vec<Bytes>> {
-        let mut parents = std::mem::take(&mut self.own.lock().locked_parents);
+        let mut parents = std::mem::take(&mut *self.current.locked_parents.lock());
         parents.retain(|parent| self.locks.holds(parent));
         self.unwritten(&parents)
     }

@@ -325,14 +325,14 @@ impl Scan {
             if frame.run()?.txn.try_get(&self.asked, &mut self.values) {
                 return self.receive_values().map(|()| true);
             }
-            let (txn, keys) = (Arc::clone(&frame.run()?.txn), self.asked.clone());
-            self.getting = Some(match (self.lock, &self.asked[..]) {
-                (Some(how), [key]) => {
-                    let key = key.clone();
-                    Box::pin(async move { Ok(vec![txn.get_to_lock(key, how).await?]) })
+            let (txn, mut keys) = (Arc::clone(&frame.run()?.txn), self.asked.clone());
+            let lock = self.lock.filter(|_| keys.len() == 1 && txn.locks_before_writing());
+            self.getting = Some(Box::pin(async move {
+                match lock {
+                    Some(how) => Ok(vec![txn.get_to_lock(keys.remove(0), how).await?]),
+                    None => txn.get(keys).await,
                 }
-                _ => Box::pin(async move { txn.get(keys).await }),
-            });
+            }));
             return Ok(true);
         }
         let Some(mut pages) = self.pages.take().filter(Unpaged::has_more) else { return Ok(false) };

@@ -71,7 +71,11 @@ impl Trust {
             return;
         }
         for change in changes {
-            if let Mutation::RemoveLock { key } | Mutation::PutLock { key, .. } = change {
+            if let Mutation::RemoveLock { key }
+            | Mutation::PutLock { key, .. }
+            | Mutation::PutLatest { key, .. }
+            | Mutation::RemoveLatest { key } = change
+            {
                 self.prepared.remove(key);
             }
         }
