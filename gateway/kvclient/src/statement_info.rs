@@ -8,7 +8,7 @@ use quorate_proto::{Timestamp, pb};
 use super::{KvClient, errors};
 
 /// The session's description of a statement.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct StatementInfo {
     /// The session's application.
     pub application: Arc<str>,
@@ -30,17 +30,6 @@ impl KvClient {
             statement: errors::shortened(&info.statement),
             session: info.session,
             ..pb::LockOwner::default()
-        }
-    }
-}
-
-impl Default for StatementInfo {
-    fn default() -> Self {
-        Self {
-            application: Arc::default(),
-            statement: Arc::default(),
-            lock_timeout: None,
-            session: 0,
         }
     }
 }

@@ -35,7 +35,8 @@ impl SessionSettings {
         if before.undo.is_empty() {
             let [before, after] = [before, self.clone()].map(|it| Self { begun: None, ..it });
             // Both get their parsed values now, so that no later block computes them.
-            (before.cached(), after.cached());
+            before.cached();
+            after.cached();
             self.begun = Some(Arc::new(Begun { modes: modes.clone(), before, after }));
         }
     }
