@@ -98,7 +98,10 @@ const INFO_LOG_FILES_MAX: usize = 4;
 /// The block cache, and the size of the row cache. Nodes of one process share the blocks by sharing
 /// clones.
 #[derive(Clone)]
-pub struct BlockCache(Cache, usize);
+pub struct BlockCache {
+    blocks: Cache,
+    row_bytes: usize,
+}
 
 impl BlockCache {
     /// Caches of this many bytes together.
@@ -109,13 +112,13 @@ impl BlockCache {
         let mut options = LruCacheOptions::default();
         options.set_capacity(bytes);
         options.set_num_shard_bits(shard_bits.cast_signed());
-        Self(Cache::new_lru_cache_opts(&options), row_bytes)
+        Self { blocks: Cache::new_lru_cache_opts(&options), row_bytes }
     }
 }
 
 impl fmt::Debug for BlockCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BlockCache({} bytes used)", self.0.get_usage())
+        write!(f, "BlockCache({} bytes used)", self.blocks.get_usage())
     }
 }
 
@@ -131,7 +134,8 @@ pub struct RocksConfig {
 impl RocksConfig {
     /// The settings for a cache, whose size stands for the memory of the machine.
     pub fn with_cache(cache: BlockCache) -> Self {
-        let write_buffer_bytes = (cache.1 / 4).clamp(WRITE_BUFFER_BYTES, WRITE_BUFFER_BYTES_MAX);
+        let write_buffer_bytes =
+            (cache.row_bytes / 4).clamp(WRITE_BUFFER_BYTES, WRITE_BUFFER_BYTES_MAX);
         Self { cache, write_buffer_bytes }
     }
 }
@@ -194,7 +198,7 @@ impl RocksEngine {
         let engine = Self {
             db,
             safe_points,
-            rows: RowCache::new(config.cache.1),
+            rows: RowCache::new(config.cache.row_bytes),
             config,
             gaps: Gaps::default(),
             reading: ReadOptions::default(),
@@ -365,7 +369,7 @@ fn db_options(config: &RocksConfig) -> Options {
 
 fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoints>>) -> Options {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&config.cache.0);
+    table.set_block_cache(&config.cache.blocks);
     table.set_block_size(BLOCK_BYTES);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
@@ -580,7 +584,7 @@ impl Engine for RocksEngine {
         EngineMetrics {
             file_bytes: Cf::ALL.map(|cf| self.int_property(cf, properties::TOTAL_SST_FILES_SIZE)),
             unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
-            cache_bytes: (self.config.cache.0.get_usage() + self.rows.bytes()) as u64,
+            cache_bytes: (self.config.cache.blocks.get_usage() + self.rows.bytes()) as u64,
             reader_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
             writes: self.writes.load(Ordering::Relaxed),
             reads: self.reads.load(Ordering::Relaxed),

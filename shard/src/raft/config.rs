@@ -110,7 +110,7 @@ pub const TRANSFER_TICKS_MAX: u32 = ELECTION_TICKS;
 pub const HELD_TICKS_MAX: u32 = 2 * ELECTION_TICKS;
 
 /// A follower that commits do not wait for gets its entries at most once in this time, so that it
-/// writes and syncs them in batches. If another follower fails, one commit is delayed by this much.
+/// writes and syncs them in batches. If another follower fails, commits wait this long once.
 pub const SPARE_FOLLOWER_PERIOD: Duration = Duration::from_millis(8);
 /// Entries of more bytes than these are worth a frame of their own.
 pub const POSTPONED_BYTES_MAX: usize = 128 << 10;

@@ -240,8 +240,8 @@ impl Group {
         self.node_of(peer).is_some_and(|to| disks.withholds_from(to, range))
     }
 
-    /// Whether the leader has a majority of followers that are ahead of this one. A follower that
-    /// fails or is slow falls behind, and so the choice changes.
+    /// Whether the leader and the followers that are ahead of this peer are a majority without it.
+    /// A follower that fails or is slow falls behind, and so the choice changes.
     pub fn is_spare(&self, peer: u64) -> bool {
         let (raft, all) = (&self.raw.raft, self.raw.raft.prs());
         let voters = all.conf().voters();
