@@ -333,58 +333,67 @@ impl Sender {
     async fn send_round(
         &self,
         observed: Option<&Observed>,
-        requests: Vec<Outgoing>,
+        mut requests: Vec<Outgoing>,
         timeout: Duration,
     ) -> Vec<Result<range_response::Body, Failure>> {
         if let Err(refused) = self.refuse_if_off() {
             return requests.iter().map(|_| Err(refused.clone())).collect();
         }
         self.metrics.rounds.fetch_add(1, Ordering::Relaxed);
-        let mut answers: Vec<Option<Result<range_response::Body, Failure>>> =
-            requests.iter().map(|_| None).collect();
-        let mut calls: BTreeMap<NodeId, Vec<(usize, pb::RangeRequest, Route)>> = BTreeMap::new();
-        for (i, mut request) in requests.into_iter().enumerate() {
-            match self.route(&request.key).await {
-                Ok(route) => match self.target(&route) {
-                    Some(node) => {
-                        if let Some(observed) = observed {
-                            observed.put_into(node, &mut request.body);
-                        }
-                        let addressed = addressed(&route, request.body);
-                        calls.entry(node).or_default().push((i, addressed, route));
-                    }
-                    None => answers[i] = Some(Err(lost(false, "the range has no replica"))),
-                },
-                Err(e) => answers[i] = Some(Err(e)),
-            }
+        if let [_] = requests[..] {
+            return match self.address(observed, requests.remove(0)).await {
+                Ok((node, request, route)) => {
+                    self.send_batch(observed, (node, vec![request], &[route]), timeout).await
+                }
+                Err(failure) => vec![Err(failure)],
+            };
         }
-        let sent =
-            calls.into_iter().map(|(node, batch)| self.send_batch(observed, node, batch, timeout));
-        for batch in futures::future::join_all(sent).await {
-            for (i, answer) in batch {
-                answers[i] = Some(answer);
-            }
+        let mut answers = Vec::with_capacity(requests.len());
+        let mut calls: BTreeMap<NodeId, (Vec<usize>, Vec<_>, Vec<_>)> = BTreeMap::new();
+        for request in requests {
+            answers.push(Err(match self.address(observed, request).await {
+                Ok((node, request, route)) => {
+                    let (places, requests, routes) = calls.entry(node).or_default();
+                    places.push(answers.len());
+                    requests.push(request);
+                    routes.push(route);
+                    Failure::Lost { sent: true, why: String::new() }
+                }
+                Err(failure) => failure,
+            }));
         }
-        let unanswered = || Err(lost(true, "the node left a request unanswered"));
-        answers.into_iter().map(|a| a.unwrap_or_else(unanswered)).collect()
+        let sent = calls.into_iter().map(async |(node, (places, requests, routes))| {
+            (places, self.send_batch(observed, (node, requests, &routes), timeout).await)
+        });
+        for (places, batch) in futures::future::join_all(sent).await {
+            places.into_iter().zip(batch).for_each(|(place, answer)| answers[place] = answer);
+        }
+        answers
     }
 
+    /// The node to ask, the request as it is sent there, and its route.
+    async fn address(
+        &self,
+        observed: Option<&Observed>,
+        mut request: Outgoing,
+    ) -> Result<(NodeId, pb::RangeRequest, Route), Failure> {
+        let route = self.route(&request.key).await?;
+        let node = self.target(&route).ok_or_else(|| lost(false, "the range has no replica"))?;
+        if let Some(observed) = observed {
+            observed.put_into(node, &mut request.body);
+        }
+        Ok((node, addressed(&route, request.body), route))
+    }
+
+    /// Makes one call, and returns an answer for each route.
     async fn send_batch(
         &self,
         observed: Option<&Observed>,
-        node: NodeId,
-        batch: Vec<(usize, pb::RangeRequest, Route)>,
+        (node, requests, routes): (NodeId, Vec<pb::RangeRequest>, &[Route]),
         timeout: Duration,
-    ) -> Vec<(usize, Result<range_response::Body, Failure>)> {
-        let mut requests = Vec::with_capacity(batch.len());
-        let mut origins = Vec::with_capacity(batch.len());
+    ) -> Vec<Result<range_response::Body, Failure>> {
         // A replica that is asked instead of an unresponsive leader may be able to reach it.
-        let mut relay = false;
-        for (i, request, route) in batch {
-            relay |= route.leader_node_id != 0 && route.leader_node_id != node.0;
-            requests.push(request);
-            origins.push((i, route));
-        }
+        let relay = routes.iter().any(|route| ![0, node.0].contains(&route.leader_node_id));
         let call = pb::Call { relay, ..self.call_of(requests, None, timeout) };
         match self.send(node, call).await {
             Ok(reply) => {
@@ -393,7 +402,7 @@ impl Sender {
                     observed.note(NodeId(reply.node_id), quorate_proto::Timestamp(reply.clock));
                 }
                 let mut responses = reply.responses.into_iter();
-                let mut answer = |(i, route): (usize, Route)| {
+                let answer = |route: &Route| {
                     let body = responses.next().and_then(|r| r.body);
                     let body = match (&whole, body) {
                         (Some(e), _) => Err(Failure::Range(e.clone())),
@@ -403,23 +412,23 @@ impl Sender {
                     };
                     if let Err(Failure::Range(e)) = &body {
                         if matches!(e.retry_class(), RetryClass::Here | RetryClass::There) {
-                            self.health.count_silent(&route);
+                            self.health.count_silent(route);
                         }
-                        self.heal(&route, node, e);
+                        self.heal(route, node, e);
                     }
-                    (i, body)
+                    body
                 };
-                origins.into_iter().map(&mut answer).collect()
+                routes.iter().map(answer).collect()
             }
             Err(e) => {
                 tracing::debug!(%node, error = %e, "no answer");
                 let failure = lost(!e.unsent(), e.to_string());
-                let mut answer = |(i, route): (usize, Route)| {
-                    self.health.count_silent(&route);
-                    self.suspect(&route, node);
-                    (i, Err(failure.clone()))
+                let answer = |route: &Route| {
+                    self.health.count_silent(route);
+                    self.suspect(route, node);
+                    Err(failure.clone())
                 };
-                origins.into_iter().map(&mut answer).collect()
+                routes.iter().map(answer).collect()
             }
         }
     }
