@@ -3,7 +3,8 @@
 //!
 //! `meta 0x01 | system 0x02 | table 0x03 / table id (8) / index id (4) / columns`; ids are
 //! big-endian and of fixed width, so keys sort by id and one prefix never contains another's.
-//! Columns are encoded by the planner.
+//! Columns are encoded by the planner. A table id with [`SHORT_KEYS`] is written as its length and
+//! its significant bytes, and sorts after all others.
 
 use std::fmt;
 
@@ -105,29 +106,51 @@ pub fn system_prefix(class: SystemClass) -> Bytes {
     system_key(class, &[])
 }
 
+/// Marks the id of a storage whose keys are short (format 21). No id has a higher bit.
+pub const SHORT_KEYS: u64 = 1 << 56;
+
+fn put_table(key: &mut BytesMut, table_id: u64) {
+    key.put_u8(TABLE_TAG);
+    if table_id >> 56 != 1 {
+        return key.put_u64(table_id);
+    }
+    let number = table_id - SHORT_KEYS;
+    let length = (number | 1).ilog2() as u8 / 8 + 1;
+    key.put_u8(length);
+    key.put_uint(number, length.into());
+}
+
 /// The prefix of everything a table has: its rows and its indexes.
 pub fn table_prefix(table_id: u64) -> Bytes {
     let mut key = BytesMut::with_capacity(9);
-    key.put_u8(TABLE_TAG);
-    key.put_u64(table_id);
+    put_table(&mut key, table_id);
     key.freeze()
 }
 
 /// The prefix of one index of a table.
 pub fn index_prefix(table_id: u64, index_id: u32) -> Bytes {
     let mut key = BytesMut::with_capacity(13);
-    key.put_u8(TABLE_TAG);
-    key.put_u64(table_id);
+    put_table(&mut key, table_id);
     key.put_u32(index_id);
     key.freeze()
 }
 
 /// The table and index a key belongs to; `None` for keys that are no rows or entries.
 pub fn table_and_index(key: &[u8]) -> Option<(u64, u32)> {
-    let rest = key.strip_prefix(&[TABLE_TAG])?;
-    let (table, rest) = rest.split_first_chunk::<8>()?;
-    let (index, _) = rest.split_first_chunk::<4>()?;
-    Some((u64::from_be_bytes(*table), u32::from_be_bytes(*index)))
+    split_table_key(key).map(|(table, index, _)| (table, index))
+}
+
+/// The table, the index and the columns of a key.
+pub fn split_table_key(key: &[u8]) -> Option<(u64, u32, &[u8])> {
+    let (table, rest) = match key.strip_prefix(&[TABLE_TAG])? {
+        [length @ 1..=7, rest @ ..] => {
+            let (digits, rest) = rest.split_at_checked(usize::from(*length))?;
+            (SHORT_KEYS | digits.iter().fold(0, |id, byte| id << 8 | u64::from(*byte)), rest)
+        }
+        long => long.split_first_chunk().map(|(id, rest)| (u64::from_be_bytes(*id), rest))?,
+    };
+    let (index, columns) = rest.split_first_chunk()?;
+    Some((table, u32::from_be_bytes(*index), columns))
 }
 
 /// The least key above every key with this prefix; empty (beyond every key) if there is none.
@@ -245,14 +268,11 @@ pub struct Pretty<'a>(pub &'a [u8]);
 
 impl fmt::Display for Pretty<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rest = match (table_and_index(self.0), self.0.first()) {
-            (Some((table, index)), _) => {
-                write!(f, "/table/{table}/{index}")?;
-                if self.0.len() == 13 {
-                    return Ok(());
-                }
-                f.write_str("/")?;
-                &self.0[13..]
+        let rest = match (split_table_key(self.0), self.0.first()) {
+            (Some((table, index, columns)), _) => {
+                let slash = if columns.is_empty() { "" } else { "/" };
+                write!(f, "/table/{}/{index}{slash}", table & !SHORT_KEYS)?;
+                columns
             }
             (None, Some(&META_TAG)) => {
                 f.write_str("/meta/")?;
@@ -275,6 +295,13 @@ mod tests {
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
         proptest::collection::vec(prop_oneof![Just(0u8), Just(1), Just(0xff), any::<u8>()], 0..12)
+    }
+
+    fn table_id() -> impl Strategy<Value = u64> {
+        let id = |(bits, shift, is_short): (u64, u32, bool)| {
+            (bits >> shift) + u64::from(is_short) * SHORT_KEYS
+        };
+        (any::<u64>(), 8..64u32, any::<bool>()).prop_map(id)
     }
 
     fn escaped(key: &[u8]) -> Vec<u8> {
@@ -321,6 +348,14 @@ mod tests {
         }
 
         #[test]
+        fn table_ids_keep_their_order_and_come_back(a in table_id(), b in table_id(), x in key()) {
+            let key = [&index_prefix(a, 7)[..], &x].concat();
+            prop_assert_eq!(split_table_key(&key), Some((a, 7, &x[..])));
+            prop_assert_eq!(key.starts_with(&table_prefix(b)), a == b);
+            prop_assert_eq!(table_prefix(a).cmp(&table_prefix(b)), a.cmp(&b));
+        }
+
+        #[test]
         fn meta_ranges_sort_by_end_and_the_last_range_is_last(a in key(), b in key()) {
             let order = match (a.is_empty(), b.is_empty()) {
                 (false, false) => a.cmp(&b),
@@ -351,6 +386,7 @@ mod tests {
         }
         assert_eq!(table_prefix(258).as_ref(), b"\x03\0\0\0\0\0\0\x01\x02");
         assert_eq!(index_prefix(1, 2).as_ref(), b"\x03\0\0\0\0\0\0\0\x01\0\0\0\x02");
+        assert_eq!(index_prefix(SHORT_KEYS + 258, 2).as_ref(), b"\x03\x02\x01\x02\0\0\0\x02");
         assert_eq!(escaped(b"a\0b"), b"a\0\xffb\0\x01");
     }
 
@@ -361,6 +397,7 @@ mod tests {
         assert_eq!(Pretty(&row).to_string(), "/table/7/1/\\x80k");
         assert_eq!(Pretty(&index_prefix(7, 1)).to_string(), "/table/7/1");
         assert_eq!(Pretty(b"\x02\x01a").to_string(), "/system/\\x01a");
+        assert_eq!(Pretty(&index_prefix(SHORT_KEYS + 7, 1)).to_string(), "/table/7/1");
         assert_eq!(Pretty(b"zz").to_string(), "zz");
         assert_eq!(table_and_index(&row), Some((7, 1)));
         assert_eq!(table_and_index(b"\x03short"), None);

@@ -190,6 +190,8 @@ pub struct Interval {
     pub start_local: Timestamp,
     /// The row.
     pub value: Bytes,
+    /// Only as stored: `value` says how the row differs from the version that starts at `end`.
+    pub is_difference: bool,
 }
 
 impl Interval {
@@ -201,6 +203,7 @@ impl Interval {
             start: version.commit_ts,
             start_local: version.local_ts,
             value: version.value.clone(),
+            is_difference: false,
         }
     }
 
@@ -215,6 +218,7 @@ impl Interval {
             start_ts: self.start.0,
             start_local_ts: pack_local(self.start_local, self.start),
             end_local_ts: pack_local(self.end_local, self.end),
+            is_difference: self.is_difference,
             value: self.value.clone(),
         }
         .encode_to_vec()
@@ -231,6 +235,7 @@ impl Interval {
             end_local: unpack_local(m.end_local_ts, end.0),
             start: Timestamp(m.start_ts),
             start_local: unpack_local(m.start_local_ts, m.start_ts),
+            is_difference: m.is_difference,
             value: m.value,
         })
     }

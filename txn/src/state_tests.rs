@@ -47,7 +47,8 @@ proptest! {
 
     #[test]
     fn interval_comes_back(t in (reading(), reading(), reading(), reading()), value in bytes()) {
-        let i = Interval { end: t.0, end_local: t.1, start: t.2, start_local: t.3, value };
+        let ((end, end_local, start, start_local), is_difference) = (t, value.len() % 2 == 0);
+        let i = Interval { end, end_local, start, start_local, value, is_difference };
         prop_assert_eq!(Interval::decode(i.end, &i.encode()), Ok(i));
     }
 

@@ -64,7 +64,7 @@ pub struct Restores {
 }
 
 fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
-    TableDef { id, storage_id: id, ..table.definition.clone() }
+    TableDef { id: id.unmarked(), storage_id: id, ..table.definition.clone() }
 }
 
 impl Restores {
@@ -121,14 +121,15 @@ impl Restores {
         warnings.extend(check_origin(&*store, &chain)?);
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
         let count = tables.len() as u64;
-        let first = self.cluster.allocate_ids(count.max(1) + others.ids()).await?;
+        let first = self.cluster.allocate_storage_ids(count.max(1) + others.ids()).await?;
         let mut definitions =
             Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
         self.postpone_expression_indexes(&mut definitions).await;
         let before = Vec::from_iter(tables.iter().map(|table| table.definition.id));
-        let others = others.settle(&catalog, first + count.max(1), &before, &mut definitions)?;
+        let next = ObjectId(first).unmarked().0 + count.max(1);
+        let others = others.settle(&catalog, next, &before, &mut definitions)?;
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;

@@ -35,7 +35,7 @@ use crate::schema::garbage::Restores;
 /// The ids of tables that are being restored and are not visible yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RestoreMarker {
-    /// The first id, used for both table and storage.
+    /// The id of the first storage, from which that of its table follows.
     pub first: u64,
     /// The number of ids.
     pub count: u64,

@@ -70,7 +70,7 @@ impl Restores {
     ) -> Result<u64, SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         let catalog = read(&txn).await?;
-        if catalog.table_by_id(ObjectId(marker.first)).is_some() {
+        if catalog.table_by_id(ObjectId(marker.first).unmarked()).is_some() {
             return Ok(catalog.version());
         }
         check_names(&catalog, tables)?;

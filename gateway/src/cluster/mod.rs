@@ -6,6 +6,7 @@ mod splits;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_kvclient::KvClient;
 use quorate_kvclient::runtime;
@@ -13,18 +14,20 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::PARTS_FORMAT;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
-use quorate_proto::{Connector, NodeId};
+use quorate_proto::{COMPACT_FORMAT, Connector, NodeId};
+use quorate_txn::keys::SHORT_KEYS;
 
 use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT};
 
 /// The client for requests about the cluster as a whole: membership, format, ids and placement.
 pub struct Cluster {
     kv: Arc<KvClient>,
+    has_short_keys: AtomicBool,
 }
 
 impl Cluster {
     pub(crate) fn new(kv: &Arc<KvClient>) -> Arc<Self> {
-        Arc::new(Self { kv: kv.clone() })
+        Arc::new(Self { kv: kv.clone(), has_short_keys: AtomicBool::new(false) })
     }
 
     pub(crate) fn connector(&self) -> &Arc<dyn Connector> {
@@ -66,6 +69,14 @@ impl Cluster {
             node_response::Body::Allocate(ids) => Ok(ids.first),
             _ => Err(SqlError::internal("the allocator answered with something else")),
         }
+    }
+
+    /// Like [`Self::allocate_ids`], with the mark of short keys if the cluster has their format.
+    pub(crate) async fn allocate_storage_ids(&self, count: u64) -> Result<u64, SqlError> {
+        let is_short =
+            self.has_short_keys.load(Ordering::Relaxed) || self.has_format(COMPACT_FORMAT).await?;
+        self.has_short_keys.fetch_or(is_short, Ordering::Relaxed);
+        Ok(self.allocate_ids(count).await? | if is_short { SHORT_KEYS } else { 0 })
     }
 
     /// The meta range's report on the cluster.

@@ -427,7 +427,7 @@ impl SchemaChanger {
         let (change, inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
-                _ => self.cluster.allocate_ids(count).await?,
+                _ => self.cluster.allocate_storage_ids(count).await?,
             };
             let has_role = catalog.access().role(role).is_some();
             let inputs = Inputs { role, has_role, first_id, now: self.kv.clock().now() };

@@ -38,13 +38,14 @@ impl SchemaChanger {
         let before: Vec<TableDef> = tables.map(|table| TableDef::clone(table)).collect();
         let others = read_definitions(txn, &catalog).await?;
         let count = before.len() as u64;
-        let first = self.cluster.allocate_ids(count + others.ids() + 1).await?;
+        let storage = self.cluster.allocate_storage_ids(count + others.ids() + 1).await?;
+        let first = ObjectId(storage).unmarked().0;
         let ids: BTreeMap<ObjectId, ObjectId> =
-            before.iter().map(|table| table.id).zip((first..).map(ObjectId)).collect();
+            before.iter().map(|table| table.id).zip((storage..).map(ObjectId)).collect();
         let storage_since = self.kv.clock().now();
         let new = |table: &TableDef| {
             let id = ids.get(&table.id).copied().unwrap_or(table.id);
-            TableDef { id, storage_id: id, storage_since, ..table.clone() }
+            TableDef { id: id.unmarked(), storage_id: id, storage_since, ..table.clone() }
         };
         let mut tables: Vec<TableDef> = before.iter().map(new).collect();
         let old_ids: Vec<ObjectId> = before.iter().map(|table| table.id).collect();

@@ -45,14 +45,15 @@ pub(super) fn alter(
         }
         match alteration {
             Alteration::AddIdentity(column, sequence) => {
-                add_identity(catalog, &mut table, column, sequence, ObjectId(ids()), change)?;
+                let id = ObjectId(ids()).unmarked();
+                add_identity(catalog, &mut table, column, sequence, id, change)?;
             }
             Alteration::AddColumn { column, .. } if column.sequence.is_some() => {
                 let known = table.next_column_id;
                 alteration.apply(catalog, &mut table, change)?;
                 let sequence = column.sequence.clone().unwrap_or_default();
                 if table.next_column_id > known {
-                    let (name, id) = (&column.name, ObjectId(ids()));
+                    let (name, id) = (&column.name, ObjectId(ids()).unmarked());
                     count_by(catalog, &mut table, name, &sequence, id, change)?;
                     let def = table.columns[expect_column(&table, &short_name(name))?].clone();
                     let default = def.default.map(|default| default.sql);

@@ -74,7 +74,7 @@ impl DdlOp {
             other => other.apply_beside_tables(catalog, ids, &mut change)?,
         }
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
-            schemas::for_temporary(catalog, name, ObjectId(ids()), &mut change)?;
+            schemas::for_temporary(catalog, name, ObjectId(ids()).unmarked(), &mut change)?;
         }
         self.drop_dependents(catalog, &mut change)?;
         self.follow_row_types(catalog, &mut change)?;
@@ -113,7 +113,7 @@ impl DdlOp {
         match self {
             DdlOp::CreateType { name, kind } => {
                 // The second id is that of its arrays.
-                let (id, _) = (ObjectId(ids()), ids());
+                let (id, _) = (ObjectId(ids()).unmarked(), ids());
                 type_ddl::create(catalog, name, kind, id, change)?;
             }
             DdlOp::AlterType { name, alteration, domain } => {
@@ -121,7 +121,7 @@ impl DdlOp {
             }
             DdlOp::DropType { names, mode } => drop_types(catalog, names, *mode, change)?,
             DdlOp::CreateSequence { name, if_not_exists, options } => {
-                let id = ObjectId(ids());
+                let id = ObjectId(ids()).unmarked();
                 sequences::create(catalog, name, *if_not_exists, options, id, change)?;
             }
             DdlOp::AlterSequence { name, if_exists, options } => {
@@ -136,11 +136,11 @@ impl DdlOp {
                 views::drop(catalog, names, (*if_exists, *materialized), change)?;
             }
             DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
-            DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()), change)?,
-            DdlOp::Routine(op) => op.apply(catalog, ObjectId(ids()), change)?,
+            DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
+            DdlOp::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Trigger(op) => change_triggers(op, catalog, change)?,
-            DdlOp::Database(op) => op.apply(catalog, ObjectId(ids()), change)?,
-            DdlOp::Role(op) => op.apply(catalog, ObjectId(ids()), change)?,
+            DdlOp::Database(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
+            DdlOp::Role(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Access(op) => op.apply(catalog, change)?,
             DdlOp::Comment { on, text } => {
                 comments::comment(catalog, on, text.as_deref(), change)?;

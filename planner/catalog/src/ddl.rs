@@ -67,7 +67,8 @@ pub(super) fn create_table(
         }
         for column in &columns {
             if let Some(sequence) = &column.sequence {
-                count_by(catalog, &mut table, &column.name, sequence, ObjectId(ids()), change)?;
+                let id = ObjectId(ids()).unmarked();
+                count_by(catalog, &mut table, &column.name, sequence, id, change)?;
             }
         }
         for check in checks {
@@ -178,7 +179,7 @@ pub(super) fn new_table(
         defs.push(column_def(catalog, column, ColumnId(defs.len() as u32 + 1))?);
     }
     let mut table = TableDef {
-        id,
+        id: id.unmarked(),
         name: name.to_owned(),
         version: 1,
         storage_id: id,

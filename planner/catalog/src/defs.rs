@@ -39,6 +39,12 @@ impl ObjectId {
         Self::FIRST_OID.saturating_add(u32::try_from(self.0).unwrap_or(u32::MAX))
     }
 
+    /// The id for an object. A new id may carry the mark of short keys, which is for storage only.
+    #[must_use]
+    pub fn unmarked(self) -> Self {
+        Self(self.0 & !quorate_txn::keys::SHORT_KEYS)
+    }
+
     /// The id that has an oid.
     pub fn of_oid(oid: u32) -> Option<Self> {
         oid.checked_sub(Self::FIRST_OID).map(|id| Self(id.into()))

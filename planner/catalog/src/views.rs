@@ -120,7 +120,8 @@ impl NewRelation {
         let NewQuery { sql, reads, uses, .. } = self.query.clone();
         if self.kind == RelationKind::View {
             let columns = view_columns(&columns)?;
-            let mut view = ViewDef { uses, ..ViewDef::of(id, name, columns, sql, reads) };
+            let mut view =
+                ViewDef { uses, ..ViewDef::of(id.unmarked(), name, columns, sql, reads) };
             self.options.apply(&mut view, change);
             change.writes.push(codec::put_view(&view)?);
             return Ok(());

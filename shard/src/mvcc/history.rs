@@ -8,7 +8,7 @@ use quorate_txn::leader::DecidedLock;
 use quorate_txn::state::cf_bound;
 
 use super::engine_failed;
-use super::read::{interval_at, value_of};
+use super::read::{first_interval_after, interval_at, value_of};
 use super::version::read_version;
 use crate::engine::{Cf, EngineSnapshot, KeySpan};
 
@@ -104,6 +104,11 @@ fn ended(
         if interval.end <= found.since || interval.start > upto {
             continue;
         }
+        let whole = match interval.is_difference {
+            true => first_interval_after(view, &key, interval.start)?,
+            false => Some(interval),
+        };
+        let Some(interval) = whole else { continue };
         if events.last().is_some_and(|last| last.key != key) {
             own = events.len();
         }

@@ -7,6 +7,7 @@
 //! version of it (rule R5).
 
 mod deletes;
+mod difference;
 mod history;
 mod read;
 mod scan;

@@ -8,7 +8,7 @@ use quorate_txn::leader::DecidedLock;
 use quorate_txn::state::{Interval, Lock, cf_bound, decode_history_key, history_key};
 
 use super::version::{VersionRef, read_version};
-use super::{Blocked, Locks, Read, ReadAt, damaged, engine_failed};
+use super::{Blocked, Locks, Read, ReadAt, damaged, difference, engine_failed};
 use crate::engine::{Cf, EngineIter, EngineSnapshot};
 
 /// Reads `key` at `at`.
@@ -180,10 +180,38 @@ pub(super) fn first_interval_after(
     let (from, upto) = (history_key(key, ts.next()), cf_bound(&keys::next_key(key)));
     let mut iter = view.iter(Cf::History, &from, &upto);
     iter.seek_first();
-    interval_at(&*iter).map(|found| found.map(|(_, interval)| interval))
+    let Some((_, first)) = interval_at(&*iter)? else { return Ok(None) };
+    if !first.is_difference {
+        return Ok(Some(first));
+    }
+    // Rule S7: a successor can only be missing below the safe point, where the read is refused.
+    let (mut differences, mut end) = (vec![first.value.clone()], first.end);
+    let (start, whole) = loop {
+        iter.next();
+        match interval_at(&*iter)? {
+            Some((_, next)) if next.is_difference && next.start == end => {
+                differences.push(next.value);
+                end = next.end;
+            }
+            Some((_, next)) => break (next.start, next.value),
+            None => {
+                let Some(latest) = view.get(Cf::Latest, key).map_err(engine_failed)? else {
+                    return Ok(None);
+                };
+                break read_version(&latest, |it| (it.commit_ts, latest.slice_ref(it.value)))?;
+            }
+        }
+    };
+    if start != end {
+        return Ok(None);
+    }
+    let value = differences.iter().try_rfold(whole, |row, step| difference::applied(step, &row));
+    let value =
+        value.ok_or_else(|| ViewError::Engine("a difference does not fit its row".into()))?;
+    Ok(Some(Interval { value, is_difference: false, ..first }))
 }
 
-/// The interval of the key with the greatest end.
+/// The interval of the key with the greatest end, as it is stored.
 pub(super) fn last_interval(
     view: &dyn EngineSnapshot,
     key: &[u8],
@@ -194,7 +222,7 @@ pub(super) fn last_interval(
     interval_at(&*iter).map(|found| found.map(|(_, interval)| interval))
 }
 
-/// The user key and interval at the position of an iterator over `history`.
+/// The user key and the stored interval at the position of an iterator over `history`.
 pub(super) fn interval_at(iter: &dyn EngineIter) -> Result<Option<(Bytes, Interval)>, ViewError> {
     let Some((key, value)) = iter.item() else {
         iter.status().map_err(engine_failed)?;

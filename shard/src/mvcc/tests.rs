@@ -157,7 +157,11 @@ fn carry_out(op: &Op, now: u64, model: &mut Model, engine: &dyn Engine) {
     match op {
         Op::Write(key, value) => {
             let (key, end) = (key_of(*key), Timestamp(now));
-            let value = value.map(|byte| Bytes::from(vec![byte; usize::from(byte) % 5]));
+            // Most rows are long and alike, so that their versions are stored as differences.
+            let filler = |byte| vec![7; if byte % 4 == 0 { 0 } else { 60 }];
+            let value =
+                value.map(|byte| [vec![byte; usize::from(byte) % 5], filler(byte)].concat());
+            let value = value.map(Bytes::from);
             let snapshot = engine.snapshot();
             let before = EngineView::new(&*snapshot, KeySpan::default()).latest(&key);
             if let Some(version) = before.expect("reads") {
@@ -200,7 +204,7 @@ fn carry_out(op: &Op, now: u64, model: &mut Model, engine: &dyn Engine) {
         Op::Flush => engine.flush().expect("flushes"),
     }
     let mut batch = Batch::new();
-    apply_mutations(&mutations, &mut batch);
+    apply_mutations(&mutations, COMPACT_FORMAT, &mut batch);
     engine.write(&batch).expect("writes");
 }
 
@@ -536,7 +540,7 @@ fn droppable_records_are_found_in_the_range_only() {
         mutations.push(Mutation::PutRecord { key, id, record });
     }
     let mut batch = Batch::new();
-    apply_mutations(&mutations, &mut batch);
+    apply_mutations(&mutations, COMPACT_FORMAT, &mut batch);
     engine.write(&batch).expect("in memory");
     let snapshot = engine.snapshot();
     let view = EngineView::new(&*snapshot, KeySpan::new("b", "c"));

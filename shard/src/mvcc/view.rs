@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_proto::{Timestamp, TxnId};
+use quorate_proto::{COMPACT_FORMAT, Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::state::{
@@ -15,7 +15,7 @@ use quorate_txn::state::{
 
 use super::read::{first_interval_after, interval_at, last_interval};
 use super::version::{VersionRef, read_version};
-use super::{RecentDeletes, damaged, engine_failed};
+use super::{RecentDeletes, damaged, difference, engine_failed};
 use crate::engine::{Batch, Cf, EngineSnapshot, KeySpan};
 
 /// After this many absent keys, a view looks up how far the gap in the family extends: a bulk load
@@ -372,15 +372,25 @@ impl StateView for EngineView<'_> {
 
 /// Adds what the commands changed to a batch. Changes of the floors are the range state's:
 /// `Floors::absorb`.
-pub fn apply_mutations(mutations: &[Mutation], batch: &mut Batch) {
-    for mutation in mutations {
+pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
+    for (place, mutation) in mutations.iter().enumerate() {
         match mutation {
             Mutation::PutLatest { key, version } => {
                 batch.put(Cf::Latest, key, &version.encode());
             }
             Mutation::RemoveLatest { key } => batch.delete(Cf::Latest, key),
             Mutation::PutInterval { key, interval } => {
-                batch.put(Cf::History, &history_key(key, interval.end), &interval.encode());
+                let shortened = match mutations.get(place + 1) {
+                    Some(Mutation::PutLatest { key: next, version })
+                        if format >= COMPACT_FORMAT
+                            && (next, version.commit_ts) == (key, interval.end) =>
+                    {
+                        difference::shortened(interval, &version.value)
+                    }
+                    _ => None,
+                };
+                let stored = shortened.as_ref().unwrap_or(interval).encode();
+                batch.put(Cf::History, &history_key(key, interval.end), &stored);
             }
             Mutation::PutLock { key, lock } => batch.put(Cf::Locks, key, &lock.encode()),
             Mutation::RemoveLock { key } => batch.delete(Cf::Locks, key),

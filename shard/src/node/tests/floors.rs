@@ -82,7 +82,7 @@ async fn records_below_the_floor_go_however_many_there_are() {
     };
     let records: Vec<_> = (0..3 * RECORDS_DROPPED_MAX as u128 + 1).map(put).collect();
     let mut batch = Batch::new();
-    apply_mutations(&records, &mut batch);
+    apply_mutations(&records, 1, &mut batch);
     engine.write(&batch).expect("in memory");
     let replica = leader.ranges().replica(FIRST_DB_RANGE).expect("it leads");
     // The range accepts proposals.
@@ -93,7 +93,7 @@ async fn records_below_the_floor_go_however_many_there_are() {
     assert!(!replica.has_droppable_records());
     // What is left over for whatever reason goes later, also from a range that is idle.
     batch.clear();
-    apply_mutations(&records[..1], &mut batch);
+    apply_mutations(&records[..1], 1, &mut batch);
     engine.write(&batch).expect("in memory");
     assert!(replica.has_droppable_records());
     leader.raise_floors(&mut activity).await;

@@ -203,7 +203,7 @@ impl Machine {
         state.txn_floor = floors.txn_floor.0;
         state.delete_watermark = floors.delete_watermark.0;
         self.replica.note_changes(state, &applied.mutations);
-        apply_mutations(&applied.mutations, batch);
+        apply_mutations(&applied.mutations, state.format, batch);
         let mut work = Work::answer(applied.answer);
         work.mutations = applied.mutations;
         Ok(work)
