@@ -1,9 +1,6 @@
 //! [`RemoteNode`]: calls to a node in another process, over one tonic stream.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "runtime module: it owns the connection's task and its deadline"
-)]
+#![expect(clippy::disallowed_methods, reason = "runtime module: it owns the deadline of a call")]
 
 use std::collections::HashMap;
 use std::io;
@@ -13,12 +10,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use hyper::rt::Executor as _;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::CallError;
+use crate::one_task::OneTask;
 use crate::pb;
 use crate::pb::node_client::NodeClient;
 use crate::service::NodeService;
@@ -123,10 +122,15 @@ impl RemoteNode {
     /// # Errors
     /// [`CallError::Unreachable`].
     pub async fn connect(addr: &str) -> Result<Channel, CallError> {
+        Self::connect_in(addr, OneTask::start()).await
+    }
+
+    async fn connect_in(addr: &str, task: OneTask) -> Result<Channel, CallError> {
         let unreachable = |why: String| CallError::Unreachable { node: addr.to_string(), why };
         let to = addr.to_owned();
         Endpoint::from_shared(format!("http://{addr}"))
             .map_err(|e| unreachable(e.to_string()))?
+            .executor(task)
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
@@ -146,13 +150,14 @@ impl RemoteNode {
         {
             return Ok(link.clone());
         }
-        let channel = Self::connect(&self.addr).await?;
-        let link = self.open(channel);
+        let task = OneTask::start();
+        let link = Self::open(Self::connect_in(&self.addr, task.clone()).await?, &task);
         *slot = Some(link.clone());
         Ok(link)
     }
 
-    fn open(&self, channel: Channel) -> Link {
+    /// The task that reads the socket also decodes the replies, and wakes their callers.
+    fn open(channel: Channel, task: &OneTask) -> Link {
         let mut client = NodeClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -160,7 +165,7 @@ impl RemoteNode {
         let waiters: Waiters = Arc::new(parking::Waiters::open());
         let link = Link { queue, waiters: waiters.clone() };
         let frames = tokio_stream_of_frames(calls);
-        tokio::spawn(async move {
+        task.execute(Box::pin(async move {
             if let Ok(replies) = client.calls(frames).await {
                 let mut replies = replies.into_inner();
                 while let Some(Ok(frame)) = replies.next().await {
@@ -172,7 +177,7 @@ impl RemoteNode {
                 }
             }
             waiters.close();
-        });
+        }));
         link
     }
 }

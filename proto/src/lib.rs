@@ -13,6 +13,7 @@ pub mod client;
 pub mod error;
 pub mod ids;
 pub mod locality;
+mod one_task;
 pub mod saslprep;
 pub mod service;
 pub mod tls;
