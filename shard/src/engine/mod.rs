@@ -6,7 +6,8 @@
 //! [`write`](Engine::write) put there is visible at once and durable after the next
 //! [`flush`](Engine::flush); a crash drops back to some flush, whole (rule S2).
 
-pub mod batch;
+pub mod background;
+mod batch;
 pub mod conformance;
 mod gaps;
 pub mod install;

@@ -35,6 +35,7 @@ use rocksdb::{
 };
 use rustix::process::{Resource, getrlimit};
 
+use super::background::{BACKGROUND_JOBS, start_compaction_threads};
 use super::gaps::Gaps;
 use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded};
 use super::row_cache::RowCache;
@@ -66,8 +67,6 @@ const ROW_CACHE_SHARE: usize = 3;
 const CACHE_SHARD_BYTES_MIN: usize = 4 << 20;
 /// The block cache has at most 64 shards, as by RocksDB's default.
 const CACHE_SHARD_BITS_MAX: u32 = 6;
-/// Threads for flushes and compactions of a node.
-pub const BACKGROUND_JOBS: i32 = 3;
 /// Level-0 files at which writes slow down; at twice as many they stop. Each replica that comes or
 /// goes flushes a few small ones, and at RocksDB's own 20 its Raft worker would wait for seconds.
 const LEVEL_ZERO_FILES_SLOW: i32 = 96;
@@ -181,6 +180,7 @@ impl RocksEngine {
     /// [`EngineError::NewerFormat`], [`EngineError::WrongFolder`], or [`EngineError::Storage`]
     /// (also if another process has it open).
     pub fn open(dir: &Path, config: RocksConfig) -> Result<Self, EngineError> {
+        start_compaction_threads();
         let fresh = check_folder(dir)?;
         let safe_points = Arc::new(SafePoints::default());
         let families: Vec<ColumnFamilyDescriptor> = Cf::ALL

@@ -1,6 +1,7 @@
 //! Where to cut a range so that both halves are about equally large.
 
 use bytes::Bytes;
+use quorate_txn::keys::{table_and_index, table_prefix};
 use quorate_txn::state::decode_history_key;
 
 use super::{Cf, EngineError, EngineSnapshot, KeySpan};
@@ -9,7 +10,8 @@ use super::{Cf, EngineError, EngineSnapshot, KeySpan};
 const SAMPLE_BYTES: u64 = 32 << 10;
 
 /// A user key strictly inside the span such that about half of the bytes in `latest` and
-/// `history` lie below it; `None` if all rows have the same key. Reads the whole span.
+/// `history` lie below it; `None` if all rows have the same key. The start of a table is preferred
+/// if each side gets a quarter. Reads the whole span.
 ///
 /// # Errors
 /// [`EngineError`].
@@ -25,6 +27,9 @@ pub fn find_split_key(
         return Ok(None);
     };
     let total: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
+    if let Some(key) = between_tables(&samples, total) {
+        return Ok(Some(key));
+    }
     let mut below = 0;
     let mut last_inside = None;
     for (key, bytes) in samples {
@@ -37,6 +42,22 @@ pub fn find_split_key(
         below += bytes;
     }
     Ok(last_inside)
+}
+
+/// The start of the table that is nearest to the middle. A table that shares a range with its
+/// indexes commits a row by one command.
+fn between_tables(samples: &[(Bytes, u64)], total: u64) -> Option<Bytes> {
+    let (table_of, mut below) = (|key: &Bytes| Some(table_and_index(key)?.0), 0);
+    let starts = samples.iter().zip(samples.get(1..)?).filter_map(|((before, bytes), (key, _))| {
+        below += bytes;
+        let table =
+            table_of(key).filter(|table| table_of(before).is_some_and(|it| it != *table))?;
+        Some((below.abs_diff(total / 2), table))
+    });
+    starts
+        .min()
+        .filter(|(distance, _)| *distance <= total / 4)
+        .map(|(_, table)| table_prefix(table))
 }
 
 /// Adds (user key, bytes from it to the next sample).
@@ -105,6 +126,19 @@ mod tests {
         assert!((900..1100).contains(&at), "{at}");
         let inside = split(&engine, &KeySpan::new("k01990", "k01992"));
         assert_eq!(inside.as_deref(), Some(b"k01991".as_slice()));
+    }
+
+    #[test]
+    fn a_split_keeps_tables_whole_if_each_side_gets_a_quarter() {
+        for (first_rows, is_whole) in [(700u32, true), (300, false)] {
+            let (engine, mut batch) = (MemEngine::new(), Batch::new());
+            for row in 0..2000u32 {
+                let prefix = quorate_txn::keys::index_prefix(u64::from(row >= first_rows), 1);
+                batch.put(Cf::Latest, &[&prefix[..], &row.to_be_bytes()].concat(), &[0; 1000]);
+            }
+            engine.write(&batch).expect("in memory");
+            assert_eq!(split(&engine, &KeySpan::default()) == Some(table_prefix(1)), is_whole);
+        }
     }
 
     #[test]
