@@ -581,6 +581,21 @@ impl Locks {
         wanted: &Wanted,
         (since, escalates): (Duration, bool),
     ) -> Result<Vec<(Vec<Bytes>, Result<range_response::Body, Failure>)>, SqlError> {
+        let (rows, requests) = self.requests(keys, wanted, (since, escalates)).await?;
+        let answers = tokio::select! {
+            answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT) => answers,
+            cycle = self.owner.doomed() => return Err(errors::deadlock(&self.kv, &cycle)),
+        };
+        Ok(rows.into_iter().zip(answers).collect())
+    }
+
+    /// The keys of each range, and the requests for them.
+    async fn requests(
+        &self,
+        keys: &[Bytes],
+        wanted: &Wanted,
+        (since, escalates): (Duration, bool),
+    ) -> Result<(Vec<Vec<Bytes>>, Vec<Outgoing>), SqlError> {
         let places = (0..keys.len()).collect();
         let groups = self.kv.group_keys(keys, places).await?;
         let waited = self.kv.clock().monotonic().saturating_sub(since);
@@ -600,11 +615,7 @@ impl Locks {
             rows.push(some);
             requests.push(Outgoing { key, body });
         }
-        let answers = tokio::select! {
-            answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT) => answers,
-            cycle = self.owner.doomed() => return Err(errors::deadlock(&self.kv, &cycle)),
-        };
-        Ok(rows.into_iter().zip(answers).collect())
+        Ok((rows, requests))
     }
 
     fn got(

@@ -196,6 +196,7 @@ impl Txn {
             changed_after: past.changes_after.0,
             history_after: past.history_after.0,
             pushed: self.pushed_beyond(read_ts),
+            entry_layout: self.current.behind.lock().layout_of(&clipped.start),
             ..pb::ScanRequest::default()
         };
         let key = if req.reverse { range.start.clone() } else { clipped.start.clone() };

@@ -5,6 +5,8 @@
 //! [`Sender`]: super::sender::Sender
 
 mod access;
+mod assumed;
+mod behind;
 mod reuse;
 mod together;
 mod unique_keys;
@@ -74,6 +76,7 @@ pub(super) struct Current {
     locked_rows: Mutex<BTreeSet<Bytes>>,
     /// The parents that it has locked with its unique keys, until it checks them.
     locked_parents: Mutex<Vec<Bytes>>,
+    pub(super) behind: Mutex<behind::RowsBehind>,
     /// How often the statement has advanced the read timestamp.
     pub(super) moves: AtomicU64,
     /// The number of earlier statements that have used the snapshot.
@@ -112,6 +115,8 @@ pub(super) struct Own {
     pub(super) replaced: Vec<u64>,
     /// How many new unique keys the statements have asked for.
     added_keys: usize,
+    /// The locks that a pipeline takes later.
+    assumed: Option<Box<assumed::Assumed>>,
     charge: Charge,
 }
 
@@ -119,6 +124,7 @@ impl Own {
     fn new(kv: &KvClient, explicit: bool, isolation: IsolationLevel) -> Self {
         Self {
             added_keys: 0,
+            assumed: None,
             isolation,
             locking: explicit,
             in_block: explicit,
@@ -160,6 +166,7 @@ impl Current {
             given,
             locked_rows,
             locked_parents: Mutex::default(),
+            behind: Mutex::default(),
             moves,
             keeps_all_locks,
         }

@@ -91,6 +91,8 @@ pub struct Situation {
     pub is_last: bool,
     /// The client learns the columns with the rows, as in the simple protocol.
     pub is_text: bool,
+    /// The statement's locks are taken later, with those of other statements of its pipeline.
+    pub is_tentative: bool,
 }
 
 /// Runs the statements of a session. Each part of the session's state has a type of its own; the

@@ -22,11 +22,15 @@ pub struct Connection {
     session: Session,
     stopping: Stopping,
     skipping_to_sync: bool,
+    /// So many of the next messages have failed together, and run one by one.
+    singly: usize,
 }
 
 /// What ends a connection's wait.
 enum Event {
     Frame(Result<BytesMut, WireError>),
+    /// Messages have arrived.
+    Input,
     Notification,
     End(SqlError),
 }
@@ -42,7 +46,7 @@ async fn notified(listener: Option<Arc<Listener>>) {
 impl Connection {
     /// Creates the connection of an authenticated client.
     pub(super) fn new(wire: Wire, session: Session, stopping: Stopping) -> Self {
-        Self { wire, session, stopping, skipping_to_sync: false }
+        Self { wire, session, stopping, skipping_to_sync: false, singly: 0 }
     }
 
     /// Ends the session and returns its socket.
@@ -56,10 +60,16 @@ impl Connection {
             if self.stopping.has_reached(Stage::Ending) {
                 return self.terminate(&node_stops()).await;
             }
-            let frame = match self.wire.take_frame(Phase::Running) {
-                Ok(Some(frame)) if !self.session.activity().is_ended() => Ok(frame),
-                Ok(_) => match self.wait().await {
-                    Event::Frame(frame) => frame,
+            let together = match self.may_write_together() {
+                true => Box::pin(self.write_together()).await,
+                false => None,
+            };
+            let handled = match together {
+                Some(handled) => Ok(handled),
+                None => match self.next_event().await {
+                    Event::Frame(Ok(frame)) => self.handle(frame).await,
+                    Event::Frame(Err(error)) => Err(error),
+                    Event::Input => continue,
                     Event::Notification => {
                         self.session.put_notifications(&mut self.wire)?;
                         self.wire.flush().await?;
@@ -67,11 +77,6 @@ impl Connection {
                     }
                     Event::End(why) => return self.terminate(&why).await,
                 },
-                Err(error) => Err(error),
-            };
-            let handled = match frame {
-                Ok(frame) => self.handle(frame).await,
-                Err(error) => Err(error),
             };
             let handled = match handled {
                 Ok(handled) => handled,
@@ -98,8 +103,41 @@ impl Connection {
         }
     }
 
-    /// Waits for the client's next message, or for something that comes before it.
-    async fn wait(&mut self) -> Event {
+    fn may_write_together(&self) -> bool {
+        self.singly == 0
+            && !self.skipping_to_sync
+            && self.session.has_transaction()
+            && frequent::is_pipeline(self.wire.unread())
+            && !self.session.activity().is_ended()
+    }
+
+    /// Handles the short writes that have arrived. `None` if the next message is still to be taken.
+    async fn write_together(&mut self) -> Option<Result<(), Failure>> {
+        let writes = self.session.find_short_writes(frequent::requests(self.wire.unread()))?;
+        let count = writes.requests;
+        let length = frequent::frames(self.wire.unread()).take(count).map(<[u8]>::len).sum();
+        let input = self.wire.unread()[..length].to_vec();
+        let requests = frequent::requests(&input).collect();
+        let handled = self.session.write_together(writes, requests, &mut self.wire).await;
+        if matches!(handled, Ok(false)) {
+            self.singly = count;
+            return None;
+        }
+        self.wire.skip(length);
+        self.skipping_to_sync = handled.is_err();
+        Some(handled.map(drop))
+    }
+
+    /// Takes the client's next message, or waits for it or for something that comes before it.
+    async fn next_event(&mut self) -> Event {
+        self.singly = self.singly.saturating_sub(1);
+        match self.wire.take_frame(Phase::Running) {
+            Ok(Some(frame)) if !self.session.activity().is_ended() => {
+                return Event::Frame(Ok(frame));
+            }
+            Ok(_) => {}
+            Err(error) => return Event::Frame(Err(error)),
+        }
         let (idle, too_long) = self.session.idle_timeout().unzip();
         let has_transaction = self.session.has_transaction();
         let ends_at = if has_transaction { Stage::Ending } else { Stage::Draining };
@@ -107,7 +145,10 @@ impl Connection {
         tokio::select! {
             biased;
             () = self.session.activity().ended() => Event::End(ended_by_another()),
-            frame = self.wire.next_frame(Phase::Running) => Event::Frame(frame),
+            received = self.wire.receive(Phase::Running) => match received {
+                Ok(()) => Event::Input,
+                Err(error) => Event::Frame(Err(error)),
+            },
             () = notified(listener) => Event::Notification,
             () = passed(idle) => Event::End(too_long.unwrap_or_else(node_stops)),
             () = self.stopping.reached(ends_at) => Event::End(node_stops()),

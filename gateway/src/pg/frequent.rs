@@ -56,6 +56,25 @@ pub fn request(frame: &[u8], encoding: Option<TextEncoding>) -> Option<Request<'
     body.end().map(|()| request)
 }
 
+/// The complete messages at the start of some input.
+pub fn frames(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let length = u32::from_be_bytes(*input.get(1..)?.first_chunk()?);
+        input.split_off(..=usize::try_from(length).ok().filter(|length| *length >= 4)?)
+    })
+}
+
+/// The requests of those messages, up to the first one that is decoded elsewhere.
+pub fn requests(input: &[u8]) -> impl Iterator<Item = Request<'_>> {
+    frames(input).map_while(|frame| request(frame, None))
+}
+
+/// Whether some input starts with a statement that another follows before any `Sync`.
+pub fn is_pipeline(input: &[u8]) -> bool {
+    frames(input).map(|frame| frame[0]).filter(|kind| *kind != b'D').take(3).eq(*b"BEB")
+        && input[0] == b'B'
+}
+
 fn message(output: &mut BytesMut, kind: u8, put_body: impl FnOnce(&mut BytesMut)) {
     output.put_slice(&[kind, 0, 0, 0, 0]);
     let start = output.len() - 4;

@@ -120,11 +120,31 @@ impl Wire {
         }
     }
 
+    /// The bytes that have arrived and were not taken yet. None if their text needs converting.
+    pub fn unread(&self) -> &[u8] {
+        if self.encoding.is_none() { &self.input } else { &[] }
+    }
+
+    /// Drops so many bytes of [`Self::unread`].
+    pub fn skip(&mut self, bytes: usize) {
+        bytes::Buf::advance(&mut self.input, bytes);
+    }
+
     /// Waits for the bytes of the next message.
     pub async fn next_frame(&mut self, phase: Phase) -> Result<BytesMut, WireError> {
         loop {
             if let Some(frame) = self.take_frame(phase)? {
                 return Ok(frame);
+            }
+            self.receive(phase).await?;
+        }
+    }
+
+    /// Waits until the next message has arrived, without taking it.
+    pub async fn receive(&mut self, phase: Phase) -> Result<(), WireError> {
+        loop {
+            if frame_len(&self.input, phase)?.is_some_and(|len| self.input.len() >= len) {
+                return Ok(());
             }
             self.has_grown |= !self.input.is_empty();
             self.input.reserve(if self.has_grown { IN_CHUNK } else { IN_KEPT });

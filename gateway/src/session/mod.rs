@@ -16,6 +16,7 @@
 mod copying;
 mod extended;
 pub mod output;
+mod pipeline;
 pub mod portals;
 pub mod retry;
 mod simple;
@@ -113,6 +114,8 @@ pub struct Session {
     /// The next statement keeps the current deadline, because it was just planned or is being
     /// retried.
     keeps_deadline: bool,
+    /// Statements are running whose answers may have to be retracted (see `pipeline`).
+    is_tentative: bool,
 }
 
 impl Session {
@@ -135,6 +138,7 @@ impl Session {
             is_text: false,
             in_list: false,
             keeps_deadline: false,
+            is_tentative: false,
         })
     }
 
@@ -212,10 +216,7 @@ impl Session {
                 Box::pin(self.parse(name, text, types, out)).await
             }
             Request::Bind(binding) => {
-                let savepoints = self.executor.txn.savepoints_set();
-                style::with(self.executor.settings.style(), || {
-                    self.portals.bind(binding, savepoints)
-                })?;
+                self.bind(binding)?;
                 Ok(out.put(Answer::Bound)?)
             }
             Request::DescribeStatement(name) => self.portals.describe_statement(name, out),
@@ -249,6 +250,11 @@ impl Session {
                 self.end_request(done, out).await
             }
         }
+    }
+
+    fn bind(&mut self, binding: Binding<'_>) -> Result<(), SqlError> {
+        let savepoints = self.executor.txn.savepoints_set();
+        style::with(self.executor.settings.style(), || self.portals.bind(binding, savepoints))
     }
 
     /// Sends an error to the client, and marks an open block as failed.
@@ -422,6 +428,7 @@ impl Session {
             in_portions,
             is_last: self.is_text && !self.in_list,
             is_text: self.is_text,
+            is_tentative: self.is_tentative,
         };
         if !std::mem::take(&mut self.keeps_deadline) {
             self.restart_deadline();
@@ -473,6 +480,9 @@ impl Session {
             text_format.with(|| out.row(rows.values(), (&rows.columns, formats)))?;
             sent += 1;
             if out.is_full() {
+                if self.is_tentative {
+                    return Err(SqlError::internal("tentative rows cannot be sent").into());
+                }
                 self.held = None;
                 self.put_notices(out)?;
                 Box::pin(self.flush_rows(out)).await?;

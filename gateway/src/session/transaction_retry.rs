@@ -36,6 +36,18 @@ pub(super) struct ReplayLog {
     bytes: usize,
 }
 
+impl ReplayLog {
+    pub fn mark(&self) -> (usize, usize) {
+        (self.steps.len(), self.bytes)
+    }
+
+    /// Forgets the statements since a mark, which have been undone.
+    pub fn back_to(&mut self, (steps, bytes): (usize, usize)) {
+        self.steps.truncate(steps);
+        self.bytes = bytes;
+    }
+}
+
 /// A statement with the digest of its result.
 struct Step {
     prepared: Arc<PreparedStatement>,

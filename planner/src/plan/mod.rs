@@ -116,6 +116,15 @@ impl Prepared {
         self.can_nest() || self.plans.first().planned().calls.has_routines
     }
 
+    /// The statement as a write whose locks a pipeline may take later, if it is one.
+    pub fn short_write(
+        &self,
+        catalog: &CatalogSnapshot,
+    ) -> Option<quorate_rows::plan::ShortWrite<'_>> {
+        let is_plain = self.explain.is_none() && !self.advisory && !self.may_call_routines();
+        is_plain.then(|| self.plans.first().planned().short_write(catalog))?
+    }
+
     /// Whether the statement is `EXPLAIN ANALYZE` of a write.
     pub fn analyzes_write(&self) -> bool {
         self.explain.is_some() && self.writes_by().is_some()

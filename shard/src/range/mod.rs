@@ -20,6 +20,7 @@
 
 mod abandoned_txns;
 pub mod admin;
+mod behind;
 mod clear;
 mod closed;
 mod cluster;

@@ -273,7 +273,13 @@ impl Replica {
         if let Some(wait) = self.end(&begun, epoch, what)? {
             return Ok(wait);
         }
-        Ok(Attempt::Done(Answer::Read(pb::ReadResponse { values })))
+        let mut behind = Vec::new();
+        if !request.entry_layout.is_empty() {
+            let found = request.keys.iter().zip(&values).filter(|(_, entry)| entry.present);
+            let entries = found.map(|(key, entry)| (&key[..], &entry.value[..]));
+            behind = self.rows_behind(epoch, request, entries);
+        }
+        Ok(Attempt::Done(Answer::Read(pb::ReadResponse { values, behind })))
     }
 
     /// Reads a key whose current version answers the read. One look-up needs no snapshot.
@@ -321,6 +327,9 @@ impl Replica {
         }
         if let Some(wait) = self.end(&begun, epoch, what)? {
             return Ok(wait);
+        }
+        if !request.entry_layout.is_empty() {
+            page.behind = self.rows_behind_page(epoch, request, &page.rows);
         }
         RangeMetrics::add(&self.node.metrics.scan_rows, page.rows_read);
         Ok(Attempt::Done(Answer::Scan(page)))

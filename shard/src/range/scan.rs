@@ -10,6 +10,11 @@ pub trait ScanEngine: Send + Sync + 'static {
     /// # Errors
     /// The program cannot run, which is the sender's fault.
     fn start(&self, program: &[u8]) -> Result<Box<dyn ScanRun>, String>;
+
+    /// The keys of the rows behind the entries of an index, as far as they can be found.
+    fn row_keys(&self, _layout: &[u8], _entries: &[(&[u8], &[u8])]) -> Vec<Bytes> {
+        Vec::new()
+    }
 }
 
 /// One run of a program over the rows of a page.

@@ -43,6 +43,10 @@ impl ScanEngine for Programs {
     fn start(&self, program: &[u8]) -> Result<Box<dyn ScanRun>, String> {
         Ok(Box::new(Run(self.0.start(program).map_err(|e| e.to_string())?)))
     }
+
+    fn row_keys(&self, layout: &[u8], entries: &[(&[u8], &[u8])]) -> Vec<bytes::Bytes> {
+        quorate_planner::catalog::row::row_keys(layout, entries)
+    }
 }
 
 impl ScanRun for Run {

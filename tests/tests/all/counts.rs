@@ -9,7 +9,8 @@ use tokio_postgres::error::SqlState;
 
 /// The transactions of one measurement.
 const RUNS: i32 = 10;
-/// Background work only adds to a count, so the least of so many measurements is the exact one.
+/// Background work only adds to a count, so the least of so many measurements counts. A commit that
+/// is answered before its session waits saves six allocations; the budgets hold without that.
 const MEASUREMENTS: i32 = 12;
 
 /// Allocations of the session, calls to ranges, and reads of RocksDB at the leader and a follower.
@@ -40,9 +41,7 @@ async fn totals(cluster: &Cluster, leader: usize) -> Counts {
         (leader, "quorate_shard_engine_reads_all"),
         ((leader + 1) % 3, "quorate_shard_engine_reads_all"),
     ]) {
-        let text = crate::metrics::scrape(cluster, node).await;
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-        *total = value.expect(name);
+        *total = crate::metrics::value_of(cluster, node, name).await;
     }
     totals
 }
@@ -142,6 +141,33 @@ async fn a_statement_at_another_node_reads_and_locks_in_one_round() {
     }
     client.batch_execute("COMMIT").await.expect("it commits");
     a_failed_statement_leaves_no_parent_behind(&client, &other).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_look_up_at_another_node_brings_its_rows() {
+    let _permit = permit::exclusive().await;
+    let cluster = Cluster::start(Options::replicated(3, 3)).await;
+    cluster.wait_until_replicated(Duration::from_secs(120)).await;
+    let leader = cluster.leader_of_the_busiest_range().await;
+    let client = bank::connect(&cluster.url((leader + 1) % 3)).await.expect("it answers");
+    for text in [
+        "CREATE TABLE users (site text, id int, mail text UNIQUE, team int, n int,
+            PRIMARY KEY (site, id))",
+        "CREATE INDEX ON users (team, id)",
+        "INSERT INTO users SELECT 'a', g, 'm' || g, g / 4, g FROM generate_series(1, 2000) g",
+        "ANALYZE users",
+        "BEGIN",
+        "UPDATE users SET n = 0 WHERE site = 'a' AND id = 9",
+    ] {
+        client.batch_execute(text).await.expect(text);
+    }
+    for (condition, sum) in [("mail = 'm7'", 7), ("team = 1", 22), ("team = 2", 29i64)] {
+        let text = format!("SELECT sum(n) FROM users WHERE {condition}");
+        assert_eq!(client.query_one(&text, &[]).await.expect(condition).get::<_, i64>(0), sum);
+        let plan = client.query(&format!("EXPLAIN ANALYZE {text}"), &[]).await.expect(condition);
+        let plan: Vec<&str> = plan.iter().map(|line| line.get(0)).collect();
+        assert!(plan.iter().any(|line| line.contains("rpc_rounds=1,")), "{text}: {plan:#?}");
+    }
 }
 
 async fn a_failed_statement_leaves_no_parent_behind(client: &Client, other: &Client) {

@@ -27,6 +27,7 @@ mod metrics;
 mod nesting;
 mod package;
 mod past;
+mod pipelines;
 mod placement;
 mod quoting;
 mod security;

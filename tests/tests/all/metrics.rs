@@ -31,6 +31,12 @@ pub async fn scrape(cluster: &Cluster, node: usize) -> String {
     http_answer(addr, "/metrics", Shown::Plain).await.expect("an answer")
 }
 
+/// The value of a counter without labels.
+pub async fn value_of(cluster: &Cluster, node: usize, name: &str) -> u64 {
+    let text = scrape(cluster, node).await;
+    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
+}
+
 /// The cluster is open, so it has no certificates; `certificates` tests their metric.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_serves_exactly_the_released_metrics() {

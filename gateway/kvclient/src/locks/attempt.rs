@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_catalog::kv::LockWait;
 use quorate_proto::pb::{self, range_response};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::{Locked, Locks, ROWS_LOCKED_MAX, Wanted};
 
@@ -36,33 +37,60 @@ impl Locks {
         self.owner.state.lock().held.contains_key(key)
     }
 
-    /// Locks all of some keys that the owner has not asked for before, or none.
+    /// Whether an attempt may include this key: the owner has not asked for it before.
+    pub(crate) fn may_try(&self, key: &Bytes) -> bool {
+        let is_shared = !self.is_unshared(key);
+        let state = self.owner.state.lock();
+        is_shared && !state.held.contains_key(key) && !state.doubted.contains_key(key)
+    }
+
+    /// Whether the owner has too many locks for attempts (rule W3).
+    pub(crate) fn is_escalated(&self) -> bool {
+        let state = self.owner.state.lock();
+        state.held.len() >= ROWS_LOCKED_MAX || !state.spans.is_empty()
+    }
+
+    /// Locks all of some keys, or none.
     pub(crate) async fn try_lock(&self, keys: &[Bytes], wanted: Wanted) -> Option<Locked> {
-        if keys.iter().any(|key| self.is_unshared(key)) {
+        self.try_lock_all(vec![(keys, wanted)]).await?.pop()
+    }
+
+    /// Locks all keys of some disjoint sets, or none, with one call to each node.
+    pub(crate) async fn try_lock_all(
+        &self,
+        mut sets: Vec<(&[Bytes], Wanted)>,
+    ) -> Option<Vec<Locked>> {
+        let mut keys: Vec<Bytes> = sets.iter().flat_map(|(keys, _)| *keys).cloned().collect();
+        keys.sort_unstable();
+        let is_disjoint = keys.is_sorted_by(|a, b| a < b);
+        if !is_disjoint || self.is_escalated() || !keys.iter().all(|key| self.may_try(key)) {
             return None;
         }
-        {
-            let mut state = self.owner.state.lock();
-            let is_known = |key| state.held.contains_key(key) || state.doubted.contains_key(key);
-            let is_escalated = state.held.len() >= ROWS_LOCKED_MAX || !state.spans.is_empty();
-            if is_escalated || keys.iter().any(is_known) {
-                return None;
-            }
-            state.doubted.extend(keys.iter().map(|key| (key.clone(), wanted.strength)));
+        for (keys, wanted) in &mut sets {
+            wanted.wait = LockWait::SkipLocked;
+            let doubted = keys.iter().map(|key| (key.clone(), wanted.strength));
+            self.owner.state.lock().doubted.extend(doubted);
         }
-        let mut attempt = Attempt { locks: self, keys: keys.to_vec() };
+        let mut attempt = Attempt { locks: self, keys };
         self.kv.watch_locks(&self.owner);
-        let wanted = Wanted { wait: LockWait::SkipLocked, ..wanted };
-        let (now, mut found) = (self.kv.clock().monotonic(), Locked::default());
-        for (keys, answer) in self.ask(keys, &wanted, (now, false)).await.ok()? {
+        let (now, mut asked, mut requests) = (self.kv.clock().monotonic(), Vec::new(), Vec::new());
+        for (place, (keys, wanted)) in sets.iter().enumerate() {
+            let (rows, some) = self.requests(keys, wanted, (now, false)).await.ok()?;
+            asked.extend(rows.into_iter().map(|keys| (place, keys)));
+            requests.extend(some);
+        }
+        let mut found: Vec<Locked> = sets.iter().map(|_| Locked::default()).collect();
+        let answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT).await;
+        for ((place, keys), answer) in asked.into_iter().zip(answers) {
             let Ok(range_response::Body::Lock(locked)) = answer else { return None };
+            let wanted = &sets[place].1;
             let is_refused =
                 |key: &Bytes| locked.skipped.contains(key) || locked.unneeded.contains(key);
             let is_understood = locked.is_heeded || wanted.purpose == pb::LockPurpose::Rows;
             if !attempt.forget(is_refused).is_empty() || !is_understood {
                 return None;
             }
-            self.got(keys, (&wanted, false), locked, &mut found);
+            self.got(keys, (wanted, false), locked, &mut found[place]);
         }
         attempt.keys.clear();
         Some(found)

@@ -232,7 +232,7 @@ impl Range {
                 changed: event.is_some(),
             });
         }
-        Ok(Body::Read(pb::ReadResponse { values }))
+        Ok(Body::Read(pb::ReadResponse { values, behind: Vec::new() }))
     }
 
     fn scan(&mut self, scan: &pb::ScanRequest, sql: &dyn SqlSide) -> Result<Body, pb::RangeError> {

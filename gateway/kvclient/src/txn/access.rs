@@ -105,6 +105,7 @@ impl Txn {
         if !self.remember(read_ts, |reads| reads.add_span(covered.clone())) {
             return Ok(None);
         }
+        self.current.behind.lock().keep(page.behind, read_ts);
         let rows_read = page.rows_read;
         self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
         let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
@@ -148,7 +149,10 @@ impl Txn {
             let (read_ts, uncertain_upto) = self.timestamps();
             if read_at != read_ts {
                 // What was read at an older timestamp is not shown unchanged: read it again.
-                values.fill(None);
+                let mut behind = self.current.behind.lock();
+                for (key, value) in keys.iter().zip(&mut values) {
+                    *value = behind.take(key, read_ts).map(Some);
+                }
                 changed.clear();
                 read_at = read_ts;
             }
@@ -170,6 +174,7 @@ impl Txn {
                     uncertain_upto: uncertain_upto.0,
                     keys: members.iter().map(|i| keys[*i].clone()).collect(),
                     pushed: self.pushed_beyond(read_ts),
+                    entry_layout: self.current.behind.lock().layout_of(first),
                     ..pb::ReadRequest::default()
                 }),
             };
@@ -177,6 +182,7 @@ impl Txn {
             for ((_, members), answer) in groups.into_iter().zip(answers) {
                 match answer {
                     Ok(range_response::Body::Read(read)) if read.values.len() == members.len() => {
+                        self.current.behind.lock().keep(read.behind, read_ts);
                         for (i, value) in members.into_iter().zip(read.values) {
                             if value.changed {
                                 changed.push(keys[i].clone());
@@ -197,7 +203,7 @@ impl Txn {
 impl KvTxn for Txn {
     fn try_get(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {
         let count = values.len();
-        let is_read = self.get_locally(keys, values).is_some();
+        let is_read = !self.is_assuming() && self.get_locally(keys, values).is_some();
         values.truncate(if is_read { usize::MAX } else { count });
         is_read
     }
@@ -228,6 +234,12 @@ impl KvTxn for Txn {
             self.counters.rows_read.fetch_add(stored.len() as u64, Ordering::Relaxed);
         }
         Ok(own.into_iter().map(Option::flatten).collect())
+    }
+
+    fn expect_rows(&self, prefix: &Bytes, entry_layout: &dyn Fn() -> Bytes) {
+        if self.is_remote(prefix) {
+            self.current.behind.lock().expect(prefix, entry_layout);
+        }
     }
 
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
@@ -278,6 +290,7 @@ impl KvTxn for Txn {
             let unread = op.must_be_absent && !times.may_hold(&op.key);
             if unread { Timestamp::ZERO } else { times.read_ts }
         };
+        let read_at = own.assumed.as_ref().map_or(read_at, |it| it.read_at(&op.key, read_at));
         if op.must_be_absent && own.buffer.written().get(&op.key)?.flatten().is_some() {
             return Err(errors::already_exists(&self.kv, &op.key));
         }
@@ -342,6 +355,9 @@ impl KvTxn for Txn {
             let stored = keys.into_iter().map(|key| Ok((!own.buffer.is_new(&key)?).then_some(key)));
             stored.filter_map(SqlResult::transpose).collect::<SqlResult<_>>()?
         };
+        if how.for_write && self.assume_locked(&keys, how.strength) {
+            return Ok(BTreeSet::new());
+        }
         let is_reference = how.strength == LockStrength::KeyShare;
         // READ COMMITTED reads a changed row again, because it may no longer match.
         let purpose = match is_reference && !self.takes_snapshot() {
@@ -365,10 +381,10 @@ impl KvTxn for Txn {
 
     async fn claim(&self, keys: Vec<Bytes>, addition: Addition) -> SqlResult<Vec<Option<Bytes>>> {
         if addition == Addition::Insert
-            && self.count_as_load(&keys)
-            && Box::pin(self.fall_into_empty_spans(&keys)).await?
+            && (self.assume_free(&keys)?
+                || self.count_as_load(&keys) && Box::pin(self.fall_into_empty_spans(&keys)).await?)
         {
-            // The commit tests these keys.
+            // The end of the pipeline or the commit tests these keys.
             return self.written(|it| keys.iter().map(|key| Ok(it.get(key)?.flatten())).collect());
         }
         match self.locks_before_writing() && !keys.is_empty() {
@@ -378,15 +394,21 @@ impl KvTxn for Txn {
     }
 
     async fn get_to_lock(&self, key: Bytes, how: RowLock) -> SqlResult<Option<Bytes>> {
-        self.read_and_lock(key, how).await
+        match self.is_assuming() {
+            true => Box::pin(self.read_with_later_rows(key)).await,
+            false => self.read_and_lock(key, how).await,
+        }
     }
 
     async fn claim_with_parents(&self, keys: &[Bytes], parents: &[Bytes]) -> SqlResult<bool> {
-        self.lock_with_parents(keys, parents).await
+        Ok(!self.is_assuming() && self.lock_with_parents(keys, parents).await?)
     }
 
     async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
-        self.reference_keys(keys).await
+        match self.assume_present(&keys)? {
+            Some(present) => Ok(present),
+            None => self.reference_keys(keys).await,
+        }
     }
 
     fn latest(&self) -> Option<Arc<dyn KvTxn>> {

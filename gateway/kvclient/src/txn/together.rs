@@ -18,7 +18,8 @@ use crate::locks::{Locked, Wanted};
 const KEYS_MAX: usize = 64;
 
 impl Txn {
-    fn is_remote(&self, key: &Bytes) -> bool {
+    /// Whether a request for this key goes to another node.
+    pub fn is_remote(&self, key: &Bytes) -> bool {
         self.kv.sender().local_range(key).is_none()
     }
 
@@ -73,27 +74,27 @@ impl Txn {
         }
         self.snapshot.may_be_read().await?;
         let read_at = self.read_ts();
-        let attempt = |keys, strength, purpose| {
-            let wanted = Wanted { purpose, ..self.wanted(RowLock::of_write(strength), read_at) };
-            self.locks.try_lock(keys, wanted)
+        let wanted = |strength, purpose| Wanted {
+            purpose,
+            ..self.wanted(RowLock::of_write(strength), read_at)
         };
-        let (free, present) = join(
-            attempt(keys, LockStrength::Update, pb::LockPurpose::Adding),
-            attempt(&parents, LockStrength::KeyShare, pb::LockPurpose::Referencing),
-        )
-        .await;
+        let sets = vec![
+            (keys, wanted(LockStrength::Update, pb::LockPurpose::Adding)),
+            (&parents[..], wanted(LockStrength::KeyShare, pb::LockPurpose::Referencing)),
+        ];
         self.counters.rpc_rounds.fetch_add(1, Ordering::Relaxed);
+        let locked = self.locks.try_lock_all(sets).await;
+        let Some([free, present]) = locked.as_deref() else { return Ok(false) };
         let takes_latest = self.isolation() == IsolationLevel::ReadCommitted;
-        let is_locked = free.as_ref().is_some_and(|free| free.newest.is_zero())
-            && present.as_ref().is_some_and(|present| takes_latest || present.newest.is_zero())
+        let is_locked = free.newest.is_zero()
+            && (takes_latest || present.newest.is_zero())
             && self.remember(read_at, |reads| reads.add_keys(keys.iter().cloned()));
         if is_locked {
             self.current.note_locked(keys.iter().chain(&parents).cloned());
             *self.current.locked_parents.lock() = parents;
         } else {
             // A wait for a unique key must not hold a parent, which its writer may want to delete.
-            free.into_iter().for_each(|_| self.locks.release_keys(keys));
-            present.into_iter().for_each(|_| self.locks.release_keys(&parents));
+            self.locks.release_keys(&[keys, &parents].concat());
         }
         Ok(is_locked)
     }

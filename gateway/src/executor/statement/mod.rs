@@ -8,3 +8,4 @@ pub(super) mod prepared;
 pub(super) mod requests;
 mod run;
 pub(super) mod surroundings;
+mod tentative;

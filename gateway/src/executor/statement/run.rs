@@ -74,6 +74,9 @@ impl Executor {
             None => params,
         };
         let plan = self.current_plan_to_run(prepared, described).await?;
+        if situation.is_tentative && plan.short_write(self.txn.running()?.catalog()).is_none() {
+            return Err(SqlError::internal("a new plan has to run by itself"));
+        }
         if let Some((cursor, table)) = &plan.current_of {
             params.push(self.cursors.current(cursor, table)?);
         }

@@ -4,7 +4,7 @@
 mod marks;
 mod modes;
 mod open;
-mod savepoints;
+pub(super) mod savepoints;
 pub(super) mod tokens;
 pub(super) mod usage;
 

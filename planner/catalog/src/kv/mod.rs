@@ -32,6 +32,10 @@ pub trait KvTxn: Send + Sync + Debug {
         false
     }
 
+    /// Says that the statement will read the rows behind the entries of the index with this prefix.
+    /// Their leader may then send them with the entries.
+    fn expect_rows(&self, _prefix: &Bytes, _entry_layout: &dyn Fn() -> Bytes) {}
+
     /// One page of a scan. Own buffered writes are visible. The caller goes on with
     /// [`ScanPage::resume`] until it is `None` or it has had enough.
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError>;

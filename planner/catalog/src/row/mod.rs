@@ -10,12 +10,14 @@
 //! end; not every release writes or reads these, so the key stands in for them.
 
 mod decoder;
+mod entry_layout;
 pub mod inverted;
 
 use bytes::Bytes;
 use quorate_types::value::{corrupt, value_bytes, value_from};
 
 pub use self::decoder::{Decoding, RowLayout, TableDecoder};
+pub use self::entry_layout::{entry_layout, row_keys};
 use crate::{ColumnDef, ColumnId, IndexDef, IndexId, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
-use quorate_catalog::row::primary_key_of_entry;
+use quorate_catalog::row::{entry_layout, primary_key_of_entry};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc;
 
@@ -32,6 +32,14 @@ pub type Pair = (Bytes, Bytes);
 pub(crate) type Found = (Vec<Pair>, Vec<Span>);
 
 impl Scan {
+    /// Tells the transaction if the rows behind the index's entries will be read.
+    pub(super) fn announce_rows(&self, prefix: &Bytes, txn: &dyn KvTxn) {
+        let (def, id) = (&self.table.def, self.access.index);
+        if let Some(index) = def.index(id).filter(|_| id != IndexId::PRIMARY && !self.is_covering) {
+            txn.expect_rows(prefix, &|| entry_layout(def, index));
+        }
+    }
+
     /// The keys of the rows that some entries of the scan's index stand for.
     pub(super) fn keys_behind<'e>(
         &self,
@@ -195,6 +203,7 @@ async fn first_rows(
 ) -> SqlResult<Vec<Found>> {
     let (points, mut spans): (Vec<_>, Vec<_>) =
         all.into_iter().map(|own| (own.points, own.spans)).unzip();
+    scan.announce_rows(&scan.table.def.index_prefix(scan.access.index), &*txn);
     let mut pairs = get_each(&*txn, points).await?;
     let mut firsts: Vec<Span> = spans.iter().filter_map(|own| own.first()).cloned().collect();
     firsts.sort_unstable();

@@ -189,6 +189,7 @@ impl Scan {
             }
             self.unread = KeySet { points, spans: Vec::new() };
         }
+        self.plan.announce_rows(&self.keys.maker.prefix, &*frame.run()?.txn);
         Poll::Ready(match self.plan.ahead.and_then(|place| frame.ahead.remove(&place)) {
             Some((keys, found)) if keys == self.unread => self.preload(found, frame),
             _ => self.start(),

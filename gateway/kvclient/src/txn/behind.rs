@@ -1,0 +1,51 @@
+//! The rows that came with the index entries of a statement, until the statement asks for them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_proto::{Timestamp, pb};
+
+/// Beyond so many bytes, the rows that nobody has asked for are dropped.
+const BYTES_MAX: usize = 8 << 20;
+
+/// The indexes whose rows a statement wants, and the rows that have come.
+#[derive(Debug, Default)]
+pub(crate) struct RowsBehind {
+    /// The prefix and the layout of each index.
+    layouts: Vec<(Bytes, Bytes)>,
+    /// The timestamp at which all rows were read.
+    read_ts: Timestamp,
+    rows: BTreeMap<Bytes, Bytes>,
+    bytes: usize,
+}
+
+impl RowsBehind {
+    pub fn expect(&mut self, prefix: &Bytes, layout: &dyn Fn() -> Bytes) {
+        if self.layout_of(prefix).is_empty() {
+            self.layouts.push((prefix.clone(), layout()));
+        }
+    }
+
+    /// The layout to send with a read of this key; empty if no rows are wanted.
+    pub fn layout_of(&self, key: &[u8]) -> Bytes {
+        let found = self.layouts.iter().find(|(prefix, _)| key.starts_with(prefix));
+        found.map(|(_, layout)| layout.clone()).unwrap_or_default()
+    }
+
+    pub fn keep(&mut self, rows: Vec<pb::KeyValue>, read_ts: Timestamp) {
+        if self.read_ts != read_ts || self.bytes > BYTES_MAX {
+            (self.read_ts, self.rows, self.bytes) = (read_ts, BTreeMap::new(), 0);
+        }
+        for row in rows {
+            self.bytes += row.key.len() + row.value.len();
+            self.rows.insert(row.key, row.value);
+        }
+    }
+
+    /// Takes the row of a key, if it was read at this timestamp.
+    pub fn take(&mut self, key: &Bytes, read_ts: Timestamp) -> Option<Bytes> {
+        let value = self.rows.remove(key)?;
+        self.bytes -= key.len() + value.len();
+        (self.read_ts == read_ts).then_some(value)
+    }
+}

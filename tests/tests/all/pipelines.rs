@@ -1,0 +1,182 @@
+//! The short writes of a pipeline share their calls to another node, and behave as single
+//! statements do (rule W4).
+
+use std::time::Duration;
+
+use bytes::{BufMut as _, BytesMut};
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::permit;
+use quorate_tests::postgres::Postgres;
+use quorate_tests::wire::{Mode, Url, WireClient, message, put_cstr};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+const SCHEMA: &str = "CREATE TABLE stock (id int PRIMARY KEY, n int CHECK (n < 500), name text);
+    CREATE TABLE lines (id int PRIMARY KEY, item int REFERENCES stock, code int UNIQUE);
+    INSERT INTO stock SELECT g, 0, 'item' FROM generate_series(1, 40) g";
+
+/// Each is prepared under its place, and takes two numbers.
+const STATEMENTS: [&str; 7] = [
+    "INSERT INTO lines VALUES ($1, $2, $1)",
+    "UPDATE stock SET n = n + $2 WHERE id = $1 RETURNING n",
+    "DELETE FROM lines WHERE id = $1 AND item <> $2",
+    "UPDATE lines SET item = $2, code = -$2::int WHERE id = $1",
+    "INSERT INTO stock VALUES ($1 + 38, $2) RETURNING *",
+    "DELETE FROM stock WHERE id = $1 + 38 AND n <> $2",
+    "SELECT count(*), sum(n), (SELECT sum(item + code) FROM lines) FROM stock WHERE $1::int + $2::int > 0",
+];
+const INSERT: usize = 0;
+const UPDATE: usize = 1;
+const SUMS: Step = (6, 1, 1);
+
+/// A statement with its parameters.
+type Step = (usize, i32, i32);
+
+struct Client(WireClient);
+
+impl Client {
+    async fn connect(url: &str, schema: &str) -> Self {
+        let url = Url::parse(url).expect("a URL");
+        let mut client = Self(WireClient::connect(&url).await.expect("it answers"));
+        client.run(schema).await;
+        for (name, text) in STATEMENTS.iter().enumerate() {
+            let parse = message(b'P', |body| {
+                put_cstr(body, &name.to_string());
+                put_cstr(body, text);
+                body.put_i16(0);
+            });
+            client.0.send(&parse).await.expect("it is sent");
+        }
+        assert_eq!(client.pipeline(&[]).await, ["1"; STATEMENTS.len()]);
+        client
+    }
+
+    async fn run(&mut self, text: &str) {
+        let reply = self.0.run(text, Mode::Simple).await.expect(text);
+        assert!(reply.error.is_none(), "{text}: {reply:?}");
+    }
+
+    async fn send(&mut self, steps: &[Step]) {
+        let mut all = BytesMut::new();
+        for (statement, first, second) in steps {
+            all.put(message(b'B', |body| {
+                put_cstr(body, "");
+                put_cstr(body, &statement.to_string());
+                [1, 1, 2].into_iter().for_each(|number| body.put_i16(number));
+                [4, *first, 4, *second].into_iter().for_each(|number| body.put_i32(number));
+                body.put_i16(0);
+            }));
+            all.put(message(b'E', |body| body.put_slice(&[0; 5])));
+        }
+        all.put(message(b'S', |_| {}));
+        self.0.send(&all).await.expect("it is sent");
+    }
+
+    /// The answers up to `ReadyForQuery`. An error is given by its SQLSTATE.
+    async fn answers(&mut self) -> Vec<String> {
+        let mut answers = Vec::new();
+        loop {
+            let (kind, body) = self.0.receive().await.expect("an answer");
+            let mut fields = body.split(|byte| *byte == 0);
+            let shown = match kind {
+                b'Z' => return answers,
+                b'E' => fields.find_map(|it| it.strip_prefix(b"C")).expect("a SQLSTATE"),
+                _ => &body,
+            };
+            answers.push(format!("{}{}", char::from(kind), shown.escape_ascii()));
+        }
+    }
+
+    async fn pipeline(&mut self, steps: &[Step]) -> Vec<String> {
+        self.send(steps).await;
+        self.answers().await
+    }
+}
+
+/// A cluster, and a node of it that does not lead the tables.
+async fn cluster() -> (Cluster, usize) {
+    let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
+    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }).await;
+    cluster.wait_until_replicated(Duration::from_secs(120)).await;
+    let leader = cluster.leader_of_the_busiest_range().await;
+    (cluster, (leader + 1) % 3)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_writes_of_a_pipeline_share_their_calls() {
+    let _permit = permit::exclusive().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    let mut least = u64::MAX;
+    for round in 0..8 {
+        let line = |item| [(INSERT, 100 * round + item, item), (UPDATE, item, 1)];
+        let steps: Vec<Step> = (1..=20).flat_map(line).collect();
+        client.run("BEGIN").await;
+        let before = crate::metrics::value_of(&cluster, node, "quorate_rpc_calls").await;
+        assert_eq!(client.pipeline(&steps).await.len(), 100);
+        least =
+            least.min(crate::metrics::value_of(&cluster, node, "quorate_rpc_calls").await - before);
+        client.run("COMMIT").await;
+    }
+    assert!(least <= 2, "{least} calls instead of one for the rows and one for the locks");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_pipelines_get_the_answers_of_postgresql() {
+    let _permit = permit::busy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let (cluster, node) = cluster().await;
+    let mut ours = Client::connect(&cluster.url(node), SCHEMA).await;
+    let mut theirs = Client::connect(&server.url(), SCHEMA).await;
+    let mut random = StdRng::seed_from_u64(68);
+    for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"].repeat(50) {
+        let pipelines = [(); 2].map(|()| {
+            let count = random.random_range(2..7);
+            let step = |_| {
+                let statement = [0, 0, 1, 1, 1, 2, 2, 2, 2, 3, 4, 5, 6][random.random_range(0..13)];
+                (statement, random.random_range(1..45), random.random_range(1..43))
+            };
+            (0..count).map(step).collect::<Vec<Step>>()
+        });
+        let mut answers = Vec::new();
+        for client in [&mut ours, &mut theirs] {
+            client.run(&format!("BEGIN ISOLATION LEVEL {level}; SAVEPOINT before")).await;
+            let mut all = Vec::new();
+            for steps in &pipelines {
+                all.extend(client.pipeline(steps).await);
+                let has_failed = all.last().is_some_and(|last| last.starts_with('E'));
+                client
+                    .run(if has_failed { "ROLLBACK TO before" } else { "SAVEPOINT before" })
+                    .await;
+            }
+            client.run("COMMIT").await;
+            answers.push([all, client.pipeline(&[SUMS]).await]);
+        }
+        assert_eq!(answers[0], answers[1], "{level}: {pipelines:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipeline_waits_for_a_writer_and_holds_its_locks() {
+    let _permit = permit::busy().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    let mut other = Client::connect(&cluster.url((node + 1) % 3), "SET lock_timeout = 50").await;
+    client.run("BEGIN ISOLATION LEVEL READ COMMITTED").await;
+    assert_eq!(client.pipeline(&[(UPDATE, 1, 1), (INSERT, 1, 2)]).await.len(), 5);
+    for step in [(UPDATE, 1, 1), (INSERT, 1, 3)] {
+        other.run("BEGIN").await;
+        assert_eq!(other.pipeline(&[step]).await, ["2", "E55P03"]);
+        other.run("ROLLBACK").await;
+    }
+    other.run("SET lock_timeout = 0").await;
+    other.run("BEGIN; UPDATE stock SET n = 100 WHERE id = 6").await;
+    client.send(&[(UPDATE, 5, 1), (UPDATE, 6, 1), (UPDATE, 7, 1)]).await;
+    let waiting = "SELECT FROM pg_locks WHERE NOT granted";
+    while other.0.run(waiting, Mode::Simple).await.expect(waiting).rows.is_empty() {}
+    other.run("COMMIT").await;
+    let answers = client.answers().await;
+    assert_eq!(answers.len(), 9, "{answers:?}");
+    assert!(answers[4].ends_with("101") && answers[1].ends_with("x011"), "{answers:?}");
+    client.run("COMMIT").await;
+}
