@@ -499,7 +499,7 @@ fn decided_rows(
 ) -> Result<Vec<(Bytes, Option<Bytes>)>, ViewError> {
     let Locks::Asked(decided) = &request.at.locks else { return Ok(Vec::new()) };
     let mut rows = Vec::with_capacity(decided.len());
-    for decided in decided {
+    for decided in decided.iter().filter(|lock| request.span.contains(&lock.key)) {
         if let Some(value) = value_of(view, decided)? {
             rows.push((decided.key.clone(), value));
         }

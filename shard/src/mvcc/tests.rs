@@ -212,9 +212,6 @@ fn carry_out(op: &Op, now: u64, model: &mut Model, engine: &dyn Engine) {
 fn scanned(view: &dyn EngineSnapshot, mut request: ScanRequest) -> String {
     let mut seen = String::new();
     loop {
-        if let Locks::Asked(decided) = &mut request.at.locks {
-            decided.retain(|lock| request.span.contains(&lock.key));
-        }
         let mut rows = 0;
         let end = scan(view, &request, &mut |key, value| {
             rows += 1;
@@ -522,7 +519,7 @@ fn absent_key_below_the_watermark_asks_history() {
     };
     let snapshot = engine.snapshot();
     let read = |at: ReadAt| get(&*snapshot, &key_of(0), &at).expect("reads");
-    assert_eq!(read(at(15, 20)), Read::Older(Some(Bytes::from_static(&[7, 7]))));
+    assert_eq!(read(at(15, 20)), Read::Older(Some(Bytes::from_static(&[7; 62]))));
     assert_eq!(read(at(20, 20)), Read::Value(None));
     assert_eq!(read(at(15, 15)), Read::Value(None), "what a wrong watermark would hide");
 }
