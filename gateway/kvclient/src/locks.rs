@@ -33,6 +33,7 @@ use super::sender::{Failure, Outgoing};
 use super::unlocking::Unlocked;
 use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT};
 use crate::runtime;
+pub(crate) use attempt::Beside;
 
 /// The most rows that a transaction locks one by one. Further locks are escalated (rule W3).
 pub const ROWS_LOCKED_MAX: usize = 20_000;
@@ -454,21 +455,7 @@ impl Locks {
             // reached the leader yet.
             Box::pin(runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done())).await;
         }
-        let mut keys: Vec<Bytes> = {
-            let state = self.owner.state.lock();
-            // A leader drops the lock on a key that a purpose does not need.
-            let is_enough = |held: &LockStrength| {
-                *held >= wanted.strength || wanted.purpose != pb::LockPurpose::Rows
-            };
-            let is_shared = |key: &&Bytes| {
-                table_and_index(key).is_none_or(|(storage, _)| !state.unshared.contains(&storage))
-            };
-            keys.iter()
-                .filter(is_shared)
-                .filter(|key| !state.held.get(*key).is_some_and(is_enough))
-                .cloned()
-                .collect()
-        };
+        let mut keys = self.missing(keys, wanted);
         // All transactions lock in key order, so that two with the same rows do not deadlock.
         keys.sort_unstable();
         keys.dedup();
@@ -481,6 +468,23 @@ impl Locks {
             }
         }
         Ok(found)
+    }
+
+    /// The keys for which a request would be needed.
+    pub(crate) fn missing(&self, keys: &[Bytes], wanted: &Wanted) -> Vec<Bytes> {
+        let state = self.owner.state.lock();
+        // A leader drops the lock on a key that a purpose does not need.
+        let is_enough = |held: &LockStrength| {
+            *held >= wanted.strength || wanted.purpose != pb::LockPurpose::Rows
+        };
+        let is_shared = |key: &&Bytes| {
+            table_and_index(key).is_none_or(|(storage, _)| !state.unshared.contains(&storage))
+        };
+        keys.iter()
+            .filter(is_shared)
+            .filter(|key| !state.held.get(*key).is_some_and(is_enough))
+            .cloned()
+            .collect()
     }
 
     /// Locks sorted keys of a range that this node leads, if that needs no waiting. After `None`

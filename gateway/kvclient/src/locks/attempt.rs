@@ -6,6 +6,15 @@ use quorate_proto::pb::{self, range_response};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::{Locked, Locks, ROWS_LOCKED_MAX, Wanted};
+use crate::observed::Observed;
+use crate::sender::{Failure, Outgoing};
+
+/// A read that travels with an attempt. It has no answer if no attempt was made.
+#[derive(Default)]
+pub(crate) struct Beside<'a> {
+    pub read: Option<(Outgoing, &'a Observed)>,
+    pub answer: Option<Result<range_response::Body, Failure>>,
+}
 
 /// The keys of an attempt that may be locked. They are released when this is dropped.
 struct Attempt<'a> {
@@ -50,15 +59,16 @@ impl Locks {
         state.held.len() >= ROWS_LOCKED_MAX || !state.spans.is_empty()
     }
 
-    /// Locks all of some keys, or none.
-    pub(crate) async fn try_lock(&self, keys: &[Bytes], wanted: Wanted) -> Option<Locked> {
-        self.try_lock_all(vec![(keys, wanted)]).await?.pop()
+    /// Locks all keys of some disjoint sets, or none, with one call to each node.
+    pub(crate) async fn try_lock_all(&self, sets: Vec<(&[Bytes], Wanted)>) -> Option<Vec<Locked>> {
+        self.try_lock_beside(sets, &mut Beside::default()).await
     }
 
-    /// Locks all keys of some disjoint sets, or none, with one call to each node.
-    pub(crate) async fn try_lock_all(
+    /// Like [`Self::try_lock_all`], with a read in the same call.
+    pub(crate) async fn try_lock_beside(
         &self,
         mut sets: Vec<(&[Bytes], Wanted)>,
+        beside: &mut Beside<'_>,
     ) -> Option<Vec<Locked>> {
         let mut keys: Vec<Bytes> = sets.iter().flat_map(|(keys, _)| *keys).cloned().collect();
         keys.sort_unstable();
@@ -80,7 +90,11 @@ impl Locks {
             requests.extend(some);
         }
         let mut found: Vec<Locked> = sets.iter().map(|_| Locked::default()).collect();
-        let answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT).await;
+        let (read, observed) = beside.read.take().unzip();
+        requests.splice(..0, read);
+        let answers = self.kv.sender().round_of(observed, requests, ATTEMPT_TIMEOUT).await;
+        let mut answers = answers.into_iter();
+        beside.answer = observed.and_then(|_| answers.next());
         for ((place, keys), answer) in asked.into_iter().zip(answers) {
             let Ok(range_response::Body::Lock(locked)) = answer else { return None };
             let wanted = &sets[place].1;

@@ -138,6 +138,25 @@ impl Txn {
         Box::pin(async move { Ok(self.stored_values(&[key]).await?.pop().flatten()) })
     }
 
+    /// The request for some keys of the range that holds `first`.
+    pub(super) fn read_request(
+        &self,
+        first: &Bytes,
+        keys: Vec<Bytes>,
+        (read_ts, uncertain_upto): (Timestamp, Timestamp),
+    ) -> Outgoing {
+        let read = pb::ReadRequest {
+            txn_id: self.id.to_bytes(),
+            read_ts: read_ts.0,
+            uncertain_upto: uncertain_upto.0,
+            keys,
+            pushed: self.pushed_beyond(read_ts),
+            entry_layout: self.current.behind.lock().layout_of(first),
+            ..pb::ReadRequest::default()
+        };
+        Outgoing { key: first.clone(), body: range_request::Body::Read(read) }
+    }
+
     /// Reads keys that are not in the buffer, all at one timestamp, and records the reads.
     async fn stored_values(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, SqlError> {
         self.snapshot.may_be_read().await?;
@@ -149,11 +168,13 @@ impl Txn {
             let (read_ts, uncertain_upto) = self.timestamps();
             if read_at != read_ts {
                 // What was read at an older timestamp is not shown unchanged: read it again.
+                changed.clear();
                 let mut behind = self.current.behind.lock();
                 for (key, value) in keys.iter().zip(&mut values) {
-                    *value = behind.take(key, read_ts).map(Some);
+                    let row = behind.take(key, read_ts);
+                    changed.extend(row.as_ref().filter(|row| row.changed).map(|_| key.clone()));
+                    *value = row.map(|row| row.present.then_some(row.value));
                 }
-                changed.clear();
                 read_at = read_ts;
             }
             let missing: Vec<usize> =
@@ -166,17 +187,9 @@ impl Txn {
                 continue;
             }
             let groups = self.kv.group_keys(keys, missing).await?;
-            let request = |(first, members): &(Bytes, Vec<usize>)| Outgoing {
-                key: first.clone(),
-                body: range_request::Body::Read(pb::ReadRequest {
-                    txn_id: self.id.to_bytes(),
-                    read_ts: read_ts.0,
-                    uncertain_upto: uncertain_upto.0,
-                    keys: members.iter().map(|i| keys[*i].clone()).collect(),
-                    pushed: self.pushed_beyond(read_ts),
-                    entry_layout: self.current.behind.lock().layout_of(first),
-                    ..pb::ReadRequest::default()
-                }),
+            let request = |(first, members): &(Bytes, Vec<usize>)| {
+                let keys = members.iter().map(|i| keys[*i].clone()).collect();
+                self.read_request(first, keys, (read_ts, uncertain_upto))
             };
             let answers = self.read_round(groups.iter().map(request).collect()).await?;
             for ((_, members), answer) in groups.into_iter().zip(answers) {

@@ -1,4 +1,4 @@
-//! The rows that came with the index entries of a statement, until the statement asks for them.
+//! The rows that came with the index entries or the locks of a statement, until it asks for them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct RowsBehind {
     layouts: Vec<(Bytes, Bytes)>,
     /// The timestamp at which all rows were read.
     read_ts: Timestamp,
-    rows: BTreeMap<Bytes, Bytes>,
+    rows: BTreeMap<Bytes, pb::ReadValue>,
     bytes: usize,
 }
 
@@ -33,19 +33,27 @@ impl RowsBehind {
     }
 
     pub fn keep(&mut self, rows: Vec<pb::KeyValue>, read_ts: Timestamp) {
-        if self.read_ts != read_ts || self.bytes > BYTES_MAX {
-            (self.read_ts, self.rows, self.bytes) = (read_ts, BTreeMap::new(), 0);
-        }
-        for row in rows {
-            self.bytes += row.key.len() + row.value.len();
-            self.rows.insert(row.key, row.value);
+        for pb::KeyValue { key, value } in rows {
+            self.keep_one(
+                key,
+                pb::ReadValue { present: true, value, ..Default::default() },
+                read_ts,
+            );
         }
     }
 
+    pub fn keep_one(&mut self, key: Bytes, row: pb::ReadValue, read_ts: Timestamp) {
+        if self.read_ts != read_ts || self.bytes > BYTES_MAX {
+            (self.read_ts, self.rows, self.bytes) = (read_ts, BTreeMap::new(), 0);
+        }
+        self.bytes += key.len() + row.value.len();
+        self.rows.insert(key, row);
+    }
+
     /// Takes the row of a key, if it was read at this timestamp.
-    pub fn take(&mut self, key: &Bytes, read_ts: Timestamp) -> Option<Bytes> {
-        let value = self.rows.remove(key)?;
-        self.bytes -= key.len() + value.len();
-        (self.read_ts == read_ts).then_some(value)
+    pub fn take(&mut self, key: &Bytes, read_ts: Timestamp) -> Option<pb::ReadValue> {
+        let row = self.rows.remove(key)?;
+        self.bytes -= key.len() + row.value.len();
+        (self.read_ts == read_ts).then_some(row)
     }
 }

@@ -5,14 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join;
 use quorate_catalog::kv::{KvTxn as _, LockStrength, LockWait, RowLock};
-use quorate_proto::pb;
+use quorate_proto::pb::{self, range_response};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_types::error::SqlResult;
 
 use super::Txn;
-use crate::locks::{Locked, Wanted};
+use crate::locks::{Beside, Locked, Wanted};
 
 /// The most keys of a statement that are tried together.
 const KEYS_MAX: usize = 64;
@@ -30,14 +29,32 @@ impl Txn {
             && how.strength != LockStrength::KeyShare
             && self.locks_before_writing()
             && self.is_remote(&keys[0])
+            && self.snapshot.past.is_none()
             && !self.unwritten(&keys)?.is_empty();
         if !is_tried {
             return Ok(self.get(keys.into()).await?.pop().flatten());
         }
         self.snapshot.may_be_read().await?;
-        let locking = self.locks.try_lock(&keys, self.wanted(how, self.read_ts()));
-        let (values, locked) = join(self.get(keys.to_vec()), locking).await;
-        let value = values.map(|mut values| values.pop().flatten());
+        self.check_clock()?;
+        let times @ (read_ts, _) = self.timestamps();
+        let read = self.read_request(&keys[0], keys.to_vec(), times);
+        let mut beside = Beside { read: Some((read, &self.snapshot.observed)), answer: None };
+        let sets = vec![(&keys[..], self.wanted(how, read_ts))];
+        let locked =
+            self.locks.try_lock_beside(sets, &mut beside).await.and_then(|mut it| it.pop());
+        if let Some(answer) = beside.answer {
+            self.counters.ranges.fetch_add(1, Ordering::Relaxed);
+            self.counters.rpc_rounds.fetch_add(1, Ordering::Relaxed);
+            // After a failure, the ordinary read below finds out what is in the way.
+            if let (Ok(range_response::Body::Read(mut read)), Ok(())) = (answer, self.check_clock())
+                && let Some(row) = read.values.pop()
+            {
+                let mut behind = self.current.behind.lock();
+                behind.keep(read.behind, read_ts);
+                behind.keep_one(keys[0].clone(), row, read_ts);
+            }
+        }
+        let value = self.get(keys.to_vec()).await.map(|mut values| values.pop().flatten());
         match (locked, &value) {
             (None, _) => {}
             (Some(Locked { changed, newest, .. }), Ok(Some(_))) => {
