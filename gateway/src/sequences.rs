@@ -183,8 +183,26 @@ pub(crate) async fn sequence_state(
 #[derive(Debug, Default)]
 pub struct SessionSequences(Mutex<Last>);
 
-#[derive(Debug, Default)]
+impl SessionSequences {
+    /// Keeps the values while statements run that may be undone and run again (rule W4).
+    pub fn begin_tentative(&self) {
+        let mut last = self.0.lock();
+        last.before = Some(Box::new(last.clone()));
+    }
+
+    /// Ends those statements. Unless they are kept, the earlier values come back.
+    pub fn end_tentative(&self, keeps: bool) {
+        let mut last = self.0.lock();
+        if let Some(before) = last.before.take().filter(|_| !keeps) {
+            *last = *before;
+        }
+    }
+}
+
+#[derive(Debug, Default, Clone)]
 struct Last {
+    /// The values before the tentative statements that are running.
+    before: Option<Box<Last>>,
     of: Option<ObjectId>,
     values: HashMap<ObjectId, i64>,
 }
@@ -385,6 +403,9 @@ impl SequenceAccess for Access {
         value: i64,
         called: bool,
     ) -> Result<Reply, SqlError> {
+        if self.session.0.lock().before.is_some() {
+            return Err(SqlError::internal("setval cannot be undone"));
+        }
         let def = self.find_for(of, Rights::UPDATE)?.clone();
         def.check(value)?;
         let state = SequenceState { last: value, called };

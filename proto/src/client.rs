@@ -1,7 +1,5 @@
 //! [`RemoteNode`]: calls to a node in another process, over one tonic stream.
 
-#![expect(clippy::disallowed_methods, reason = "runtime module: it owns the deadline of a call")]
-
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;

@@ -528,7 +528,7 @@ async fn a_restore_that_died_is_given_up() {
     // The restore dies before it has written the second table.
     to.node.set_fault(Some(Box::new(move |body| match body {
         Body::Commit(commit) => {
-            let second = keys::table_prefix(FIRST_ID + 1);
+            let second = keys::table_prefix(keys::SHORT_KEYS + FIRST_ID + 1);
             let is_second = commit.writes.iter().any(|write| write.key.starts_with(&second));
             if is_second { FaultKind::LoseRequest } else { FaultKind::Pass }
         }

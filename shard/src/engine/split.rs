@@ -1,13 +1,15 @@
 //! Where to cut a range so that both halves are about equally large.
 
 use bytes::Bytes;
-use quorate_txn::keys::{table_and_index, table_prefix};
+use quorate_txn::keys::{index_prefix, table_and_index};
 use quorate_txn::state::decode_history_key;
 
 use super::{Cf, EngineError, EngineSnapshot, KeySpan};
 
 /// The bytes between two samples, which determines how exact the split point is.
 const SAMPLE_BYTES: u64 = 32 << 10;
+/// No row of a table lies below this index.
+const FIRST_INDEX: u32 = 1;
 
 /// A user key strictly inside the span such that about half of the bytes in `latest` and
 /// `history` lie below it; `None` if all rows have the same key. The start of a table is preferred
@@ -57,7 +59,7 @@ fn between_tables(samples: &[(Bytes, u64)], total: u64) -> Option<Bytes> {
     starts
         .min()
         .filter(|(distance, _)| *distance <= total / 4)
-        .map(|(_, table)| table_prefix(table))
+        .map(|(_, table)| index_prefix(table, FIRST_INDEX))
 }
 
 /// Adds (user key, bytes from it to the next sample).
@@ -133,11 +135,11 @@ mod tests {
         for (first_rows, is_whole) in [(700u32, true), (300, false)] {
             let (engine, mut batch) = (MemEngine::new(), Batch::new());
             for row in 0..2000u32 {
-                let prefix = quorate_txn::keys::index_prefix(u64::from(row >= first_rows), 1);
+                let prefix = index_prefix(u64::from(row >= first_rows), 1);
                 batch.put(Cf::Latest, &[&prefix[..], &row.to_be_bytes()].concat(), &[0; 1000]);
             }
             engine.write(&batch).expect("in memory");
-            assert_eq!(split(&engine, &KeySpan::default()) == Some(table_prefix(1)), is_whole);
+            assert_eq!(split(&engine, &KeySpan::default()) == Some(index_prefix(1, 1)), is_whole);
         }
     }
 

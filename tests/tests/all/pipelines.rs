@@ -13,20 +13,25 @@ use rand::{Rng as _, SeedableRng as _};
 
 const SCHEMA: &str = "CREATE TABLE stock (id int PRIMARY KEY, n int CHECK (n < 500), name text);
     CREATE TABLE lines (id int PRIMARY KEY, item int REFERENCES stock, code int UNIQUE);
+    CREATE SEQUENCE numbers;
     INSERT INTO stock SELECT g, 0, 'item' FROM generate_series(1, 40) g";
 
 /// Each is prepared under its place, and takes two numbers.
-const STATEMENTS: [&str; 7] = [
+const STATEMENTS: [&str; 8] = [
     "INSERT INTO lines VALUES ($1, $2, $1)",
     "UPDATE stock SET n = n + $2 WHERE id = $1 RETURNING n",
     "DELETE FROM lines WHERE id = $1 AND item <> $2",
     "UPDATE lines SET item = $2, code = -$2::int WHERE id = $1",
     "INSERT INTO stock VALUES ($1 + 38, $2) RETURNING *",
     "DELETE FROM stock WHERE id = $1 + 38 AND n <> $2",
-    "SELECT count(*), sum(n), (SELECT sum(item + code) FROM lines) FROM stock WHERE $1::int + $2::int > 0",
+    "SELECT count(*), sum(n), (SELECT sum(item + code) FROM lines)
+        FROM stock WHERE $1::int + $2::int > 0",
+    "INSERT INTO stock VALUES ($1, currval('numbers') + 0 * nextval('numbers'), repeat('x', $2))
+        RETURNING n, name",
 ];
 const INSERT: usize = 0;
 const UPDATE: usize = 1;
+const NUMBERED: usize = 7;
 const SUMS: Step = (6, 1, 1);
 
 /// A statement with its parameters.
@@ -54,6 +59,11 @@ impl Client {
     async fn run(&mut self, text: &str) {
         let reply = self.0.run(text, Mode::Simple).await.expect(text);
         assert!(reply.error.is_none(), "{text}: {reply:?}");
+    }
+
+    async fn until_somebody_waits(&mut self) {
+        let waiting = "SELECT FROM pg_locks WHERE NOT granted";
+        while self.0.run(waiting, Mode::Simple).await.expect(waiting).rows.is_empty() {}
     }
 
     async fn send(&mut self, steps: &[Step]) {
@@ -172,11 +182,37 @@ async fn a_pipeline_waits_for_a_writer_and_holds_its_locks() {
     other.run("SET lock_timeout = 0").await;
     other.run("BEGIN; UPDATE stock SET n = 100 WHERE id = 6").await;
     client.send(&[(UPDATE, 5, 1), (UPDATE, 6, 1), (UPDATE, 7, 1)]).await;
-    let waiting = "SELECT FROM pg_locks WHERE NOT granted";
-    while other.0.run(waiting, Mode::Simple).await.expect(waiting).rows.is_empty() {}
+    other.until_somebody_waits().await;
     other.run("COMMIT").await;
     let answers = client.answers().await;
     assert_eq!(answers.len(), 9, "{answers:?}");
     assert!(answers[4].ends_with("101") && answers[1].ends_with("x011"), "{answers:?}");
     client.run("COMMIT").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stronger_lock_keeps_its_place_in_the_order() {
+    let _permit = permit::busy().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    let mut other = Client::connect(&cluster.url((node + 1) % 3), "BEGIN").await;
+    client.run("BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO lines VALUES (1, 2)").await;
+    other.run("UPDATE stock SET n = 100 WHERE id = 1").await;
+    client.send(&[(UPDATE, 1, 1), (UPDATE, 2, 1)]).await;
+    other.until_somebody_waits().await;
+    other.run("SET lock_timeout = '30s'; UPDATE stock SET n = 200 WHERE id = 2; COMMIT").await;
+    let answers = client.answers().await;
+    assert!(answers[1].ends_with("101") && answers[4].ends_with("201"), "{answers:?}");
+    client.run("COMMIT").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_run_starts_with_the_same_currval() {
+    let _permit = permit::busy().await;
+    let (cluster, node) = cluster().await;
+    let mut client = Client::connect(&cluster.url(node), SCHEMA).await;
+    client.run("BEGIN; SELECT setval('numbers', 77)").await;
+    // The second row is too long to be held back.
+    let answers = client.pipeline(&[(NUMBERED, 101, 0), (NUMBERED, 102, 200_000)]).await;
+    assert!(answers[1].contains("x0277"), "{}", answers[1]);
 }

@@ -17,7 +17,7 @@ use quorate_types::error::SqlResult;
 use super::Txn;
 use crate::locks::Wanted;
 
-/// The most keys whose locks are put off. Further ones are locked at once.
+/// The most keys whose locks are put off.
 const KEYS_MAX: usize = 1024;
 
 /// What the statements of a pipeline have assumed so far.
@@ -128,7 +128,9 @@ impl Txn {
     /// the caller undoes the statements and releases the locks since their start.
     pub async fn confirm_assumed(&self) -> bool {
         let Some(assumed) = self.own.lock().assumed.take() else { return false };
-        let Assumed { since, free, parents, rows, .. } = *assumed;
+        let Assumed { since, read, free, parents, rows, .. } = *assumed;
+        // Nothing shows that such a row is unchanged, so no statement may have seen a later state.
+        let has_unlocked = read.keys().any(|key| !rows.contains_key(key) && !self.locks.holds(key));
         // A parent whose row is locked for an update has been read.
         let parents = parents.into_iter().filter(|key| !rows.contains_key(key));
         let (parents, held): (Vec<_>, Vec<_>) = parents.partition(|key| self.locks.may_try(key));
@@ -159,8 +161,9 @@ impl Txn {
         let takes_latest = self.isolation() == IsolationLevel::ReadCommitted;
         values.iter().all(Option::is_some)
             && others.iter().all(|locked| locked.newest.is_zero())
+            && (present.newest.is_zero() || takes_latest && !has_unlocked)
             && (takes_latest
-                || present.newest.is_zero()
-                    && (free.is_empty() || self.remember(since, |reads| reads.add_keys(free))))
+                || free.is_empty()
+                || self.remember(since, |reads| reads.add_keys(free)))
     }
 }

@@ -10,7 +10,7 @@ use quorate_catalog::kv::{Addition, KvTxn as _, LockStrength, RowLock, ScanReque
 use quorate_proto::{Timestamp, pb};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_txn::keys::{next_key, table_and_index};
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 
 use super::Txn;
 use crate::costs::add_micros;
@@ -63,6 +63,10 @@ impl Txn {
         (purpose, read_at): (pb::LockPurpose, Timestamp),
     ) -> SqlResult<(Locked, Duration)> {
         let (clock, wanted) = (self.kv.clock(), Wanted { purpose, ..self.wanted(how, read_at) });
+        if self.is_assuming() && !self.locks.missing(keys, &wanted).is_empty() {
+            // Rule W4: this lock would come before those of earlier statements.
+            return Err(SqlError::internal("a lock cannot be put off"));
+        }
         let since = clock.monotonic();
         let locked = self.locks.lock(keys, &wanted).await;
         let waited = clock.monotonic().saturating_sub(since);

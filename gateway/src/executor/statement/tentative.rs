@@ -40,6 +40,7 @@ impl Executor {
     pub fn begin_tentative(&mut self, rows: Vec<Bytes>) -> Result<Tentative, SqlError> {
         let savepoint = self.txn.new_savepoint(&self.settings, "")?;
         self.current_txn()?.assume(rows);
+        self.sequences.begin_tentative();
         Ok(Tentative { savepoint, notice_count: self.notices.count() })
     }
 
@@ -56,6 +57,7 @@ impl Executor {
     /// # Errors
     /// No transaction is running.
     pub fn end_tentative(&mut self, begun: &Tentative, keeps: bool) -> Result<(), SqlError> {
+        self.sequences.end_tentative(keeps);
         self.current_txn()?.stop_assuming();
         if !keeps {
             self.notices.truncate(begun.notice_count);
