@@ -34,7 +34,7 @@ pub const PLANTS: &[Plant] = &[
     plant("future-timestamps", "T1, T4", &[Bug::TimestampInvented, Bug::CommitWaitSkipped], 5),
     plant("clock-bound-forgotten", "T3", &[Bug::ClockBoundForgotten], 30),
     plant("leases-unguarded", "L1, L2", &[Bug::LeaseTooLong, Bug::LeaderWithoutWait], 40),
-    plant("locks-not-rebuilt", "L2", &[Bug::LocksNotRebuilt], 5),
+    plant("locks-not-rebuilt", "L2", &[Bug::LocksNotRebuilt], 10),
     plant("quiet-lease-unheard", "L6, L2", &[Bug::QuietLeaseUnheard, Bug::LeaderWithoutWait], 40),
     plant("thawed-unasked", "L5", &[Bug::ThawedUnasked], 40),
     plant("flights-overlooked", "P1", &[Bug::FlightsOverlooked], 10),

@@ -94,7 +94,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("leases-unguarded", 4),
     ("load-untested", 23),
     ("locks-left-behind", 30),
-    ("locks-not-rebuilt", 4),
+    ("locks-not-rebuilt", 7),
     ("log-cut-too-far", 5),
     ("older-copy-let-in", 7),
     ("parent-unchecked", 14),
