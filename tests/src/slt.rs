@@ -8,6 +8,9 @@
 //! One line of a file is one row, its values separated by `|`. SQL NULL is `NULL`; a value that is
 //! empty, has spaces at its ends or would read as something else stands in single quotes; a line
 //! feed shows as `\n`.
+//!
+//! Under the engine name [`SHARDED`], a file runs once, and each new table with a `NOT NULL` column
+//! gets a shard key. Rows of queries without `ORDER BY` may then come in any order.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -35,6 +38,10 @@ const ALTER_RETRIES_MAX: usize = 3;
 
 /// How many failures of one file are described; the rest are counted.
 const FAILURES_SHOWN_MAX: usize = 25;
+
+/// The engine name for Quorate with its tables in shard groups. Such a run also has the label
+/// `quorate`.
+pub const SHARDED: &str = "sharded";
 
 /// The declared type of a result column, one letter in the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +124,29 @@ impl SltDb {
         self.client = Some(client);
         Ok(reply)
     }
+
+    /// Shards a table by its last column that can be a shard key.
+    async fn shard(&mut self, table: &str) -> Result<(), SltError> {
+        let name = table.replace('\'', "''");
+        let keys = format!(
+            "SELECT quote_ident(attname) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid \
+             WHERE attrelid = to_regclass('{name}') AND relkind = 'r' AND attnum > 0 \
+             AND attnotnull AND reloptions IS NULL ORDER BY attnum DESC"
+        );
+        let found = self.answer(&keys).await?.rows.into_iter().flatten().flatten().next();
+        let Some(key) = found.as_deref().map(String::from_utf8_lossy) else { return Ok(()) };
+        let shard = format!("ALTER TABLE {table} SET (shard_key = {key}, shard_buckets = 3)");
+        let error = self.answer(&shard).await?.error;
+        error.map_or(Ok(()), |error| Err(io::Error::other(error.message()).into()))
+    }
+
+    /// Takes a table out of its group if an error asks for that. Returns whether it did.
+    async fn unshard(&mut self, sql: &str, reply: &Reply) -> Result<bool, SltError> {
+        let is_about_key = reply.error.as_ref().is_some_and(|it| it.message().contains(" shard"));
+        let table = sql.strip_prefix("ALTER TABLE ").and_then(|it| it.split_whitespace().next());
+        let Some(table) = table.filter(|_| is_about_key) else { return Ok(false) };
+        Ok(self.answer(&format!("ALTER TABLE {table} RESET (shard_key)")).await?.error.is_none())
+    }
 }
 
 #[async_trait]
@@ -126,6 +156,13 @@ impl AsyncDB for SltDb {
 
     async fn run(&mut self, sql: &str) -> Result<DBOutput<PgColumn>, SltError> {
         let mut reply = self.answer(sql).await?;
+        if self.engine == SHARDED {
+            if let Some(table) = created_table(sql).filter(|_| reply.error.is_none()) {
+                self.shard(&table).await?;
+            } else if self.unshard(sql, &reply).await? {
+                reply = self.answer(sql).await?;
+            }
+        }
         for _ in 0..ALTER_RETRIES_MAX {
             let state = reply.error.as_ref().map(|error| error.sqlstate());
             if !sql.starts_with("ALTER TABLE") || state != Some("40001") {
@@ -201,6 +238,12 @@ fn same_rows(_: Normalizer, actual: &[Vec<String>], expected: &[String]) -> bool
     actual.iter().map(|row| row.join("|")).eq(expected.iter().cloned())
 }
 
+fn same_rows_in_any_order(_: Normalizer, actual: &[Vec<String>], expected: &[String]) -> bool {
+    let mut sides = [actual.iter().map(|row| row.join("|")).collect(), expected.to_vec()];
+    sides.iter_mut().for_each(|rows| rows.sort_unstable());
+    sides[0] == sides[1]
+}
+
 /// The folder of the files.
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("slt")
@@ -273,7 +316,9 @@ pub async fn run_files(paths: &[PathBuf], url: &str, engine_name: &str) -> io::R
         let (mut records, mut failed) = (0, 0);
         let text_only = std::fs::read_to_string(path)?.starts_with(TEXT_ONLY);
         for mode in Mode::ALL {
-            if text_only && mode == Mode::ExtendedBinary {
+            if text_only && mode == Mode::ExtendedBinary
+                || engine_name == SHARDED && mode != Mode::Simple
+            {
                 continue;
             }
             let (ran, failures) = run_file(path, url, engine_name, mode).await?;
@@ -304,7 +349,9 @@ pub async fn run_file(
     let url = Url::parse(url)?;
     drop_tables(&records, &url).await?;
     let mut runner = Runner::new(|| connect(&url, engine_name, mode));
-    runner.with_validator(same_rows);
+    if engine_name == SHARDED {
+        runner.add_label("quorate");
+    }
     runner.with_column_validator(sqllogictest::strict_column_validator);
     let (mut ran, mut breaks) = (0, 0);
     let mut failures = Vec::new();
@@ -313,6 +360,9 @@ pub async fn run_file(
             break;
         }
         ran += usize::from(matches!(record, Record::Statement { .. } | Record::Query { .. }));
+        let is_unordered = matches!(record, Record::Query { sql, .. }
+            if engine_name == SHARDED && !sql.to_lowercase().contains("order by"));
+        runner.with_validator(if is_unordered { same_rows_in_any_order } else { same_rows });
         if let Err(error) = runner.run_async(record.clone()).await {
             let place = format!("{}:{}", name_of(path), error.location().line());
             let told = error.kind().display(false).to_string();

@@ -139,6 +139,8 @@ pub enum Bug {
     MergeOfAnEarlierAttempt,
     /// A frozen range resumes without checking whether it was merged (L5).
     ThawedUnasked,
+    /// G1: a span without the shard key leaves out the last bucket.
+    BucketsOverlooked,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

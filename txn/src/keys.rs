@@ -4,7 +4,8 @@
 //! `meta 0x01 | system 0x02 | table 0x03 / table id (8) / index id (4) / columns`; ids are
 //! big-endian and of fixed width, so keys sort by id and one prefix never contains another's.
 //! Columns are encoded by the planner. A table id with [`SHORT_KEYS`] is written as its length and
-//! its significant bytes, and sorts after all others.
+//! its significant bytes, and sorts after all others. The key of a table in a shard group follows
+//! the prefix of its [`Bucket`]: `group 0x04 / group id (4) / bucket (2) / table 0x03 / …`.
 
 use std::fmt;
 
@@ -17,6 +18,8 @@ pub const META_TAG: u8 = 0x01;
 pub const SYSTEM_TAG: u8 = 0x02;
 /// The first byte of rows and index entries.
 pub const TABLE_TAG: u8 = 0x03;
+/// The first byte of rows and index entries in shard groups.
+pub const GROUP_TAG: u8 = 0x04;
 
 /// Where the meta keyspace begins and the database's own keyspace ends downwards.
 pub const META_START: &[u8] = &[META_TAG];
@@ -135,6 +138,61 @@ pub fn index_prefix(table_id: u64, index_id: u32) -> Bytes {
     key.freeze()
 }
 
+/// The prefix of all buckets of a shard group.
+pub fn group_prefix(group: u32) -> Bytes {
+    [&[GROUP_TAG][..], &group.to_be_bytes()].concat().into()
+}
+
+/// A bucket of a shard group (rule G1).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Bucket {
+    /// The id of the group.
+    pub group: u32,
+    /// The bucket's place in the group, from 0.
+    pub number: u16,
+}
+
+impl Bucket {
+    const PREFIX_BYTES: usize = 7;
+
+    /// The bucket that a key lies in.
+    pub fn of(key: &[u8]) -> Option<Self> {
+        let (group, rest) = key.strip_prefix(&[GROUP_TAG])?.split_first_chunk()?;
+        let number = u16::from_be_bytes(*rest.first_chunk()?);
+        Some(Self { group: u32::from_be_bytes(*group), number })
+    }
+
+    /// The key in this bucket for a key that has none.
+    pub fn key(self, plain: &[u8]) -> Bytes {
+        let (group, number) = (self.group.to_be_bytes(), self.number.to_be_bytes());
+        [&[GROUP_TAG][..], &group, &number, plain].concat().into()
+    }
+
+    /// The least key of the bucket.
+    pub fn start(self) -> Bytes {
+        self.key(&[])
+    }
+
+    /// The least key of the next bucket.
+    pub fn end(self) -> Bytes {
+        Self { number: self.number.saturating_add(1), ..self }.start()
+    }
+}
+
+/// A key without the prefix of its bucket, if it has one.
+#[inline]
+pub fn plain(key: &[u8]) -> &[u8] {
+    match key.first() {
+        Some(&GROUP_TAG) => key.get(Bucket::PREFIX_BYTES..).unwrap_or_default(),
+        _ => key,
+    }
+}
+
+/// What precedes the columns of a key. All keys between two with the same prefix have it too.
+pub fn before_columns(key: &[u8]) -> Option<&[u8]> {
+    split_table_key(key).map(|(.., columns)| &key[..key.len() - columns.len()])
+}
+
 /// The table and index a key belongs to; `None` for keys that are no rows or entries.
 pub fn table_and_index(key: &[u8]) -> Option<(u64, u32)> {
     split_table_key(key).map(|(table, index, _)| (table, index))
@@ -142,7 +200,7 @@ pub fn table_and_index(key: &[u8]) -> Option<(u64, u32)> {
 
 /// The table, the index and the columns of a key.
 pub fn split_table_key(key: &[u8]) -> Option<(u64, u32, &[u8])> {
-    let (table, rest) = match key.strip_prefix(&[TABLE_TAG])? {
+    let (table, rest) = match plain(key).strip_prefix(&[TABLE_TAG])? {
         [length @ 1..=7, rest @ ..] => {
             let (digits, rest) = rest.split_at_checked(usize::from(*length))?;
             (SHORT_KEYS | digits.iter().fold(0, |id, byte| id << 8 | u64::from(*byte)), rest)
@@ -268,6 +326,9 @@ pub struct Pretty<'a>(pub &'a [u8]);
 
 impl fmt::Display for Pretty<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(Bucket { group, number }) = Bucket::of(self.0) {
+            return write!(f, "/group/{group}/{number}{}", Pretty(plain(self.0)));
+        }
         let rest = match (split_table_key(self.0), self.0.first()) {
             (Some((table, index, columns)), _) => {
                 let slash = if columns.is_empty() { "" } else { "/" };
@@ -387,6 +448,8 @@ mod tests {
         assert_eq!(table_prefix(258).as_ref(), b"\x03\0\0\0\0\0\0\x01\x02");
         assert_eq!(index_prefix(1, 2).as_ref(), b"\x03\0\0\0\0\0\0\0\x01\0\0\0\x02");
         assert_eq!(index_prefix(SHORT_KEYS + 258, 2).as_ref(), b"\x03\x02\x01\x02\0\0\0\x02");
+        let bucket = Bucket { group: 9, number: 258 };
+        assert_eq!(bucket.key(b"\x03k").as_ref(), b"\x04\0\0\0\x09\x01\x02\x03k");
         assert_eq!(escaped(b"a\0b"), b"a\0\xffb\0\x01");
     }
 

@@ -13,18 +13,20 @@ use quorate_kvclient::runtime;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn, tokens};
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, IndexState, TableDef};
+use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use quorate_txn::clock::NodeClock;
-use quorate_txn::keys::prefix_end;
+use quorate_txn::keys::Bucket;
 
 use super::chain::Base;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
 use super::history::{add_history, unchanged_since};
-use super::manifest::{CHANGES_FORMAT, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup};
+use super::manifest::{
+    CHANGES_FORMAT, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup, prefix_of,
+};
 use super::schedules::Schedules;
 use super::store::{self, Store};
 use super::{PARALLEL, Summary, Wanted};
@@ -264,16 +266,13 @@ impl Backups {
     ) -> Result<(Vec<Vec<String>>, Vec<Part>), SqlError> {
         let (mut splits, mut parts) = (Vec::new(), Vec::new());
         for (owner, table) in definitions.iter().enumerate() {
-            let prefix = table.prefix();
-            let starts = self.range_starts(&prefix).await?;
-            let rows = table.index_prefix(IndexId::PRIMARY);
-            let rows = Span::new(rows.clone(), prefix_end(&rows));
-            let inside = starts.iter().filter(|start| **start > rows.start && **start < rows.end);
-            let mut bounds = vec![rows.start.clone()];
-            bounds.extend(inside.cloned());
-            bounds.push(rows.end);
-            for pair in bounds.windows(2) {
-                let span = Span::new(pair[0].clone(), pair[1].clone());
+            let prefix = prefix_of(table);
+            let mut starts = self.range_starts(&prefix).await?;
+            // The ranges of a group also begin within its other tables.
+            starts.retain(|start| {
+                table.has_key(start) || Bucket::of(start).is_some_and(|it| it.start() == *start)
+            });
+            for span in table.row_spans().into_iter().flat_map(|rows| cut_at(rows, &starts)) {
                 let cut = match base {
                     Some(base) => base.cut(table.storage_id, &prefix, span),
                     None => vec![(span, Timestamp::ZERO)],
@@ -308,6 +307,14 @@ impl Backups {
             key = range.end.clone();
         }
     }
+}
+
+/// Cuts a span at those of some ascending keys that lie inside it.
+fn cut_at(span: Span, keys: &[Bytes]) -> Vec<Span> {
+    let later = keys[keys.partition_point(|key| *key <= span.start)..].iter();
+    let inside = later.take_while(|key| **key < span.end);
+    let bounds = Vec::from_iter([&span.start].into_iter().chain(inside).chain([&span.end]));
+    bounds.windows(2).map(|pair| Span::new(pair[0].clone(), pair[1].clone())).collect()
 }
 
 /// The definitions of the named tables, or of all, in a form that can be restored.
@@ -497,7 +504,7 @@ fn without_files(definition: &TableDef) -> TableBackup {
 
 /// The keys at which a table was split manually.
 fn kept_apart(definition: &TableDef, splits: &[String], merges: &[Bytes]) -> Vec<String> {
-    let prefix = definition.prefix();
+    let prefix = prefix_of(definition);
     let merges = merges.iter().filter_map(|start| start.strip_prefix(&prefix[..]));
     let merges: Vec<String> = merges.map(hex::encode).collect();
     splits.iter().filter(|split| !merges.contains(split)).cloned().collect()

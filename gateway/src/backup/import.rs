@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn, tokens};
 use quorate_planner::catalog::formats::RESOLVED_FORMAT;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, sharding};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::plan::Planner;
@@ -18,7 +18,7 @@ use quorate_proto::Timestamp;
 use super::chain::Chain;
 use super::files::{self, FileInfo, damaged, states};
 use super::listing::{check_origin, find};
-use super::manifest::{Manifest, TableBackup};
+use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
 use super::publish::check_names;
 use super::schedules::Schedules;
@@ -130,6 +130,7 @@ impl Restores {
         let before = Vec::from_iter(tables.iter().map(|table| table.definition.id));
         let next = ObjectId(first).unmarked().0 + count.max(1);
         let others = others.settle(&catalog, next, &before, &mut definitions)?;
+        sharding::rejoin(&catalog, &mut definitions)?;
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
@@ -261,10 +262,10 @@ impl Import {
         definition: &TableDef,
         places: impl Iterator<Item = &'a String>,
     ) -> Result<Vec<Bytes>, SqlError> {
-        let prefix = definition.prefix();
+        let prefix = prefix_of(definition);
         let key = |place: &String| {
             let rest = hex::decode(place).map_err(|_| damaged(&self.folder))?;
-            Ok(with_prefix(&prefix, &rest))
+            Ok(restored_key(definition, &prefix, &rest))
         };
         places.map(key).collect()
     }
@@ -305,7 +306,7 @@ impl Import {
         table: &Arc<TableDef>,
         rows: &[(Bytes, Bytes)],
     ) -> Result<(), SqlError> {
-        let prefix = table.prefix();
+        let prefix = prefix_of(table);
         let (catalog, _) = self.catalog.beside(&table.name);
         let backfill = self.restores.planner.backfill(table, &catalog)?;
         let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
@@ -315,8 +316,10 @@ impl Import {
         while !left.is_empty() {
             let (now, later) = left.split_at(batch(left));
             left = later;
-            let rows: Vec<(Bytes, Bytes)> =
-                now.iter().map(|(key, value)| (with_prefix(&prefix, key), value.clone())).collect();
+            let rows: Vec<(Bytes, Bytes)> = now
+                .iter()
+                .map(|(key, value)| (restored_key(table, &prefix, key), value.clone()))
+                .collect();
             // The upgrade builds a stale index after the restore.
             for index in table.indexes[1..].iter().filter(|index| !index.stale) {
                 writes.extend(backfill.entries(None, index, &rows, &txn).await?);
@@ -399,6 +402,12 @@ fn batch(rows: &[(Bytes, Bytes)]) -> usize {
         bytes <= TXN_BYTES
     });
     fits.count().max(1)
+}
+
+/// The key for one in a backup. In a group, that still has the id of the table's old storage.
+fn restored_key(table: &TableDef, prefix: &Bytes, rest: &[u8]) -> Bytes {
+    let key = with_prefix(prefix, rest);
+    if table.sharding.is_some() { table.adopted_key(&key) } else { key }
 }
 
 fn with_prefix(prefix: &Bytes, rest: &[u8]) -> Bytes {

@@ -99,6 +99,11 @@ pub struct TableBackup {
     pub statistics: Option<TableStatistics>,
 }
 
+/// What a backup leaves out of a table's keys: the prefix of its group, or else its own.
+pub fn prefix_of(table: &TableDef) -> Bytes {
+    table.group().map_or_else(|| table.prefix(), |group| group.span().start)
+}
+
 /// A warning for the client.
 pub fn warning(message: String) -> SqlError {
     SqlError::new(SqlState::WARNING, message)

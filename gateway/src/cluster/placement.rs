@@ -212,6 +212,39 @@ impl Cluster {
         }
     }
 
+    /// Has a node lead the ranges of a span. Where it has no replica, it takes the leader's place.
+    ///
+    /// # Errors
+    /// As [`Self::change_range`].
+    pub(crate) async fn lead_at(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+        node: u64,
+    ) -> Result<(), SqlError> {
+        use range_request::Body::{ChangeReplicas, TransferLeader};
+        for PlacedRange { descriptor, leader, .. } in self.placed_ranges(start, end).await? {
+            // The list of ranges may not know of a split yet.
+            let descriptor = match descriptor.start < *start {
+                true => match self.kv.sender().route(start).await {
+                    Ok(route) => pb::RangeDescriptor::clone(&route.range),
+                    Err(failure) => return Err(SqlError::internal(failure.to_string())),
+                },
+                false => descriptor,
+            };
+            let mut nodes = Vec::from_iter(descriptor.replicas.iter().map(|it| it.node_id));
+            if !nodes.contains(&node) {
+                let place = nodes.iter().position(|it| *it == leader).unwrap_or(0);
+                nodes[place] = node;
+                let request = pb::ChangeReplicasRequest { node_ids: nodes, conf: 0 };
+                self.change_range(descriptor.range_id, &[node], ChangeReplicas(request)).await?;
+            }
+            let request = pb::TransferLeaderRequest { node_id: node };
+            self.change_range(descriptor.range_id, &[node], TransferLeader(request)).await?;
+        }
+        Ok(())
+    }
+
     /// Asks the leader of a range to change its replicas or transfer leadership. Returns a warning
     /// if the range survives fewer failures afterwards.
     ///

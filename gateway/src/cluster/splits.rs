@@ -73,6 +73,12 @@ impl Cluster {
         Ok(starts.filter(|key| key >= start && (end.is_empty() || key < end)).collect())
     }
 
+    /// Whether a range may begin within a span, by the routes known here.
+    pub(crate) async fn is_split(&self, span: &quorate_planner::kv::Span) -> bool {
+        let Ok(route) = self.kv.sender().route(&span.start).await else { return true };
+        route.range.start == span.start || !route.range.end.is_empty() && route.range.end < span.end
+    }
+
     async fn begins_at(&self, key: &Bytes) -> bool {
         let route = self.kv.sender().route(key).await;
         route.is_ok_and(|route| route.range.start == *key)

@@ -7,12 +7,10 @@ use std::sync::Arc;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::roles::On;
-use quorate_planner::catalog::{
-    CatalogSnapshot, IndexDef, IndexId, IndexState, ObjectId, TableDef, Work,
-};
+use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, ObjectId, TableDef, Work};
 use quorate_planner::ddl::backfill::{Backfill, Copying, Page, violation};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, ScanRequest, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
 use quorate_planner::types::FormatSettings;
@@ -27,11 +25,8 @@ use crate::sequences::{self, Sequences};
 /// The number of rows that are read at a time.
 const ROWS: u64 = 2_000;
 
-/// The rows of a table.
-pub(super) fn rows_of(table: &TableDef) -> Span {
-    let prefix = table.index_prefix(IndexId::PRIMARY);
-    let end = quorate_txn::keys::prefix_end(&prefix);
-    Span::new(prefix, end)
+pub(super) fn rows_of(table: &TableDef) -> Unread {
+    Unread::new(table.row_spans())
 }
 
 /// The indexes that this work fills.
@@ -178,24 +173,24 @@ impl Backfiller {
     /// a page. All pages share one commit, unless the cluster has nodes of older releases.
     async fn write_pages(
         &self,
-        (rows, reader): (Span, impl Fn() -> Arc<Txn>),
+        (rows, reader): (Unread, impl Fn() -> Arc<Txn>),
         source: &Source<'_>,
     ) -> Result<(), SqlError> {
         jobs::phase("reading rows");
         // A fixed snapshot holds back the safe point, which the commit must not be below (S1).
-        let (mut left, mut writer) = (Some(rows), Txn::begin_fixed(self.kv.clone()));
+        let (mut left, mut writer) = (rows, Txn::begin_fixed(self.kv.clone()));
         let mut is_one_commit = None;
-        while let Some(span) = left {
+        while let Some(span) = left.pop() {
             let txn = reader();
             let page =
                 txn.scan(ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) }).await?;
-            left = page.resume;
+            left.resume(page.resume);
             jobs::step(page.rows.len()).await?;
             for mut entry in source.entries(&page.rows, txn).await? {
                 entry.must_be_absent &= !Bug::LoadUntested.is_injected();
                 writer.write(entry).map_err(cannot_be_unique)?;
             }
-            if left.is_some() && is_one_commit.is_none() {
+            if !left.is_empty() && is_one_commit.is_none() {
                 is_one_commit = Some(self.cluster.learn_parts_format(0).await?);
             }
             if is_one_commit == Some(false) {
@@ -211,7 +206,7 @@ impl Backfiller {
         &self,
         session: &Arc<SessionValues>,
         copying: &Copying,
-        rows: Span,
+        rows: Unread,
     ) -> Result<(), SqlError> {
         let reader = || Arc::new(Txn::begin(self.kv.clone(), true));
         self.write_pages((rows, reader), &Source::Table(copying, session)).await
@@ -241,10 +236,10 @@ impl Backfiller {
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(catalog, table, work)?;
             let session = self.values(&done, author);
-            let mut left = Some(rows_of(before));
-            while let Some(span) = left {
+            let mut left = rows_of(before);
+            while let Some(span) = left.pop() {
                 let page = txn.scan(ScanRequest::all(span)).await?;
-                left = page.resume;
+                left.resume(page.resume);
                 for entry in copying.entries(&page.rows, &reads, &session).await? {
                     txn.write(entry).map_err(cannot_be_unique)?;
                 }
@@ -254,10 +249,10 @@ impl Backfiller {
         self.planner.look_at_rows(table, catalog, reads.clone(), author.style).await?;
         let backfill = self.planner.backfill(table, catalog)?;
         for index in building(table, work) {
-            let mut left = Some(rows_of(table));
-            while let Some(span) = left {
+            let mut left = rows_of(table);
+            while let Some(span) = left.pop() {
                 let page = txn.scan(ScanRequest::all(span)).await?;
-                left = page.resume;
+                left.resume(page.resume);
                 for entry in backfill.entries(Some(catalog), index, &page.rows, &reads).await? {
                     let key = entry.key.clone();
                     txn.write(entry).map_err(|error| match error.sqlstate {

@@ -169,10 +169,10 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let spans = catalog.linked_tables(Link::Placed).filter_map(|table| {
-            let prefix = table.prefix();
-            let end = quorate_txn::keys::prefix_end(&prefix);
-            Some((Span::new(prefix, end), Duration::from_secs(table.gc_window_s?)))
+        let windows =
+            catalog.linked_tables(Link::Placed).filter_map(|it| Some((it, it.gc_window_s?)));
+        let spans = windows.flat_map(|(table, seconds)| {
+            table.spans().into_iter().map(move |span| (span, Duration::from_secs(seconds)))
         });
         let mut spans: Vec<_> = spans.collect();
         if let Some(longest) = spans.iter().map(|(_, window)| *window).max() {
@@ -192,15 +192,18 @@ impl CatalogStore {
         let spans = catalog.linked_tables(Link::Placed);
         let spans = spans.filter(|t| t.replicas.is_some() || t.constraints.is_some());
         let mut spans: Vec<_> = spans
-            .map(|table| {
-                let prefix = table.prefix();
-                let end = quorate_txn::keys::prefix_end(&prefix);
+            .flat_map(|table| {
                 let within = table.constraints.as_ref().and_then(|places| places.parse().ok());
-                let within = within.unwrap_or_default();
-                (Span::new(prefix, end), Placement { replicas: table.replicas, within })
+                let placement =
+                    Placement { replicas: table.replicas, within: within.unwrap_or_default() };
+                // The tables of a group share their ranges, and thus one placement.
+                let spans =
+                    [Some(Span::of_prefix(table.prefix())), table.group().map(|it| it.span())];
+                spans.into_iter().flatten().map(move |span| (span, placement.clone()))
             })
             .collect();
         spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        spans.dedup_by(|a, b| a.0 == b.0);
         Some(spans)
     }
 

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::databases::{DatabaseName, MAIN, kept_in, missing};
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec, sharding};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::parts;
-use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
-use quorate_txn::keys::prefix_end;
+use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
 
 use super::changer::SchemaChanger;
 use super::definitions::read_definitions;
@@ -51,20 +50,20 @@ impl SchemaChanger {
         let old_ids: Vec<ObjectId> = before.iter().map(|table| table.id).collect();
         let empty = CatalogSnapshot::default().with_access(whole.access().clone());
         let others = others.settle(&empty, first + count, &old_ids, &mut tables)?;
+        sharding::rejoin(&Arc::new(empty), &mut tables)?;
         let mut definitions = others.writes()?;
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }
         let writes = kept_in(&Some(Arc::from(to)), definitions)?;
         for (old, new) in before.iter().zip(&tables) {
-            let (from, to) = (old.prefix(), new.prefix());
-            let mut left = Some(Span::new(from.clone(), prefix_end(&from)));
-            while let Some(span) = left {
+            let mut left = Unread::new(old.spans());
+            while let Some(span) = left.pop() {
                 let page = txn.scan(ScanRequest::all(span)).await?;
-                left = page.resume;
+                left.resume(page.resume);
                 jobs::step(page.rows.len()).await?;
                 for (key, value) in page.rows {
-                    txn.write(WriteOp::put([&to[..], &key[from.len()..]].concat(), value))?;
+                    txn.write(WriteOp::put(new.adopted_key(&key), value))?;
                 }
             }
         }

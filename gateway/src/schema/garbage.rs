@@ -7,7 +7,7 @@
 //! A gateway may die before it records a span, and earlier releases recorded none. So each gateway
 //! also searches the keys between the catalog's tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use bytes::Bytes;
 use quorate_kvclient::internal::{delete_all, write_all};
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::{Txn, runtime};
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, TableDef, version_key};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, TableDef, version_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_proto::{PARTS_FORMAT, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::{self, SystemClass, TABLE_TAG, prefix_end};
+use quorate_txn::keys::{self, Bucket, GROUP_TAG, SystemClass, TABLE_TAG, prefix_end};
 
 use super::block_commit::take_turn;
 use super::changer::SchemaChanger;
@@ -38,11 +38,6 @@ pub(crate) trait Restores: Sync {
     async fn storage(&self) -> Result<Vec<Span>, SqlError>;
 }
 
-fn whole(prefix: Bytes) -> Span {
-    let end = prefix_end(&prefix);
-    Span::new(prefix, end)
-}
-
 fn record_key(span: &Span) -> Bytes {
     keys::system_key(SystemClass::Garbage, &span.start)
 }
@@ -55,8 +50,16 @@ fn decode_record((key, value): (Bytes, Bytes)) -> Result<(Span, Timestamp), SqlE
     Ok((Span::new(start, value.slice(since.len()..)), Timestamp(u64::from_be_bytes(*since))))
 }
 
-/// The keys that the catalog and running restores use, or may use later: the end of each span by
-/// its start.
+/// A span without the prefix of its bucket.
+fn plain_span(span: &Span) -> Span {
+    Span::new(
+        span.start.slice_ref(keys::plain(&span.start)),
+        span.end.slice_ref(keys::plain(&span.end)),
+    )
+}
+
+/// The plain keys that the catalog and running restores use, or may use later: the end of each span
+/// by its start. They stand for the keys in every bucket too.
 #[derive(Debug, Default)]
 struct Used(BTreeMap<Bytes, Bytes>);
 
@@ -69,20 +72,21 @@ impl Used {
                 .for_each(|it| used.add_table(it));
         }
         for sequence in catalog.sequences() {
-            used.add(whole(keys::table_prefix(sequence.id.0)));
+            used.add(Span::of_prefix(keys::table_prefix(sequence.id.0)));
         }
         used
     }
 
     fn add_table(&mut self, table: &TableDef) {
         for index in &table.indexes {
-            self.add(whole(table.index_prefix(index.id)));
+            self.add(Span::of_prefix(table.index_prefix(index.id)));
         }
         let future = table.index_prefix(IndexId(table.next_index_id));
         self.add(Span::new(future, prefix_end(&table.prefix())));
     }
 
-    fn add(&mut self, mut span: Span) {
+    fn add(&mut self, span: Span) {
+        let mut span = plain_span(&span);
         while let Some((start, end)) = self.last_met_by(&span) {
             self.0.remove(&start);
             span = Span::new(span.start.min(start), span.end.max(end));
@@ -98,23 +102,34 @@ impl Used {
     }
 
     fn meets(&self, span: &Span) -> bool {
-        self.last_met_by(span).is_some()
+        self.last_met_by(&plain_span(span)).is_some()
     }
 
-    /// The other keys of tables.
+    /// The other keys of tables, and all keys of groups.
     fn gaps(&self) -> Vec<Span> {
-        let all = whole(Bytes::from_static(&[TABLE_TAG]));
+        let all = Span::of_prefix(Bytes::from_static(&[TABLE_TAG]));
         let starts = std::iter::once(&all.start).chain(self.0.values());
         let gaps = starts.zip(self.0.keys().chain([&all.end]));
         let gaps = gaps.map(|(start, end)| Span::new(start.clone(), end.clone()));
-        gaps.filter(|gap| !gap.is_empty()).collect()
+        gaps.filter(|gap| !gap.is_empty())
+            .chain([Span::of_prefix(Bytes::from_static(&[GROUP_TAG]))])
+            .collect()
     }
 
-    /// The table or else the index around a row that is in a gap.
-    fn unused_around(&self, key: &[u8]) -> Option<Span> {
+    /// The span around a row in which all keys are used or none is, and whether they are. An unused
+    /// one is the row's table or else its index.
+    fn around(&self, key: &[u8]) -> Option<(Span, bool)> {
         let (storage, index) = keys::table_and_index(key)?;
-        let table = whole(keys::table_prefix(storage));
-        Some(if self.meets(&table) { whole(keys::index_prefix(storage, index)) } else { table })
+        let (table, index) = (
+            Span::of_prefix(keys::table_prefix(storage)),
+            Span::of_prefix(keys::index_prefix(storage, index)),
+        );
+        let (span, is_used) = match self.last_met_by(&index) {
+            Some((start, end)) => (Span::new(start, end), true),
+            None => (if self.meets(&table) { index } else { table }, false),
+        };
+        let within = |bucket: Bucket| Span::new(bucket.key(&span.start), bucket.key(&span.end));
+        Some((Bucket::of(key).map_or_else(|| span.clone(), within), is_used))
     }
 }
 
@@ -127,12 +142,27 @@ impl SchemaChanger {
         }
         let changer = self.clone();
         runtime::spawn(async move {
-            for span in garbage {
-                if let Err(error) = changer.discard(span).await {
-                    return tracing::debug!(%error, "dropped storage is freed later");
-                }
+            if let Err(error) = changer.discard_all(garbage).await {
+                tracing::debug!(%error, "dropped storage is freed later");
             }
         });
+    }
+
+    /// Frees spans, and lets the ranges of groups merge that have lost their last table.
+    async fn discard_all(&self, spans: Vec<Span>) -> Result<(), SqlError> {
+        let buckets = spans.iter().filter_map(|span| Bucket::of(&span.start));
+        let mut groups: BTreeSet<u32> = buckets.map(|bucket| bucket.group).collect();
+        for span in spans {
+            self.discard(span).await?;
+        }
+        let catalog = self.catalog.current();
+        for group in catalog.linked_tables(Link::Sharded).filter_map(|table| table.group()) {
+            groups.remove(&group.id);
+        }
+        for span in groups.into_iter().map(|group| Span::of_prefix(keys::group_prefix(group))) {
+            self.cluster.unsplit_all(&span.start, &span.end).await?;
+        }
+        Ok(())
     }
 
     async fn discard(&self, span: Span) -> Result<(), SqlError> {
@@ -146,6 +176,9 @@ impl SchemaChanger {
             write_all(&self.kv, vec![WriteOp::put(record_key(&span), value)]).await
         } else {
             delete_all(&self.kv, span.clone()).await?;
+            if Bucket::of(&span.start).is_some() && !self.cluster.is_split(&span).await {
+                return Ok(());
+            }
             self.cluster.unsplit_all(&span.start, &span.end).await
         }
     }
@@ -185,7 +218,7 @@ impl SchemaChanger {
     /// The recorded spans, each with the time since which it is unused.
     async fn recorded(&self) -> Result<Vec<(Span, Timestamp)>, SqlError> {
         let (txn, mut records) = (Txn::begin(self.kv.clone(), true), Vec::new());
-        let mut left = Some(whole(keys::system_prefix(SystemClass::Garbage)));
+        let mut left = Some(Span::of_prefix(keys::system_prefix(SystemClass::Garbage)));
         while let Some(span) = left {
             let page = txn.scan(ScanRequest::all(span)).await?;
             records.extend(page.rows);
@@ -277,14 +310,17 @@ impl SchemaChanger {
                 let page = page?;
                 // A block may use a sequence that is not in the catalog yet.
                 let row = page.rows.first().filter(|(key, _)| !is_sequence_value(key));
-                let Some(leak) = row.and_then(|(key, _)| known.unused_around(key)) else {
+                let Some((span, is_used)) = row.and_then(|(key, _)| known.around(key)) else {
                     gaps.extend(page.resume);
                     continue;
                 };
-                gaps.extend(
-                    Some(Span::new(leak.end.clone(), gap.end.clone())).filter(|it| !it.is_empty()),
-                );
-                found.push(leak);
+                // The next bucket is searched side by side with the rest of this one.
+                let cut =
+                    Bucket::of(&span.end).map_or(gap.end.clone(), Bucket::end).min(gap.end.clone());
+                let rest =
+                    [Span::new(span.end.clone(), cut.clone()), Span::new(cut, gap.end.clone())];
+                gaps.extend(rest.into_iter().filter(|it| !it.is_empty()));
+                found.extend((!is_used).then_some(span));
             }
         }
         if found.is_empty() {

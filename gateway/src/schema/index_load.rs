@@ -44,12 +44,12 @@ impl SchemaChanger {
 
     async fn is_large(&self, table: &TableDef) -> SqlResult<bool> {
         let txn = Txn::begin_fixed(self.kv.clone());
-        let (mut left, mut wanted) =
-            (Some(rows_of(table)), self.kv.large.limits().whole_keys as u64);
-        while let Some(span) = left.filter(|_| wanted > 0) {
+        let (mut left, mut wanted) = (rows_of(table), self.kv.large.limits().whole_keys as u64);
+        while let Some(span) = left.pop().filter(|_| wanted > 0) {
             let page =
                 txn.scan(ScanRequest { rows_max: Some(wanted), ..ScanRequest::all(span) }).await?;
-            (left, wanted) = (page.resume, wanted.saturating_sub(page.rows.len() as u64));
+            wanted = wanted.saturating_sub(page.rows.len() as u64);
+            left.resume(page.resume);
         }
         Ok(wanted == 0)
     }

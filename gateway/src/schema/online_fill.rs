@@ -11,12 +11,11 @@ use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, TableDef};
 use quorate_planner::ddl::backfill::{Backfill, Page, violation};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
-use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::prefix_end;
 
 use super::backfill::rows_of;
 use crate::config::CONFLICT_ATTEMPTS_MAX;
@@ -93,15 +92,15 @@ impl OnlineFill {
     /// zero. Returns their number.
     pub async fn repair(&self, after: Timestamp, repair: Repair<'_>) -> SqlResult<usize> {
         jobs::phase(if after.is_zero() { "reading rows" } else { "catching up" });
-        let (mut left, mut count) = (Some(rows_of(&self.table)), 0);
+        let (mut left, mut count) = (rows_of(&self.table), 0);
         let past = Past { changes_after: after, history_after: Timestamp::ZERO };
-        while let Some(span) = left {
+        while let Some(span) = left.pop() {
             let page = Txn::begin(self.kv.clone(), true).changes(span, past).await?;
             if page.whole && !after.is_zero() {
                 let message = "the changes during the build of the index are no longer known";
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
             }
-            left = page.resume;
+            left.resume(page.resume);
             let keys: Vec<Bytes> =
                 page.rows.into_iter().map(|row| row.0).chain(page.deleted).collect();
             count += keys.len();
@@ -186,14 +185,12 @@ impl OnlineFill {
         }
         jobs::phase("validating");
         let txn = Arc::new(Txn::begin_fixed(self.kv.clone()));
-        let prefix = self.table.index_prefix(self.index.id);
-        let spans = [rows_of(&self.table), Span::new(prefix.clone(), prefix_end(&prefix))];
+        let spans = [rows_of(&self.table), Unread::new(self.table.index_spans(self.index.id))];
         let mut counts = [0, 0];
-        for (side, span) in spans.into_iter().enumerate() {
-            let mut left = Some(span);
-            while let Some(span) = left {
+        for (side, mut left) in spans.into_iter().enumerate() {
+            while let Some(span) = left.pop() {
                 let page = txn.scan(ScanRequest::all(span)).await?;
-                left = page.resume;
+                left.resume(page.resume);
                 counts[side] += match side {
                     0 => self.entries(&page.rows, &txn).await?.len(),
                     _ => page.rows.len(),

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use quorate_bind::tree::{Col, Table};
-use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
-use quorate_catalog::{IndexId, TableDef};
-use quorate_rows::spans::whole_prefix;
+use quorate_catalog::TableDef;
+use quorate_catalog::kv::{KvTxn, ScanRequest, Unread};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{Datum, owned};
 
@@ -15,7 +14,7 @@ use crate::values;
 /// Draws rows of a table, page by page.
 pub struct Sampler {
     reader: Reader,
-    left: Option<Span>,
+    left: Unread,
     /// The rows that have been counted.
     pub rows_read: u64,
     /// The pages that have been read.
@@ -30,7 +29,7 @@ impl Sampler {
             Table { alias: None, def: Arc::clone(table), columns, key: None, parts: Vec::new() };
         Ok(Self {
             reader: Reader::new(&all, &[], &all.columns)?.0,
-            left: Some(whole_prefix(&table.index_prefix(IndexId::PRIMARY))),
+            left: Unread::new(table.row_spans()),
             rows_read: 0,
             pages: 0,
         })
@@ -38,7 +37,7 @@ impl Sampler {
 
     /// Whether a page follows.
     pub fn has_more(&self) -> bool {
-        self.left.is_some()
+        !self.left.is_empty()
     }
 
     /// One row in 2^`halvings` of the next page, in any transaction.
@@ -47,14 +46,14 @@ impl Sampler {
         txn: &dyn KvTxn,
         halvings: u32,
     ) -> SqlResult<Vec<Vec<Datum<'static>>>> {
-        let Some(span) = self.left.take() else { return Ok(Vec::new()) };
+        let Some(span) = self.left.pop() else { return Ok(Vec::new()) };
         self.reader.sampling(halvings)?;
         let request =
             ScanRequest { program: Some(self.reader.program()), ..ScanRequest::all(span) };
         let page = txn.scan(request).await?;
         let batch = self.reader.page(&page)?;
         (self.rows_read, self.pages) = (self.rows_read + page.rows_read, self.pages + 1);
-        self.left = page.resume.filter(|rest| !rest.is_empty());
+        self.left.resume(page.resume);
         let row =
             |row| batch.columns().iter().map(|own| values::cell(own, row).map(owned)).collect();
         (0..batch.num_rows()).map(row).collect()

@@ -20,6 +20,7 @@ use crate::expressions::{columns_of, parse, with_column_renamed};
 use crate::foreign_keys::{self, NewForeignKey};
 use crate::indexes::{add_constraint, check_type};
 use crate::operations::{Alteration, NewCheck, NewColumn, NewKey, NewSequence, NewType};
+use crate::sharding::{self, stored_key};
 use crate::snapshot::CatalogSnapshot;
 use crate::texts::Role;
 use crate::{partition_keys, partitions, schemas, sequences};
@@ -36,6 +37,7 @@ pub(super) fn alter(
         return Err(under_way(&before.name));
     }
     let mut table = TableDef::clone(before);
+    stored_key::take_out(&mut table);
     let mut alterations = alterations.iter();
     while let Some(alteration) = alterations.next() {
         if let Alteration::AddColumn { column, constraints, .. } = alteration
@@ -60,9 +62,11 @@ pub(super) fn alter(
                     table.fills.push((def.id, default.unwrap_or_default()));
                 }
             }
+            Alteration::SetSharding(options) => options.apply(catalog, &mut table, ids)?,
             alteration => alteration.apply(catalog, &mut table, change)?,
         }
     }
+    stored_key::put_in(catalog, &mut table, Some(before));
     if table == *before {
         return Ok(());
     }
@@ -100,17 +104,26 @@ pub fn under_way(table: &str) -> SqlError {
 /// The keys of indexes that a newer definition does not have.
 pub(super) fn gone_indexes(before: &TableDef, now: &TableDef) -> Vec<crate::kv::Span> {
     if before.storage_id != now.storage_id {
-        let prefix = before.prefix();
-        let end = quorate_txn::keys::prefix_end(&prefix);
-        return vec![crate::kv::Span::new(prefix, end)];
+        return before.spans();
     }
     let gone = before.indexes.iter().filter(|index| now.index(index.id).is_none());
-    gone.map(|index| {
-        let prefix = before.index_prefix(index.id);
-        let end = quorate_txn::keys::prefix_end(&prefix);
-        crate::kv::Span::new(prefix, end)
-    })
-    .collect()
+    gone.flat_map(|index| before.index_spans(index.id)).collect()
+}
+
+/// Drops a column along with an object that it depends on. Such a statement cannot copy rows.
+pub(super) fn drop_dependent_column(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    column: &ColumnDef,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if table.primary().columns.iter().any(|part| part.column == column.id) {
+        let (column, table) = (&column.name, &table.name);
+        let message = format!("cannot cascade to column {column} in the key of table {table}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("Drop the column first, with ALTER TABLE."));
+    }
+    drop_column(catalog, table, &column.name, false, change)
 }
 
 /// Whether the stored form of the rows has changed.
@@ -122,7 +135,10 @@ fn must_copy(before: &TableDef, now: &TableDef) -> bool {
     let key = |table: &TableDef| -> Vec<ColumnId> {
         table.primary().columns.iter().map(|part| part.column).collect()
     };
-    !now.fills.is_empty() || now.columns.iter().any(|c| generated(&c)) || key(before) != key(now)
+    !now.fills.is_empty()
+        || now.columns.iter().any(|c| generated(&c))
+        || key(before) != key(now)
+        || before.sharding != now.sharding
 }
 
 /// Whether existing rows must be scanned.
@@ -297,6 +313,10 @@ fn set_nullable(table: &mut TableDef, name: &str, nullable: bool) -> SqlResult<(
     let primary = table.indexes.iter().filter(|index| table.is_primary_key(index));
     if nullable && primary.flat_map(|i| &i.columns).any(|part| part.column == id) {
         let message = format!("column \"{name}\" is in a primary key");
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    if nullable && table.shard_key().is_some_and(|key| key.id == id) {
+        let message = format!("column \"{name}\" is a shard key");
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
     table.columns[at].nullable = nullable;
@@ -490,6 +510,7 @@ pub fn drop_column(
         Err(error) => return Err(error),
     };
     let id = table.columns[at].id;
+    stored_key::refuse_drop(table, &table.columns[at])?;
     let names_it = |sql: &str| columns_of(sql).iter().any(|column| column == name);
     let generated = |column: &&ColumnDef| {
         column.id != id && column.generated.as_ref().is_some_and(|sql| names_it(sql))
@@ -622,6 +643,7 @@ fn set_type(
 ) -> SqlResult<()> {
     let at = expect_column(table, name)?;
     let (ty, of) = ty.resolve(catalog)?;
+    sharding::check_type_change(catalog, table, (&table.columns[at], ty))?;
     let domain = of.and_then(|def| def.domain_of(ty));
     let (id, from) = (table.columns[at].id, table.columns[at].ty);
     if table.rules.triggers.iter().any(|trigger| table.trigger_reads(trigger, name)) {

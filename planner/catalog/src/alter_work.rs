@@ -1,7 +1,6 @@
 //! The steps of alterations that must scan a table's rows.
 
 use quorate_proto::Timestamp;
-use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::alter_table::{gone_indexes, under_way};
@@ -9,7 +8,6 @@ use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, table_of};
 use crate::defs::{CheckDef, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::indexes;
-use crate::kv::Span;
 use crate::snapshot::CatalogSnapshot;
 
 fn taken_back() -> SqlError {
@@ -60,13 +58,13 @@ pub(super) fn load(
     let Work::Index(_, old) = work else {
         return Err(SqlError::internal("only an index is loaded"));
     };
-    let (prefix, id) = (table.index_prefix(old), IndexId(table.next_index_id));
+    let (spans, id) = (table.index_spans(old), IndexId(table.next_index_id));
     let found =
         table.indexes.iter_mut().find(|index| index.id == old && !index.state.gets_entries());
     let index = found.ok_or_else(taken_back)?;
     (index.oid_number, index.id, index.state) = (Some(index.number()), id, IndexState::Loading);
     table.next_index_id += 1;
-    change.garbage.push(Span::new(prefix.clone(), prefix_end(&prefix)));
+    change.garbage.extend(spans);
     change.work = Some(Work::Index(table.id, id));
     changed(table, change)
 }
@@ -148,8 +146,8 @@ pub(super) fn take_back(
             let found = table.index(index).filter(|i| i.is_being_built());
             match found {
                 Some(found) if let Some(recorded) = found.as_recorded() => {
-                    let (prefix, mut table) = (table.index_prefix(index), TableDef::clone(table));
-                    change.garbage.push(Span::new(prefix.clone(), prefix_end(&prefix)));
+                    change.garbage.extend(table.index_spans(index));
+                    let mut table = TableDef::clone(table);
                     table.indexes.retain(|own| own.id != index);
                     table.indexes.push(recorded);
                     table.forget_unused_parts();

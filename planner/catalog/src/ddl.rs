@@ -11,10 +11,11 @@ use crate::defs::{
     TableDef,
 };
 use crate::indexes::add_constraint;
-use crate::kv::{Span, WriteOp};
+use crate::kv::WriteOp;
 use crate::operations::{DdlOp, NewColumn, NewKey, NewSequence};
 use crate::options::TableOptions;
 use crate::sequences::{self, SequenceOptions};
+use crate::sharding::stored_key;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::TypeKind;
 use crate::{alter_table, codec, like};
@@ -87,6 +88,8 @@ pub(super) fn create_table(
             table.partitioning = Some((**by).clone());
         }
         options.apply(&mut table);
+        options.sharding.apply(catalog, &mut table, ids)?;
+        stored_key::put_in(catalog, &mut table, None);
         table.storage_since = now;
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
@@ -148,6 +151,7 @@ pub(super) fn set_options(
     };
     let mut table = TableDef::clone(table);
     if options.apply(&mut table) {
+        table.check_group_placement(catalog)?;
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
     }
@@ -204,6 +208,7 @@ pub(super) fn new_table(
         materialized: None,
         fills: Vec::new(),
         resolved: true,
+        sharding: None,
         rules: Default::default(),
     };
     match primary_key {
@@ -392,9 +397,7 @@ pub(super) fn drop_table(
 /// Drops a table with the sequences of its columns.
 pub(super) fn remove(catalog: &CatalogSnapshot, table: &TableDef, change: &mut CatalogChange) {
     change.tables.push(table.id);
-    let prefix = table.prefix();
-    let end = quorate_txn::keys::prefix_end(&prefix);
-    change.garbage.push(Span::new(prefix, end));
+    change.garbage.extend(table.spans());
     change.writes.push(WriteOp::delete(codec::table_key(table.id)));
     for def in sequences::owned(catalog, table.id, None) {
         sequences::forget(def, change);
@@ -407,9 +410,7 @@ pub(super) fn empty(
     (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) {
-    let prefix = table.prefix();
-    let end = quorate_txn::keys::prefix_end(&prefix);
-    change.garbage.push(Span::new(prefix, end));
+    change.garbage.extend(table.spans());
     (table.storage_id, table.storage_since) = (storage, since);
 }
 

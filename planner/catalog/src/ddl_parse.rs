@@ -478,6 +478,8 @@ fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
                 }
                 other => other.to_sql(),
             },
+            ast::Expr::Identifier(name) if name.quote_style.is_some() => name.value.clone(),
+            ast::Expr::Identifier(name) => name.value.to_lowercase(),
             other => other.to_sql(),
         };
         options.take(&key.value, Some(&value))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
+use crate::kv::Span;
 use crate::{codec, ddl_parse};
 use bytes::Bytes;
 use quorate_txn::keys::prefix_end;

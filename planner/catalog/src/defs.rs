@@ -282,7 +282,7 @@ pub struct IndexDef {
     pub constraint: bool,
     /// Whether the index is complete.
     pub state: IndexState,
-    /// Whether this is the primary key of a table whose rows are stored under hidden ids.
+    /// Whether this is the primary key of a table whose rows are stored under another key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
     /// `COMMENT ON INDEX`, `COMMENT ON CONSTRAINT`
@@ -489,7 +489,7 @@ pub struct Materialized {
 /// # Invariants
 ///
 /// * Column ids and names are unique; index ids and names are unique.
-/// * `indexes[0]` is the primary key: its columns are NOT NULL.
+/// * `indexes[0]` is the primary key: its columns are NOT NULL, and include the shard key.
 /// * Every index column is a column of the table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableDef {
@@ -562,6 +562,9 @@ pub struct TableDef {
     /// Whether its expressions have their stored form. Formats before 17 kept them as written.
     #[serde(default)]
     pub resolved: bool,
+    /// Set if the table is in a shard group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sharding: Option<crate::sharding::Sharding>,
     /// The triggers and policies.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
@@ -675,7 +678,7 @@ impl TableDef {
 
     /// Whether an index is the primary key that clients see.
     pub fn is_primary_key(&self, index: &IndexDef) -> bool {
-        index.primary || (index.id == IndexId::PRIMARY && !self.has_hidden_key())
+        index.primary || (index.id == IndexId::PRIMARY && !self.has_internal_key())
     }
 
     /// Whether the table has a hidden row id instead of a primary key.
@@ -693,12 +696,12 @@ impl TableDef {
         self.primary().columns.iter().map(|c| c.column).filter(|id| !own(*id)).collect()
     }
 
-    /// Every key of the table's rows and indexes starts with this.
+    /// Every plain key of the table's rows and indexes starts with this.
     pub fn prefix(&self) -> bytes::Bytes {
         quorate_txn::keys::table_prefix(self.storage_id.0)
     }
 
-    /// Every key of an index starts with this.
+    /// Every plain key of an index starts with this. [`Self::index_spans`] tells where they are.
     pub fn index_prefix(&self, index: IndexId) -> bytes::Bytes {
         quorate_txn::keys::index_prefix(self.storage_id.0, index.0)
     }
@@ -724,6 +727,9 @@ impl TableDef {
         };
         if primary.id != IndexId::PRIMARY {
             return Err("the first index is not the primary key".into());
+        }
+        if self.sharding.is_some() && self.group_of(IndexId::PRIMARY).is_none() {
+            return Err("the key of the rows lacks the shard key".into());
         }
         for index in &self.indexes {
             for column in &index.columns {

@@ -11,7 +11,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema, local};
 
 use crate::after::after;
-use crate::alter_table::{drop_column, gone_indexes};
+use crate::alter_table::{drop_dependent_column, gone_indexes};
 use crate::change::CatalogChange;
 use crate::defs::{CheckDef, DefaultExpr, ObjectId, Reads, TableDef, Uses};
 use crate::expressions::may_contain;
@@ -206,7 +206,7 @@ impl Search<'_> {
             if table.is_some()
                 || column.generated.as_ref().is_some_and(|sql| self.depends(sql, what))
             {
-                drop_column(self.before, &mut left, &column.name, false, change)?;
+                drop_dependent_column(self.before, &mut left, column, change)?;
             }
         }
         if left == *table {

@@ -67,11 +67,24 @@ pub fn describe_bound(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescri
     describe(catalog, key, false)
 }
 
+/// Describes the start of a bucket, such as `shop bucket 3`. A group without a name has that of its
+/// table.
+pub fn describe_bucket(catalog: &CatalogSnapshot, key: &[u8]) -> Option<String> {
+    let bucket = keys::Bucket::of(key).filter(|bucket| bucket.start() == key)?;
+    let mut tables = catalog.linked_tables(crate::Link::Sharded);
+    let table = tables.find(|table| table.group().is_some_and(|group| group.id == bucket.group))?;
+    let name = table.group()?.name.clone().unwrap_or_else(|| full_name::plain(&table.name));
+    Some(format!("{name} bucket {}", bucket.number))
+}
+
 fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDescription> {
     let (storage, index) = keys::table_and_index(key)?;
     let table = catalog.table_of_storage(ObjectId(storage))?;
     let index = table.index(IndexId(index)).filter(|own| own.inverted.is_none())?;
-    let mut rest = key.strip_prefix(table.index_prefix(index.id).as_ref())?;
+    let mut rest = keys::split_table_key(key)?.2;
+    // A duplicate under an internal key violates the primary key.
+    let is_row = whole && index.id == IndexId::PRIMARY && !table.has_hidden_key();
+    let shown = table.separate_primary_key().filter(|_| is_row).unwrap_or(index);
     let mut columns = Vec::new();
     let mut values = Vec::new();
     for part in &index.columns {
@@ -81,8 +94,11 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
         let column = table.part(part.column)?;
         let (value, after) = keyenc::decode(rest, column.ty).ok()?;
         rest = after;
+        if !shown.columns.contains(part) {
+            continue;
+        }
         // Some values cannot be restored from their keys.
-        let shown = match keyenc::has_sort_bytes(column.ty) && column.ty.typname() != "citext" {
+        let text = match keyenc::has_sort_bytes(column.ty) && column.ty.typname() != "citext" {
             true => Some(String::from("…")),
             false => text::to_text(&value, column.ty).ok()?,
         };
@@ -90,7 +106,7 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
             true => crate::routines::lookup::without_marks(&column.name),
             false => full_name::sql(&column.name),
         });
-        values.push(shown.unwrap_or_else(|| "null".into()));
+        values.push(text.unwrap_or_else(|| "null".into()));
     }
-    Some(KeyDescription { table: table.name.clone(), index: index.name.clone(), columns, values })
+    Some(KeyDescription { table: table.name.clone(), index: shown.name.clone(), columns, values })
 }

@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
 use crate::ddl::{changed, constraint_name, short_name};
-use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, IndexState, ObjectId, TableDef};
+use crate::defs::{
+    Action, ColumnId, ForeignKeyDef, IndexDef, IndexId, IndexState, ObjectId, TableDef,
+};
 use crate::key_types::KeyTypes;
 use crate::objects::Link;
 use crate::snapshot::CatalogSnapshot;
@@ -45,7 +47,7 @@ fn invalid(message: String) -> SqlError {
 /// The unique index over exactly these columns.
 pub fn key_index<'a>(parent: &'a TableDef, columns: &[ColumnId]) -> Option<&'a IndexDef> {
     let fits = |index: &&IndexDef| {
-        (index.unique || parent.is_primary_key(index))
+        (index.unique && index.id != IndexId::PRIMARY || parent.is_primary_key(index))
             && (index.is_complete()
                 || index.state == IndexState::Unread && index.predicate.is_none())
             && index.columns.len() == columns.len()

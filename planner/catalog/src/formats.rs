@@ -12,6 +12,7 @@ use crate::operations::{Alteration, DdlOp, NewColumn, NewType};
 use crate::role_ops::RoleOp;
 use crate::roles::Sort;
 use crate::routines::changes::RoutineOp;
+use crate::sharding::GROUP_FORMAT;
 use crate::snapshot::CatalogSnapshot;
 use crate::triggers::{TriggerAction, TriggerOp};
 use crate::type_ddl::NewKind;
@@ -129,7 +130,15 @@ impl DdlOp {
     }
 
     fn own_format(&self) -> u32 {
+        let sets_sharding = |it: &Alteration| matches!(it, Alteration::SetSharding(_));
         let is_newest = match self {
+            Self::CreateTable { options, .. } if !options.sharding.is_empty() => {
+                return GROUP_FORMAT;
+            }
+            Self::CreateOf(new) if !new.sharding.is_empty() => return GROUP_FORMAT,
+            Self::AlterTable { alterations, .. } if alterations.iter().any(sets_sharding) => {
+                return GROUP_FORMAT;
+            }
             Self::Routine(RoutineOp::Create(new)) => new.aggregate.is_some(),
             Self::Trigger(TriggerOp { action: TriggerAction::Create(new), .. }) => {
                 new.def.has_transition_tables()

@@ -1,6 +1,5 @@
 //! Indexes: `CREATE INDEX`, `DROP INDEX`, and the keys of constraints.
 
-use bytes::Bytes;
 use quorate_functions::terms::Scheme;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::beside;
@@ -13,7 +12,6 @@ use crate::defs::{
     ColumnDef, ColumnId, IndexColumn, IndexDef, IndexId, IndexState, Method, Noted, TableDef,
 };
 use crate::expressions::with_columns_renamed;
-use crate::kv::Span;
 use crate::operations::NewKey;
 use crate::snapshot::CatalogSnapshot;
 use crate::{codec, partition_keys};
@@ -389,9 +387,7 @@ pub(super) fn drop(
         .with_hint(format!("You can drop constraint {name} on table {} instead.", table.name)));
     }
     partition_keys::refuse_drop(catalog, table, index)?;
-    let prefix: Bytes = table.index_prefix(index.id);
-    let end = quorate_txn::keys::prefix_end(&prefix);
-    change.garbage.push(Span::new(prefix, end));
+    change.garbage.extend(table.index_spans(index.id));
     // A statement may drop several indexes of one table: each drop starts from the last one's.
     let pending = change.writes.iter().rposition(|w| w.key == codec::table_key(table.id));
     let mut def = match pending {

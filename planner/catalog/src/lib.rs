@@ -21,7 +21,7 @@
 //! * [`sequences`] has the sequences.
 //! * [`describe`]: a key in words, for DETAIL lines.
 //! * [`views`]: views and tables created from queries; `view_options`: the options of views.
-//! * [`options`]: storage parameters of tables.
+//! * [`options`]: storage parameters of tables; [`sharding`]: shard groups.
 //! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and [`attach`].
 //! * [`lookups`]: what a plan depends on; [`impact`]: whom a change disturbs, and its locks.
 //! * [`databases`]: databases other than the first.
@@ -86,6 +86,7 @@ pub mod row_types;
 pub mod rules;
 pub mod schemas;
 pub mod sequences;
+pub mod sharding;
 pub mod snapshot;
 mod steps;
 pub mod text_formats;

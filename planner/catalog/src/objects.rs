@@ -41,6 +41,8 @@ pub enum Link {
     StoresRows,
     /// A table sets its own retention or placement.
     Placed,
+    /// A table is in a shard group.
+    Sharded,
     /// A table or a view is being changed, or waits to be converted from an earlier format.
     Unfinished,
 }
@@ -94,6 +96,7 @@ fn links_of(table: &TableDef) -> Vec<Link> {
         table.materialized.as_ref().map(|_| Link::Materialized),
         table.columns.iter().chain(&table.computed).any(has_rows).then_some(Link::StoresRows),
         is_placed.then_some(Link::Placed),
+        table.sharding.as_ref().map(|_| Link::Sharded),
         is_unfinished.then_some(Link::Unfinished),
     ];
     let keys = table.foreign_keys.iter().map(|key| Link::RefersTo(key.parent));

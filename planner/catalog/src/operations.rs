@@ -203,6 +203,8 @@ pub enum Alteration {
     SetSchema(String),
     /// `SET (…)` and `RESET (…)` of a view.
     SetViewOptions(ViewOptions),
+    /// `SET (…)` and `RESET (…)` of the shard key and group.
+    SetSharding(crate::sharding::ShardOptions),
     /// An action without effect here, such as `SET STATISTICS` or `REPLICA IDENTITY`.
     Nothing,
 }

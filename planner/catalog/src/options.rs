@@ -1,5 +1,6 @@
 //! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
-//! and `constraints` take effect. PostgreSQL's own storage parameters are accepted and ignored.
+//! and `constraints` take effect, as do those of [`crate::sharding`]. PostgreSQL's own storage
+//! parameters are accepted and ignored.
 
 use quorate_proto::{Locality, NoLocality};
 use quorate_types::PgType;
@@ -9,6 +10,7 @@ use quorate_types::text::from_text;
 use serde::{Deserialize, Serialize};
 
 use crate::defs::TableDef;
+use crate::sharding::ShardOptions;
 
 /// How long old versions of a table's rows stay readable.
 pub const GC_WINDOW: &str = "gc_window";
@@ -51,6 +53,9 @@ pub struct TableOptions {
     /// What happens to a temporary table when a transaction commits.
     #[serde(default)]
     pub on_commit: Option<OnCommit>,
+    /// The shard key and group. `ALTER TABLE` sets them by an alteration, which copies the rows.
+    #[serde(default)]
+    pub sharding: ShardOptions,
 }
 
 /// What happens to a temporary table at each commit, unless its rows stay.
@@ -69,15 +74,15 @@ impl TableOptions {
     /// `22023` for one that does not exist or a value it cannot have.
     pub fn take(&mut self, name: &str, value: Option<&str>) -> SqlResult<()> {
         let name = name.to_lowercase();
-        let twice = match name.as_str() {
-            GC_WINDOW => self.gc_window_s.replace(value.map(seconds).transpose()?).is_some(),
-            REPLICAS => self.replicas.replace(value.map(replicas).transpose()?).is_some(),
-            CONSTRAINTS => self.constraints.replace(value.map(places).transpose()?).is_some(),
-            _ => return without_effect(&name, value),
-        };
-        match twice {
-            true => Err(invalid(format!("parameter \"{name}\" specified more than once"))),
-            false => Ok(()),
+        let name = name.as_str();
+        match name {
+            GC_WINDOW => replace_once(&mut self.gc_window_s, name, value.map(seconds).transpose()?),
+            REPLICAS => replace_once(&mut self.replicas, name, value.map(replicas).transpose()?),
+            CONSTRAINTS => {
+                replace_once(&mut self.constraints, name, value.map(places).transpose()?)
+            }
+            _ if self.sharding.take(name, value)? => Ok(()),
+            _ => without_effect(name, value),
         }
     }
 
@@ -96,7 +101,15 @@ pub fn shown(table: &TableDef) -> Vec<String> {
     let window = table.gc_window_s.map(|seconds| format!("{GC_WINDOW}={seconds}"));
     let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));
     let constraints = table.constraints.as_ref().map(|places| format!("{CONSTRAINTS}={places}"));
-    window.into_iter().chain(replicas).chain(constraints).collect()
+    window.into_iter().chain(replicas).chain(constraints).chain(table.shard_parameters()).collect()
+}
+
+/// Sets a parameter that the statement has not set yet.
+pub(crate) fn replace_once<T>(slot: &mut Option<T>, name: &str, value: T) -> SqlResult<()> {
+    match slot.replace(value) {
+        Some(_) => Err(invalid(format!("parameter \"{name}\" specified more than once"))),
+        None => Ok(()),
+    }
 }
 
 fn without_effect(name: &str, value: Option<&str>) -> SqlResult<()> {
@@ -111,7 +124,7 @@ fn without_effect(name: &str, value: Option<&str>) -> SqlResult<()> {
     }
 }
 
-fn invalid(message: String) -> SqlError {
+pub(crate) fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 

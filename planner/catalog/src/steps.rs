@@ -8,7 +8,7 @@ use quorate_types::full_name::{local, parts};
 
 use crate::attach;
 use crate::bounds::Bound;
-use crate::defs::TableDef;
+use crate::defs::{ColumnDef, TableDef};
 use crate::expressions::with_column_renamed;
 use crate::foreign_keys::{key_index, referring};
 use crate::named::is_temporary;
@@ -138,6 +138,7 @@ impl DdlOp {
     /// A condition that is no expression.
     pub fn steps(&self, catalog: &CatalogSnapshot) -> SqlResult<Vec<DdlOp>> {
         let mut steps = self.cascaded(catalog);
+        steps.extend(self.dropped_key_columns(catalog));
         if let Self::AlterType { name, alteration, .. } = self
             && let Some(def) = catalog.user_type(name)
         {
@@ -155,6 +156,28 @@ impl DdlOp {
             }));
         }
         Ok(steps)
+    }
+
+    /// `DROP TYPE … CASCADE` drops a column of a primary key by an alteration, which copies the
+    /// rows.
+    fn dropped_key_columns(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
+        let Self::DropType { names, mode } = self else { return Vec::new() };
+        let types = names.iter().filter(|_| mode.cascade).filter_map(|it| catalog.user_type(it));
+        let is_dropped =
+            |column: &&ColumnDef| types.clone().any(|it| it.is_of(column) || it.is_in(column.ty));
+        let mut steps = Vec::new();
+        for table in catalog.tables().filter(|table| table.partition_of.is_none()) {
+            let key = table.primary().columns.iter().filter_map(|part| table.column(part.column));
+            for ColumnDef { name, .. } in key.filter(is_dropped) {
+                let (name, cascade) = (name.clone(), Some(Vec::new()));
+                let alterations = vec![Alteration::DropColumn { name, if_exists: true, cascade }];
+                let (table, if_exists) = (table.name.clone(), false);
+                let step = Self::AlterTable { table, if_exists, alterations };
+                steps.extend(step.cascaded(catalog));
+                steps.extend(step.with_partitions(catalog));
+            }
+        }
+        steps
     }
 
     /// No row may be left that references one in a detached partition.

@@ -336,7 +336,7 @@ fn uses_of(
         for column in table.columns.iter().rev().filter(is_affected) {
             uses.push(format!("column {} of table {}", column.name, table.name));
             if cascade {
-                crate::alter_table::drop_column(catalog, &mut left, &column.name, false, change)?;
+                crate::alter_table::drop_dependent_column(catalog, &mut left, column, change)?;
             }
         }
         if left != **table {

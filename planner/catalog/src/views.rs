@@ -21,6 +21,7 @@ use crate::kv::WriteOp;
 use crate::objects::Link;
 use crate::operations::NewColumn;
 use crate::options::OnCommit;
+use crate::sharding::{ShardOptions, stored_key};
 use crate::snapshot::{CatalogSnapshot, all, by_id, by_name};
 use crate::view_options::ViewOptions;
 
@@ -76,6 +77,9 @@ pub struct NewRelation {
     pub on_commit: Option<OnCommit>,
     /// The options of a view.
     pub options: ViewOptions,
+    /// The shard key and group of a table.
+    #[serde(default)]
+    pub sharding: ShardOptions,
 }
 
 fn invalid(message: String) -> SqlError {
@@ -134,6 +138,8 @@ impl NewRelation {
             let populated = self.with_data;
             table.materialized = Some(Materialized { sql, reads, uses, populated });
         }
+        self.sharding.apply(catalog, &mut table, ids)?;
+        stored_key::put_in(catalog, &mut table, None);
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
         Ok(())

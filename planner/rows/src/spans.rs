@@ -24,11 +24,11 @@ pub(crate) fn common(a: &Span, b: &Span) -> Option<Span> {
     (!own.is_empty()).then_some(own)
 }
 
-/// Sorts spans, and joins those that touch.
-pub(crate) fn coalesce(spans: &mut Vec<Span>) {
+/// Sorts spans, and joins those that overlap or, unless they `stay_apart`, touch.
+pub(crate) fn coalesce(spans: &mut Vec<Span>, stay_apart: bool) {
     spans.sort_unstable();
     spans.dedup_by(|next, before| {
-        let touches = next.start <= before.end;
+        let touches = next.start < before.end || next.start == before.end && !stay_apart;
         if touches && next.end > before.end {
             before.end = next.end.clone();
         }

@@ -102,9 +102,9 @@ fn expressions(table: &TableDef, index: &IndexDef) -> Datum<'static> {
     if texts.is_empty() { Datum::Null } else { text(texts.join(", ")) }
 }
 
-/// The indexes a client sees: not the hidden key of a table without a primary key.
+/// The indexes a client sees: not an internal key of the rows.
 pub(super) fn shown_indexes(table: &TableDef) -> impl Iterator<Item = &IndexDef> {
-    let hidden = table.has_hidden_key();
+    let hidden = table.has_internal_key();
     table.indexes.iter().filter(move |index| !(hidden && index.id == IndexId::PRIMARY))
 }
 

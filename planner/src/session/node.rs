@@ -10,7 +10,6 @@ use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
 use quorate_rows::{Reply, Session as _};
-use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
@@ -97,10 +96,6 @@ fn spans_of_relation(catalog: &CatalogSnapshot, name: &str, oid: u32) -> Option<
 }
 
 fn spans_of(table: &TableDef, counts: impl Fn(IndexId) -> bool) -> Vec<Span> {
-    let prefixes = table
-        .indexes
-        .iter()
-        .filter(|index| counts(index.id))
-        .map(|index| table.index_prefix(index.id));
-    prefixes.map(|prefix| Span::new(prefix.clone(), prefix_end(&prefix))).collect()
+    let indexes = table.indexes.iter().filter(|index| counts(index.id));
+    indexes.flat_map(|index| table.index_spans(index.id)).collect()
 }

@@ -19,7 +19,6 @@ use quorate_catalog::named::public_alone;
 use quorate_catalog::roles::FIRST_NAME;
 use quorate_catalog::{CatalogSnapshot, DdlOp, IndexState, Work, catalog_span, decode_catalog};
 use quorate_proto::Timestamp;
-use quorate_rows::spans::whole_prefix;
 use quorate_rows::{Placement, Rows};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -239,10 +238,13 @@ impl MemDb {
         let catalog = self.catalog()?;
         let missing = || SqlError::internal("the table to fill is gone");
         let def = catalog.table_by_id(work.table()).ok_or_else(missing)?;
-        let rows = self.store.rows(&whole_prefix(&def.index_prefix(def.primary().id)));
+        let rows_of = |table: &quorate_catalog::TableDef| {
+            Vec::from_iter(table.row_spans().iter().flat_map(|span| self.store.rows(span)))
+        };
+        let rows = rows_of(def);
         let txn: Arc<dyn KvTxn> = self.store.begin(true);
         if let Some(before) = def.before.as_ref().filter(|_| def.is_copied()) {
-            let rows = self.store.rows(&whole_prefix(&before.index_prefix(before.primary().id)));
+            let rows = rows_of(before);
             let done = Arc::new(finished(&catalog, work, Timestamp::ZERO)?);
             let table = done.table_by_id(def.id).ok_or_else(missing)?;
             let copying = self.planner.copying(def, table, &done)?;

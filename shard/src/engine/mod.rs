@@ -344,4 +344,4 @@ pub trait Engine: Send + Sync + fmt::Debug {
 pub mod safe_points;
 pub mod split;
 pub use safe_points::SafePoints;
-pub use split::find_split_key;
+pub use split::{beside_bucket, find_split_key, is_one_bucket};

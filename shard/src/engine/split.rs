@@ -1,7 +1,7 @@
 //! Where to cut a range so that both halves are about equally large.
 
 use bytes::Bytes;
-use quorate_txn::keys::{index_prefix, table_and_index};
+use quorate_txn::keys::{Bucket, index_prefix, table_and_index};
 use quorate_txn::state::decode_history_key;
 
 use super::{Cf, EngineError, EngineSnapshot, KeySpan};
@@ -29,7 +29,8 @@ pub fn find_split_key(
         return Ok(None);
     };
     let total: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
-    if let Some(key) = between_tables(&samples, total) {
+    let has_buckets = samples.last().is_some_and(|(key, _)| Bucket::of(key).is_some());
+    if let Some(key) = between_tables(&samples, total).filter(|_| !has_buckets) {
         return Ok(Some(key));
     }
     let mut below = 0;
@@ -44,6 +45,17 @@ pub fn find_split_key(
         below += bytes;
     }
     Ok(last_inside)
+}
+
+/// Whether a span lies within one bucket of a shard group.
+pub fn is_one_bucket(span: &KeySpan) -> bool {
+    Bucket::of(&span.start).is_some_and(|bucket| !span.end.is_empty() && span.end <= bucket.end())
+}
+
+/// Moves a split to an edge of its key's bucket, if one is inside the span (rule G1).
+pub fn beside_bucket(key: Bytes, span: &KeySpan) -> Bytes {
+    let mut edges = Bucket::of(&key).into_iter().flat_map(|it| [it.start(), it.end()]);
+    edges.find(|edge| *edge > span.start && span.contains(edge)).unwrap_or(key)
 }
 
 /// The start of the table that is nearest to the middle. A table that shares a range with its

@@ -77,6 +77,8 @@ pub const LOCKS_ASKED_AGE: Duration = Duration::from_secs(1);
 pub const FORMATS_EVERY: Duration = Duration::from_secs(2);
 /// How often range sizes are checked.
 pub const SIZES_EVERY: Duration = Duration::from_secs(10);
+/// A range within one bucket of a shard group grows this much larger than others before it splits.
+pub(super) const BUCKET_SIZE_FACTOR: u64 = 8;
 /// A range is split for load only after it was overloaded in this many checks.
 pub const BUSY_LOOKS: u32 = 3;
 /// How often small neighbouring ranges are searched for.

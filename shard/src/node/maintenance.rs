@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use super::config::*;
 use super::leads::Leads;
 use super::{Node, identity, runtime};
-use crate::engine::find_split_key;
+use crate::engine::{beside_bucket, find_split_key, is_one_bucket};
 use crate::range::{META_RANGE, Replica, SweepCursor};
 
 /// Rounds of something, one at a time.
@@ -332,7 +332,8 @@ impl Node {
             if replica.newest_write() > replica.safe_point() {
                 bytes = bytes.max(self.ranges.engine.approximate_bytes(&span).unwrap_or_default());
             }
-            if bytes <= self.config.range_bytes_max {
+            let factor = if is_one_bucket(&span) { super::config::BUCKET_SIZE_FACTOR } else { 1 };
+            if bytes <= self.config.range_bytes_max.saturating_mul(factor) {
                 continue;
             }
             let ranges = self.ranges.clone();
@@ -341,7 +342,7 @@ impl Node {
             })
             .await;
             let Some(Ok(Some(key))) = found else { continue };
-            let answer = self.split_at(&replica, key).await;
+            let answer = self.split_at(&replica, beside_bucket(key, &replica.span())).await;
             tracing::info!(range = %replica.range, bytes, ?answer, "split by size");
         }
     }
@@ -380,8 +381,9 @@ impl Node {
             if *looks < BUSY_LOOKS {
                 continue;
             }
-            if let Some(key) = replica.load.middle() {
-                let answer = self.split_at(&replica, key).await;
+            let span = replica.span();
+            if let Some(key) = replica.load.middle().filter(|_| !is_one_bucket(&span)) {
+                let answer = self.split_at(&replica, beside_bucket(key, &span)).await;
                 tracing::info!(range = %replica.range, requests, ?answer, "split by load");
             }
         }

@@ -4,7 +4,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{PARTS_FORMAT, Timestamp, pb};
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::TABLE_TAG;
+use quorate_txn::keys::{TABLE_TAG, plain};
 use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
@@ -43,7 +43,7 @@ impl Replica {
     ) -> Outcome {
         let term = self.lead()?;
         let span = KeySpan::new(request.start.clone(), request.end.clone());
-        if span.start.first() != Some(&TABLE_TAG) || span.end <= span.start {
+        if plain(&span.start).first() != Some(&TABLE_TAG) || span.end <= span.start {
             return Err(errors::invalid("only keys of tables are cleared"));
         }
         let asked = || std::iter::once((&span.start[..], &span.end[..]));

@@ -193,8 +193,16 @@ impl Table {
         indexes.collect()
     }
 
-    /// `ALTER TABLE … SPLIT AT`, which only Quorate has.
+    /// The statements that divide the table into ranges, which only Quorate has. A table with the
+    /// most splits gets a shard key instead.
     pub fn split(&self, suffix: &str) -> Vec<String> {
+        if self.splits.len() == SPLITS_MAX {
+            let keys = self.columns.iter().filter(|column| column.is_required);
+            let key = keys.cycle().nth(self.splits[0]).expect("the primary key is required").name;
+            let alter = format!("ALTER TABLE {}{suffix}", self.name);
+            let shard = format!("{alter} SET (shard_key = {key}, shard_buckets = 5)");
+            return vec![shard, format!("{alter} SPLIT INTO 2")];
+        }
         let splits = self.splits.iter().map(|row| {
             let key: Vec<_> = self.key.iter().map(|at| self.rows[*row][*at].clone()).collect();
             format!("ALTER TABLE {}{suffix} SPLIT AT VALUES ({})", self.name, constants(&key))

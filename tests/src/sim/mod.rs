@@ -37,6 +37,7 @@ pub mod process;
 pub mod run;
 pub mod runtime;
 pub mod system;
+mod tenants;
 pub mod trace;
 pub mod watch;
 

@@ -24,7 +24,7 @@ use super::migrations::{self, Migrating};
 use super::net::Net;
 use super::trace::Trace;
 use super::watch::COPIES;
-use super::{families, runtime, system, watch};
+use super::{families, runtime, system, tenants, watch};
 
 /// Clients that work on lists.
 const LIST_CLIENTS: usize = 2;
@@ -58,6 +58,11 @@ impl Setup {
     /// Whether there are rows with foreign keys: in one of five seeds.
     fn has_families(&self) -> bool {
         self.seed % 5 == 4
+    }
+
+    /// Whether there are tables in a shard group: in one of ten seeds.
+    fn has_tenants(&self) -> bool {
+        matches!(self.seed % 20, 12 | 17)
     }
 
     /// Whether the workload of constraints runs: in one of five seeds.
@@ -332,6 +337,9 @@ async fn work(
     tasks.extend(setup.start_bulk_work(bank, rng).await);
     if setup.has_migrations() {
         tasks.extend(start_migrations(setup, rng, &machines[0], (bank, trace)).await?);
+    }
+    if setup.has_tenants() {
+        tasks.extend(tenants::start(&machines[0], bank, rng).await?);
     }
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;

@@ -31,7 +31,7 @@ async fn indexes_change_no_answer_on_any_access_path() {
     let _permit = permit::heavy().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let url = Url::parse(demo.url()).expect("it is a URL");
-    let found = paths::compare([&url, &url], SEED, 0..5, 150).await.expect("it answers");
+    let found = paths::compare([&url, &url], SEED, 0..8, 150).await.expect("it answers");
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
     let missed: Vec<_> = paths::PATHS.iter().filter(|own| !found.covered.contains(*own)).collect();
     assert!(missed.is_empty(), "no plan had {missed:?}");

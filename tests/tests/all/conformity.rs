@@ -55,13 +55,22 @@ DROP TABLE ps;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_sqllogictest_files_give_the_same_results() {
+    run_files("quorate", &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_in_shard_groups_give_the_results_of_the_sqllogictest_files() {
+    run_files(slt::SHARDED, &["--nodes", "1"]).await;
+}
+
+async fn run_files(engine: &'static str, flags: &'static [&str]) {
     let run = async |files: &[PathBuf]| {
         let _permit = permit::busy().await;
         let files = files.to_vec();
         // On a thread of its own, so that starting one demo does not stall the other parts.
         let part = tokio::task::spawn_blocking(move || {
-            let demo = Demo::start(&[]).expect("the demo starts");
-            let outcome = Handle::current().block_on(slt::run_files(&files, demo.url(), "quorate"));
+            let demo = Demo::start(flags).expect("the demo starts");
+            let outcome = Handle::current().block_on(slt::run_files(&files, demo.url(), engine));
             let outcome = outcome.expect("the files can be run");
             assert_eq!(outcome.failed, 0, "{}", outcome.report());
         });

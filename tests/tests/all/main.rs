@@ -20,6 +20,7 @@ mod drain;
 mod dumps;
 mod explained;
 mod functions;
+mod groups;
 mod harness;
 mod large;
 mod limits;

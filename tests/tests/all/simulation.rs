@@ -82,6 +82,7 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
 
 /// Tried first, to save time. If one no longer finds its plant, the others are tried.
 const LIKELY_SEEDS: &[(&str, u64)] = &[
+    ("buckets-overlooked", 12),
     ("changes-unreplayed", 6),
     ("cleared-under-readers", 11),
     ("clock-bound-forgotten", 6),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_proto::{TxnId, pb};
 
 use super::lock_modes::Mode;
-use crate::keys::table_and_index;
+use crate::keys::before_columns;
 
 /// The most hashes of one span.
 const HASHES_MAX: usize = 1 << 20;
@@ -75,7 +75,7 @@ impl SpanLocks {
     pub fn add(&mut self, key: &Bytes, owner: TxnId, mode: Mode, sequence: u64) {
         let is_for_it = |span: &SpanLock| {
             (span.owner, span.mode) == (owner, mode)
-                && table_and_index(&span.first) == table_and_index(key)
+                && before_columns(&span.first) == before_columns(key)
         };
         let place = self.0.iter().position(is_for_it).unwrap_or_else(|| {
             let (first, last, hashes) = (key.clone(), key.clone(), Some(BTreeSet::new()));

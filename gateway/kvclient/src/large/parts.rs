@@ -5,7 +5,7 @@ use std::iter::Peekable;
 
 use bytes::Bytes;
 use quorate_proto::pb;
-use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
+use quorate_txn::keys::{SYSTEM_TAG, before_columns};
 use quorate_types::error::SqlResult;
 
 use super::Limits;
@@ -23,8 +23,8 @@ pub(super) struct Parts {
 
 /// The index of a key, or its class in the system keyspace. A part stays within one, so that it
 /// is in the way of few readers and goes with its index when that is dropped.
-fn home(key: &[u8]) -> (Option<(u64, u32)>, Option<u8>) {
-    (table_and_index(key), key.strip_prefix(&[SYSTEM_TAG]).and_then(|rest| rest.first().copied()))
+fn home(key: &[u8]) -> (Option<&[u8]>, Option<u8>) {
+    (before_columns(key), key.strip_prefix(&[SYSTEM_TAG]).and_then(|rest| rest.first().copied()))
 }
 
 impl Parts {

@@ -15,6 +15,7 @@ use quorate_txn::config::{
     RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
 };
 use quorate_txn::coordinator::AbortReason;
+use quorate_txn::keys::Bucket;
 use quorate_txn::state::{TxnMeta, Verdict};
 
 use crate::ranges::covers;
@@ -167,8 +168,10 @@ impl Requests {
         is_decided || may_wait
     }
 
-    /// Starts a new range at a key. If that fails, the range splits later by its size.
+    /// Starts a new range at a key, or at its bucket. If that fails, the range splits later by its
+    /// size.
     pub async fn split(&self, key: &Bytes) {
+        let key = &Bucket::of(key).map_or_else(|| key.clone(), Bucket::start);
         let split = pb::SplitRequest { key: Bytes::copy_from_slice(key), by_itself: true };
         if let Ok(range_response::Body::Split(halves)) =
             self.send(key, range_request::Body::Split(split)).await

@@ -249,9 +249,9 @@ impl KvTxn for Txn {
         Ok(own.into_iter().map(Option::flatten).collect())
     }
 
-    fn expect_rows(&self, prefix: &Bytes, entry_layout: &dyn Fn() -> Bytes) {
-        if self.is_remote(prefix) {
-            self.current.behind.lock().expect(prefix, entry_layout);
+    fn expect_rows(&self, key: &Bytes, entry_layout: &dyn Fn() -> Bytes) {
+        if self.is_remote(key) {
+            self.current.behind.lock().expect(key, entry_layout);
         }
     }
 

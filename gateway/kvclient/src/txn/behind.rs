@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_proto::{Timestamp, pb};
+use quorate_txn::keys::table_and_index;
 
 /// Beyond so many bytes, the rows that nobody has asked for are dropped.
 const BYTES_MAX: usize = 8 << 20;
@@ -11,8 +12,8 @@ const BYTES_MAX: usize = 8 << 20;
 /// The indexes whose rows a statement wants, and the rows that have come.
 #[derive(Debug, Default)]
 pub(crate) struct RowsBehind {
-    /// The prefix and the layout of each index.
-    layouts: Vec<(Bytes, Bytes)>,
+    /// The layout of each index, by its storage and its id.
+    layouts: Vec<((u64, u32), Bytes)>,
     /// The timestamp at which all rows were read.
     read_ts: Timestamp,
     rows: BTreeMap<Bytes, pb::ReadValue>,
@@ -20,15 +21,15 @@ pub(crate) struct RowsBehind {
 }
 
 impl RowsBehind {
-    pub fn expect(&mut self, prefix: &Bytes, layout: &dyn Fn() -> Bytes) {
-        if self.layout_of(prefix).is_empty() {
-            self.layouts.push((prefix.clone(), layout()));
+    pub fn expect(&mut self, key: &[u8], layout: &dyn Fn() -> Bytes) {
+        if self.layout_of(key).is_empty() {
+            self.layouts.extend(table_and_index(key).map(|index| (index, layout())));
         }
     }
 
     /// The layout to send with a read of this key; empty if no rows are wanted.
     pub fn layout_of(&self, key: &[u8]) -> Bytes {
-        let found = self.layouts.iter().find(|(prefix, _)| key.starts_with(prefix));
+        let found = self.layouts.iter().find(|(index, _)| table_and_index(key) == Some(*index));
         found.map(|(_, layout)| layout.clone()).unwrap_or_default()
     }
 

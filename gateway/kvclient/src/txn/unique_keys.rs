@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_catalog::kv::{Addition, KvTxn as _, LockStrength, RowLock, ScanRequest, Span};
 use quorate_proto::{Timestamp, pb};
 use quorate_syntax::locking::IsolationLevel;
-use quorate_txn::keys::{next_key, table_and_index};
+use quorate_txn::keys::{before_columns, next_key};
 use quorate_types::error::{SqlError, SqlResult};
 
 use super::Txn;
@@ -37,7 +37,7 @@ impl Txn {
         self.snapshot.may_be_read().await?;
         let mut bounds = BTreeMap::new();
         for key in keys {
-            let (least, greatest) = bounds.entry(table_and_index(key)).or_insert((key, key));
+            let (least, greatest) = bounds.entry(before_columns(key)).or_insert((key, key));
             (*least, *greatest) = (key.min(least), key.max(greatest));
         }
         for (least, greatest) in bounds.into_values() {

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
+use quorate_planner::catalog::{CatalogSnapshot, describe::describe_bucket, describe_bound};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
-use quorate_planner::parse::{ClusterCommand, SplitTarget, key_prefix};
+use quorate_planner::parse::{ClusterCommand, SplitTarget, key_span};
 use quorate_planner::types::PgType;
 use quorate_proto::Timestamp;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::range_move::State;
-use quorate_proto::pb::{self, range_request};
+use quorate_proto::pb::{self, range_request::Body};
+use quorate_txn::keys::Pretty;
 
 use super::Admin;
 use super::jobs::JOBS;
@@ -64,12 +65,15 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
     Some(match command {
         ClusterCommand::ShowNodes => &NODES,
         ClusterCommand::ShowRanges(_) => &RANGES,
+        ClusterCommand::ShowLeader(..) => &super::shards::LEADER,
         ClusterCommand::ShowMoves => &MOVES,
         ClusterCommand::ShowJobs => &JOBS,
         ClusterCommand::ShowSystem => &[("name", PgType::Text), ("setting", PgType::Text)],
         ClusterCommand::ExplainRebalance | ClusterCommand::Decommission { .. } => &MOVES[..PLANNED],
         ClusterCommand::Rebalance(_)
         | ClusterCommand::Job(..)
+        | ClusterCommand::SplitInto(..)
+        | ClusterCommand::Isolate { .. }
         | ClusterCommand::PauseMoves(_)
         | ClusterCommand::Relocate { .. }
         | ClusterCommand::TransferLeader { .. }
@@ -141,7 +145,7 @@ fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
     text(match describe_bound(catalog, key) {
         Some(found) if found.columns.is_empty() => found.place(),
         Some(found) => format!("{} {}", found.place(), found.key()),
-        None => quorate_txn::keys::Pretty(key).to_string(),
+        None => describe_bucket(catalog, key).unwrap_or_else(|| Pretty(key).to_string()),
     })
 }
 
@@ -166,7 +170,9 @@ impl Admin<'_> {
         &mut self,
         command: &ClusterCommand,
     ) -> Result<Outcome, SqlError> {
-        self.privileges().check_superuser("look at nodes and ranges, and change them")?;
+        if !matches!(command, ClusterCommand::ShowLeader(..)) {
+            self.privileges().check_superuser("look at nodes and ranges, and change them")?;
+        }
         self.gateway.check_clock()?;
         let gateway = self.gateway;
         let (done, rows) = match command {
@@ -190,21 +196,18 @@ impl Admin<'_> {
                 ("SHOW", settings.map(|(name, value)| vec![text(name), text(value)]).collect())
             }
             ClusterCommand::PauseMoves(pause) => return self.pause_moves(*pause).await,
+            ClusterCommand::ShowLeader(table, key) => return self.show_leader(table, key).await,
+            ClusterCommand::SplitInto(table, parts) => return self.split_into(table, *parts).await,
+            ClusterCommand::Isolate { table, values, node } => {
+                return self.isolate(table, values, *node).await;
+            }
             ClusterCommand::Relocate { range, nodes } => {
-                self.may_change_the_cluster("ALTER RANGE")?;
                 let request = pb::ChangeReplicasRequest { node_ids: nodes.clone(), conf: 0 };
-                let body = range_request::Body::ChangeReplicas(request);
-                self.notices.warn_all(gateway.cluster.change_range(*range, nodes, body).await?);
-                return Ok(tag("ALTER RANGE"));
+                return self.alter_range(*range, nodes, Body::ChangeReplicas(request)).await;
             }
             ClusterCommand::TransferLeader { range, node } => {
-                self.may_change_the_cluster("ALTER RANGE")?;
                 let request = pb::TransferLeaderRequest { node_id: *node };
-                gateway
-                    .cluster
-                    .change_range(*range, &[*node], range_request::Body::TransferLeader(request))
-                    .await?;
-                return Ok(tag("ALTER RANGE"));
+                return self.alter_range(*range, &[*node], Body::TransferLeader(request)).await;
             }
             ClusterCommand::Drain(node) => {
                 self.may_change_the_cluster("DRAIN")?;
@@ -232,6 +235,17 @@ impl Admin<'_> {
         Ok(Outcome::Command { tag: String::from(done), rows })
     }
 
+    async fn alter_range(
+        &mut self,
+        range: u64,
+        nodes: &[u64],
+        body: Body,
+    ) -> Result<Outcome, SqlError> {
+        self.may_change_the_cluster("ALTER RANGE")?;
+        self.notices.warn_all(self.gateway.cluster.change_range(range, nodes, body).await?);
+        Ok(tag("ALTER RANGE"))
+    }
+
     /// Warns of tables whose constraints were set since that catalog, if too few nodes meet them.
     pub(crate) async fn warn_of_constraints(&mut self, before: &CatalogSnapshot) {
         let after = self.txn.catalog();
@@ -257,9 +271,7 @@ impl Admin<'_> {
         of: Option<&SplitTarget>,
     ) -> Result<(Bytes, Bytes), SqlError> {
         let Some(target) = of else { return Ok(Default::default()) };
-        let prefix = key_prefix(&catalog.of(&self.client.home), target)?;
-        let end = quorate_txn::keys::prefix_end(&prefix);
-        Ok((prefix, end))
+        key_span(&catalog.of(&self.client.home), target).map(|span| (span.start, span.end))
     }
 
     pub(crate) async fn pause_moves(&self, pause: bool) -> Result<Outcome, SqlError> {

@@ -6,6 +6,7 @@ pub(super) mod cluster;
 mod jobs;
 mod maintenance;
 pub(super) mod schedules;
+mod shards;
 pub(super) mod show;
 mod splits;
 

@@ -1,7 +1,7 @@
 //! `SPLIT AT` and `UNSPLIT`.
 
 use quorate_planner::error::SqlError;
-use quorate_planner::parse::{SplitTarget, key_prefix, split_keys};
+use quorate_planner::parse::{SplitTarget, key_span, split_keys};
 
 use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
@@ -31,9 +31,8 @@ impl Admin<'_> {
         if let Some(rows) = rows {
             self.gateway.cluster.unsplit_at(split_keys(&catalog, target, rows)?).await?;
         } else {
-            let prefix = key_prefix(&catalog, target)?;
-            let end = quorate_txn::keys::prefix_end(&prefix);
-            self.gateway.cluster.unsplit_all(&prefix, &end).await?;
+            let span = key_span(&catalog, target)?;
+            self.gateway.cluster.unsplit_all(&span.start, &span.end).await?;
         }
         Ok(altered(target))
     }

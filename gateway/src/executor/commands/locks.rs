@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::impact::{LockSet, is_object, is_of_session};
-use quorate_planner::catalog::{
-    CatalogSnapshot, DdlOp, IndexDef, IndexId, Link, ObjectId, TableDef,
-};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexDef, Link, ObjectId, TableDef};
 use quorate_planner::ddl::locks::Trial;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::local;
-use quorate_planner::kv::{KvTxn as _, Span, TableMode};
+use quorate_planner::kv::{KvTxn as _, TableMode};
 use quorate_planner::parse::LockTable;
 
 use super::ddl::needs_transaction;
@@ -177,8 +175,7 @@ impl Executor {
         let now = self.txn.running()?.txn.seeing_now();
         let tables = locks.0.keys().filter(|id| !is_of_session(catalog, **id));
         for table in tables.filter_map(|id| catalog.table_by_id(*id)) {
-            let rows = table.index_prefix(IndexId::PRIMARY);
-            now.keep(Span::new(rows.clone(), quorate_txn::keys::prefix_end(&rows)))?;
+            table.row_spans().into_iter().try_for_each(|rows| now.keep(rows))?;
         }
         Ok(())
     }

@@ -29,7 +29,9 @@ impl Executor {
         let latest = prepared.latest.lock().as_ref().map(|latest| latest.plan.clone());
         let write = latest.as_ref().unwrap_or(plan).short_write(open.catalog())?;
         let row = write.row(params);
-        let key = row.clone().unwrap_or_else(|| write.table.prefix());
+        let key = row.clone().unwrap_or_else(|| {
+            write.table.group().map_or_else(|| write.table.prefix(), |it| it.span().start)
+        });
         (open.txn.may_assume() && open.txn.is_remote(&key)).then_some(row)
     }
 

@@ -13,7 +13,7 @@ use quorate_planner::catalog::{
     CatalogSnapshot, IndexId, IndexState, Link, ObjectId, TableDef, alter_table,
 };
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, TableMode};
+use quorate_planner::kv::{KvTxn, ScanRequest, TableMode, Unread};
 
 use crate::config::{UNLOCKED_CHANGE_POLL_MAX, UNLOCKED_CHANGE_TIMEOUT};
 use crate::schema::catalog::CatalogStore;
@@ -71,14 +71,13 @@ pub(crate) struct Usage {
 }
 
 async fn is_empty(txn: &dyn KvTxn, table: &TableDef) -> Result<bool, SqlError> {
-    let prefix = table.prefix();
-    let mut left = Some(Span::new(prefix.clone(), quorate_txn::keys::prefix_end(&prefix)));
-    while let Some(span) = left {
+    let mut left = Unread::new(table.row_spans());
+    while let Some(span) = left.pop() {
         let page = txn.scan(ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) }).await?;
         if !page.rows.is_empty() {
             return Ok(false);
         }
-        left = page.resume;
+        left.resume(page.resume);
     }
     Ok(true)
 }

@@ -441,7 +441,7 @@ fn parts_of(
 }
 
 fn unique_indexes(def: &TableDef) -> impl Iterator<Item = &IndexDef> {
-    let is_hidden = |index: &IndexDef| index.id == IndexId::PRIMARY && def.has_hidden_key();
+    let is_hidden = |index: &IndexDef| index.id == IndexId::PRIMARY && def.has_internal_key();
     let is_unique = |index: &IndexDef| index.is_declared_unique() || index.id == IndexId::PRIMARY;
     def.indexes
         .iter()

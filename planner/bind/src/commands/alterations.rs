@@ -1,10 +1,10 @@
 //! `ALTER` of tables, views, indexes and sequences, action by action: those that sqlparser lacks
 //! are read here, the others are given to it.
 
-use quorate_catalog::DdlOp;
 use quorate_catalog::ddl_parse::partition_bound;
 use quorate_catalog::operations::{Alteration, NewSequence};
 use quorate_catalog::view_options::ViewOptions;
+use quorate_catalog::{DdlOp, TableOptions};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -46,7 +46,7 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     loop {
         let from = r.at;
         match action(r, kind, (&name, if_exists))? {
-            Some(alteration) => alterations.push(alteration),
+            Some(alteration) => alterations.extend(sharding_first(alteration)),
             None => {
                 r.at = from;
                 alterations.extend(parsed(r, &name, parse)?);
@@ -69,6 +69,19 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     }
     alterations.extend(only.then_some(Alteration::Only));
     Ok(Some(DdlOp::AlterTable { table: name, if_exists, alterations }))
+}
+
+/// Takes the parameters of shard groups out of a `SET (…)`, because they need an alteration.
+fn sharding_first(mut alteration: Alteration) -> Vec<Alteration> {
+    if let Alteration::Then(op) = &mut alteration
+        && let DdlOp::SetOptions { options, .. } = &mut **op
+        && !options.sharding.is_empty()
+    {
+        let sharding = Alteration::SetSharding(std::mem::take(&mut options.sharding));
+        let has_others = *options != TableOptions::default();
+        return [sharding].into_iter().chain(has_others.then_some(alteration)).collect();
+    }
+    vec![alteration]
 }
 
 /// The next action, as sqlparser reads it.

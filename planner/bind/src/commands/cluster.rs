@@ -26,6 +26,19 @@ pub enum ClusterCommand {
     ShowNodes,
     /// `SHOW RANGES [FROM TABLE t | FROM INDEX i]`
     ShowRanges(Option<SplitTarget>),
+    /// `SHOW LEADER FROM TABLE t FOR VALUES (…)`
+    ShowLeader(String, Vec<Option<String>>),
+    /// `ALTER TABLE t SPLIT INTO n`
+    SplitInto(String, u64),
+    /// `ALTER TABLE t ISOLATE VALUES (…) [TO NODE n]`
+    Isolate {
+        /// A table of the group.
+        table: String,
+        /// The value of the shard key.
+        values: Vec<Option<String>>,
+        /// The node that should lead it.
+        node: Option<u64>,
+    },
     /// `SHOW MOVES`: replicas on their way, and those that arrived.
     ShowMoves,
     /// `EXPLAIN REBALANCE`: what would be moved now.
@@ -74,6 +87,13 @@ pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     }
     if r.take("moves") {
         return Ok(Some(ClusterCommand::ShowMoves));
+    }
+    if r.take_all(&["leader", "from", "table"]) {
+        let table = r.object()?;
+        if !r.take_all(&["for", "values"]) {
+            return Err(r.error());
+        }
+        return Ok(Some(ClusterCommand::ShowLeader(table, super::split::row(r)?)));
     }
     if r.take("jobs") {
         return Ok(Some(ClusterCommand::ShowJobs));
@@ -160,7 +180,7 @@ pub(super) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<Cluste
 }
 
 /// The number of a node or range.
-fn number(r: &mut Reader<'_>) -> SqlResult<u64> {
+pub(super) fn number(r: &mut Reader<'_>) -> SqlResult<u64> {
     let error = r.error();
     match r.advance().map(|t| &t.token) {
         Some(Token::Number(digits, _)) => digits.parse().map_err(|_| error),

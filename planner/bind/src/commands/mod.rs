@@ -50,7 +50,7 @@ pub use reindex::Reindex;
 pub use routines::{routine_named, written_type};
 pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
-pub use split::{SplitTarget, key_prefix, split_keys};
+pub use split::{SplitTarget, bucket_of, group_of, key_span, split_keys};
 pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
 
 /// Modes of a transaction; `None` where a mode is not specified.

@@ -1,12 +1,16 @@
 //! `ALTER TABLE … SPLIT AT VALUES (…), …`: where ranges are to be cut, and `UNSPLIT`: where not.
 
 use bytes::Bytes;
+use quorate_catalog::kv::Span;
+use quorate_catalog::sharding::ShardGroup;
 use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
+use quorate_txn::keys::Bucket;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::text;
 use sqlparser::tokenizer::Token;
 
+use super::cluster::{ClusterCommand, number};
 use super::objects::ReadObjects;
 use super::reader::Reader;
 use crate::StatementKind;
@@ -27,6 +31,15 @@ pub(super) fn split_at(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         return Ok(None);
     }
     let name = r.object()?;
+    if table && r.take_all(&["split", "into"]) {
+        return Ok(Some(StatementKind::Cluster(ClusterCommand::SplitInto(name, number(r)?))));
+    }
+    if table && r.take_all(&["isolate", "values"]) {
+        let values = row(r)?;
+        let node = r.take_all(&["to", "node"]).then(|| number(r)).transpose()?;
+        let command = ClusterCommand::Isolate { table: name, values, node };
+        return Ok(Some(StatementKind::Cluster(command)));
+    }
     let target = if table { SplitTarget::Table(name) } else { SplitTarget::Index(name) };
     let split = r.take("split");
     if !split && !r.take("unsplit") {
@@ -51,7 +64,7 @@ pub(super) fn split_at(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     }))
 }
 
-fn row(r: &mut Reader<'_>) -> SqlResult<Vec<Option<String>>> {
+pub(super) fn row(r: &mut Reader<'_>) -> SqlResult<Vec<Option<String>>> {
     if !r.take_token(&Token::LParen) {
         return Err(r.error());
     }
@@ -93,10 +106,41 @@ pub fn split_keys(
     rows.iter().map(|row| split_key(table, index, row)).collect()
 }
 
-/// What all keys of the rows or entries begin with.
-pub fn key_prefix(catalog: &CatalogSnapshot, target: &SplitTarget) -> SqlResult<Bytes> {
+/// The least span that has all rows or entries, or else their group.
+pub fn key_span(catalog: &CatalogSnapshot, target: &SplitTarget) -> SqlResult<Span> {
     let (table, index) = find(catalog, target)?;
-    Ok(table.index_prefix(index.id))
+    Ok(match table.group_of(index.id) {
+        Some((group, _)) => group.span(),
+        None => Span::of_prefix(table.index_prefix(index.id)),
+    })
+}
+
+/// The shard group of a table.
+///
+/// # Errors
+/// `42809` if it has none.
+pub fn group_of<'c>(catalog: &'c CatalogSnapshot, table: &str) -> SqlResult<&'c ShardGroup> {
+    catalog.expect_table(table)?.group().ok_or_else(|| {
+        let message = format!("table \"{table}\" has no shard key");
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+    })
+}
+
+/// The bucket of a value of a table's shard key.
+///
+/// # Errors
+/// `42809` without a shard key, `22023` unless there is one value, or an error of its type.
+pub fn bucket_of(
+    catalog: &CatalogSnapshot,
+    table: &str,
+    values: &[Option<String>],
+) -> SqlResult<Bucket> {
+    let group = group_of(catalog, table)?;
+    let (Some(key), [Some(value)]) = (catalog.expect_table(table)?.shard_key(), values) else {
+        let message = "a shard key has one value, which is not NULL";
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    };
+    group.bucket_of(&text::from_text(value, key.ty)?, key.ty)
 }
 
 fn find<'a>(
@@ -140,5 +184,14 @@ fn split_key(table: &TableDef, index: &IndexDef, row: &[Option<String>]) -> SqlR
             None => keyenc::encode(&Datum::Null, column.ty, &mut key)?,
         }
     }
-    Ok(key.into())
+    match (table.group_of(index.id), table.bucket_in(index.id, &key)) {
+        (None, _) => Ok(key.into()),
+        (_, Some((bucket, _))) if row.len() == 1 => Ok(bucket.start()),
+        (_, Some((bucket, _))) => Ok(bucket.key(&key)),
+        (_, None) => {
+            let message = "the values to split at do not include the shard key";
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_hint("SPLIT INTO and ISOLATE cut a shard group between its buckets."))
+        }
+    }
 }

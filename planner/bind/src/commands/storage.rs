@@ -62,6 +62,7 @@ fn value(r: &mut Reader<'_>) -> SqlResult<String> {
     match r.advance().map(|t| &t.token) {
         Some(Token::Number(n, _)) => Ok(format!("{sign}{n}")),
         Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Ok(s.clone()),
+        Some(Token::Word(w)) if w.quote_style.is_some() => Ok(w.value.clone()),
         Some(Token::Word(w)) => Ok(w.value.to_lowercase()),
         _ => Err(error),
     }

@@ -3,6 +3,7 @@
 
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::named::Names;
+use quorate_catalog::sharding::ShardOptions;
 use quorate_catalog::view_options::ViewOptions;
 use quorate_catalog::views::{NewQuery, NewRelation, RelationKind};
 use quorate_catalog::{DdlOp, OnCommit};
@@ -78,7 +79,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         },
         false => Vec::new(),
     };
-    let options = options(r, kind)?;
+    let (options, sharding) = options(r, kind)?;
     let on_commit = on_commit(r)?;
     if r.take("tablespace") {
         r.name()?;
@@ -106,21 +107,27 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         with_data,
         on_commit,
         options,
+        sharding,
     })))
 }
 
-/// `WITH (…)`. The storage parameters of a table are skipped.
-fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<ViewOptions> {
+/// `WITH (…)`. Of the storage parameters of a table, only those of sharding count.
+fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<(ViewOptions, ShardOptions)> {
+    let (mut view, mut sharding) = <(ViewOptions, ShardOptions)>::default();
     if !r.take("with") {
-        return Ok(ViewOptions::default());
+        return Ok((view, sharding));
     }
     if !r.take_token(&Token::LParen) {
         return Err(r.error());
     }
-    match kind {
-        RelationKind::View => ViewOptions::of(&storage::list(r, true)?),
-        _ => r.until_closed().map(|_| ViewOptions::default()).ok_or_else(|| r.error()),
+    let given = storage::list(r, true)?;
+    if kind == RelationKind::View {
+        view = ViewOptions::of(&given)?;
     }
+    for (name, value) in &given {
+        sharding.take(name, value.as_deref())?;
+    }
+    Ok((view, sharding))
 }
 
 fn on_commit(r: &mut Reader<'_>) -> SqlResult<Option<OnCommit>> {
@@ -210,5 +217,6 @@ pub(super) fn select_into(
         with_data: true,
         on_commit: None,
         options: ViewOptions::default(),
+        sharding: ShardOptions::default(),
     })))
 }

@@ -32,9 +32,9 @@ pub trait KvTxn: Send + Sync + Debug {
         false
     }
 
-    /// Says that the statement will read the rows behind the entries of the index with this prefix.
+    /// Says that the statement will read the rows behind the entries of this key's index.
     /// Their leader may then send them with the entries.
-    fn expect_rows(&self, _prefix: &Bytes, _entry_layout: &dyn Fn() -> Bytes) {}
+    fn expect_rows(&self, _key: &Bytes, _entry_layout: &dyn Fn() -> Bytes) {}
 
     /// One page of a scan. Own buffered writes are visible. The caller goes on with
     /// [`ScanPage::resume`] until it is `None` or it has had enough.
@@ -223,6 +223,11 @@ impl Span {
         Self { start: start.into(), end: end.into() }
     }
 
+    /// The keys that begin with a prefix.
+    pub fn of_prefix(prefix: Bytes) -> Self {
+        Self { end: quorate_txn::keys::prefix_end(&prefix), start: prefix }
+    }
+
     /// Whether no key lies in the span.
     pub fn is_empty(&self) -> bool {
         self.start >= self.end
@@ -231,6 +236,32 @@ impl Span {
     /// Whether `key` lies in the span.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_ref() <= key && key < self.end.as_ref()
+    }
+}
+
+/// What is left of some spans that are read page by page.
+#[derive(Debug, Clone, Default)]
+pub struct Unread(std::collections::VecDeque<Span>);
+
+impl Unread {
+    /// Nothing of these spans has been read.
+    pub fn new(spans: Vec<Span>) -> Self {
+        Self(spans.into())
+    }
+
+    /// Takes the span of the next page.
+    pub fn pop(&mut self) -> Option<Span> {
+        self.0.pop_front()
+    }
+
+    /// Puts back what a page has left of its span.
+    pub fn resume(&mut self, rest: Option<Span>) {
+        rest.into_iter().filter(|rest| !rest.is_empty()).for_each(|rest| self.0.push_front(rest));
+    }
+
+    /// Whether everything has been read.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }
 

@@ -142,7 +142,7 @@ impl Decoding {
         stored: &[u8],
         each: &mut impl FnMut(usize, &Datum<'_>) -> SqlResult<()>,
     ) -> SqlResult<()> {
-        let mut rest = key
+        let mut rest = quorate_txn::keys::plain(key)
             .strip_prefix(self.layout.prefix.as_slice())
             .ok_or_else(|| corrupt("the key of another table"))?;
         for (i, (id, ty)) in self.layout.key.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Lets a node that has no table definition find the rows behind the entries of an index.
 
 use bytes::Bytes;
-use quorate_txn::keys::{index_prefix, split_table_key};
+use quorate_txn::keys::{Bucket, index_prefix, split_table_key};
 use quorate_types::PgType;
 use quorate_types::keyenc;
 use quorate_types::value::value_from;
@@ -52,6 +52,7 @@ impl EntryLayout {
             read_columns(value, find).ok()?;
             keyenc::encode(&value_from(found?, ty).ok()?, ty, &mut row).ok()?;
         }
-        Some(row.into())
+        // An index that lies in a group has its rows in the same bucket.
+        Some(Bucket::of(key).map(|bucket| bucket.key(&row)).unwrap_or_else(|| row.into()))
     }
 }

@@ -2,7 +2,7 @@
 //! columns of the row's primary key.
 
 use bytes::Bytes;
-use quorate_txn::keys::prefix_end;
+use quorate_txn::keys::{plain, prefix_end};
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{self, Datum};
@@ -36,7 +36,7 @@ pub fn keys<'a>(
         let Some((scheme, ty)) = table.scheme(part) else { continue };
         for term in scheme.terms(&value_of(part.column)?, ty)? {
             let mut key = term_key(&prefix, place, &term)?;
-            key.extend_from_slice(&row[prefix.len()..]);
+            key.extend_from_slice(&plain(&row)[prefix.len()..]);
             keys.push(key.into());
         }
     }
@@ -56,7 +56,7 @@ pub fn span(
     Ok(Span::new(start, end))
 }
 
-/// The key of the row that an entry stands for. `rows` is the prefix of the table's rows.
+/// The plain key of the row that an entry stands for. `rows` is the prefix of the table's rows.
 pub fn primary_key(rows: &[u8], entry: &[u8]) -> SqlResult<Bytes> {
     let term = entry.get(rows.len() + 1..).ok_or_else(|| corrupt("an entry without a term"))?;
     Ok([rows, keyenc::decode(term, PgType::Bytea)?.1].concat().into())

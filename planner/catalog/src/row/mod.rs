@@ -14,6 +14,7 @@ mod entry_layout;
 pub mod inverted;
 
 use bytes::Bytes;
+use quorate_txn::keys::plain;
 use quorate_types::value::{corrupt, value_bytes, value_from};
 
 pub use self::decoder::{Decoding, RowLayout, TableDecoder};
@@ -45,7 +46,7 @@ pub fn primary_key<'a>(
     for part in &table.primary().columns {
         keyenc::encode(&value_of(part.column)?, column_type(table, part.column)?, &mut key)?;
     }
-    Ok(key.into())
+    table.stored_key(IndexId::PRIMARY, key.into())
 }
 
 /// Key and value of a row's entry in a secondary index.
@@ -70,7 +71,7 @@ pub fn index_entry<'a>(
     }
     suffix.sort_unstable();
     let held = suffix.into_iter().map(|id| Ok((id, column_type(table, id)?, value_of(id)?)));
-    Ok((key.into(), encode_columns(held)?))
+    Ok((table.stored_key(index.id, key.into())?, encode_columns(held)?))
 }
 
 /// The key of the row that an entry of a secondary index stands for.
@@ -93,7 +94,7 @@ pub fn primary_key_of_entry(
         let sorted = (all_in_key || at < own) && keyenc::has_sort_bytes(ty);
         keyenc::encode(&values[at].1, if sorted { PgType::Bytea } else { ty }, &mut primary)?;
     }
-    Ok(primary.into())
+    table.stored_key(IndexId::PRIMARY, primary.into())
 }
 
 /// All columns an index entry holds: the index's own and the primary key's.
@@ -104,7 +105,8 @@ pub fn index_columns<'a>(
     value: &'a [u8],
 ) -> SqlResult<Vec<(ColumnId, Datum<'a>)>> {
     let prefix = table.index_prefix(index.id);
-    let mut rest = key.strip_prefix(prefix.as_ref()).ok_or_else(|| corrupt("another index"))?;
+    let mut rest =
+        plain(key).strip_prefix(prefix.as_ref()).ok_or_else(|| corrupt("another index"))?;
     let mut out = Vec::new();
     for part in &index.columns {
         let (value, after) = keyenc::decode(rest, column_type(table, part.column)?)?;
@@ -236,7 +238,7 @@ impl Encoding {
         })
     }
 
-    /// The key of a row.
+    /// The plain key of a row.
     pub fn key(&self, row: &[Datum<'_>]) -> SqlResult<Bytes> {
         let mut key = Vec::with_capacity(self.prefix.len() + 12 * self.key.len());
         key.extend_from_slice(&self.prefix);

@@ -52,6 +52,10 @@ impl Names<'_> {
             &format!("{} using {}", if scan.reverse { " Backward" } else { "" }, sql(name));
         item.identity.extend([("Scan Direction", direction.into()), ("Index Name", name.into())]);
         let mut item = item.on(local(&def.name), alias).with("Index Cond", conditions);
+        if let Some(count) = access.unordered_buckets(def) {
+            let name = if scan.is_merged { "Merged Buckets" } else { "Buckets" };
+            item.details.push((name, Value::Text(count.to_string())));
+        }
         if let Some(mixed) = &scan.mixed {
             let key = |(at, own): (usize, &_)| part_name(def, access.index, at) + suffix(*own);
             let keys: Vec<String> = (mixed.fixed..).zip(&mixed.directions).map(key).collect();

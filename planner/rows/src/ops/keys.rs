@@ -6,8 +6,9 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use quorate_catalog::bounds::KeySpan;
 use quorate_catalog::kv::Span;
-use quorate_catalog::{ColumnId, TableDef};
+use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::arrays::elements;
+use quorate_txn::keys::plain;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult};
@@ -28,6 +29,25 @@ pub struct KeySet {
     pub spans: Vec<Span>,
 }
 
+impl KeySet {
+    /// Replaces the plain keys of an index by the stored ones.
+    pub(super) fn place(&mut self, def: &TableDef, index: IndexId) -> SqlResult<()> {
+        if def.group_of(index).is_some() {
+            for key in &mut self.points {
+                *key = def.stored_key(index, std::mem::take(key))?;
+            }
+            let spans = std::mem::take(&mut self.spans).into_iter();
+            self.spans.extend(spans.flat_map(|span| def.stored_spans(index, span)));
+        }
+        Ok(())
+    }
+
+    /// A key that is read first.
+    pub(super) fn first(&self) -> Option<&Bytes> {
+        self.points.first().or_else(|| Some(&self.spans.first()?.start))
+    }
+}
+
 /// The slots of a scan's expressions, in their order.
 pub(super) type Slots = std::vec::IntoIter<Slot>;
 
@@ -36,6 +56,8 @@ pub(super) struct KeyMaker {
     /// Each alternative with the slots of its expressions.
     alternatives: Vec<(Keys, Vec<Slot>)>,
     is_points: bool,
+    /// Whether the index lies in a group, where spans that touch may have different buckets.
+    is_grouped: bool,
     pub prefix: Bytes,
     /// The types of the columns after the prefix.
     pub types: Vec<PgType>,
@@ -59,7 +81,7 @@ impl KeyMaker {
         let types = columns.iter().filter_map(|id| def.part(*id)).map(|part| part.ty).collect();
         let (alternatives, (scratch, arena)) =
             (keys.iter().map(with_slots).collect(), Default::default());
-        Self { alternatives, is_points, prefix, types, scratch, arena }
+        Self { alternatives, is_points, is_grouped: false, prefix, types, scratch, arena }
     }
 
     /// For the index of an access path.
@@ -68,15 +90,12 @@ impl KeyMaker {
         let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
         let own = index.columns.iter().map(|part| part.column);
         let columns: Vec<ColumnId> = own.chain(def.key_suffix(index)).collect();
-        Ok(Self::new(
-            (&access.keys, access.is_points),
-            def,
-            (def.index_prefix(index.id), &columns),
-            slots,
-        ))
+        let keys = (&access.keys[..], access.is_points);
+        let maker = Self::new(keys, def, (def.index_prefix(index.id), &columns), slots);
+        Ok(Self { is_grouped: def.group_of(index.id).is_some(), ..maker })
     }
 
-    /// Fills an empty set with the keys for the values that the frame has now, ascending.
+    /// Fills an empty set with the plain keys for the frame's present values, ascending.
     pub fn make(&mut self, frame: &Frame, set: &mut KeySet) -> SqlResult<()> {
         let is_single = |own: &Equal| matches!(own, Equal::Values(values) if values.len() == 1);
         if let [(keys, _)] = &self.alternatives[..]
@@ -92,7 +111,7 @@ impl KeyMaker {
         if self.alternatives.len() > 1 {
             set.points.sort_unstable();
             set.points.dedup();
-            spans::coalesce(&mut set.spans);
+            spans::coalesce(&mut set.spans, self.is_grouped);
         }
         Ok(())
     }
@@ -123,7 +142,7 @@ impl KeyMaker {
         let mut prefixes = vec![self.prefix.to_vec()];
         for (equal, ty) in keys.equal.iter().zip(&self.types) {
             if let Equal::Key(_) = equal {
-                let key = values.next().and_then(|own| own.bytes().ok());
+                let key = values.next().and_then(|own| own.bytes().ok()).map(plain);
                 set.points.extend(
                     key.filter(|own| own.starts_with(&self.prefix)).map(Bytes::copy_from_slice),
                 );
@@ -258,7 +277,7 @@ impl Pruner {
 
 /// The keys of a scan, computed from the current values of a frame.
 pub struct ScanKeys {
-    reverse: bool,
+    scan: Arc<Scan>,
     program: Program,
     pub(super) maker: KeyMaker,
     pruners: Vec<Pruner>,
@@ -288,10 +307,11 @@ impl ScanKeys {
         let mut rest = slots.into_iter();
         let maker = KeyMaker::of_index(&scan.access, def, &mut rest)?;
         let pruners = scan.pruning.iter().map(|own| Pruner::new(own, def, &mut rest)).collect();
-        Ok(Self { reverse: scan.reverse, program, maker, pruners, rest })
+        Ok(Self { scan: Arc::clone(scan), program, maker, pruners, rest })
     }
 
-    /// Fills an empty set with the keys, in the order in which the scan reads them.
+    /// Fills an empty set with the keys, in the order in which the scan reads them. Those of a
+    /// merged scan stay plain.
     pub fn poll(
         &mut self,
         keys: &mut KeySet,
@@ -305,7 +325,10 @@ impl ScanKeys {
             }
         }
         self.maker.make(frame, keys)?;
-        if self.reverse {
+        if !self.scan.is_merged {
+            keys.place(&self.scan.table.def, self.scan.access.index)?;
+        }
+        if self.scan.reverse {
             keys.points.reverse();
             keys.spans.reverse();
         }

@@ -11,6 +11,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn, ScanPage, ScanRequest, Span};
+use quorate_txn::keys::plain;
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc;
@@ -72,7 +73,7 @@ impl MixedPages {
         };
         if let Some(Span { start, .. }) = spans.first() {
             let skip = |rest, ty: &PgType| split_column(rest, *ty).map(|own| own.1);
-            let rest = fixed.iter().try_fold(&start[maker.prefix.len()..], skip)?;
+            let rest = fixed.iter().try_fold(&plain(start)[maker.prefix.len()..], skip)?;
             own.begin(Task { prefix: start.slice(..start.len() - rest.len()), spans, level: 0 });
         }
         Ok(own)

@@ -17,6 +17,7 @@ mod join;
 pub mod keys;
 mod lock;
 mod lookup;
+mod merged;
 mod mixed;
 mod observed;
 mod ordered;

@@ -33,10 +33,13 @@ pub(crate) type Found = (Vec<Pair>, Vec<Span>);
 
 impl Scan {
     /// Tells the transaction if the rows behind the index's entries will be read.
-    pub(super) fn announce_rows(&self, prefix: &Bytes, txn: &dyn KvTxn) {
+    pub(super) fn announce_rows(&self, keys: &KeySet, txn: &dyn KvTxn) {
         let (def, id) = (&self.table.def, self.access.index);
-        if let Some(index) = def.index(id).filter(|_| id != IndexId::PRIMARY && !self.is_covering) {
-            txn.expect_rows(prefix, &|| entry_layout(def, index));
+        if let Some(index) = def.index(id).filter(|_| id != IndexId::PRIMARY && !self.is_covering)
+            && (def.sharding.is_none() || def.group_of(id).is_some())
+            && let Some(key) = keys.first()
+        {
+            txn.expect_rows(key, &|| entry_layout(def, index));
         }
     }
 
@@ -49,7 +52,10 @@ impl Scan {
         let index = def.index(self.access.index).filter(|own| own.id != IndexId::PRIMARY);
         let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
         let suffix = def.key_suffix(index);
-        if index.unique || !suffix.iter().eq(def.primary().columns.iter().map(|own| &own.column)) {
+        if index.unique
+            || def.sharding.is_some()
+            || !suffix.iter().eq(def.primary().columns.iter().map(|own| &own.column))
+        {
             let entries = entries.into_iter();
             return entries
                 .map(|(key, value)| primary_key_of_entry(def, index, key, value))
@@ -201,9 +207,11 @@ async fn first_rows(
     all: Vec<KeySet>,
     depth: u64,
 ) -> SqlResult<Vec<Found>> {
+    if let Some(keys) = all.iter().find(|keys| keys.first().is_some()) {
+        scan.announce_rows(keys, &*txn);
+    }
     let (points, mut spans): (Vec<_>, Vec<_>) =
         all.into_iter().map(|own| (own.points, own.spans)).unzip();
-    scan.announce_rows(&scan.table.def.index_prefix(scan.access.index), &*txn);
     let mut pairs = get_each(&*txn, points).await?;
     let mut firsts: Vec<Span> = spans.iter().filter_map(|own| own.first()).cloned().collect();
     firsts.sort_unstable();

@@ -15,10 +15,12 @@ use quorate_bind::tree::Col;
 use quorate_catalog::kv::{RowLock, ScanPage, ScanRequest};
 use quorate_catalog::row::{self, Decoding, RowLayout};
 use quorate_catalog::{ColumnId, IndexId};
+use quorate_txn::keys::plain;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
 use super::keys::{KeySet, ScanKeys};
+use super::merged::MergedPages;
 use super::mixed::MixedPages;
 use super::pages::{LONG, Pages};
 use super::reads::{Found, GETS_PER_REQUEST, Pair};
@@ -41,6 +43,7 @@ const PAGE_GROWTH: u64 = 8;
 enum Unpaged {
     Plain(Pages),
     Mixed(MixedPages),
+    Merged(MergedPages),
 }
 
 impl Unpaged {
@@ -48,6 +51,7 @@ impl Unpaged {
         match self {
             Self::Plain(pages) => pages.has_more(),
             Self::Mixed(pages) => pages.has_more(),
+            Self::Merged(pages) => pages.has_more(),
         }
     }
 }
@@ -189,7 +193,7 @@ impl Scan {
             }
             self.unread = KeySet { points, spans: Vec::new() };
         }
-        self.plan.announce_rows(&self.keys.maker.prefix, &*frame.run()?.txn);
+        self.plan.announce_rows(&self.unread, &*frame.run()?.txn);
         Poll::Ready(match self.plan.ahead.and_then(|place| frame.ahead.remove(&place)) {
             Some((keys, found)) if keys == self.unread => self.preload(found, frame),
             _ => self.start(),
@@ -212,6 +216,7 @@ impl Scan {
         self.pages = match &plan.mixed {
             _ if spans.is_empty() => None,
             Some(order) => Some(Unpaged::Mixed(MixedPages::new(spans, order, &self.keys.maker)?)),
+            None if plan.is_merged => Some(Unpaged::Merged(MergedPages::new(&self.plan, spans))),
             None => Some(Unpaged::Plain(Pages::new(spans))),
         };
         // Keys are taken from the end.
@@ -236,7 +241,8 @@ impl Scan {
     fn decode(&self, (key, value): &Pair, frame: &mut Frame) -> SqlResult<()> {
         let plan::Scan { table, access, .. } = &*self.plan;
         self.count_examined(1);
-        let index = (!key.starts_with(&self.rows_prefix)).then(|| table.def.index(access.index));
+        let index =
+            (!plain(key).starts_with(&self.rows_prefix)).then(|| table.def.index(access.index));
         let Some(index) = index.flatten() else {
             table
                 .key
@@ -286,7 +292,7 @@ impl Scan {
     fn receive(&mut self, pairs: impl Iterator<Item = Pair>) -> SqlResult<()> {
         let mut pairs = pairs.peekable();
         match self.plan.is_covering
-            || pairs.peek().is_none_or(|(key, _)| key.starts_with(&self.rows_prefix))
+            || pairs.peek().is_none_or(|(key, _)| plain(key).starts_with(&self.rows_prefix))
         {
             true => self.ready.extend(pairs),
             false => self.behind.extend(self.plan.keys_behind(&pairs.collect::<Vec<_>>())?),
@@ -347,6 +353,7 @@ impl Scan {
             let request = |span| ScanRequest { span, reverse, rows_max, program: program.clone() };
             let page = match &mut pages {
                 Unpaged::Plain(pages) => pages.next(&txn, request, ahead).await?,
+                Unpaged::Merged(pages) => Box::pin(pages.next(&txn, rows_max)).await?,
                 Unpaged::Mixed(pages) => pages.next(&*txn, rows_max).await?,
             };
             Ok((pages, page))

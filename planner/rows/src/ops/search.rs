@@ -114,6 +114,7 @@ impl Searcher {
             Part::Index(index, maker) => {
                 let mut keys = KeySet::default();
                 maker.make(frame, &mut keys)?;
+                keys.place(&finding.def, *index)?;
                 finding.add(*index, keys, false)
             }
             Part::Terms(terms, slot) => {
@@ -151,7 +152,9 @@ impl List {
         for (key, value) in entries {
             self.rows.push(match self.index {
                 IndexId::PRIMARY => Bytes::copy_from_slice(&key),
-                _ if self.is_inverted => inverted::primary_key(&prefix, &key)?,
+                _ if self.is_inverted => {
+                    def.stored_key(IndexId::PRIMARY, inverted::primary_key(&prefix, &key)?)?
+                }
                 _ => row::primary_key_of_entry(def, index, &key, &value)?,
             });
         }
@@ -177,8 +180,10 @@ impl Finding {
     fn add(&mut self, index: IndexId, KeySet { points, spans }: KeySet, is_sorted: bool) -> Need {
         let is_inverted = self.def.index(index).is_some_and(|own| own.inverted.is_some());
         // Keys of rows need not be read to be known.
-        let (rows, points) =
+        let (mut rows, points) =
             if index == IndexId::PRIMARY { (points, Vec::new()) } else { (Vec::new(), points) };
+        rows.sort_unstable();
+        let is_sorted = is_sorted && self.def.sharding.is_none();
         self.lists.push(List { index, is_inverted, points, spans: spans.into(), is_sorted, rows });
         Need::List(self.lists.len() - 1)
     }

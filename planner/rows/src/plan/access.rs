@@ -118,12 +118,29 @@ impl<'e> Chooser<'_, 'e> {
             filter,
             reverse,
             mixed,
+            is_merged: false,
             is_covering: true,
             pruning,
             first_rows,
             ahead,
         };
         Scan { is_covering: scan.covers(self.setting.read), ..scan }
+    }
+
+    /// Sets how a scan reads its index. Returns the keys of the wanted order that its rows then
+    /// have, and the seeks for each span.
+    fn choose_order(&self, index: &IndexDef, scan: &mut Scan) -> (usize, f64) {
+        let (def, want, access) = (&self.finder.table.def, self.setting.want, &scan.access);
+        let buckets = access.unordered_buckets(def);
+        // Without a limit, a sort is cheaper than a merge of the buckets.
+        let order = if buckets.is_some() && want.rows.is_none() { &[] } else { &want.order[..] };
+        let is_one_bucket = |(_, place)| (0..=place).all(|place| access.is_fixed(place));
+        let may_mix = !access.is_points && def.group_of(index.id).is_none_or(is_one_bucket);
+        let Reading { ordered, reverse, mixed } =
+            self.finder.reading(index, access, order, may_mix);
+        (scan.reverse, scan.mixed, scan.is_merged) =
+            (reverse, mixed, buckets.is_some() && ordered > 0);
+        (ordered, buckets.map_or(1.0, f64::from))
     }
 
     fn plan(
@@ -146,9 +163,7 @@ impl<'e> Chooser<'_, 'e> {
             .filter(|own| !path.answers(own) && !is_given(own));
         let filter = filter.cloned().collect();
         let mut scan = self.scan(Access { index: index.id, keys: path.keys, is_points }, filter);
-        let Reading { ordered, reverse, mixed } =
-            finder.reading(index, &scan.access, &want.order, !is_points);
-        (scan.reverse, scan.mixed) = (reverse, mixed);
+        let (ordered, buckets) = self.choose_order(index, &mut scan);
         let share = path.share * estimator.share(predicate, &finder.own);
         // A longer prefix wins over a shorter one even where both seem to find a single row.
         let read = match scan.access.is_selective() || !predicate.is_empty() {
@@ -175,7 +190,7 @@ impl<'e> Chooser<'_, 'e> {
         let each =
             each + f64::from(!scan.is_covering) * GET + f64::from(!scan.filter.is_empty()) * WORK;
         let rounds = 1.0 + f64::from(!scan.is_covering) + f64::from(scan.mixed.is_some());
-        let seeks = if is_points { 0.0 } else { path.pieces * SEEK };
+        let seeks = if is_points { 0.0 } else { path.pieces * buckets * SEEK };
         let cost = self.calls(&scan, rounds)
             + Cost::first(seeks)
             + Cost::spread(read * each + CALL * self.size.1 * share);
@@ -199,12 +214,10 @@ impl<'e> Chooser<'_, 'e> {
             Access { index: IndexId::PRIMARY, keys: vec![Keys::default()], is_points: false };
         let mut scan =
             self.scan(access, finder.conditions.iter().map(|own| own.0.clone()).collect());
-        let Reading { ordered, reverse, .. } = finder.reading(
-            finder.table.def.primary(),
-            &scan.access,
-            &self.setting.want.order,
-            false,
-        );
+        let def = &finder.table.def;
+        let order = if def.sharding.is_some() { &[] } else { &self.setting.want.order[..] };
+        let Reading { ordered, reverse, .. } =
+            finder.reading(def.primary(), &scan.access, order, false);
         let read = found.rows.max(rows);
         let cost = Cost::first(2.0 * CALL + found.cost) + Cost::spread(read * (GET + WORK));
         (scan.search, scan.reverse) = (Some(found), reverse);

@@ -19,7 +19,7 @@ pub(super) struct Reading {
 
 impl Access {
     /// Whether a column has the same single value in all keys.
-    fn is_fixed(&self, at: usize) -> bool {
+    pub(super) fn is_fixed(&self, at: usize) -> bool {
         let first = self.keys[0].equal.get(at).filter(|own| own.is_single());
         first.is_some() && self.keys.iter().all(|own| own.equal.get(at) == first)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_bind::tree::{Cols, Expr, Table};
 use quorate_catalog::bounds::KeySpan;
-use quorate_catalog::{ColumnId, IndexId};
+use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::terms::{Relation, Scheme};
 use quorate_functions::text::prefixes::Syntax;
 use quorate_types::keyenc;
@@ -28,6 +28,8 @@ pub struct Scan {
     pub reverse: bool,
     /// The order of the rows, if it is neither that of the index nor the reverse.
     pub mixed: Option<Mixed>,
+    /// Whether the buckets of a shard group are read side by side, to keep the index's order.
+    pub is_merged: bool,
     /// Whether the index's entries hold all columns.
     pub is_covering: bool,
     /// For a partition: a test for each level of partitioning.
@@ -225,6 +227,13 @@ impl Keys {
 }
 
 impl Access {
+    /// The buckets that each span of the scan is spread over, if they are not in its order.
+    pub(crate) fn unordered_buckets(&self, def: &TableDef) -> Option<u16> {
+        let (group, place) = def.group_of(self.index).filter(|_| !self.is_points)?;
+        let is_spread = self.keys.iter().any(|keys| keys.equal.len() <= place);
+        (is_spread && (place > 0 || !group.is_ordered())).then(|| group.count())
+    }
+
     /// Whether the scan reads only a part of its index.
     pub fn is_selective(&self) -> bool {
         self.keys.iter().all(Keys::is_selective)
@@ -242,7 +251,7 @@ impl Scan {
 
     /// Whether the scan's keys are all that is needed to read its first rows.
     pub(crate) fn is_plain(&self) -> bool {
-        self.search.is_none() && self.mixed.is_none()
+        self.search.is_none() && self.mixed.is_none() && !self.is_merged
     }
 
     /// Whether the keys that the scan reads depend on some columns.

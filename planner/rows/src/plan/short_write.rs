@@ -35,7 +35,7 @@ impl ShortWrite<'_> {
             let ty = self.table.part(part.column)?.ty;
             append_exact(value, expr.ty, ty, &mut key).ok()?.then_some(())?;
         }
-        (!self.key.is_empty()).then(|| key.into())
+        (!self.key.is_empty()).then(|| self.table.stored_key(IndexId::PRIMARY, key.into()).ok())?
     }
 }
 

@@ -128,7 +128,7 @@ impl ActionPlans {
         let plan = self.admitted(foreign_key, Task::Find, run)?;
         let is_found = plan.query(run.clone(), search.values)?.next().await?;
         // Only now: the search may have advanced the read timestamp past a change of the span.
-        run.txn.keep(search.span).map(|()| is_found)
+        search.spans.into_iter().try_for_each(|span| run.txn.keep(span)).map(|()| is_found)
     }
 
     /// Runs the events of a statement, and all that follow from them.
@@ -336,7 +336,7 @@ impl Queue<'_> {
             let changes_rows = plan.planned().calls.may_write;
             let count = self.write(&plan, foreign_key.child.id, params).await?;
             // After the search, as in `has_children`.
-            self.run.txn.keep(search.span)?;
+            search.spans.into_iter().try_for_each(|span| self.run.txn.keep(span))?;
             if count == 0 && !changes_rows {
                 return Ok(());
             }

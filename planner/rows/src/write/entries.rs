@@ -78,7 +78,7 @@ pub fn entries_before(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
 }
 
 fn entries_with(table: &Target, row: &[Datum<'_>], value: Bytes) -> SqlResult<Entries> {
-    let pair = (table.encoding.key(row)?, value);
+    let pair = (table.def.stored_key(IndexId::PRIMARY, table.encoding.key(row)?)?, value);
     let mut entries = Vec::with_capacity(table.def.indexes.len());
     let (index, terms) = (IndexId::PRIMARY, Vec::new());
     entries.push(Entry {

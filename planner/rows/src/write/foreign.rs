@@ -40,7 +40,7 @@ pub(super) struct Search {
     /// The values to search for.
     pub values: Values,
     /// The keys under which such a row may be stored (rule K2).
-    pub span: Span,
+    pub spans: Vec<Span>,
 }
 
 impl ForeignKey {
@@ -97,11 +97,11 @@ impl ForeignKey {
         let index = key_index(table, columns)
             .ok_or_else(|| SqlError::internal("a referenced key has no index"))?;
         let prefix = index_prefix(table, index, columns, &values)?;
-        Ok(Some(prefix.into()))
+        table.stored_key(index.id, prefix.into()).map(Some)
     }
 
-    /// The search for the children of a key; `None` if no child can have these values. Its span is
-    /// part of an index that begins with the key's columns, or else the whole table.
+    /// The search for the children of a key; `None` if no child can have these values. Its spans
+    /// are part of an index that begins with the key's columns, or else the whole table.
     pub fn search(&self, key: &Key) -> SqlResult<Option<Search>> {
         let Some(values) = self.narrowed(key, KeyTypes::searched)? else { return Ok(None) };
         let columns = &self.def.columns;
@@ -111,13 +111,14 @@ impl ForeignKey {
             index.is_complete() && columns.iter().all(is_leading)
         };
         let has_child_types = self.types.iter().all(|types| types.searched() == types.child);
-        let span = match self.child.indexes.iter().find(begins_with_key) {
+        let spans = match self.child.indexes.iter().find(begins_with_key) {
             Some(index) if has_child_types => {
-                whole_prefix(&index_prefix(&self.child, index, columns, &values)?)
+                let prefix = index_prefix(&self.child, index, columns, &values)?;
+                self.child.stored_spans(index.id, whole_prefix(&prefix))
             }
-            _ => whole_prefix(&self.child.index_prefix(self.child.primary().id)),
+            _ => self.child.row_spans(),
         };
-        Ok(Some(Search { values, span }))
+        Ok(Some(Search { values, spans }))
     }
 
     fn shown(&self, table: &TableDef, columns: &[ColumnId], key: &Key) -> String {
@@ -160,7 +161,7 @@ impl ForeignKey {
     }
 }
 
-/// The common prefix of the entries whose leading columns, in any order, have these values.
+/// The plain prefix of the entries whose leading columns, in any order, have these values.
 pub(super) fn index_prefix(
     table: &TableDef,
     index: &IndexDef,

@@ -28,7 +28,8 @@ pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
         return Ok(true);
     }
     let columns = columns(index);
-    let prefix = index_prefix(table, index, &columns, values)?;
+    let prefix =
+        table.stored_key(index.id, index_prefix(table, index, &columns, values)?.into())?;
     let (mut left, mut entries) = (Some(whole_prefix(&prefix)), Vec::<(Bytes, Bytes)>::new());
     while let Some(span) = left.filter(|_| entries.len() < 2) {
         let page =

@@ -10,7 +10,7 @@ use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
 use quorate_functions::session::SessionValue;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::keyenc::{self, Datum};
+use quorate_types::keyenc::Datum;
 
 use super::conflict::Proposed;
 use super::entries::{entries_before, entries_of};
@@ -153,13 +153,8 @@ impl Leaf {
         };
         row[place] = match key {
             Some(_) if !row[place].is_null() => return Ok(()),
-            Some(key) => {
-                keyenc::decode(
-                    &key[def.index_prefix(IndexId::PRIMARY).len()..],
-                    def.columns[place].ty,
-                )?
-                .0
-            }
+            // The id is the last column of the key.
+            Some(key) => key[key.len() - size_of::<uuid::Uuid>()..].to_vec().into(),
             None => row_id(frame.run()?.session.value(SessionValue::StatementTime).int()?),
         };
         Ok(())
@@ -310,9 +305,8 @@ impl Writer {
                 } else {
                     None
                 };
-                let is_there = |leaf: &Leaf| {
-                    self.leaves.len() == 1 || key.starts_with(&leaf.target.def.prefix())
-                };
+                let is_there =
+                    |leaf: &Leaf| self.leaves.len() == 1 || leaf.target.def.has_key(&key);
                 let leaf = self
                     .leaves
                     .iter()

@@ -1,0 +1,32 @@
+//! Shard groups (rule G1): tables whose rows and indexes lie together by the value of a shard key.
+//!
+//! * `group`: the buckets of a group, and the bucket of a value.
+//! * `keys`: where the keys and spans of a table are stored. No other code adds a bucket to a key.
+//! * `options`: the storage parameters that put a table into a group.
+//! * `stored_key`: the key of rows whose primary key lacks the shard key.
+
+mod group;
+mod keys;
+mod options;
+pub(crate) mod stored_key;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::group::{Buckets, ShardGroup};
+pub(crate) use self::options::check_type_change;
+pub use self::options::{ShardOptions, rejoin};
+use crate::defs::ColumnId;
+
+/// The first format with shard groups.
+pub const GROUP_FORMAT: u32 = 22;
+
+/// A table's place in a group. It does not change while the table keeps its storage.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Sharding {
+    /// The shard key.
+    pub key: ColumnId,
+    /// The group. Each member has a copy, and the group exists as long as it has members.
+    pub group: ShardGroup,
+}
