@@ -216,6 +216,7 @@ impl Serving {
             process::spawn(gateway.catalog().clone().keep_fresh()),
             process::spawn(gateway.clone().run_maintenance()),
             process::spawn(gateway.schema.barrier().clone().fence_silent_nodes()),
+            process::spawn(gateway.schema.clone().keep_copies()),
             process::spawn(gateway.analyzer.clone().keep_fresh()),
         ];
         if let Some(listener) = listeners.http {

@@ -70,6 +70,10 @@ pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
 pub const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often the gateway checks for abandoned work and for scheduled backups that are due.
 pub const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the gateway looks for reference tables to load.
+pub const REFERENCE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A reference table is frozen when it has not been written for this long.
+pub const REFERENCE_REST: Duration = Duration::from_secs(2);
 /// How often a gateway searches for storage that no table uses. It also does so after its start.
 pub const LEAK_SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The ranges that clear their share of a span in one round.

@@ -50,10 +50,13 @@ use quorate_kvclient::commit::Committed;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_planner::catalog::{Link, version_key};
 use quorate_planner::error::SqlError;
+use quorate_planner::kv::Span;
 use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_proto::{Connector, Timestamp, tls};
 use quorate_txn::clock::NodeClock;
+use quorate_txn::keys::next_key;
 
 use backup::{Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules};
 use cluster::Cluster;
@@ -289,12 +292,19 @@ impl Gateway {
         // Nothing has been sent yet, so a failure here is a definite abort.
         self.check_clock()?;
         txn.check_clock()?;
+        let has_references = self.catalog.current().linked(Link::Reference).next().is_some();
+        if has_references {
+            let has_turn = txn.has_written(&Span::new(version_key(), next_key(&version_key())))?;
+            Box::pin(self.schema.thaw_written((txn, pin), has_turn)).await?;
+        }
         if self.kv.large.is_large(&intent) {
             let has_parts = Box::pin(self.cluster.learn_parts_format(intent.bytes)).await?;
             if !has_parts && intent.bytes > large::ENTRY_BYTES_MAX {
                 intent = Box::pin(txn.commit_ahead(intent)).await?;
             }
             intent.right = Some(Arc::new(pin.right()));
+        } else if has_references && !intent.checks.is_empty() {
+            self.schema.drop_proven_checks(&mut intent, pin);
         }
         if !self.catalog.is_fresh() {
             // The copy has not been refreshed for a while, perhaps only because this node is busy.

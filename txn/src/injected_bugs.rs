@@ -141,6 +141,8 @@ pub enum Bug {
     ThawedUnasked,
     /// G1: a span without the shard key leaves out the last bucket.
     BucketsOverlooked,
+    /// G2: a writer commits after a thaw without waiting until the copies are dropped.
+    CopiesKept,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

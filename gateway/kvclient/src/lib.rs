@@ -13,6 +13,7 @@
 //! * [`table_locks`]: the locks by which statements and schema changes wait for each other.
 //! * [`observed`]: the clock readings that a transaction has received from nodes.
 //! * [`snapshot`]: its read timestamp; `pages`: scans over several ranges.
+//! * [`copies`]: reference tables in memory.
 //! * [`followers`]: historical reads from replicas other than the leader.
 //! * [`active_readers`]: the read timestamps in use.
 //! * [`statement_info`]: the session's description of a statement; [`costs`]: its costs.
@@ -33,6 +34,7 @@ pub mod buffer;
 pub mod changes;
 pub mod commit;
 pub mod config;
+pub mod copies;
 pub mod costs;
 pub mod deadlocks;
 pub mod errors;
@@ -142,6 +144,8 @@ pub struct KvClient {
     /// The key at which the next sweep of old tokens starts.
     tokens_swept: parking_lot::Mutex<Option<Bytes>>,
     drops: record_gc::Drops,
+    /// The copies of reference tables.
+    pub copies: copies::Copies,
     /// Reads at followers.
     pub followers: followers::Followers,
     storages: past::Storages,
@@ -175,6 +179,7 @@ impl KvClient {
             lock_owners: deadlocks::LockOwners::default(),
             tokens_swept: parking_lot::Mutex::default(),
             drops: record_gc::Drops::default(),
+            copies: copies::Copies::default(),
             followers: followers::Followers::default(),
             storages: past::Storages::default(),
             releases: Arc::default(),

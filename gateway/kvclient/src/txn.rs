@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_catalog::kv::{KvTxn, LockStrength, RowLock};
+use quorate_catalog::kv::{KvTxn, LockStrength, RowLock, Span};
 use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_types::error::{SqlError, SqlState};
@@ -501,6 +501,14 @@ impl Txn {
     /// Whether a commit has anything to do.
     pub fn has_writes(&self) -> bool {
         !self.own.lock().buffer.is_empty()
+    }
+
+    /// Whether the transaction has written to a span.
+    ///
+    /// # Errors
+    /// Its spilled writes cannot be read.
+    pub fn has_written(&self, span: &Span) -> Result<bool, SqlError> {
+        self.own.lock().buffer.written().touches(span)
     }
 
     /// The approximate size of the commit.

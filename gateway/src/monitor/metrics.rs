@@ -104,6 +104,7 @@ impl Scrape {
                 count(&gateway.metrics.allocations),
                 "Allocations of sessions.",
             ),
+            ("reference_reads", count(&gateway.kv().copies.reads), "Reads of tables in memory."),
             ("plan_cache_hits", cache.hits, "Statements planned before."),
             ("plan_cache_misses", cache.misses, "Statements planned anew."),
         ];

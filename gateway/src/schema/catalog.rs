@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use quorate_kvclient::copies::TableCopy;
 use quorate_kvclient::errors::check_own_clock;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
@@ -24,6 +25,7 @@ use tokio::sync::Notify;
 
 use super::pin_table::PinTable;
 use super::reading::Committed;
+use super::references;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
     CONFLICT_ATTEMPTS_MAX,
@@ -99,7 +101,16 @@ impl CatalogStore {
     fn adopt(&self, copy: Committed, good_until: Duration) {
         let mut pins = self.pins.lock();
         if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
+            self.kv.copies.renew(|it| references::is_valid(it, &copy.catalog), good_until);
             *self.current.write() = copy;
+        }
+    }
+
+    /// Serves the copy of a reference table, unless the table has changed since it was read.
+    pub(super) fn serve(&self, copy: TableCopy) {
+        let pins = self.pins.lock();
+        if references::is_valid(&copy, &pins.current.catalog) {
+            self.kv.copies.insert(copy);
         }
     }
 

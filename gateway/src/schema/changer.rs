@@ -46,6 +46,7 @@ use super::barrier::Barrier;
 use super::block_commit::take_turn;
 use super::builds::Builds;
 use super::catalog::CatalogStore;
+use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
@@ -167,6 +168,7 @@ pub struct SchemaChanger {
     pub(super) sequences: Arc<Sequences>,
     pub(super) backfiller: Arc<Backfiller>,
     pub(super) upgrade: Upgrade,
+    pub(super) thaws: Thaws,
 }
 
 impl SchemaChanger {
@@ -189,6 +191,7 @@ impl SchemaChanger {
             sequences: sequences.clone(),
             backfiller: Backfiller::new(kv, catalog, planner, cluster, sequences),
             upgrade: Upgrade::default(),
+            thaws: Thaws::default(),
         })
     }
 

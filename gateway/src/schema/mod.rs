@@ -13,6 +13,7 @@
 //! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
 //!   work of dead gateways.
 //! * [`definitions`]: copies the objects other than tables, for backups and new databases.
+//! * `references`: freezes, copies and thaws reference tables.
 //! * [`upgrade`]: converts the definitions of earlier releases.
 
 pub mod abandoned;
@@ -35,6 +36,7 @@ pub(crate) mod password;
 mod pin_table;
 pub mod pins;
 pub(crate) mod reading;
+mod references;
 pub(crate) mod step_locks;
 #[cfg(test)]
 mod tests;

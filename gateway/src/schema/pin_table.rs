@@ -23,6 +23,8 @@ pub struct PinState {
     pub uses: BTreeSet<TableLock>,
     /// The tables that the transaction itself holds.
     pub holds: Vec<ObjectId>,
+    /// The reference tables that the commit relies on to stay frozen or thawed (rule G2).
+    pub watched: Vec<ObjectId>,
     /// The catalog that the pin is stuck at.
     pub stuck: Option<Committed>,
     /// The transaction may have run without a change that was already acknowledged.
@@ -44,9 +46,11 @@ impl PinState {
             disturbs_readers(old, new, id)
                 || mode == TableMode::RowExclusive && disturbs_writers((old, new), id, &self.holds)
         };
+        let state = |catalog: &CatalogSnapshot, id| catalog.table_by_id(id)?.reference;
         old.version() != new.version()
             && !Bug::PinsCarriedOver.is_injected()
-            && uses.into_iter().any(disturbs)
+            && (uses.into_iter().any(disturbs)
+                || self.watched.iter().any(|id| state(old, *id) != state(new, *id)))
     }
 }
 

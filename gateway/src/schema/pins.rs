@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 use quorate_kvclient::intent::Hold;
 use quorate_kvclient::snapshot::ReadRight;
 use quorate_kvclient::table_locks::TableLock;
-use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::impact::schema_changed;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::without_database;
 use quorate_proto::Timestamp;
@@ -99,6 +99,19 @@ impl Pin {
     /// Declares that the next hold of a table is the transaction's own.
     pub(super) fn will_hold(&self, table: ObjectId) {
         self.update(|pin, _| pin.holds.push(table));
+    }
+
+    /// Makes the pin stick when one of these reference tables is frozen or thawed. Returns `false`
+    /// if `seen` is no longer the newest catalog.
+    pub(super) fn watch(
+        &self,
+        tables: impl IntoIterator<Item = ObjectId>,
+        seen: &CatalogSnapshot,
+    ) -> bool {
+        let watch = |pin: &mut PinState, current: &Committed| {
+            (current.catalog.version() == seen.version()).then(|| pin.watched.extend(tables))
+        };
+        self.update(watch).flatten().is_some()
     }
 
     /// Gives up the right to commit, because a hold may have been another transaction's.

@@ -40,6 +40,9 @@ impl DdlOp {
             DdlOp::Advance(work) => alter_work::advance(catalog, *work, &mut change)?,
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
             DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,
+            DdlOp::SetFrozen(table, is_frozen) => {
+                crate::sharding::reference::set_frozen(catalog, (*table, *is_frozen), &mut change)?;
+            }
             DdlOp::Rewrite(table) => {
                 alter_work::rewrite(catalog, *table, ObjectId(ids()), &mut change)?;
             }

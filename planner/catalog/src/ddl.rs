@@ -209,6 +209,7 @@ pub(super) fn new_table(
         fills: Vec::new(),
         resolved: true,
         sharding: None,
+        reference: None,
         rules: Default::default(),
     };
     match primary_key {

@@ -565,6 +565,9 @@ pub struct TableDef {
     /// Set if the table is in a shard group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sharding: Option<crate::sharding::Sharding>,
+    /// Set if the table is or has been a reference table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<crate::sharding::Reference>,
     /// The triggers and policies.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,

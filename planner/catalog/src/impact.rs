@@ -48,6 +48,8 @@ fn enforced(key: &ForeignKeyDef) -> ForeignKeyDef {
 fn for_writers(table: &TableDef) -> TableDef {
     let mut table = TableDef { version: 0, comment: None, ..table.clone() };
     (table.gc_window_s, table.replicas, table.constraints) = (None, None, None);
+    // A writer looks at the state when it commits (rule G2).
+    table.reference = table.reference.map(|_| Default::default());
     table.columns.iter_mut().for_each(|column| column.comment = None);
     table.indexes.iter_mut().for_each(|index| index.comment = None);
     table.checks.iter_mut().for_each(|check| (check.valid, check.comment) = (true, None));

@@ -43,6 +43,8 @@ pub enum Link {
     Placed,
     /// A table is in a shard group.
     Sharded,
+    /// A table is or has been a reference table.
+    Reference,
     /// A table or a view is being changed, or waits to be converted from an earlier format.
     Unfinished,
 }
@@ -97,6 +99,7 @@ fn links_of(table: &TableDef) -> Vec<Link> {
         table.columns.iter().chain(&table.computed).any(has_rows).then_some(Link::StoresRows),
         is_placed.then_some(Link::Placed),
         table.sharding.as_ref().map(|_| Link::Sharded),
+        table.reference.map(|_| Link::Reference),
         is_unfinished.then_some(Link::Unfinished),
     ];
     let keys = table.foreign_keys.iter().map(|key| Link::RefersTo(key.parent));

@@ -295,6 +295,8 @@ pub enum DdlOp {
     /// Reserves the table for a transaction block that alters it: other writers are blocked until
     /// the block ends.
     Hold(ObjectId),
+    /// Freezes a reference table, or thaws it.
+    SetFrozen(ObjectId, bool),
     /// Copies a table unchanged to new storage.
     Rewrite(ObjectId),
     /// Begins the bulk load of a new index, or begins it again (rule I2).
@@ -467,7 +469,7 @@ impl DdlOp {
             DdlOp::Rebuild { .. } | DdlOp::Convert => "REINDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
-            DdlOp::Hold(_) | DdlOp::Rewrite(_) => "ALTER TABLE",
+            DdlOp::Hold(_) | DdlOp::Rewrite(_) | DdlOp::SetFrozen(..) => "ALTER TABLE",
             DdlOp::AlterRelation { tag, .. } => tag,
             DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
             DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",
@@ -496,6 +498,7 @@ impl DdlOp {
                 | Self::Finish(_)
                 | Self::TakeBack(_)
                 | Self::Hold(_)
+                | Self::SetFrozen(..)
                 | Self::Load(_)
                 | Self::Database(_)
         )

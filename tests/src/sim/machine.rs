@@ -277,6 +277,7 @@ impl Machine {
         node.set_gateway(Arc::new(Barrier(gateway.clone())));
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
         let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());
+        let copies = runtime::spawn(gateway.schema.clone().keep_copies());
         let up = Up { life: life.clone(), node: node.clone(), gateway };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
@@ -302,6 +303,7 @@ impl Machine {
         self.state.lock().up = None;
         fresh.abort();
         fences.abort();
+        copies.abort();
         node.kill().await;
     }
 

@@ -34,6 +34,7 @@ pub mod options;
 pub mod past;
 pub mod plants;
 pub mod process;
+mod references;
 pub mod run;
 pub mod runtime;
 pub mod system;

@@ -24,7 +24,7 @@ use super::migrations::{self, Migrating};
 use super::net::Net;
 use super::trace::Trace;
 use super::watch::COPIES;
-use super::{families, runtime, system, tenants, watch};
+use super::{families, references, runtime, system, tenants, watch};
 
 /// Clients that work on lists.
 const LIST_CLIENTS: usize = 2;
@@ -60,7 +60,7 @@ impl Setup {
         self.seed % 5 == 4
     }
 
-    /// Whether there are tables in a shard group: in one of ten seeds.
+    /// Whether there are shard groups and reference tables: in one of ten seeds.
     fn has_tenants(&self) -> bool {
         matches!(self.seed % 20, 12 | 17)
     }
@@ -340,6 +340,7 @@ async fn work(
     }
     if setup.has_tenants() {
         tasks.extend(tenants::start(&machines[0], bank, rng).await?);
+        tasks.extend(references::start(&machines[0], bank, rng).await?);
     }
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;

@@ -31,6 +31,7 @@ mod past;
 mod pipelines;
 mod placement;
 mod quoting;
+mod references;
 mod security;
 mod sessions;
 mod simulation;

@@ -122,12 +122,15 @@ impl Txn {
                 false => Span::new(next_key(last), req.span.end.clone()),
             });
         }
-        let Some(program) = &req.program else {
-            return Ok(Some(ScanPage { rows, output: None, resume, rows_read }));
-        };
-        let (output, go_on) = self.kv.run_program(program, &rows)?;
-        let resume = resume.filter(|_| go_on);
-        Ok(Some(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read }))
+        self.with_program(req, ScanPage { rows, output: None, resume, rows_read }).map(Some)
+    }
+
+    /// Runs a scan's program, if it has one, over a page of rows.
+    pub(crate) fn with_program(&self, req: &ScanRequest, page: ScanPage) -> SqlResult<ScanPage> {
+        let Some(program) = &req.program else { return Ok(page) };
+        let (output, go_on) = self.kv.run_program(program, &page.rows)?;
+        let resume = page.resume.filter(|_| go_on);
+        Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, ..page })
     }
 
     /// [`Self::stored_values`] for one key, boxed because such a read may itself need it.
@@ -216,7 +219,9 @@ impl Txn {
 impl KvTxn for Txn {
     fn try_get(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {
         let count = values.len();
-        let is_read = !self.is_assuming() && self.get_locally(keys, values).is_some();
+        let is_copied = keys.first().is_some_and(|key| self.is_copied(key));
+        let read = if is_copied { Self::get_copied } else { Self::get_locally };
+        let is_read = !self.is_assuming() && read(self, keys, values).is_some();
         values.truncate(if is_read { usize::MAX } else { count });
         is_read
     }
@@ -259,6 +264,9 @@ impl KvTxn for Txn {
         if req.span.is_empty() {
             return Ok(ScanPage::default());
         }
+        if let Some(page) = self.scan_copy(&req)? {
+            return Ok(page);
+        }
         let (program, started) = (self.travelling_program(&req)?, self.kv.clock().monotonic());
         loop {
             if let Some(stored) = self.stored_page(&req, program.clone(), Past::default()).await?
@@ -271,6 +279,9 @@ impl KvTxn for Txn {
     }
 
     async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
+        if scans.iter().all(|scan| self.is_copied(&scan.span.start)) {
+            return futures::future::join_all(scans.into_iter().map(|it| self.scan(it))).await;
+        }
         if scans.iter().any(|scan| scan.rows_max.is_none()) {
             return self.scan_in_parallel(scans).await;
         }
@@ -414,10 +425,17 @@ impl KvTxn for Txn {
     }
 
     async fn claim_with_parents(&self, keys: &[Bytes], parents: &[Bytes]) -> SqlResult<bool> {
-        Ok(!self.is_assuming() && self.lock_with_parents(keys, parents).await?)
+        let parents: Vec<Bytes> =
+            parents.iter().filter(|it| !self.is_copied(it)).cloned().collect();
+        Ok(!self.is_assuming() && self.lock_with_parents(keys, &parents).await?)
     }
 
     async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
+        // A parent in a frozen table needs no lock. The commit still checks it (rule K1).
+        let mut copied = Vec::new();
+        if self.get_copied(&keys, &mut copied).is_some() {
+            return Ok(copied.iter().map(Option::is_some).collect());
+        }
         match self.assume_present(&keys)? {
             Some(present) => Ok(present),
             None => self.reference_keys(keys).await,

@@ -268,6 +268,8 @@ impl Executor {
         }
         let mut version = None;
         if has_changes {
+            // A thaw changes the catalog, so it cannot follow this transaction's turn to do so.
+            Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
             let writer = (&*open.txn, self.advisory.session());
             version = Some(
                 Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))

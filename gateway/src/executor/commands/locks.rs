@@ -60,6 +60,17 @@ impl Executor {
         if locks.mark() > mark && !Arc::ptr_eq(&catalog, &self.txn.catalog()) {
             return Ok(true);
         }
+        // A later thaw for the block's writes would conflict with its change of the same table.
+        let changed = wanted.iter().filter(|(_, mode)| !is_alone && !mode.is_weak());
+        let mut changed = changed.filter_map(|(id, _)| catalog.table_by_id(*id));
+        if let Some(frozen) = changed.find(|table| table.is_frozen() && !is_closed(table)) {
+            Box::pin(self.gateway.schema.thaw(frozen)).await?;
+            self.txn.catch_up();
+            let is_thawed = |table: &Arc<TableDef>| !table.is_frozen();
+            if self.txn.catalog().table_by_id(frozen.id).is_none_or(is_thawed) {
+                return Ok(true);
+            }
+        }
         let in_use = trial.error.as_ref().filter(|error| error.sqlstate == SqlState::OBJECT_IN_USE);
         let is_meant = |table: &&Arc<TableDef>| {
             in_use.is_some_and(|error| error.table.as_deref() == Some(local(&table.name)))

@@ -108,6 +108,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
             D::Withdraw(_) | D::Rebuild { .. } | D::Rewrite(_) | D::Convert => return None,
+            D::SetFrozen(..) => return None,
         },
         // `EXECUTE` runs as the statement that was prepared.
         K::Channel(_) | K::Empty | K::Begin(_) | K::Commit(_) | K::Rollback(_) | K::Savepoint(_)

@@ -3,11 +3,13 @@
 //! * `group`: the buckets of a group, and the bucket of a value.
 //! * `keys`: where the keys and spans of a table are stored. No other code adds a bucket to a key.
 //! * `options`: the storage parameters that put a table into a group.
+//! * `reference`: small tables that every gateway keeps in memory (rule G2).
 //! * `stored_key`: the key of rows whose primary key lacks the shard key.
 
 mod group;
 mod keys;
 mod options;
+pub(crate) mod reference;
 pub(crate) mod stored_key;
 #[cfg(test)]
 mod tests;
@@ -17,9 +19,10 @@ use serde::{Deserialize, Serialize};
 pub use self::group::{Buckets, ShardGroup};
 pub(crate) use self::options::check_type_change;
 pub use self::options::{ShardOptions, rejoin};
+pub use self::reference::Reference;
 use crate::defs::ColumnId;
 
-/// The first format with shard groups.
+/// The first format with shard groups and reference tables.
 pub const GROUP_FORMAT: u32 = 22;
 
 /// A table's place in a group. It does not change while the table keeps its storage.

@@ -1,4 +1,4 @@
-//! The storage parameters that put a table into a shard group.
+//! The storage parameters that put a table into a shard group, or make it a reference table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
-use quorate_types::text::NAME_BYTES_MAX;
+use quorate_types::keyenc::Datum;
+use quorate_types::text::{NAME_BYTES_MAX, from_text};
 use quorate_types::{FormatSettings, PgType, style};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,7 @@ const KEY: &str = "shard_key";
 const GROUP: &str = "shard_group";
 const BUCKETS: &str = "shard_buckets";
 const BOUNDS: &str = "shard_bounds";
+const REFERENCE: &str = "reference";
 
 /// The buckets of a new group. A scan without the shard key seeks once in each.
 const BUCKETS_DEFAULT: u16 = 64;
@@ -33,6 +35,7 @@ pub struct ShardOptions {
     group: Option<Option<String>>,
     buckets: Option<Option<u16>>,
     bounds: Option<Option<String>>,
+    reference: Option<bool>,
 }
 
 fn invalid_value(name: &str, text: &str, detail: impl Into<String>) -> SqlError {
@@ -43,6 +46,13 @@ fn bucket_count(text: &str) -> SqlResult<u16> {
     let count = text.trim().parse().ok().filter(|count| (1..=BUCKETS_MAX).contains(count));
     let detail = format!("Valid values are between 1 and {BUCKETS_MAX}.");
     count.ok_or_else(|| invalid_value(BUCKETS, text, detail))
+}
+
+fn boolean(text: &str) -> SqlResult<bool> {
+    match from_text(text, PgType::Bool) {
+        Ok(value) => Ok(value == Datum::Bool(true)),
+        Err(_) => Err(invalid_value(REFERENCE, text, "Valid values are true and false.")),
+    }
 }
 
 fn group_name(text: &str) -> SqlResult<String> {
@@ -91,9 +101,11 @@ impl TableDef {
         self.sharding.as_ref().map(|sharding| &sharding.group)
     }
 
-    /// The parameters of the table's group, as in `pg_class.reloptions`.
+    /// The table's parameters of this kind, as in `pg_class.reloptions`.
     pub(crate) fn shard_parameters(&self) -> Vec<String> {
-        let (Some(key), Some(group)) = (self.shard_key(), self.group()) else { return Vec::new() };
+        let (Some(key), Some(group)) = (self.shard_key(), self.group()) else {
+            return Vec::from_iter(self.is_reference().then(|| format!("{REFERENCE}=true")));
+        };
         let buckets = match &group.buckets {
             Buckets::Hash(count) => format!("{BUCKETS}={count}"),
             Buckets::Ranges { text, .. } => format!("{BOUNDS}={text}"),
@@ -160,6 +172,9 @@ impl ShardOptions {
             GROUP => replace_once(&mut self.group, name, value.map(group_name).transpose()?)?,
             BUCKETS => replace_once(&mut self.buckets, name, value.map(bucket_count).transpose()?)?,
             BOUNDS => replace_once(&mut self.bounds, name, value.map(str::to_owned))?,
+            REFERENCE => {
+                replace_once(&mut self.reference, name, value.map_or(Ok(false), boolean)?)?
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -207,6 +222,7 @@ impl ShardOptions {
         table: &mut TableDef,
         ids: &mut dyn FnMut() -> u64,
     ) -> SqlResult<()> {
+        self.reference.map_or(Ok(()), |is_wanted| table.set_reference(is_wanted))?;
         let Some(column) = self.column(table)? else {
             if let (Some(Some(_)), ..) | (_, Some(Some(_)), _) | (.., Some(Some(_))) =
                 (&self.group, self.buckets, &self.bounds)
@@ -216,6 +232,9 @@ impl ShardOptions {
             table.sharding = None;
             return Ok(());
         };
+        if table.is_reference() {
+            return Err(invalid(format!("cannot set both \"{KEY}\" and \"{REFERENCE}\"")));
+        }
         let name = self.group.clone().unwrap_or_else(|| table.group()?.name.clone());
         let buckets = self.buckets(column.ty)?;
         let group = match table.fellows(catalog, name.as_deref()).next() {

@@ -1,0 +1,69 @@
+//! Reference tables (rule G2): gateways read them from memory while they are *frozen*.
+
+use quorate_types::error::{SqlError, SqlResult};
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::ddl::{changed, table_of};
+use crate::defs::{ObjectId, TableDef};
+use crate::snapshot::CatalogSnapshot;
+
+/// The state of a table that is or has been a reference table.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Reference {
+    /// The table has the parameter `reference`.
+    pub is_wanted: bool,
+    /// Gateways may keep copies, and no transaction may commit a write.
+    pub is_frozen: bool,
+    /// The table's version after the last freeze was ended; 0 if there has been none. Writers need
+    /// a barrier after each thaw.
+    pub thawed_at: u64,
+}
+
+impl TableDef {
+    /// Whether the table has the parameter `reference`.
+    pub fn is_reference(&self) -> bool {
+        self.reference.is_some_and(|it| it.is_wanted)
+    }
+
+    /// Whether gateways may keep copies of the table.
+    pub fn is_frozen(&self) -> bool {
+        self.reference.is_some_and(|it| it.is_frozen)
+    }
+
+    /// Prepares the end of a freeze, for a change that raises the version.
+    fn thaw(&mut self) {
+        if let Some(reference) = self.reference.as_mut().filter(|it| it.is_frozen) {
+            (reference.is_frozen, reference.thawed_at) = (false, u64::from(self.version) + 1);
+        }
+    }
+
+    /// Sets or resets the parameter. The state outlives it, because stale copies may too.
+    pub(super) fn set_reference(&mut self, is_wanted: bool) -> SqlResult<()> {
+        if is_wanted && (self.partitioning.is_some() || self.materialized.is_some()) {
+            return Err(SqlError::unsupported("a reference table of this kind"));
+        }
+        if !is_wanted {
+            self.thaw();
+        }
+        if is_wanted || self.reference.is_some() {
+            self.reference.get_or_insert_default().is_wanted = is_wanted;
+        }
+        Ok(())
+    }
+}
+
+/// Freezes or thaws a table, unless it is in that state.
+pub(crate) fn set_frozen(
+    catalog: &CatalogSnapshot,
+    (id, is_frozen): (ObjectId, bool),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut table = table_of(catalog, id)?;
+    match &mut table.reference {
+        Some(state) if is_frozen && state.is_wanted && !state.is_frozen => state.is_frozen = true,
+        Some(state) if !is_frozen && state.is_frozen => table.thaw(),
+        _ => return Ok(()),
+    }
+    changed(table, change)
+}
