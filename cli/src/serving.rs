@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_gateway::session::guests;
 use quorate_gateway::{Gateway, catalog};
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::kv::Span;
@@ -103,10 +104,11 @@ pub struct Serving {
     others: Vec<JoinHandle<()>>,
 }
 
-struct Barrier(Arc<Gateway>);
+/// The node's way to its gateway.
+struct Hook(Arc<Gateway>, Arc<guests::Guests>);
 
 #[async_trait]
-impl GatewayHook for Barrier {
+impl GatewayHook for Hook {
     async fn barrier(&self, catalog_version: u64) -> u64 {
         match self.0.catalog().barrier(catalog_version).await {
             Ok(version) => version,
@@ -139,6 +141,10 @@ impl GatewayHook for Barrier {
 
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
         self.0.kv().table_locks.answer(request).await
+    }
+
+    async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
+        self.1.run(request).await
     }
 
     fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
@@ -194,7 +200,7 @@ impl Serving {
             });
         }
         let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
-        node.set_gateway(Arc::new(Barrier(gateway.clone())));
+        node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
         let rpc = listeners.rpc.map(|listener| {
             let (stop, stopped) = oneshot::channel::<()>();
             let node = node.clone();

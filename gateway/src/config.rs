@@ -38,6 +38,11 @@ pub const CONTENTION_TTL: Duration = Duration::from_secs(1);
 /// How long a statement computes before the other tasks of its thread move to another one. They
 /// include the task that receives a cancel request.
 pub const WORKER_HELD_MAX: Duration = Duration::from_millis(50);
+/// How long a forwarded statement may take before its commit. A slower one runs in its own session,
+/// where it can be seen and canceled.
+pub const FORWARDED_RUN_MAX: Duration = Duration::from_secs(1);
+/// How long a session waits for the outcome of a forwarded statement.
+pub const FORWARDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 // The catalog and schema changes
 

@@ -292,7 +292,7 @@ impl Gateway {
         // Nothing has been sent yet, so a failure here is a definite abort.
         self.check_clock()?;
         txn.check_clock()?;
-        let has_references = self.catalog.current().linked(Link::Reference).next().is_some();
+        let has_references = self.catalog.has_linked(Link::Reference);
         if has_references {
             let has_turn = txn.has_written(&Span::new(version_key(), next_key(&version_key())))?;
             Box::pin(self.schema.thaw_written((txn, pin), has_turn)).await?;

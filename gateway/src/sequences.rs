@@ -190,7 +190,27 @@ impl SessionSequences {
         last.before = Some(Box::new(last.clone()));
     }
 
-    /// Ends those statements. Unless they are kept, the earlier values come back.
+    /// Forgets the values, and returns them with that of `lastval` at the end.
+    pub fn take(&self) -> Vec<pb::SequenceValue> {
+        let Last { of, values, .. } = std::mem::take(&mut *self.0.lock());
+        let mut values = Vec::from_iter(values);
+        values.sort_by_key(|(id, _)| (Some(*id) == of, *id));
+        values
+            .into_iter()
+            .map(|(id, value)| pb::SequenceValue { sequence_id: id.0, value })
+            .collect()
+    }
+
+    /// Adds the values that a forwarded statement has drawn.
+    pub fn absorb(&self, drawn: &[pb::SequenceValue]) {
+        let mut last = self.0.lock();
+        for pb::SequenceValue { sequence_id, value } in drawn {
+            last.of = Some(ObjectId(*sequence_id));
+            last.values.insert(ObjectId(*sequence_id), *value);
+        }
+    }
+
+    /// Ends the tentative statements. Unless they are kept, the earlier values come back.
     pub fn end_tentative(&self, keeps: bool) {
         let mut last = self.0.lock();
         if let Some(before) = last.before.take().filter(|_| !keeps) {

@@ -40,3 +40,10 @@ pub const NEWEST_FORMAT: u32 = 22;
 pub const PARTS_FORMAT: u32 = 20;
 /// The first format with short keys for new storage, and with differences in `history`.
 pub const COMPACT_FORMAT: u32 = 21;
+
+impl pb::StatementResponse {
+    /// The answer for a statement that may have been committed.
+    pub fn unknown() -> Self {
+        Self { outcome: pb::statement_response::Outcome::Unknown.into(), ..Self::default() }
+    }
+}

@@ -143,6 +143,8 @@ pub enum Bug {
     BucketsOverlooked,
     /// G2: a writer commits after a thaw without waiting until the copies are dropped.
     CopiesKept,
+    /// G3: a forwarded statement whose answer is lost runs again in its own session.
+    ForwardedTwice,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -1,7 +1,43 @@
 //! The running costs of a transaction.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+/// The most keys of a sample.
+const SAMPLED_KEYS_MAX: usize = 32;
+
+/// The first keys that a statement asks ranges for or writes, if it is sampled.
+#[derive(Debug, Default)]
+pub struct Sample {
+    is_on: AtomicBool,
+    keys: Mutex<Vec<Bytes>>,
+}
+
+impl Sample {
+    /// Starts to collect keys.
+    pub fn begin(&self) {
+        self.is_on.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note(&self, key: &Bytes) {
+        if self.is_on.load(Ordering::Relaxed) {
+            let mut keys = self.keys.lock();
+            // A key may be a part of a large buffer.
+            let has_room = keys.len() < SAMPLED_KEYS_MAX;
+            keys.extend(has_room.then(|| Bytes::copy_from_slice(key)));
+        }
+    }
+
+    /// Ends the sample, and returns its keys if there was one.
+    pub fn take(&self) -> Option<Vec<Bytes>> {
+        let was_on =
+            self.is_on.load(Ordering::Relaxed) && self.is_on.swap(false, Ordering::Relaxed);
+        was_on.then(|| std::mem::take(&mut *self.keys.lock()))
+    }
+}
 
 /// Counters of a transaction.
 #[derive(Debug, Default)]
@@ -24,6 +60,8 @@ pub struct Counters {
     pub moves: AtomicU64,
     /// Statement restarts.
     pub begun_again: AtomicU64,
+    /// The keys of the running statement.
+    pub sample: Sample,
 }
 
 /// The costs of a transaction so far.

@@ -71,6 +71,7 @@ impl Txn {
                     let read = KeyRead { range, key, txn, read_ts, uncertain_upto, observed };
                     let value = local.covers(key).then(|| local.node.read_now(&read))??;
                     stored += 1;
+                    self.counters.sample.note(key);
                     self.remember(read_ts, |reads| reads.add_keys([key.clone()]))
                         .then_some(value)?
                 }

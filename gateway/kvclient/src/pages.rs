@@ -183,6 +183,7 @@ impl Txn {
         let route = route.map_err(|e| self.kv().read_error(e))?;
         let range = route.range;
         let clipped = clip(&req.span, &range);
+        self.counters.sample.note(&clipped.start);
         let scan = pb::ScanRequest {
             txn_id: self.id.to_bytes(),
             read_ts: read_ts.0,

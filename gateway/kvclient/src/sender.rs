@@ -222,6 +222,14 @@ impl Sender {
         (leader != 0).then_some(NodeId(leader)).filter(|node| !self.health.is_suspect(*node))
     }
 
+    /// The cached range of a key and its leader, if that is another node and not suspect.
+    pub fn remote_leader(&self, key: &[u8]) -> Option<(u64, NodeId)> {
+        let route = self.cached_route(key)?;
+        let leader = NodeId(route.leader_node_id);
+        let is_remote = leader.0 != 0 && Some(leader) != self.connector.own();
+        (is_remote && !self.health.is_suspect(leader)).then_some((route.range.range_id, leader))
+    }
+
     /// The route of the range that holds the keys just below `end`.
     pub async fn route_before(&self, end: &[u8]) -> Result<Route, Failure> {
         let cached = self.cache.lock().find_before(end);

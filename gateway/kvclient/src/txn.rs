@@ -26,7 +26,7 @@ use quorate_types::memory::{Charge, Ledger};
 
 use super::active_readers::Reader;
 use super::buffer::{SpilledWrites, View, WriteBuffer};
-use super::costs::{Costs, Counters};
+use super::costs::{Costs, Counters, Sample};
 use super::intent::Intent;
 use super::locks::{Locks, ROWS_LOCKED_MAX, Wanted};
 use super::reads::LockedRows;
@@ -486,6 +486,11 @@ impl Txn {
     /// The costs so far.
     pub fn costs(&self) -> Costs {
         self.counters.costs()
+    }
+
+    /// The keys of the running statement.
+    pub fn sample(&self) -> &Sample {
+        &self.counters.sample
     }
 
     /// The transaction id.

@@ -18,6 +18,7 @@ mod commands;
 pub(crate) mod contention;
 mod copy;
 mod cursors;
+mod forwarding;
 pub(crate) mod interrupt;
 mod notices;
 mod outcome;
@@ -133,6 +134,9 @@ pub struct Executor {
     configured: bool,
     /// The names given to `DEALLOCATE` since [`Self::take_deallocated`]; `None` stands for all.
     deallocated: Vec<Option<String>>,
+    forwarding: forwarding::Forwarding,
+    /// Set if this stands in for a session of another node.
+    guest: Option<Arc<quorate_planner::session::guest::Guest>>,
 }
 
 impl Executor {
@@ -155,17 +159,26 @@ impl Executor {
         let mut settings = SessionSettings::new(&hello.user, max_offset);
         let catalog = gateway.catalog().current().of(&home);
         let left_out = begin_session(&gateway, &catalog, &hello, &mut settings)?;
+        let executor = Self::with_settings(gateway, hello.user, home, settings);
+        left_out.iter().for_each(|why| executor.notices.note(why));
+        Ok(executor)
+    }
+
+    fn with_settings(
+        gateway: Arc<Gateway>,
+        user: String,
+        home: DatabaseName,
+        settings: SessionSettings,
+    ) -> Self {
         let mut planner_settings = Settings::default();
         if let Some(name) = &home {
             planner_settings.database = name.as_ref().to_owned();
         }
         let advisory = Advisory::new(gateway.kv());
-        let notices = Arc::<Notices>::default();
-        left_out.iter().for_each(|why| notices.note(why));
-        Ok(Self {
+        Self {
             txn: Transaction::new(&gateway, home.clone(), advisory.clone()),
             temporary: Temporary::new(&gateway, advisory.session(), home.clone()),
-            client: Client::new(&gateway, hello.user, home),
+            client: Client::new(&gateway, user, home),
             recorder: Recorder::new(gateway.clone()),
             channels: Channels::new(gateway.notifications.clone()),
             cursors: Cursors::default(),
@@ -181,10 +194,12 @@ impl Executor {
             deallocated: Vec::new(),
             gateway,
             settings,
-            notices,
+            notices: Arc::default(),
+            forwarding: forwarding::Forwarding::default(),
+            guest: None,
             advisory,
             planner_settings,
-        })
+        }
     }
 
     /// Makes the session visible to others under its registration.
@@ -235,6 +250,8 @@ impl Executor {
     /// Records that the client has taken the last row of a statement.
     pub fn statement_ended(&mut self, rows: usize) {
         self.take_over_settings();
+        let keys = self.txn.open().and_then(|open| open.txn.sample().take());
+        keys.iter().for_each(|keys| self.learn_from(keys));
         if let Some(open) = self.txn.open()
             && let Some(took) = self.recorder.end_statement(&open.txn)
         {

@@ -43,6 +43,11 @@ impl Notices {
         self.raise(notice.clone().into());
     }
 
+    /// The approximate size of the notices.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.lock().iter().map(|notice| format!("{:?}", *notice.fields).len()).sum()
+    }
+
     /// Adds a `WARNING` for each text.
     pub(super) fn warn_all(&self, warnings: impl IntoIterator<Item = String>) {
         warnings.into_iter().for_each(|text| self.warn(SqlState::WARNING, text));

@@ -11,6 +11,7 @@ use quorate_kvclient::costs::Costs;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Statement;
 use quorate_planner::syntax::fingerprint::without_values;
+use quorate_proto::NodeId;
 
 use super::client::Client;
 use super::settings::SessionSettings;
@@ -111,6 +112,14 @@ impl Recorder {
         if done.as_ref().is_ok_and(|done| *done != Committed::Nothing) {
             self.gateway.metrics.commits.observe(after.0.saturating_sub(before.0).as_secs_f64());
         }
+    }
+
+    /// Records a statement that another node has run. That node counts it in its statistics.
+    pub(super) fn forwarded(&mut self, began: Duration, statement: &Statement, node: NodeId) {
+        std::mem::swap(&mut self.previous, &mut self.current);
+        self.current.restart(began);
+        self.current.statement(began, &statement.text, Costs::default());
+        self.current.forwarded(self.now(), node);
     }
 
     /// Records a `ROLLBACK`.

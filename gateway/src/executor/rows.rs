@@ -40,7 +40,7 @@ impl RowSource {
         Ok(Self { rest: Some(source.rows), ..Self::new(source.columns, taken) })
     }
 
-    fn of_rows<R: IntoIterator<Item = Datum<'static>>>(
+    pub(super) fn of_rows<R: IntoIterator<Item = Datum<'static>>>(
         columns: Arc<[OutColumn]>,
         all: impl IntoIterator<Item = R>,
     ) -> Self {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_kvclient::commit::Committed;
 use quorate_kvclient::costs::Costs;
+use quorate_proto::NodeId;
 
 /// The most events kept for a transaction; later ones are only counted.
 const EVENTS_MAX: usize = 1_000;
@@ -36,6 +37,7 @@ enum What {
     RolledBack,
     Failed(String),
     RunAgain(&'static str),
+    Forwarded(NodeId),
     LeftOut(usize),
 }
 
@@ -136,6 +138,12 @@ impl Timeline {
         }
     }
 
+    /// Records that another node has run and committed the statement.
+    pub fn forwarded(&mut self, now: Duration, node: NodeId) {
+        self.ended(now, Costs::default());
+        self.push(now, What::Forwarded(node), Costs::default());
+    }
+
     /// Records a retry.
     pub fn run_again(&mut self, now: Duration, why: &'static str) {
         self.push(now, What::RunAgain(why), Costs::default());
@@ -155,6 +163,7 @@ impl Timeline {
             What::RolledBack => String::from("ROLLBACK"),
             What::Failed(error) => format!("failed: {error}"),
             What::RunAgain(why) => format!("run again: {why}"),
+            What::Forwarded(node) => format!("COMMIT (forwarded to node {})", node.0),
             What::LeftOut(count) => format!("{count} more events"),
         };
         let cost = event.after.since(&event.before);

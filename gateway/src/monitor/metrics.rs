@@ -33,6 +33,10 @@ pub struct SessionMetrics {
     pub statements: Histogram,
     /// The latency of commits.
     pub commits: Histogram,
+    /// The statements that other nodes have run.
+    pub forwarded: AtomicU64,
+    /// The statements that were forwarded, and then had to run here.
+    pub returned: AtomicU64,
     errors: IntCounterVec,
     allocations: AtomicU64,
 }
@@ -52,6 +56,8 @@ impl Default for SessionMetrics {
         Self {
             statements: histogram("statement_seconds", help),
             commits: histogram("commit_seconds", "How long commits took."),
+            forwarded: AtomicU64::new(0),
+            returned: AtomicU64::new(0),
             errors,
             allocations: AtomicU64::new(0),
         }
@@ -105,6 +111,8 @@ impl Scrape {
                 "Allocations of sessions.",
             ),
             ("reference_reads", count(&gateway.kv().copies.reads), "Reads of tables in memory."),
+            ("forwarded_statements", count(&gateway.metrics.forwarded), "Run by other nodes."),
+            ("returned_statements", count(&gateway.metrics.returned), "Forwarded in vain."),
             ("plan_cache_hits", cache.hits, "Statements planned before."),
             ("plan_cache_misses", cache.misses, "Statements planned anew."),
         ];

@@ -184,7 +184,9 @@ impl Connection {
         };
         let Some(request) = request else { return Ok(Ok(())) };
         let is_extended = !matches!(request, Request::Sync | Request::Text(_));
+        self.session.is_before_sync = is_extended && self.wire.unread().first() == Some(&b'S');
         let result = self.session.execute(request, &mut self.wire).await;
+        self.session.is_before_sync = false;
         self.skipping_to_sync = is_extended && matches!(result, Err(Failure::Sql(_)));
         Ok(result)
     }

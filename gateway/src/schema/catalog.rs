@@ -86,7 +86,12 @@ impl CatalogStore {
         self.current.read().catalog.clone()
     }
 
-    /// The same with the time when it was read.
+    /// Whether that catalog has an object with a link.
+    pub(crate) fn has_linked(&self, link: Link) -> bool {
+        self.current.read().catalog.linked(link).next().is_some()
+    }
+
+    /// The newest catalog with the time when it was read.
     pub(crate) fn committed(&self) -> Committed {
         self.current.read().clone()
     }

@@ -15,6 +15,7 @@
 
 mod copying;
 mod extended;
+pub mod guests;
 pub mod output;
 mod pipeline;
 pub mod portals;
@@ -116,6 +117,8 @@ pub struct Session {
     keeps_deadline: bool,
     /// Statements are running whose answers may have to be retracted (see `pipeline`).
     is_tentative: bool,
+    /// The message after the present one is a `Sync`.
+    pub(crate) is_before_sync: bool,
 }
 
 impl Session {
@@ -139,6 +142,7 @@ impl Session {
             in_list: false,
             keeps_deadline: false,
             is_tentative: false,
+            is_before_sync: false,
         })
     }
 
@@ -432,6 +436,13 @@ impl Session {
         };
         if !std::mem::take(&mut self.keeps_deadline) {
             self.restart_deadline();
+        }
+        let is_alone = situation.is_last || self.is_before_sync && !self.is_text;
+        if self.executor.may_forward(prepared)
+            && (is_alone && situation.can_repeat && !situation.had_conflict)
+            && let Some(outcome) = Box::pin(self.executor.forward(prepared, &params)).await?
+        {
+            return Ok(outcome);
         }
         let (interrupts, cancelled) = (self.executor.client.interrupts.clone(), &self.cancelled);
         let outcome = {

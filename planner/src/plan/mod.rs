@@ -6,6 +6,7 @@
 //! 3. [`Prepared::execute`] runs it in a transaction.
 
 mod explain;
+pub mod home;
 mod prepare;
 
 use std::sync::Arc;
@@ -50,6 +51,7 @@ pub struct Prepared {
     pub keyed_by: Option<ObjectId>,
     /// `WHERE CURRENT OF`: the cursor and the table. The key of its row follows the parameters.
     pub current_of: Option<(String, Arc<TableDef>)>,
+    home: home::Home,
 }
 
 /// What one execution brings with it.

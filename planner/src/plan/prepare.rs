@@ -341,6 +341,7 @@ impl Prepared {
             },
             keyed_by: bound.keyed_by,
             current_of: bound.current_of.clone(),
+            home: Default::default(),
             plans: Variants::new(planning, bound, values, explain.is_some())?,
         })
     }

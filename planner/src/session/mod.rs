@@ -8,6 +8,7 @@
 pub mod activity;
 pub mod advisory;
 mod built_in;
+pub mod guest;
 pub mod host;
 pub mod link;
 pub mod locks;
@@ -97,6 +98,8 @@ pub struct SessionValues {
     pub notices: Option<Arc<dyn nested::NoticeSink>>,
     /// The session's timeout and cancel requests.
     pub interrupt: Option<Arc<dyn Interrupt>>,
+    /// Set if the session is that of another node.
+    pub guest: Option<Arc<guest::Guest>>,
 }
 
 impl SessionValues {
@@ -142,7 +145,10 @@ impl Session for SessionValues {
         match which {
             SessionValue::TxnTime => Datum::Int(self.txn_time_us),
             SessionValue::StatementTime => Datum::Int(self.statement_time_us),
-            SessionValue::NodeStart => Datum::Int(self.node_started_us),
+            SessionValue::NodeStart => {
+                self.guest.iter().for_each(|guest| drop(guest.refusal()));
+                Datum::Int(self.node_started_us)
+            }
             SessionValue::CurrentDate => Datum::Int(local().div_euclid(MICROSECONDS_PER_DAY)),
             SessionValue::LocalTimestamp => Datum::Int(local()),
             SessionValue::LocalTime => Datum::Int(local() % MICROSECONDS_PER_DAY),
@@ -167,7 +173,12 @@ impl Session for SessionValues {
             CANCEL, CLIENT_ENCODING, CURRENT_SETTING, CURRVAL, LASTVAL, NEXTVAL, NOTIFY,
             RESET_STATEMENTS, SEQUENCE_PLACE, SET_CONFIG, SETVAL, TERMINATE,
         };
+        self.guest.iter().try_for_each(|guest| guest.check_call(call.name))?;
         let value = match call.name {
+            // A guest knows only the values that its statement has drawn.
+            CURRVAL | LASTVAL if let Some(guest) = &self.guest => {
+                return sequences::call(self, call.name, args).map_err(|_| guest.refusal());
+            }
             NEXTVAL | names::NEXT_IDENTITY | CURRVAL | LASTVAL | SETVAL | SEQUENCE_PLACE => {
                 return sequences::call(self, call.name, args);
             }
@@ -246,6 +257,7 @@ impl Session for SessionValues {
     fn rows_of(self: Arc<Self>, table: Arc<SystemTable>) -> BoxFuture<'static, SqlResult<Rows>> {
         Box::pin(async move {
             let (session, table) = (&*self, &*table);
+            session.guest.iter().try_for_each(|guest| Err(guest.refusal()))?;
             Ok(match table.name.as_str() {
                 "pg_settings" => settings::all(session, table),
                 "pg_stats" => statistics::all(session, table)?,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use quorate_proto::{NodeId, RangeId, pb};
+use quorate_txn::keys::Bucket;
 
 use super::Node;
 use super::config::{
@@ -17,6 +18,9 @@ use super::config::{
     USES_MIN,
 };
 use crate::range::Replica;
+
+/// Stands for the statements that were sent here because this node leads the range.
+pub(super) const FORWARDED: NodeId = NodeId(0);
 
 /// For how many rounds each range has been led here.
 #[derive(Debug, Default)]
@@ -32,8 +36,12 @@ impl Leads {
     }
 }
 
-/// The node that uses a range far more than all others, if any.
+/// The node that uses a range far more than all others, if any. Statements that follow the leader
+/// show no preference.
 fn favourite(uses: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
+    if uses.get(&FORWARDED).is_some_and(|count| *count >= USES_MIN) {
+        return None;
+    }
     let total: u64 = uses.values().sum();
     let (node, most) = uses.iter().max_by_key(|(_, count)| **count)?;
     (total >= USES_MIN && most * 100 >= total * USES_CLEAR_PERCENT).then_some(*node)
@@ -96,6 +104,8 @@ impl Node {
             }
         }
         let (led, mut moves) = (self.led().len(), Vec::new());
+        // The last ranges move first. Those of shard groups may have been placed by a command.
+        free.sort_by_cached_key(|replica| Bucket::of(&replica.span().start).is_none());
         while moves.len() < most
             && let Some((count, node)) = leaders.iter().map(|(node, count)| (*count, *node)).min()
             // Other leaders transfer to the same nodes meanwhile, so each further transfer needs a

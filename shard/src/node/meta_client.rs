@@ -299,6 +299,7 @@ impl Node {
             | Ask::Jobs(_)
             | Ask::Sessions(_)
             | Ask::TableLocks(_)
+            | Ask::Statement(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }

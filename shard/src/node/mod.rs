@@ -209,6 +209,12 @@ pub trait GatewayHook: Send + Sync {
         pb::TableLocksResponse::default()
     }
 
+    /// Runs a statement for a session on another node.
+    async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
+        let _ = request;
+        pb::StatementResponse::default()
+    }
+
     /// The table locks that are awaited at this node's gateway, followed by those that are held.
     fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
         let _ = waiting_only;

@@ -206,6 +206,9 @@ impl Node {
                 Some(gateway) => gateway.lock_tables(&request).await,
                 None => pb::TableLocksResponse::default(),
             })),
+            Some(Ask::Statement(request)) => {
+                Ok(Answer::Statement(self.run_statement(request).await))
+            }
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {
@@ -226,6 +229,17 @@ impl Node {
             None => Err(errors::invalid("a request this release does not know")),
         };
         pb::NodeResponse { body: Some(outcome.unwrap_or_else(Answer::Error)) }
+    }
+
+    async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
+        if let Some(replica) = self.ranges.replica(quorate_proto::RangeId(request.range_id)) {
+            replica.uses.note(super::leads::FORWARDED);
+        }
+        match self.gateway.get() {
+            Some(gateway) => gateway.run_statement(request).await,
+            // An earlier incarnation may have run a copy of the request.
+            None => pb::StatementResponse::unknown(),
+        }
     }
 
     /// Whether the joining node has another `max_clock_offset` than the cluster.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use quorate_gateway::Gateway;
+use quorate_gateway::session::guests;
 use quorate_planner::kv::Span;
 use quorate_planner::program::{ProgramEngine, ProgramRun};
 use quorate_proto::{Timestamp, pb};
@@ -59,10 +60,11 @@ impl ScanRun for Run {
     }
 }
 
-struct Barrier(Arc<Gateway>);
+/// The node's way to its gateway.
+struct Hook(Arc<Gateway>, Arc<guests::Guests>);
 
 #[async_trait]
-impl GatewayHook for Barrier {
+impl GatewayHook for Hook {
     async fn barrier(&self, catalog_version: u64) -> u64 {
         match self.0.catalog().barrier(catalog_version).await {
             Ok(version) => version,
@@ -72,6 +74,10 @@ impl GatewayHook for Barrier {
 
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
         self.0.kv().table_locks.answer(request).await
+    }
+
+    async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
+        self.1.run(request).await
     }
 
     fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
@@ -274,7 +280,7 @@ impl Machine {
         let gateway = Gateway::new(connector, clock, cluster, SAFE_POINT_LAG);
         gateway.kv().large.set_limits(self.habits.limits);
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
-        node.set_gateway(Arc::new(Barrier(gateway.clone())));
+        node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
         let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());
         let copies = runtime::spawn(gateway.schema.clone().keep_copies());

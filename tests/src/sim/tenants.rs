@@ -1,5 +1,6 @@
 //! Wallets of tenants in a shard group (rule G1). Money moves within a tenant and between tenants,
-//! wallets change their tenant, and buckets are isolated. Every snapshot has each wallet once.
+//! wallets change their tenant, and buckets are isolated. Every snapshot has each wallet once,
+//! and no payment that was forwarded to its tenant's node is made twice (G3).
 
 use std::sync::Arc;
 
@@ -18,12 +19,15 @@ const CLIENTS: usize = 3;
 /// The longest pause of a client between two statements.
 const PAUSE_MAX_MS: u64 = 150;
 
-/// The wallets, their ids, their money, and those without a tenant or an entry in the primary key.
+/// The wallets, their ids, their money, those without a tenant or an entry in the primary key, and
+/// the payments that were repeated.
 const AUDIT: &str = "SELECT count(*), count(DISTINCT id), sum(balance), count(*) FILTER ( \
     WHERE NOT EXISTS (SELECT FROM tenant t WHERE t.id = w.tenant) \
-    OR w.tenant IS DISTINCT FROM (SELECT tenant FROM wallet WHERE id = w.id)) FROM wallet w";
+    OR w.tenant IS DISTINCT FROM (SELECT tenant FROM wallet WHERE id = w.id)), \
+    (SELECT count(*) - count(DISTINCT number) FROM payment) FROM wallet w";
 
-const PAY: &str = "CREATE FUNCTION pay(payer int8, payee int8) RETURNS void LANGUAGE plpgsql AS $$
+const PAY: &str = "
+    CREATE FUNCTION pay(payer int8, payee int8, number int8) RETURNS void LANGUAGE plpgsql AS $$
     DECLARE source int8; target int8;
     BEGIN
         SELECT min(id) INTO source FROM wallet WHERE tenant = payer;
@@ -32,6 +36,7 @@ const PAY: &str = "CREATE FUNCTION pay(payer int8, payee int8) RETURNS void LANG
         IF NOT FOUND THEN RAISE 'no source'; END IF;
         UPDATE wallet SET balance = balance + 1 WHERE tenant = payee AND id = target;
         IF NOT FOUND THEN RAISE 'no target'; END IF;
+        INSERT INTO payment VALUES (payer, number);
     END $$";
 
 /// Creates the tables and starts the clients, which stop with the bank.
@@ -50,6 +55,8 @@ pub async fn start(
          WITH (shard_key = id, shard_group = shop, shard_buckets = 4)",
         "CREATE TABLE wallet (id int8 PRIMARY KEY, tenant int8 REFERENCES tenant, balance int8) \
          WITH (shard_key = tenant, shard_group = shop)",
+        "CREATE TABLE payment (tenant int8, number int8) \
+         WITH (shard_key = tenant, shard_group = shop)",
         &format!("INSERT INTO tenant SELECT generate_series(0, {TENANTS} - 1)"),
         &format!(
             "INSERT INTO wallet SELECT g, g % {TENANTS}, 0 FROM generate_series(1, {WALLETS}) g"
@@ -64,15 +71,15 @@ pub async fn start(
 
 fn change(rng: &mut StdRng) -> String {
     let (tenant, other) = (rng.random_range(0..TENANTS), rng.random_range(0..TENANTS));
-    let wallet = rng.random_range(1..=WALLETS);
+    let (wallet, number) = (rng.random_range(1..=WALLETS), rng.random_range(1 << 32..i64::MAX));
     match rng.random_range(0..20) {
         0 => format!("ALTER TABLE wallet ISOLATE VALUES ({tenant})"),
         1..4 => format!("UPDATE wallet SET tenant = {tenant} WHERE id = {wallet}"),
         4..6 => format!("INSERT INTO wallet VALUES ({wallet}, {tenant}, 1)"),
         6 => format!("DELETE FROM tenant WHERE id = {tenant}"),
         7 => format!("INSERT INTO tenant VALUES ({tenant}) ON CONFLICT DO NOTHING"),
-        8..12 => format!("SELECT pay({tenant}, {other})"),
-        _ => format!("SELECT pay({tenant}, {tenant})"),
+        8..12 => format!("SELECT pay({tenant}, {other}, {number})"),
+        _ => format!("SELECT pay({tenant}, {tenant}, {number})"),
     }
 }
 
@@ -86,7 +93,7 @@ async fn work(bank: Arc<Bank>, seed: u64) {
         let is_audit = rng.random_range(0..5) == 0;
         let sql = if is_audit { AUDIT.to_owned() } else { change(&mut rng) };
         match runtime::within(STUCK_AFTER, client.query(&sql)).await {
-            Some(Ok(rows)) if is_audit && rows != [[WALLETS, WALLETS, 0, 0].map(Some)] => {
+            Some(Ok(rows)) if is_audit && rows != [[WALLETS, WALLETS, 0, 0, 0].map(Some)] => {
                 bank.trace().violation(format_args!("the audit of wallets finds {rows:?}"));
             }
             Some(Ok(_)) => bank.trace().event(format_args!("{sql}: done")),

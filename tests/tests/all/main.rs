@@ -19,6 +19,7 @@ mod disk;
 mod drain;
 mod dumps;
 mod explained;
+mod forwarding;
 mod functions;
 mod groups;
 mod harness;

@@ -92,6 +92,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("family-not-flushed", 2),
     ("flights-overlooked", 9),
     ("follower-ahead", 24),
+    ("forwarded-twice", 12),
     ("keys-unclaimed", 30),
     ("leases-unguarded", 4),
     ("load-untested", 23),

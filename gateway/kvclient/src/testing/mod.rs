@@ -332,6 +332,9 @@ impl FakeNode {
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
+            node_request::Body::Statement(_) => {
+                node_response::Body::Statement(pb::StatementResponse::default())
+            }
             node_request::Body::TableLocks(_) => {
                 node_response::Body::TableLocks(pb::TableLocksResponse::default())
             }

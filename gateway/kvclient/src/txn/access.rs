@@ -165,6 +165,7 @@ impl Txn {
         self.snapshot.may_be_read().await?;
         let started = self.kv.clock().monotonic();
         let mut values: Vec<Option<Option<Bytes>>> = vec![None; keys.len()];
+        keys.iter().for_each(|key| self.counters.sample.note(key));
         let mut changed = Vec::new();
         let mut read_at = Timestamp::ZERO;
         loop {
@@ -318,6 +319,7 @@ impl KvTxn for Txn {
         if op.must_be_absent && own.buffer.written().get(&op.key)?.flatten().is_some() {
             return Err(errors::already_exists(&self.kv, &op.key));
         }
+        self.counters.sample.note(&op.key);
         own.buffer.add(op, read_at);
         if own.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
             own.writer = Some(self.current.clone());

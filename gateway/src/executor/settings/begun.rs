@@ -17,7 +17,7 @@ pub(super) struct Begun {
 
 impl SessionSettings {
     /// A change of shared values copies them, so equal pointers mean equal settings.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.values, &other.values)
             && Arc::ptr_eq(&self.at_start, &other.at_start)
             && Arc::ptr_eq(&self.custom, &other.custom)

@@ -16,6 +16,8 @@ pub struct CachedSettings {
     pub isolation: IsolationLevel,
     /// Whether autocommit statements are retried after a conflict.
     pub repeats_statements: bool,
+    /// Whether autocommit statements may run at the leader of their shard key.
+    pub forwards_statements: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
     /// Whether `CREATE FUNCTION` checks the body.
@@ -54,6 +56,7 @@ impl CachedSettings {
                 _ => IsolationLevel::RepeatableRead,
             },
             repeats_statements: is_on("quorate.repeat_statements"),
+            forwards_statements: is_on("quorate.forward_statements"),
             repeats_transactions: is_on("quorate.repeat_transactions"),
             lock_timeout: limit("lock_timeout"),
             statement_timeout: limit("statement_timeout"),

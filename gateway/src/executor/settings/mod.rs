@@ -179,6 +179,21 @@ impl SessionSettings {
         }
     }
 
+    /// The settings that are not at their defaults.
+    pub(super) fn assigned(&self) -> BTreeMap<String, String> {
+        let unset = self.custom.iter().map(|name| (name.clone(), String::new()));
+        let set = self.at_start.iter().chain(self.values.iter());
+        unset.chain(set.map(|(name, value)| (name.to_string(), value.clone()))).collect()
+    }
+
+    /// The settings of a session that has these assigned.
+    pub(super) fn of(assigned: impl Iterator<Item = (String, String)>) -> Self {
+        let at_start = Arc::new(assigned.map(|(name, value)| (name.into(), value)).collect());
+        let mut settings = Self { at_start, ..Self::new("", Duration::ZERO) };
+        settings.update_derived();
+        settings
+    }
+
     /// Sets a value from the startup packet, to which `RESET` returns.
     pub fn set_at_start(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let (name, value) = self.checked(name, value)?;

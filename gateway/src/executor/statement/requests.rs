@@ -134,6 +134,11 @@ impl Executor {
         outer: Nesting,
     ) -> Result<Response, SqlError> {
         match request {
+            Request::OpenCursor { .. } | Request::EndTransaction { .. } | Request::Command(_)
+                if let Some(guest) = &self.guest =>
+            {
+                return Err(guest.refusal());
+            }
             Request::Refresh => {}
             Request::CatchUp => self.txn.catch_up(),
             Request::Savepoint => {

@@ -171,6 +171,9 @@ impl Executor {
         let txn = &self.txn.running()?.txn;
         self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn);
+        if self.forwarding.observes() {
+            txn.sample().begin();
+        }
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
         // A statement that calls no routine acquires its last lock before it buffers its first
@@ -303,6 +306,7 @@ impl Executor {
             admission,
             notices: Some(self.notices.clone()),
             interrupt: Some(self.client.interrupts.clone()),
+            guest: self.guest.clone(),
         })
     }
 

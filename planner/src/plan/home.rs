@@ -1,0 +1,110 @@
+//! Learns which value of a statement is its shard key, from the keys that its executions touch. So
+//! it also works for calls of routines. A wrong guess only costs time.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_syntax::fingerprint::Literal;
+use quorate_txn::keys::{Bucket, table_and_index};
+use quorate_types::keyenc::Datum;
+
+use super::Prepared;
+
+/// The first executions, which are all observed.
+const OBSERVED_FIRST: u32 = 3;
+/// After those, one in so many is.
+const OBSERVED_ONE_IN: u32 = 128;
+/// The most values of a statement that are candidates.
+const VALUES_MAX: usize = 32;
+/// What a value gains by giving the right bucket. Each observation takes a quarter from all.
+const HIT: u8 = 64;
+/// The score from which a value counts as the shard key: that of two hits.
+const SCORE_MIN: u8 = HIT + HIT / 4 * 3;
+
+/// What is known of a statement's shard key.
+#[derive(Debug, Default)]
+pub(super) struct Home(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    executions: u32,
+    /// A table of the group that the statement begins in.
+    table: Option<Arc<TableDef>>,
+    scores: [u8; VALUES_MAX],
+}
+
+/// Where an execution should run.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Course {
+    /// Here, and [`Prepared::learn`] should be given its keys.
+    Observe,
+    /// Here.
+    Stay,
+    /// At the leader of this key.
+    Go(Bytes),
+}
+
+/// The client's parameters and the lifted literals of an execution.
+pub type Values<'a> = (&'a [Datum<'static>], &'a [Literal]);
+
+impl Prepared {
+    /// The bucket that a value of the statement would have as the shard key of a table.
+    fn bucket(&self, table: &TableDef, (params, lifted): Values<'_>, at: usize) -> Option<Bucket> {
+        let (group, ty) = (table.group()?, table.shard_key()?.ty);
+        match at.checked_sub(self.param_types.len()) {
+            None => group.bucket_of(params.get(at)?, ty).ok(),
+            Some(at) => {
+                let value = lifted.get(at)?.value_as(*self.lifted_types.get(at)?).ok()?;
+                group.bucket_of(&value, ty).ok()
+            }
+        }
+    }
+
+    /// Counts an execution that is a transaction of its own, and chooses where it runs.
+    pub fn course(&self, values: Values<'_>) -> Course {
+        if self.explain.is_some() || self.advisory || self.current_of.is_some() {
+            return Course::Stay;
+        }
+        let mut known = self.home.0.lock();
+        known.executions = known.executions.wrapping_add(1);
+        if known.executions <= OBSERVED_FIRST || known.executions.is_multiple_of(OBSERVED_ONE_IN) {
+            return Course::Observe;
+        }
+        let best = known.scores.iter().enumerate().rev().max_by_key(|(_, score)| **score);
+        let key = best.filter(|(_, score)| **score >= SCORE_MIN).and_then(|(at, _)| {
+            let table = known.table.as_ref()?;
+            Some(self.bucket(table, values, at)?.key(&table.prefix()))
+        });
+        key.map_or(Course::Stay, Course::Go)
+    }
+
+    /// Takes the keys that an execution has touched. One with a single round of calls gains nothing
+    /// by running elsewhere.
+    pub fn learn(
+        &self,
+        catalog: &CatalogSnapshot,
+        values: Values<'_>,
+        keys: &[Bytes],
+        rounds: u64,
+    ) {
+        let first = keys.iter().filter(|_| rounds > 1).find_map(|key| {
+            Some((Bucket::of(key)?, catalog.table_of_storage(ObjectId(table_and_index(key)?.0))?))
+        });
+        let mut known = self.home.0.lock();
+        for (at, score) in known.scores.iter_mut().enumerate() {
+            let is_hit =
+                first.is_some_and(|(it, table)| self.bucket(table, values, at) == Some(it));
+            *score = (*score - *score / 4).saturating_add(if is_hit { HIT } else { 0 });
+        }
+        if let Some((_, table)) = first {
+            known.table = Some(table.clone());
+        }
+    }
+
+    /// Keeps the statement here until its shard key has been learned again.
+    pub fn forget_home(&self) {
+        self.home.0.lock().scores = Default::default();
+    }
+}
