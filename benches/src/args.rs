@@ -31,6 +31,10 @@ pub struct CommonArgs {
     )]
     pub terminals: u32,
 
+    /// Transactions that all terminals together begin each second [default: as many as they can]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub rate: Option<u32>,
+
     /// How long to measure: seconds, or with a unit (90s, 5m, 1h)
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub duration: Duration,

@@ -71,6 +71,7 @@ pub struct Conn {
     statements: AtomicU64,
     /// COMMIT (or a statement that commits by itself) was sent and not answered.
     committing: AtomicBool,
+    uses_blocks: AtomicBool,
 }
 
 impl Conn {
@@ -82,6 +83,7 @@ impl Conn {
             begin: isolation.begin(),
             statements: AtomicU64::new(0),
             committing: AtomicBool::new(false),
+            uses_blocks: AtomicBool::new(false),
         })
     }
 
@@ -103,6 +105,7 @@ impl Conn {
     pub async fn begin(&self) -> Result<(), TxError> {
         self.count();
         self.committing.store(false, Ordering::Relaxed);
+        self.uses_blocks.store(true, Ordering::Relaxed);
         Ok(self.client.batch_execute(self.begin).await?)
     }
 
@@ -120,6 +123,11 @@ impl Conn {
     pub async fn rollback(&self) -> Result<(), TxError> {
         self.count();
         Ok(self.client.batch_execute("ROLLBACK").await?)
+    }
+
+    /// Rolls back after a failure, unless the session has never begun a block.
+    pub async fn end_block(&self) -> Result<(), TxError> {
+        if self.uses_blocks.load(Ordering::Relaxed) { self.rollback().await } else { Ok(()) }
     }
 
     /// Runs a query.

@@ -79,6 +79,10 @@ pub trait Workload: Send + Sync + 'static {
     fn name(&self) -> &'static str;
     /// The kinds of transactions; the first is the primary one, whose timeline is kept.
     fn kinds(&self) -> &'static [Kind];
+    /// The server that a terminal connects to first, modulo their number.
+    fn server_of(&self, terminal: usize) -> usize {
+        terminal
+    }
     /// Prepares a new session.
     fn prepare(
         &self,
@@ -165,7 +169,7 @@ pub async fn run<W: Workload>(
         let stats = Arc::new(Mutex::new(Stats::new(kind_count)));
         counters.push(Arc::clone(&stats));
         let terminal = Terminal {
-            server: index % shared.servers.len(),
+            server: shared.workload.server_of(index) % shared.servers.len(),
             shared: Arc::clone(&shared),
             index,
             rng: StdRng::seed_from_u64(terminal_seed(args.seed, index)),
@@ -205,7 +209,8 @@ async fn open_sessions<W: Workload>(
 ) -> Result<Vec<(Conn, W::Statements)>, BenchError> {
     let mut sessions = Vec::new();
     for index in 0..args.terminals as usize {
-        let conn = Conn::open(&servers[index % servers.len()], args.isolation).await?;
+        let server = &servers[workload.server_of(index) % servers.len()];
+        let conn = Conn::open(server, args.isolation).await?;
         let statements = workload.prepare(&conn).await?;
         sessions.push((conn, statements));
     }
@@ -259,7 +264,16 @@ impl<W: Workload> Terminal<W> {
     async fn work(mut self) -> Result<(), BenchError> {
         let shared = Arc::clone(&self.shared);
         let mut memory = shared.workload.terminal(self.index, &mut self.rng);
+        let terminals = shared.args.terminals;
+        let gap = shared.args.rate.map(|rate| Duration::from_secs(terminals.into()) / rate);
+        let mut due = now() + gap.unwrap_or_default().mul_f64(self.index as f64) / terminals;
         while now() < shared.measure_end {
+            if let Some(gap) = gap {
+                if !self.wait(due.saturating_duration_since(now())).await {
+                    break;
+                }
+                due += gap;
+            }
             let (kind_index, input) = shared.workload.next(&mut memory, &mut self.rng);
             let kind = shared.workload.kinds()[kind_index];
             if shared.think && !self.wait(kind.keying).await {
@@ -295,7 +309,7 @@ impl<W: Workload> Terminal<W> {
             conn.start_attempt();
             let result = self.shared.workload.execute(conn, statements, input).await;
             let verdict = result.as_ref().err().map(|error| conn.verdict(error));
-            if verdict.is_some() && !conn.is_closed() && conn.rollback().await.is_err() {
+            if verdict.is_some() && !conn.is_closed() && conn.end_block().await.is_err() {
                 // A session that cannot roll back is of no use; the next attempt opens another.
                 self.session = None;
             }

@@ -50,7 +50,7 @@ use quorate_kvclient::commit::Committed;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, Txn, runtime};
-use quorate_planner::catalog::{Link, version_key};
+use quorate_planner::catalog::version_key;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::Span;
 use quorate_planner::plan::{Planner, PlannerConfig};
@@ -106,6 +106,7 @@ pub struct Gateway {
     markers: Arc<RestoreMarkers>,
     schedules: Arc<Schedules>,
     contended: Arc<Contention>,
+    calls: quorate_planner::plan::home::Calls,
     /// The time at which the gateway started.
     pub began: Timestamp,
     /// The open sessions, for cancel requests and `pg_stat_activity`.
@@ -152,6 +153,7 @@ impl Gateway {
                 &kv, &catalog, &planner, &cluster, &schema, &schedules, &markers,
             ),
             contended: Arc::default(),
+            calls: Default::default(),
             began: kv.clock().physical(),
             sessions: ClusterSessions::new(
                 &kv,
@@ -292,7 +294,7 @@ impl Gateway {
         // Nothing has been sent yet, so a failure here is a definite abort.
         self.check_clock()?;
         txn.check_clock()?;
-        let has_references = self.catalog.has_linked(Link::Reference);
+        let has_references = self.catalog.has_references();
         if has_references {
             let has_turn = txn.has_written(&Span::new(version_key(), next_key(&version_key())))?;
             Box::pin(self.schema.thaw_written((txn, pin), has_turn)).await?;

@@ -7,7 +7,9 @@
 //! 3. [`check`](check()) counts violations of the conditions of clause 3.3.2.
 
 mod check;
+mod groups;
 mod load;
+mod procedures;
 mod random;
 mod schema;
 mod split;
@@ -17,6 +19,7 @@ pub mod txn;
 pub mod workload;
 
 pub use check::{Condition, DataState, check, conditions, violations};
+pub use groups::Connect;
 pub use load::{LoadWith, load};
 pub use random::NuRand;
 
@@ -82,6 +85,18 @@ pub struct TpccArgs {
     /// Split tables and indexes into ranges by warehouse (Quorate only)
     #[arg(long)]
     pub split: bool,
+
+    /// Load each warehouse into one range, and the items as a reference table (Quorate only)
+    #[arg(long, conflicts_with_all = ["split", "no_load", "check_only"])]
+    pub shard_groups: bool,
+
+    /// Run each transaction as one call of a stored function
+    #[arg(long)]
+    pub procedures: bool,
+
+    /// Which of several servers a terminal connects to
+    #[arg(long, value_name = "SERVER", value_enum, default_value_t = Connect::InTurn)]
+    pub connect: Connect,
 
     /// Connections that load in parallel
     #[arg(
@@ -154,7 +169,12 @@ pub async fn run(args: TpccArgs) -> Result<Report, BenchError> {
     let measures = !args.load_only && !args.check_only;
     if measures {
         let nurand = NuRand::for_run(&mut StdRng::seed_from_u64(args.common.seed));
-        let tpcc = workload::Tpcc { scale, nurand };
+        if args.procedures {
+            procedures::create(&client).await?;
+        }
+        let servers = args.connect.servers(&client, &args.common, &scale).await?;
+        let calls_at = args.procedures.then_some(args.common.isolation);
+        let tpcc = workload::Tpcc { scale, nurand, servers, calls_at };
         let outcome = runner::run(tpcc, &args.common, args.think_time).await?;
         report.add_run(&outcome, &workload::KINDS, &args.common, args.think_time);
         report.tpmc = report.run.as_ref().map(|run| run.primary_per_minute);
@@ -183,7 +203,14 @@ async fn connect_any(servers: &[Server]) -> Result<Client, BenchError> {
 fn describe(report: &mut Report, args: &TpccArgs, scale: &Scale) {
     report.setup.insert("warehouses", scale.warehouses.to_string());
     report.setup.insert("seed", args.common.seed.to_string());
-    let cut = if args.split { "split by warehouse and table in this run" } else { "as found" };
+    let cut = match (args.split, args.shard_groups) {
+        (true, _) => "split by warehouse and table in this run",
+        (_, true) => "one for each warehouse",
+        _ => "as found",
+    };
+    if args.procedures {
+        report.setup.insert("transactions", String::from("stored functions"));
+    }
     report.setup.insert("ranges", cut.to_owned());
     if scale.items != ITEMS {
         report.non_standard.push(format!("{} items instead of {ITEMS}", scale.items));

@@ -122,6 +122,15 @@ async fn conditions_hold_after_load_and_run_and_each_fires_on_broken_data() {
     let committed = run(args(&server, &["--no-load", "--isolation", "read-committed"]));
     let report = committed.await.expect("runs");
     assert!(report.is_clean(), "{report}");
+
+    let report = run(args(&server, &["--no-load", "--procedures"])).await.expect("runs");
+    assert!(report.is_clean(), "{report}");
+    let measured = report.run.as_ref().expect("was measured");
+    assert!(measured.kinds.iter().all(|kind| kind.committed > 0), "{report}");
+
+    let report = run(args(&server, &["--no-load", "--rate", "10"])).await.expect("runs");
+    let kinds = &report.run.as_ref().expect("was measured").kinds;
+    assert!((1..=20).contains(&kinds.iter().map(|it| it.committed).sum::<u64>()), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

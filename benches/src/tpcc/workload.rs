@@ -1,9 +1,11 @@
 //! TPC-C as a workload: the mix, each terminal's home, and the think times (clause 5.2).
 
 use super::Scale;
+use super::procedures::Calls;
 use super::random::NuRand;
 use super::schema::DISTRICTS;
 use super::txn::{Draw, delivery, new_order, order_status, payment, stock_level};
+use crate::args::Isolation;
 use crate::db::{Conn, TxError};
 use crate::error::BenchError;
 use crate::runner::{Ending, Kind, Workload};
@@ -35,9 +37,21 @@ pub struct Tpcc {
     pub scale: Scale,
     /// The run's constants of the non-uniform distribution.
     pub nurand: NuRand,
+    /// The server of each terminal.
+    pub servers: Vec<usize>,
+    /// The isolation level of the calls, if the transactions are stored functions.
+    pub calls_at: Option<Isolation>,
 }
 
-/// A session's prepared statements.
+/// What a session has prepared.
+pub enum Prepared {
+    /// The statements of the transactions.
+    Statements(Box<Statements>),
+    /// The calls of the stored functions.
+    Calls(Calls),
+}
+
+/// The statements of the five transactions.
 pub struct Statements {
     new_order: new_order::Statements,
     payment: payment::Statements,
@@ -79,7 +93,7 @@ impl Terminal {
 }
 
 impl Workload for Tpcc {
-    type Statements = Statements;
+    type Statements = Prepared;
     type Terminal = Terminal;
     type Input = Input;
 
@@ -91,14 +105,22 @@ impl Workload for Tpcc {
         &KINDS
     }
 
-    async fn prepare(&self, conn: &Conn) -> Result<Statements, BenchError> {
-        Ok(Statements {
+    fn server_of(&self, terminal: usize) -> usize {
+        self.servers[terminal]
+    }
+
+    async fn prepare(&self, conn: &Conn) -> Result<Prepared, BenchError> {
+        if let Some(isolation) = self.calls_at {
+            conn.set_default_isolation(isolation).await?;
+            return Calls::prepare(conn).await.map(Prepared::Calls);
+        }
+        Ok(Prepared::Statements(Box::new(Statements {
             new_order: new_order::Statements::prepare(conn).await?,
             payment: payment::Statements::prepare(conn).await?,
             order_status: order_status::Statements::prepare(conn).await?,
             delivery: delivery::Statements::prepare(conn).await?,
             stock_level: stock_level::Statements::prepare(conn).await?,
-        })
+        })))
     }
 
     fn terminal(&self, index: usize, _: &mut StdRng) -> Terminal {
@@ -129,9 +151,13 @@ impl Workload for Tpcc {
     async fn execute(
         &self,
         conn: &Conn,
-        statements: &Statements,
+        prepared: &Prepared,
         input: &Input,
     ) -> Result<Ending, TxError> {
+        let statements = match prepared {
+            Prepared::Statements(statements) => statements,
+            Prepared::Calls(calls) => return calls.execute(conn, input).await,
+        };
         match input {
             Input::NewOrder(input) => new_order::execute(conn, &statements.new_order, input).await,
             Input::Payment(input) => payment::execute(conn, &statements.payment, input).await,
@@ -156,7 +182,7 @@ mod tests {
         let mut rng = StdRng::seed_from_u64(2);
         let scale = Scale { warehouses: 2, items: 100_000, customers: 3_000 };
         let nurand = NuRand::for_run(&mut rng);
-        let tpcc = Tpcc { scale, nurand };
+        let tpcc = Tpcc { servers: Vec::new(), calls_at: None, scale, nurand };
         let mut terminal = tpcc.terminal(3, &mut rng);
         assert_eq!((terminal.warehouse, terminal.district), (2, 2));
         let mut counts = [0; 5];

@@ -45,6 +45,8 @@ const CLEAN_UPS_MAX: usize = 16;
 pub struct CommitMetrics {
     /// Transactions reported as committed.
     pub committed: AtomicU64,
+    /// Those of them whose commit took several commands.
+    pub in_ranges: AtomicU64,
     /// Transactions reported as aborted.
     pub aborted: AtomicU64,
     /// Transactions reported with an unknown outcome.
@@ -368,6 +370,7 @@ impl KvClient {
             let counters = intent.counters.clone();
             let outcome = Box::pin(self.commit_in_parts(intent)).await?;
             add_micros(&counters.clock_wait_us, self.report(outcome).await?);
+            self.commits.in_ranges.fetch_add(1, Ordering::Relaxed);
             return Ok(Committed::InRanges);
         }
         large::check_whole(intent.bytes)?;
@@ -407,6 +410,7 @@ impl KvClient {
         drop(begun);
         add_micros(&counters.clock_wait_us, self.report(outcome).await?);
         self.written.add(rows);
+        self.commits.in_ranges.fetch_add(u64::from(!one_range), Ordering::Relaxed);
         Ok(if one_range { Committed::InOneRange } else { Committed::InRanges })
     }
 

@@ -43,6 +43,8 @@ pub struct SenderMetrics {
     pub rounds: AtomicU64,
     /// Calls to nodes.
     pub calls: AtomicU64,
+    /// The calls that went to another node.
+    pub remote_calls: AtomicU64,
     /// Requests that had to be sent again with a better route.
     pub rerouted: AtomicU64,
 }
@@ -153,6 +155,9 @@ impl Sender {
             why: String::from("its address is not known"),
         })?;
         self.metrics.calls.fetch_add(1, Ordering::Relaxed);
+        if self.connector().own() != Some(node) {
+            self.metrics.remote_calls.fetch_add(1, Ordering::Relaxed);
+        }
         let reply = service.call(call).await?;
         self.health.answered(node);
         self.compare(node, reply)

@@ -162,6 +162,19 @@ impl Cluster {
         }
     }
 
+    /// The range of a key. Its leader is asked, because the list of ranges lags behind a split.
+    pub(crate) async fn range_of(&self, key: &Bytes) -> Result<Option<PlacedRange>, SqlError> {
+        let led = self.range_status().await?.into_values().filter_map(|status| {
+            let (descriptor, leader) = (status.descriptor?, status.leader_node_id);
+            let is_there = descriptor.start <= key && (descriptor.end.is_empty() || descriptor.end > key);
+            is_there.then(|| PlacedRange { descriptor, leader, ..PlacedRange::default() })
+        });
+        match led.max_by_key(|range| range.descriptor.epoch.map(|epoch| epoch.version)) {
+            Some(range) => Ok(Some(range)),
+            None => Ok(self.placed_ranges(key, &quorate_txn::keys::next_key(key)).await?.pop()),
+        }
+    }
+
     /// The status of each range, from its leader.
     async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
         let sender = self.kv.sender();

@@ -255,7 +255,8 @@ impl Executor {
         if let Some(open) = self.txn.open()
             && let Some(took) = self.recorder.end_statement(&open.txn)
         {
-            self.recorder.measure(&self.client, &self.settings, took, rows);
+            let touched = (&*open.txn, keys.as_deref().unwrap_or_default());
+            self.recorder.measure(&self.client, &self.settings, (took, rows), touched);
         }
     }
 

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::commit::Committed;
 use quorate_kvclient::costs::Costs;
+use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::sharding::advice::advise;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Statement;
 use quorate_planner::syntax::fingerprint::without_values;
@@ -18,6 +21,11 @@ use super::settings::SessionSettings;
 use super::timeline::Timeline;
 use crate::Gateway;
 
+/// The most statements of a transaction that its commit is counted for.
+const WRITERS_MAX: usize = 16;
+/// The largest transaction that is examined for advice.
+const ADVISED_BYTES_MAX: usize = 64 << 10;
+
 /// The measurements of one session.
 pub(crate) struct Recorder {
     gateway: Arc<Gateway>,
@@ -27,11 +35,26 @@ pub(crate) struct Recorder {
     previous: Timeline,
     /// The text and fingerprint of the statement being measured.
     running: Option<(Arc<str>, Arc<str>)>,
+    /// Its keys are wanted for `SHOW HOT RANGES`.
+    is_sampled: bool,
+    /// The ids of the first statements that have written in the transaction.
+    writers: Vec<u64>,
+    /// The size of its writes after the last statement.
+    written_bytes: usize,
 }
 
 impl Recorder {
     pub(super) fn new(gateway: Arc<Gateway>) -> Self {
-        Self { gateway, current: Timeline::default(), previous: Timeline::default(), running: None }
+        let (current, previous, writers) = Default::default();
+        Self {
+            gateway,
+            current,
+            previous,
+            running: None,
+            is_sampled: false,
+            writers,
+            written_bytes: 0,
+        }
     }
 
     /// Monotonic time.
@@ -41,6 +64,8 @@ impl Recorder {
 
     /// Starts a new timeline, unless the transaction is a retry of the current one.
     pub(super) fn begin_transaction(&mut self, is_retry: bool) {
+        self.writers.clear();
+        self.written_bytes = 0;
         if !is_retry {
             std::mem::swap(&mut self.previous, &mut self.current);
             self.current.restart(self.gateway.kv().clock().monotonic());
@@ -56,6 +81,10 @@ impl Recorder {
     pub(super) fn begin_statement(&mut self, statement: &Statement, txn: &Txn) {
         self.current.statement(self.now(), &statement.text, txn.costs());
         self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
+        self.is_sampled = self.gateway.cancels.statements.samples.is_due();
+        if self.is_sampled {
+            txn.sample().begin();
+        }
     }
 
     /// Records the start of a `COPY FROM`, which `pg_stat_statements` does not count.
@@ -73,19 +102,27 @@ impl Recorder {
         self.current.ended(self.now(), txn.costs())
     }
 
-    /// Reports the duration of the last statement, and the rows it returned or changed.
+    /// Reports the duration of the last statement, the rows it returned or changed, and its keys.
     pub(super) fn measure(
         &mut self,
         client: &Client,
         settings: &SessionSettings,
-        took: Duration,
-        rows: usize,
+        (took, rows): (Duration, usize),
+        (txn, keys): (&Txn, &[Bytes]),
     ) {
         self.gateway.metrics.statements.observe(took.as_secs_f64());
         let Some((text, fingerprint)) = self.running.take() else { return };
         let (user, database) = (client.user.as_str(), client.database.as_str());
         let statements = &self.gateway.cancels.statements;
-        statements.note((user, database), (&text, &fingerprint), took, rows);
+        let id = statements.note((user, database), (&text, &fingerprint), took, rows);
+        if self.is_sampled && !keys.is_empty() {
+            statements.samples.add(self.now(), id, keys);
+        }
+        let before = std::mem::replace(&mut self.written_bytes, txn.written_bytes());
+        let is_new = self.writers.len() < WRITERS_MAX && !self.writers.contains(&id);
+        if self.written_bytes != before && is_new {
+            self.writers.push(id);
+        }
         if settings.cached().log_after.is_some_and(|limit| took >= limit) {
             let took_ms = took.as_millis();
             tracing::warn!(took_ms, rows, user, database, text = without_values(&text), "slow");
@@ -112,6 +149,17 @@ impl Recorder {
         if done.as_ref().is_ok_and(|done| *done != Committed::Nothing) {
             self.gateway.metrics.commits.observe(after.0.saturating_sub(before.0).as_secs_f64());
         }
+    }
+
+    /// Records a commit in several ranges for `quorate_shard_advice`.
+    pub(super) fn committed_in_ranges(&self, txn: &Txn, catalog: &CatalogSnapshot) {
+        self.gateway.cancels.statements.note_commit_in_ranges(&self.writers, || {
+            let is_small = txn.written_bytes() <= ADVISED_BYTES_MAX;
+            let writes = is_small.then(|| txn.intent())??.writes;
+            let writes =
+                writes.iter().map(|it| (&it.key[..], (!it.delete).then_some(&it.value[..])));
+            Some(advise(catalog, &Vec::from_iter(writes)))
+        });
     }
 
     /// Records a statement that another node has run. That node counts it in its statistics.

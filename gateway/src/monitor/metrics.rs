@@ -96,8 +96,10 @@ impl Scrape {
         let counters = [
             ("rpc_rounds", count(&sender.rounds), "Rounds of requests to ranges."),
             ("rpc_calls", count(&sender.calls), "Calls to nodes."),
+            ("rpc_remote_calls", count(&sender.remote_calls), "Calls to other nodes."),
             ("rpc_rerouted", count(&sender.rerouted), "Requests sent again to another node."),
             ("commits", count(&commits.committed), "Transactions that committed writes."),
+            ("commits_in_ranges", count(&commits.in_ranges), "Commits in several ranges."),
             ("aborts", count(&commits.aborted), "Transactions refused at commit."),
             ("unknown_outcomes", count(&commits.unknown), "Commits that ended in 40003."),
             ("commit_clock_waits", count(&commits.clock_waits), "Commits that waited for a clock."),

@@ -1,12 +1,13 @@
 //! What operators can observe: [`http`] serves health and [`metrics`], [`activity`] and
 //! [`statements`] back `pg_stat_activity` and `pg_stat_statements`, and [`audit`] writes the audit
 //! log. [`cancel`] registers the sessions, and [`sessions`] lists and interrupts those of all
-//! nodes, with their locks.
+//! nodes, with their locks. [`samples`] backs `SHOW HOT RANGES`.
 
 pub mod activity;
 pub mod audit;
 pub mod cancel;
 pub mod http;
 pub mod metrics;
+pub mod samples;
 pub mod sessions;
 pub mod statements;

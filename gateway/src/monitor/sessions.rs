@@ -137,7 +137,26 @@ impl ClusterSessions {
         pb::SessionsResponse {
             sessions: self.ask_here(request).into_iter().map(to_pb).collect(),
             tables: tables.into_iter().map(table).collect(),
+            samples: if request.samples { self.samples_here() } else { Vec::new() },
         }
+    }
+
+    fn samples_here(&self) -> Vec<pb::StatementSample> {
+        let statements = &self.registry.statements;
+        let samples = statements.samples.recent(self.kv.clock().monotonic()).into_iter();
+        let with_text = samples.filter_map(|sample| {
+            let text = statements.text_of(sample.statement)?;
+            let text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+            Some(pb::StatementSample { text, keys: sample.keys })
+        });
+        with_text.collect()
+    }
+
+    /// The sampled statements of all nodes.
+    pub async fn samples(&self) -> Vec<pb::StatementSample> {
+        let request = pb::SessionsRequest { samples: true, ..Default::default() };
+        let others = self.ask_others(request).await.into_iter().flat_map(|answer| answer.samples);
+        others.chain(self.samples_here()).collect()
     }
 
     fn ask_here(&self, request: &pb::SessionsRequest) -> Vec<ActivityRow> {
@@ -151,7 +170,7 @@ impl ClusterSessions {
 
     /// The sessions that a request names on all nodes, by process id.
     async fn ask(&self, pid: Option<i32>, signal: Signal) -> Vec<ActivityRow> {
-        let request = pb::SessionsRequest { pid, signal: signal.into(), table_usage: false };
+        let request = pb::SessionsRequest { pid, signal: signal.into(), ..Default::default() };
         let answers = self.ask_others(request).await;
         let mut all = self.ask_here(&request);
         all.extend(answers.into_iter().flat_map(|answer| answer.sessions).map(from_pb));

@@ -6,24 +6,39 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_planner::catalog::sharding::advice::Advice;
 use quorate_planner::session::activity::StatementRow;
 use quorate_planner::syntax::fingerprint::without_values;
+
+use super::samples::Samples;
 
 /// The most distinct statements that are tracked; beyond it the rarest are evicted.
 const KINDS_MAX: usize = 5_000;
 /// The longest text whose values are normalized. A longer text is identified by the part before its
 /// first value.
 const TEXT_MAX: usize = 8_000;
+/// The first commits of a statement in several ranges, which are all examined for advice.
+const ADVISED_FIRST: i64 = 8;
+/// After those, one in so many is.
+const ADVISED_ONE_IN: i64 = 256;
+/// The most votes by which advice leads, so that it follows a change of the schema.
+const VOTES_MAX: u32 = 3;
 
 /// The statements, by user, database and fingerprint.
 #[derive(Debug, Default)]
-pub struct Statements(Mutex<HashMap<u64, Measured>>);
+pub struct Statements {
+    all: Mutex<HashMap<u64, Measured>>,
+    /// Some recent executions.
+    pub samples: Samples,
+}
 
 #[derive(Debug)]
 struct Measured {
     row: StatementRow,
     /// The sum of squared deviations from the mean (Welford).
     squares: f64,
+    /// The lead of the row's advice over other advice (Boyer and Moore's majority vote).
+    votes: u32,
 }
 
 fn hashed(value: impl Hash) -> u64 {
@@ -61,20 +76,20 @@ impl Measured {
 }
 
 impl Statements {
-    /// Records a finished statement.
+    /// Records a finished statement, and returns its id.
     pub fn note(
         &self,
         (user, database): (&str, &str),
         (text, fingerprint): (&str, &str),
         took: Duration,
         rows: usize,
-    ) {
+    ) -> u64 {
         let long = (text.len() > TEXT_MAX).then(|| beginning(text));
         let key = hashed((user, database, long.unwrap_or(fingerprint)));
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         if let Some(known) = all.get_mut(&key) {
             known.note(took, rows);
-            return;
+            return key;
         }
         if all.len() >= KINDS_MAX {
             let mut calls: Vec<i64> = all.values().map(|own| own.row.calls).collect();
@@ -90,17 +105,46 @@ impl Statements {
             text: Arc::from(text),
             ..StatementRow::default()
         };
-        all.entry(key).or_insert(Measured { row, squares: 0.0 }).note(took, rows);
+        all.entry(key).or_insert(Measured { row, squares: 0.0, votes: 0 }).note(took, rows);
+        key
+    }
+
+    /// Records that the writes of these statements were committed in several ranges. Now and then
+    /// `advise` is asked why.
+    pub fn note_commit_in_ranges(&self, writers: &[u64], advise: impl FnOnce() -> Option<Advice>) {
+        let (mut all, mut is_due) = (self.all.lock(), false);
+        for id in writers {
+            let Some(Measured { row, .. }) = all.get_mut(id) else { continue };
+            row.commits_in_ranges += 1;
+            is_due |= row.commits_in_ranges <= ADVISED_FIRST;
+            is_due |= id == &writers[0] && row.commits_in_ranges % ADVISED_ONE_IN == 0;
+        }
+        drop(all);
+        let Some(advice) = is_due.then(advise).flatten().map(Arc::new) else { return };
+        let mut all = self.all.lock();
+        for id in writers {
+            let Some(Measured { row, votes, .. }) = all.get_mut(id) else { continue };
+            if *votes == 0 || row.advice.as_ref() == Some(&advice) {
+                (row.advice, *votes) = (Some(advice.clone()), VOTES_MAX.min(*votes + 1));
+            } else {
+                *votes -= 1;
+            }
+        }
+    }
+
+    /// The text of a statement, without its values.
+    pub fn text_of(&self, id: u64) -> Option<Arc<str>> {
+        self.all.lock().get(&id).map(|known| known.row.text.clone())
     }
 
     /// The rows of `pg_stat_statements`.
     pub fn rows(&self) -> Vec<StatementRow> {
-        self.0.lock().values().map(|own| own.row.clone()).collect()
+        self.all.lock().values().map(|own| own.row.clone()).collect()
     }
 
     /// Discards all statistics.
     pub fn clear(&self) {
-        self.0.lock().clear();
+        self.all.lock().clear();
     }
 }
 

@@ -8,6 +8,7 @@
 //! only valid for [`CATALOG_LEASE`] after it was last read as the newest.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -53,6 +54,8 @@ pub struct CatalogStore {
     pub(super) gc_window: Duration,
     /// The same copy as in `pins`, for readers that need no pin.
     current: RwLock<Committed>,
+    has_groups: AtomicBool,
+    has_references: AtomicBool,
     pub(super) pins: Mutex<PinTable>,
     pub(super) unpinned: Notify,
     refreshing: tokio::sync::Mutex<Refreshed>,
@@ -75,6 +78,8 @@ impl CatalogStore {
             kv,
             gc_window,
             current: RwLock::default(),
+            has_groups: AtomicBool::new(false),
+            has_references: AtomicBool::new(false),
             pins: Mutex::default(),
             unpinned: Notify::new(),
             refreshing: tokio::sync::Mutex::default(),
@@ -86,9 +91,14 @@ impl CatalogStore {
         self.current.read().catalog.clone()
     }
 
-    /// Whether that catalog has an object with a link.
-    pub(crate) fn has_linked(&self, link: Link) -> bool {
-        self.current.read().catalog.linked(link).next().is_some()
+    /// Whether that catalog has a table in a shard group.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.has_groups.load(Ordering::SeqCst)
+    }
+
+    /// Whether that catalog has a reference table.
+    pub(crate) fn has_references(&self) -> bool {
+        self.has_references.load(Ordering::SeqCst)
     }
 
     /// The newest catalog with the time when it was read.
@@ -107,6 +117,9 @@ impl CatalogStore {
         let mut pins = self.pins.lock();
         if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
             self.kv.copies.renew(|it| references::is_valid(it, &copy.catalog), good_until);
+            let has = |link| copy.catalog.linked(link).next().is_some();
+            self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
+            self.has_references.store(has(Link::Reference), Ordering::SeqCst);
             *self.current.write() = copy;
         }
     }

@@ -54,6 +54,18 @@ pub(super) const ACTIVITY: &[(&str, PgType)] = &[
     ("backend_type", Text),
 ];
 
+/// The columns of `quorate_shard_advice`.
+pub(super) const ADVICE: &[(&str, PgType)] = &[
+    ("datname", Name),
+    ("usename", Name),
+    ("query", Text),
+    ("calls", Int8),
+    ("commits_in_ranges", Int8),
+    ("tables", Text),
+    ("advice", Text),
+    ("remark", Text),
+];
+
 /// The columns of `pg_stat_statements` that Quorate does not measure.
 const UNMEASURED: &str = "shared_blks_hit shared_blks_read shared_blks_dirtied \
     shared_blks_written local_blks_hit local_blks_read local_blks_dirtied local_blks_written \

@@ -1,12 +1,13 @@
 //! Learns which value of a statement is its shard key, from the keys that its executions touch. So
 //! it also works for calls of routines. A wrong guess only costs time.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
-use quorate_syntax::fingerprint::Literal;
+use quorate_syntax::fingerprint::{Literal, take_values};
 use quorate_txn::keys::{Bucket, table_and_index};
 use quorate_types::keyenc::Datum;
 
@@ -22,6 +23,34 @@ const VALUES_MAX: usize = 32;
 const HIT: u8 = 64;
 /// The score from which a value counts as the shard key: that of two hits.
 const SCORE_MIN: u8 = HIT + HIT / 4 * 3;
+/// The most shapes of calls that are known, and the longest text of such a call.
+const CALLS_MAX: (usize, usize) = (1_024, 8 << 10);
+
+/// What is known of calls whose arguments are literals. They have a plan for each set of values, so
+/// their plans cannot learn anything.
+#[derive(Debug, Default)]
+pub struct Calls(Mutex<HashMap<String, Arc<Home>>>);
+
+/// One such call.
+#[derive(Debug)]
+pub struct Call {
+    home: Arc<Home>,
+    literals: Vec<Literal>,
+}
+
+impl Calls {
+    /// The call that a statement is, if it may be one.
+    pub fn find(&self, plan: &Prepared, text: &str) -> Option<Call> {
+        if !plan.param_types.is_empty() || !plan.may_call_routines() || text.len() > CALLS_MAX.1 {
+            return None;
+        }
+        let ((shape, literals), mut all) = (take_values(text), self.0.lock());
+        if all.len() == CALLS_MAX.0 && !all.contains_key(&shape) {
+            all.clear();
+        }
+        Some(Call { home: all.entry(shape).or_default().clone(), literals })
+    }
+}
 
 /// What is known of a statement's shard key.
 #[derive(Debug, Default)]
@@ -46,13 +75,20 @@ pub enum Course {
     Go(Bytes),
 }
 
-/// The client's parameters and the lifted literals of an execution.
-pub type Values<'a> = (&'a [Datum<'static>], &'a [Literal]);
+/// The client's parameters and the lifted literals of an execution, or else its call.
+pub type Values<'a> = (&'a [Datum<'static>], &'a [Literal], Option<&'a Call>);
 
 impl Prepared {
+    fn home<'a>(&'a self, call: Option<&'a Call>) -> &'a Mutex<Known> {
+        call.map_or(&self.home.0, |call| &call.home.0)
+    }
+
     /// The bucket that a value of the statement would have as the shard key of a table.
-    fn bucket(&self, table: &TableDef, (params, lifted): Values<'_>, at: usize) -> Option<Bucket> {
+    fn bucket(&self, table: &TableDef, (params, lifted, call): Values<'_>, at: usize) -> Option<Bucket> {
         let (group, ty) = (table.group()?, table.shard_key()?.ty);
+        if let Some(call) = call {
+            return group.bucket_of(&call.literals.get(at)?.value_as(ty).ok()?, ty).ok();
+        }
         match at.checked_sub(self.param_types.len()) {
             None => group.bucket_of(params.get(at)?, ty).ok(),
             Some(at) => {
@@ -67,7 +103,7 @@ impl Prepared {
         if self.explain.is_some() || self.advisory || self.current_of.is_some() {
             return Course::Stay;
         }
-        let mut known = self.home.0.lock();
+        let mut known = self.home(values.2).lock();
         known.executions = known.executions.wrapping_add(1);
         if known.executions <= OBSERVED_FIRST || known.executions.is_multiple_of(OBSERVED_ONE_IN) {
             return Course::Observe;
@@ -92,7 +128,7 @@ impl Prepared {
         let first = keys.iter().filter(|_| rounds > 1).find_map(|key| {
             Some((Bucket::of(key)?, catalog.table_of_storage(ObjectId(table_and_index(key)?.0))?))
         });
-        let mut known = self.home.0.lock();
+        let mut known = self.home(values.2).lock();
         for (at, score) in known.scores.iter_mut().enumerate() {
             let is_hit =
                 first.is_some_and(|(it, table)| self.bucket(table, values, at) == Some(it));
@@ -104,7 +140,7 @@ impl Prepared {
     }
 
     /// Keeps the statement here until its shard key has been learned again.
-    pub fn forget_home(&self) {
-        self.home.0.lock().scores = Default::default();
+    pub fn forget_home(&self, call: Option<&Call>) {
+        self.home(call).lock().scores = Default::default();
     }
 }

@@ -111,6 +111,10 @@ pub struct StatementRow {
     pub mean: f64,
     /// The standard deviation of the execution time, in milliseconds.
     pub deviation: f64,
+    /// The transactions in which they wrote, and that committed in several ranges.
+    pub commits_in_ranges: i64,
+    /// How those could commit in one.
+    pub advice: Option<Arc<quorate_catalog::sharding::advice::Advice>>,
 }
 
 /// The sessions of the cluster, as one of them sees them. A node that does not answer is left out.
@@ -290,6 +294,25 @@ pub(super) fn statements(session: &SessionValues, table: &SystemTable) -> Rows {
         "max_exec_time" => Datum::Float8(row.most),
         "mean_exec_time" => Datum::Float8(row.mean),
         "stddev_exec_time" => Datum::Float8(row.deviation),
+        _ => Datum::Null,
+    })
+}
+
+/// The rows of `quorate_shard_advice`.
+pub(super) fn advice(session: &SessionValues, table: &SystemTable) -> Rows {
+    let mut all = session.activity.as_ref().map_or_else(Vec::new, |access| access.statements());
+    all.retain(|row| row.commits_in_ranges > 0 && is_shown(session, &row.user));
+    all.sort_by_key(|row| -row.commits_in_ranges);
+    let unless_empty = |it: &str| if it.is_empty() { Datum::Null } else { text(it) };
+    rows(&all, table, |row, column| match (column, &row.advice) {
+        ("datname", _) => text(&row.database),
+        ("usename", _) => text(&row.user),
+        ("query", _) => text(&row.text),
+        ("calls", _) => Datum::Int(row.calls),
+        ("commits_in_ranges", _) => Datum::Int(row.commits_in_ranges),
+        ("tables", Some(advice)) => unless_empty(&advice.tables),
+        ("advice", Some(advice)) => unless_empty(&advice.statements),
+        ("remark", Some(advice)) => unless_empty(&advice.remark),
         _ => Datum::Null,
     })
 }

@@ -81,6 +81,18 @@ pub fn without_values(text: &str) -> String {
     out
 }
 
+/// A statement without its numbers and strings, and these.
+pub fn take_values(text: &str) -> (String, Vec<Literal>) {
+    let (mut shape, mut values) = (String::new(), Vec::new());
+    for token in crate::operators::tokenize(text).unwrap_or_default() {
+        match literal_of(&token.token) {
+            Some(literal) => values.push(literal),
+            None => shape.push_str(&print::token(&token.token)),
+        }
+    }
+    (shape, values)
+}
+
 /// Replaces literals by parameters where that is safe.
 pub fn lift(mut tokens: Vec<TokenWithSpan>, params: usize) -> (Vec<TokenWithSpan>, Vec<Literal>) {
     let first = tokens.first().and_then(word);

@@ -1,5 +1,6 @@
 //! Places leadership. A range that one gateway uses far more than the others is led on that
-//! gateway's node; the rest are spread evenly. Each leader decides for the ranges it leads.
+//! gateway's node. One that is mostly written together with another follows that one's leader. The
+//! rest are spread evenly. Each leader decides for the ranges it leads.
 //!
 //! A range that is used from this node stays here, however many leaderships that makes, so the two
 //! goals do not move a leadership back and forth. A new leadership is left alone until its use is
@@ -10,7 +11,8 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use quorate_proto::{NodeId, RangeId, pb};
-use quorate_txn::keys::Bucket;
+use quorate_txn::keys::{Bucket, next_key};
+use tokio::time::Instant;
 
 use super::Node;
 use super::config::{
@@ -58,6 +60,7 @@ impl Node {
     pub(super) async fn place_leads(&self, leads: &mut Leads) {
         let settled = leads.settled(self.led());
         let (mut wanted, mut free) = (Vec::new(), Vec::new());
+        let live = self.live();
         for replica in settled {
             match favourite(&replica.uses.take()) {
                 Some(node) if node == self.id() => {}
@@ -65,12 +68,61 @@ impl Node {
                 Some(_) | None => free.push(replica),
             }
         }
-        let (live, most) = (self.live(), LEADS_AT_ONCE.max(leads.0.len() / LEADS_SHARE));
+        let (counts, mut together) = (self.lead_counts(&live), BTreeSet::new());
+        let fair = counts.values().sum::<u64>() / counts.len().max(1) as u64 + LEADS_AT_ONCE as u64;
+        // Otherwise one range that all transactions write would draw every leader to its node.
+        let is_below = |node, limit| counts.get(&node).is_some_and(|count| *count < limit);
+        for replica in &free {
+            match self.partner_of(replica).await {
+                Some((partner, node)) if node == self.id() && is_below(node, 2 * fair) => {
+                    together.extend([replica.range, partner]);
+                }
+                Some((_, node)) if votes(replica, node) && is_below(node, fair * 3 / 2) => {
+                    together.insert(replica.range);
+                    wanted.push((replica.clone(), node));
+                }
+                Some(_) | None => {}
+            }
+        }
+        free.retain(|replica| !together.contains(&replica.range));
+        let most = LEADS_AT_ONCE.max(leads.0.len() / LEADS_SHARE);
         wanted.retain(|(_, node)| live.contains(node));
         let wanted = wanted.into_iter().map(|(replica, node)| (replica.range, node)).collect();
         if self.move_leads(wanted, most).await == 0 {
             self.move_leads(self.spread(free, &live, most), most).await;
         }
+    }
+
+    /// The range that most transactions of this one are anchored in, and its leader.
+    async fn partner_of(&self, replica: &Replica) -> Option<(RangeId, NodeId)> {
+        let (anchors, start) = (replica.partners.take()?, replica.span().start);
+        for key in anchors.candidates() {
+            let request = pb::LocateRequest {
+                start: key.clone(),
+                end: next_key(key),
+                limit: 1,
+                exact: false,
+            };
+            let found = self.locate(request, false, Instant::now() + STEP_TIMEOUT).await.ok()?;
+            let pb::node_response::Body::Locate(mut found) = found else { return None };
+            let route = found.routes.pop()?;
+            let range = route.descriptor?;
+            if anchors.draw_to(&start, (&range.start, &range.end)) {
+                return Some((RangeId(range.range_id), NodeId(route.leader_node_id)));
+            }
+        }
+        None
+    }
+
+    /// How many ranges each of these nodes leads.
+    fn lead_counts(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, u64> {
+        let mut leaders: BTreeMap<NodeId, u64> = nodes.iter().map(|node| (*node, 0)).collect();
+        for load in self.loads.lock().iter() {
+            if let Some(count) = leaders.get_mut(&NodeId(load.node_id)) {
+                *count = load.leaders;
+            }
+        }
+        leaders
     }
 
     /// Moves up to `most` leaderships in batches, and returns how many have moved.
@@ -97,12 +149,7 @@ impl Node {
         live: &[NodeId],
         most: usize,
     ) -> Vec<(RangeId, NodeId)> {
-        let mut leaders: BTreeMap<NodeId, u64> = live.iter().map(|node| (*node, 0)).collect();
-        for load in self.loads.lock().iter() {
-            if let Some(count) = leaders.get_mut(&NodeId(load.node_id)) {
-                *count = load.leaders;
-            }
-        }
+        let mut leaders = self.lead_counts(live);
         let (led, mut moves) = (self.led().len(), Vec::new());
         // The last ranges move first. Those of shard groups may have been placed by a command.
         free.sort_by_cached_key(|replica| Bucket::of(&replica.span().start).is_none());

@@ -45,6 +45,11 @@ impl Drop for InFlight<'_> {
     }
 }
 
+fn is_step_of_commit(request: &pb::RangeRequest) -> bool {
+    use pb::range_request::Body::{DropRecord, Hint, Prepare, Resolve, Verdict};
+    matches!(request.body, Some(Prepare(_) | Hint(_) | Verdict(_) | Resolve(_) | DropRecord(_)))
+}
+
 fn deadline_of(call: &pb::Call) -> Instant {
     let timeout = match call.timeout_ms {
         0 => CALL_TIMEOUT_DEFAULT,
@@ -96,6 +101,10 @@ impl NodeService for Node {
                     None => Vec::new(),
                 },
                 // All are admitted before any waits: their entries share a log write (P10).
+                _ if requests.iter().all(is_step_of_commit) => {
+                    let serve = |request| self.ranges.serve(request, deadline);
+                    self.raft.gather(join_all(requests.into_iter().map(serve))).await
+                }
                 _ => join_all(requests.into_iter().map(|r| self.ranges.serve(r, deadline))).await,
             }
         };
@@ -301,7 +310,7 @@ impl Node {
 
     /// Locates from the local meta replica, corrected by what this node knows better; else asks
     /// another node.
-    async fn locate(
+    pub(super) async fn locate(
         &self,
         request: pb::LocateRequest,
         direct: bool,

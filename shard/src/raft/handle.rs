@@ -12,6 +12,7 @@ use quorate_txn::clock::NodeClock;
 use tokio::sync::{mpsc, oneshot};
 
 use super::config::UNCOMMITTED_BYTES_MAX;
+use super::held::{Proposal, Urgency};
 use super::machine::{
     ChangeError, GroupStatus, Handover, LeaseState, MachineFactory, ProposeError, ReplicaChange,
 };
@@ -68,12 +69,8 @@ pub struct RaftDeps {
 pub(crate) enum Input {
     /// Time has passed; the worker looks at the clock itself.
     Tick,
-    Propose {
-        range: RangeId,
-        term: u64,
-        token: u64,
-        data: Vec<u8>,
-    },
+    /// Proposals that were held, and one that follows them.
+    Propose(Vec<Proposal>, Option<Proposal>),
     Frame {
         from: NodeId,
         messages: Vec<pb::RaftMessage>,
@@ -213,6 +210,8 @@ pub(crate) struct NodeShared {
     pub disks: RwLock<Arc<DiskView>>,
     /// For each worker, its request to be woken when postponed messages are due.
     pub timers: Vec<tokio::sync::Notify>,
+    /// For each worker, the proposals that it has not been sent yet.
+    pub held: Vec<Mutex<Vec<Proposal>>>,
     inboxes: Vec<mpsc::UnboundedSender<Input>>,
 }
 
@@ -238,6 +237,7 @@ impl NodeShared {
             disk: OnceLock::new(),
             disks: RwLock::default(),
             timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
+            held: (0..workers).map(|_| Mutex::default()).collect(),
             inboxes,
         };
         (Arc::new(shared), receivers)
@@ -248,7 +248,11 @@ impl NodeShared {
         bucket % self.inboxes.len()
     }
 
-    fn worker_of(&self, range: RangeId) -> usize {
+    pub fn has_stopped(&self, worker: usize) -> bool {
+        self.inboxes[worker].is_closed()
+    }
+
+    pub fn worker_of(&self, range: RangeId) -> usize {
         self.worker_of_bucket(bucket_of(range))
     }
 
@@ -258,6 +262,7 @@ impl NodeShared {
     }
 
     pub fn wake(&self, worker: usize) {
+        self.release(worker);
         // A stopped worker needs no message.
         let _ = self.inboxes[worker].send(Input::Tick);
     }
@@ -295,6 +300,7 @@ impl RaftHandle {
         term: u64,
         token: u64,
         data: Vec<u8>,
+        urgency: Urgency,
     ) -> Result<(), ProposeError> {
         let group = self.group(range).ok_or(ProposeError::NoReplica)?;
         let lease = group.lease();
@@ -308,7 +314,7 @@ impl RaftHandle {
         if !group.reserve(bytes, UNCOMMITTED_BYTES_MAX) {
             return Err(ProposeError::Busy);
         }
-        if !self.shared.post(range, Input::Propose { range, term, token, data }) {
+        if !self.shared.submit(Proposal { range, term, token, data }, urgency) {
             group.release(bytes);
             return Err(ProposeError::Stopped);
         }

@@ -20,6 +20,7 @@ pub mod config;
 mod control;
 mod group;
 pub mod handle;
+mod held;
 pub mod lease;
 pub mod machine;
 mod maintain;
@@ -37,6 +38,7 @@ mod worker;
 mod tests;
 
 pub use handle::{Background, RaftConfig, RaftDeps, RaftHandle};
+pub use held::Urgency;
 pub use machine::{
     ChangeError, Effect, GroupStatus, Handover, LeaseState, LogEntry, MachineFactory, ProposeError,
     RangeMachine, ReplicaChange, RoleEvent, TakeOver,

@@ -146,7 +146,7 @@ fn spawn_timers(
     wakers.chain([runtime.spawn(tick(shared.clone()))]).collect()
 }
 
-/// Wakes a worker whose postponed messages are due, in case no other input does.
+/// Wakes a worker whose postponed messages or held proposals are due, in case no other input does.
 async fn wake(shared: Arc<NodeShared>, worker: usize) {
     loop {
         shared.timers[worker].notified().await;

@@ -116,6 +116,8 @@ counters! {
         log_writes_unsynced,
         /// Entries appended to the Raft log.
         log_entries,
+        /// Bytes of commands appended to the Raft log.
+        log_bytes,
         /// Entries applied.
         entries_applied,
         /// Batches written to the engine.

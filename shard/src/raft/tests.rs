@@ -13,6 +13,7 @@ use quorate_txn::injected_bugs::Bug;
 use self::harness::{Cluster, RANGE, descriptor};
 use super::config::*;
 use super::handle::Input;
+use super::held::Urgency;
 use super::machine::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,6 +54,38 @@ fn a_follower_that_commits_do_not_need_syncs_in_batches_and_can_stand_in() {
         assert!(waited <= longest, "{key}: {waited:?}");
     }
     cluster.wait_value(counts[0].1, "k19", "v");
+}
+
+#[test]
+fn held_proposals_keep_their_order_and_share_a_log_write() {
+    let mut cluster = Cluster::new(3, 1);
+    cluster.write(RANGE, "k", "first");
+    let leader = cluster.leader(RANGE).unwrap();
+    let handle = cluster.nodes[&leader].handle();
+    let term = handle.lease(RANGE).unwrap().term;
+    let propose = |token, data: &str, urgency| {
+        handle.propose(RANGE, term, token, data.as_bytes().to_vec(), urgency).unwrap();
+    };
+    let syncs = |cluster: &mut Cluster| {
+        cluster.settle();
+        cluster.nodes[&leader].metric("log_syncs")
+    };
+    let before = syncs(&mut cluster);
+    propose(901, "k=held", Urgency::Later);
+    assert_eq!(syncs(&mut cluster), before);
+    let gathered = handle.gather(async {
+        propose(902, "k=gathered", Urgency::Now);
+        assert_eq!(syncs(&mut cluster), before);
+        propose(903, "k=last", Urgency::Now);
+    });
+    futures::FutureExt::now_or_never(gathered).unwrap();
+    assert_eq!(syncs(&mut cluster), before + 1);
+    assert_eq!(cluster.nodes[&leader].value("k").unwrap(), "last");
+
+    propose(904, "k=awaited", Urgency::Later);
+    handle.hurry(RANGE);
+    assert_eq!(syncs(&mut cluster), before + 2);
+    assert!((901..=904).all(|token| cluster.acknowledged(leader, RANGE, token)));
 }
 
 /// L2, L3: nothing is served before the wait is over, no proposal taken before the physical clock
@@ -613,9 +646,9 @@ fn proposals_of_another_term_or_to_a_follower_are_refused() {
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(NodeId(leader)) }));
     let handle = cluster.nodes[&leader].handle();
     let term = handle.lease(RANGE).unwrap().term;
-    let refused = handle.propose(RANGE, term - 1, 1, Vec::new());
+    let refused = handle.propose(RANGE, term - 1, 1, Vec::new(), Urgency::Now);
     assert!(matches!(refused, Err(ProposeError::NotLeader { .. })));
-    let refused = handle.propose(RangeId(9), 1, 1, Vec::new());
+    let refused = handle.propose(RangeId(9), 1, 1, Vec::new(), Urgency::Now);
     assert_eq!(refused, Err(ProposeError::NoReplica));
 }
 

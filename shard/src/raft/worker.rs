@@ -20,6 +20,7 @@ use super::apply::Committed;
 use super::config::*;
 use super::group::{Group, HeartbeatNote};
 use super::handle::{Input, NodeShared};
+use super::held::Proposal;
 use super::machine::{ProposeError, RoleEvent};
 use super::outbox::Outbox;
 use super::quiet::Pair;
@@ -120,8 +121,8 @@ impl Worker {
     fn take(&mut self, input: Input, now: Duration) {
         match input {
             Input::Tick => self.outbox.timer_fired(),
-            Input::Propose { range, term, token, data } => {
-                self.propose(range, term, token, data, now);
+            Input::Propose(held, last) => {
+                held.into_iter().chain(last).for_each(|proposal| self.propose(proposal, now));
             }
             Input::Frame { from, messages, heartbeat } => {
                 for message in messages {
@@ -164,7 +165,7 @@ impl Worker {
         }
     }
 
-    fn propose(&mut self, range: RangeId, term: u64, token: u64, data: Vec<u8>, now: Duration) {
+    fn propose(&mut self, Proposal { range, term, token, data }: Proposal, now: Duration) {
         self.wake(range, now);
         let Some(group) = self.groups.get_mut(&range) else { return };
         group.shared.release(data.len() as u64);
@@ -320,6 +321,8 @@ impl Worker {
             }
             if !entries.is_empty() {
                 RaftMetrics::add(&self.node.metrics.log_entries, entries.len() as u64);
+                let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
+                RaftMetrics::add(&self.node.metrics.log_bytes, bytes);
                 batch.append(*range, entries.clone());
                 appended.push((*range, entries));
                 sync = true;

@@ -143,6 +143,7 @@ impl Replica {
                 .await;
             let Some((place, error)) = park else { return outcome };
             RangeMetrics::inc(&self.node.metrics.lock_waits);
+            let _waiter = self.begin_wait();
             let woken = tokio::time::timeout_at(until, place.waiter.notify.notified()).await;
             if woken.is_err() || place.waiter.given_up.load(Ordering::Relaxed) {
                 return Err(error);

@@ -33,6 +33,7 @@ pub mod machine;
 mod merge;
 pub mod meta;
 pub mod metrics;
+mod partners;
 mod reads;
 pub mod replica;
 mod requests;

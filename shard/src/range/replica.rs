@@ -101,6 +101,9 @@ pub struct Replica {
     next_token: AtomicU64,
     /// The gateways that have used the range recently.
     pub(crate) uses: Uses,
+    pub(crate) partners: super::partners::Partners,
+    /// The requests that wait for another transaction.
+    pub(super) waiting: AtomicUsize,
     /// The range's request load.
     pub(crate) load: Load,
     /// Held while its replicas are changed step by step.
@@ -222,6 +225,8 @@ impl Replica {
             node,
             next_token: AtomicU64::new(1),
             uses: Uses::default(),
+            partners: Default::default(),
+            waiting: AtomicUsize::new(0),
             load: Load::default(),
             changing: tokio::sync::Mutex::default(),
             merging: tokio::sync::Mutex::default(),
@@ -400,12 +405,13 @@ impl Replica {
         body: pb::command::Body,
     ) -> Result<oneshot::Receiver<Body>, pb::RangeError> {
         let split = matches!(body, pb::command::Body::Split(_) | pb::command::Body::Freeze(_));
+        let urgency = super::writes::urgency_of(&body, core);
         let command = pb::Command { term, epoch_version: core.version(), body: Some(body) };
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let (answer, outcome) = oneshot::channel();
         core.waiters.insert(token, Waiter { ticket, split, answer });
         let proposed = match self.node.raft() {
-            Some(raft) => raft.propose(self.range, term, token, command.encode_to_vec()),
+            Some(raft) => raft.propose(self.range, term, token, command.encode_to_vec(), urgency),
             None => Err(ProposeError::Stopped),
         };
         if let Err(why) = proposed {
@@ -420,6 +426,9 @@ impl Replica {
                 }
                 other => errors::not_proposed(self.range, other),
             });
+        }
+        if urgency == crate::raft::Urgency::Later && self.waiting.load(Ordering::SeqCst) > 0 {
+            self.hurry();
         }
         Ok(outcome)
     }

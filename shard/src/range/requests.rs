@@ -1,6 +1,7 @@
 //! From a request to the handler of its range, and what handlers share: deadlines and waiting.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_proto::pb::range_request::Body as Ask;
@@ -23,6 +24,15 @@ pub(crate) enum Attempt {
     Changed(pb::RangeError),
     /// The clock must pass something first.
     Pause(Duration),
+}
+
+/// A request that waits for another transaction.
+pub(super) struct Waiter<'a>(&'a AtomicUsize);
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 impl Ranges {
@@ -145,10 +155,12 @@ impl Replica {
             }
             Ask::Prepare(r) => {
                 RangeMetrics::inc(&metrics.prepares);
+                r.txn.iter().for_each(|txn| self.partners.note_prepare(&txn.anchor));
                 self.prepare(epoch, r, deadline).await
             }
             Ask::Commit(r) => {
                 RangeMetrics::inc(&metrics.commits);
+                self.partners.note_commit();
                 self.commit(epoch, r, deadline).await
             }
             Ask::Seal(r) => Box::pin(self.seal(epoch, r, deadline)).await,
@@ -189,6 +201,17 @@ impl Replica {
         }
     }
 
+    /// Counts a request that waits, so that no resolve is held back meanwhile.
+    pub(super) fn begin_wait(&self) -> Waiter<'_> {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        self.hurry();
+        Waiter(&self.waiting)
+    }
+
+    pub(super) fn hurry(&self) {
+        self.node.raft().into_iter().for_each(|raft| raft.hurry(self.range));
+    }
+
     /// Retries until an attempt is done, waiting between attempts for what is in the way. A waiting
     /// request holds nothing.
     pub(crate) async fn retry(
@@ -225,6 +248,7 @@ impl Replica {
                 }
             };
             RangeMetrics::inc(&self.node.metrics.waits);
+            let _waiter = self.begin_wait();
             if tokio::time::timeout_at(until, changed).await.is_err() {
                 return Err(give_up);
             }

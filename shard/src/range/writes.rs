@@ -26,6 +26,7 @@ use super::replica::{Core, Replica, floors_of, format_of, span_of};
 use super::requests::Attempt;
 use crate::engine::View;
 use crate::mvcc::EngineView;
+use crate::raft::Urgency;
 
 /// What is known of an attempt to propose.
 #[expect(clippy::large_enum_variant, reason = "made once a request and taken apart at once")]
@@ -52,6 +53,18 @@ const SHORT_KEYS_MAX: usize = 100;
 
 /// The first format whose checks may ask for a key's presence alone.
 const PRESENCE_FORMAT: u32 = 12;
+
+/// Rule P10: no client waits for the resolve of a few rows, so it rides on the next proposal.
+pub(super) fn urgency_of(command: &Command, core: &Core) -> Urgency {
+    let Command::Resolve(pb::ResolveCommand { keys, .. }) = command else { return Urgency::Now };
+    let has_parts = core.leader.as_ref().is_some_and(LeaderState::has_parts);
+    let are_rows = keys.first().is_some_and(|key| keys::table_and_index(key).is_some());
+    if are_rows && keys.len() <= SHORT_KEYS_MAX && !has_parts {
+        Urgency::Later
+    } else {
+        Urgency::Now
+    }
+}
 
 impl Replica {
     pub(crate) async fn prepare(

@@ -98,3 +98,16 @@ async fn conditions_hold_when_split_by_warehouse_and_a_node_is_killed() {
     let said = tpcc(&mut cluster, &["--split"], 1).await;
     assert!(said.contains("tpmC"), "{said}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conditions_hold_with_shard_groups_and_procedures_when_a_node_is_killed() {
+    let _permit = permit::heavy().await;
+    let mut cluster = Cluster::three().await;
+    let said = tpcc(&mut cluster, &["--shard-groups", "--procedures"], 1).await;
+    assert!(said.contains("stored functions"), "{said}");
+    let mut forwarded = 0;
+    for node in [0, 2] {
+        forwarded += crate::metrics::value_of(&cluster, node, "quorate_forwarded_statements").await;
+    }
+    assert!(forwarded > 0, "{said}");
+}

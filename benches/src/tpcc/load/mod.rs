@@ -9,7 +9,7 @@ pub use rows::delivered_orders;
 pub use writer::{LoadWith, placeholders};
 
 use super::schema::{self, DISTRICTS};
-use super::{Scale, TpccArgs, split};
+use super::{Scale, TpccArgs, groups, split};
 use crate::db::connect;
 use crate::error::{BenchError, explain};
 use crate::progress::Progress;
@@ -51,7 +51,10 @@ pub async fn load(args: &TpccArgs, servers: &[Server], scale: Scale) -> Result<(
     if args.drop {
         drop_tables(&client).await?;
     }
-    create_tables(&client).await?;
+    create_tables(&client, args.shard_groups.then_some(&scale)).await?;
+    if args.shard_groups {
+        groups::place(&client, &scale).await?;
+    }
     if args.split {
         split::split(&client, &scale).await?;
     }
@@ -90,8 +93,9 @@ async fn drop_tables(client: &Client) -> Result<(), BenchError> {
     Ok(())
 }
 
-async fn create_tables(client: &Client) -> Result<(), BenchError> {
-    let tables = schema::TABLES.iter().map(|table| table.create());
+async fn create_tables(client: &Client, grouped: Option<&Scale>) -> Result<(), BenchError> {
+    let parameters = |table| grouped.map_or(String::new(), |it| groups::parameters(table, it));
+    let tables = schema::TABLES.map(|table| table.create() + &parameters(table)).into_iter();
     for sql in tables.chain(schema::create_indexes()) {
         let Err(error) = client.batch_execute(&sql).await else {
             continue;

@@ -14,8 +14,8 @@ use tokio_postgres::types::Type;
 /// The warehouse and the carrier.
 #[derive(Clone, Debug)]
 pub struct Input {
-    warehouse: i32,
-    carrier: i32,
+    pub(crate) warehouse: i32,
+    pub(crate) carrier: i32,
 }
 
 /// Draws a carrier.

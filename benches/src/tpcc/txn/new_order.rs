@@ -24,18 +24,18 @@ const ROLLBACK_PERCENT: u32 = 1;
 /// One line.
 #[derive(Clone, Debug)]
 pub struct Line {
-    item: i32,
-    supply_warehouse: i32,
-    quantity: i32,
+    pub(crate) item: i32,
+    pub(crate) supply_warehouse: i32,
+    pub(crate) quantity: i32,
 }
 
 /// What is ordered.
 #[derive(Clone, Debug)]
 pub struct Input {
-    warehouse: i32,
-    district: i32,
-    customer: i32,
-    lines: Vec<Line>,
+    pub(crate) warehouse: i32,
+    pub(crate) district: i32,
+    pub(crate) customer: i32,
+    pub(crate) lines: Vec<Line>,
 }
 
 /// Draws an order. Lines are in the order of their items, so that two orders lock stock in the

@@ -10,9 +10,9 @@ use tokio_postgres::types::Type;
 /// The customer whose order is queried.
 #[derive(Clone, Debug)]
 pub struct Input {
-    warehouse: i32,
-    district: i32,
-    who: CustomerKey,
+    pub(crate) warehouse: i32,
+    pub(crate) district: i32,
+    pub(crate) who: CustomerKey,
 }
 
 /// Draws a customer.

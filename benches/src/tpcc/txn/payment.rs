@@ -23,12 +23,12 @@ const DATA_LENGTH_MAX: usize = 500;
 /// The customer, the amount and the place of a payment.
 #[derive(Clone, Debug)]
 pub struct Input {
-    warehouse: i32,
-    district: i32,
-    customer_warehouse: i32,
-    customer_district: i32,
-    who: CustomerKey,
-    amount: Decimal,
+    pub(crate) warehouse: i32,
+    pub(crate) district: i32,
+    pub(crate) customer_warehouse: i32,
+    pub(crate) customer_district: i32,
+    pub(crate) who: CustomerKey,
+    pub(crate) amount: Decimal,
 }
 
 /// Draws a payment.

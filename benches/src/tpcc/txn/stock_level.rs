@@ -14,9 +14,9 @@ const ORDERS: i32 = 20;
 /// Where, and what counts as running out.
 #[derive(Clone, Debug)]
 pub struct Input {
-    warehouse: i32,
-    district: i32,
-    threshold: i32,
+    pub(crate) warehouse: i32,
+    pub(crate) district: i32,
+    pub(crate) threshold: i32,
 }
 
 /// Draws a threshold for the terminal's own district.

@@ -66,6 +66,7 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
         ClusterCommand::ShowNodes => &NODES,
         ClusterCommand::ShowRanges(_) => &RANGES,
         ClusterCommand::ShowLeader(..) => &super::shards::LEADER,
+        ClusterCommand::ShowHotRanges => &super::hot_ranges::COLUMNS,
         ClusterCommand::ShowMoves => &MOVES,
         ClusterCommand::ShowJobs => &JOBS,
         ClusterCommand::ShowSystem => &[("name", PgType::Text), ("setting", PgType::Text)],
@@ -83,7 +84,7 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
 }
 
 /// The id of a node or range; NULL for 0.
-fn id(n: u64) -> Datum<'static> {
+pub(super) fn id(n: u64) -> Datum<'static> {
     if n == 0 { Datum::Null } else { int8(n) }
 }
 
@@ -138,7 +139,7 @@ fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<Datum<'static>> {
 }
 
 /// A range boundary in readable form: `account (id)=(500)`.
-fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
+pub(super) fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
     if key.is_empty() {
         return Datum::Null;
     }
@@ -178,6 +179,7 @@ impl Admin<'_> {
         let (done, rows) = match command {
             ClusterCommand::ShowNodes => ("SHOW", self.node_rows().await?),
             ClusterCommand::ShowRanges(of) => ("SHOW", self.range_rows(of.as_ref()).await?),
+            ClusterCommand::ShowHotRanges => ("SHOW", self.hot_range_rows().await?),
             ClusterCommand::ShowMoves => {
                 let moves = gateway.cluster.moves(pb::MovesRequest::default()).await?.moves;
                 ("SHOW", moves.iter().map(|moved| move_row(moved, MOVES.len())).collect())

@@ -3,6 +3,7 @@
 
 pub(super) mod backups;
 pub(super) mod cluster;
+mod hot_ranges;
 mod jobs;
 mod maintenance;
 pub(super) mod schedules;

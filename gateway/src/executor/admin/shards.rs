@@ -5,7 +5,6 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{SplitTarget, bucket_of, group_of, split_keys};
 use quorate_planner::types::PgType;
-use quorate_txn::keys::next_key;
 
 use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
@@ -64,8 +63,7 @@ impl Admin<'_> {
             }
         };
         let cluster = &self.gateway.cluster;
-        let (ranges, report) =
-            (cluster.placed_ranges(&key, &next_key(&key)).await?, cluster.report().await?);
+        let (ranges, report) = (cluster.range_of(&key).await?, cluster.report().await?);
         let rows = ranges.iter().map(|range| {
             let leader = report.nodes.iter().find(|node| node.node_id == range.leader);
             vec![

@@ -278,7 +278,9 @@ impl Executor {
         }
         let done = self.gateway.commit(&open.txn, &open.pin).await;
         self.recorder.commit(before, &open.txn, &done);
-        done?;
+        if done? == Committed::InRanges && !has_changes {
+            self.recorder.committed_in_ranges(&open.txn, open.catalog());
+        }
         let left = match version {
             Some(version) => {
                 Box::pin(self.publish_changes(*open, version)).await;

@@ -13,11 +13,10 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kvclient::errors;
-use quorate_planner::catalog::Link;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::StatementKind;
 use quorate_planner::plan::Prepared;
-use quorate_planner::plan::home::Course;
+use quorate_planner::plan::home::{Call, Course};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_planner::syntax::fingerprint::Literal;
 use quorate_proto::pb::statement_response::Outcome as Remote;
@@ -38,7 +37,7 @@ pub(super) struct Forwarding {
     /// The encoded session, and the settings that it has.
     described: Option<(SessionSettings, Bytes)>,
     /// The running statement, if its keys are observed.
-    observed: Option<(Arc<Prepared>, Params, Vec<Literal>)>,
+    observed: Option<(Arc<Prepared>, Params, Vec<Literal>, Option<Call>)>,
 }
 
 impl Forwarding {
@@ -53,7 +52,7 @@ impl Executor {
     pub fn may_forward(&mut self, prepared: &PreparedStatement) -> bool {
         self.forwarding.observed = None;
         self.txn.is_idle()
-            && self.gateway.catalog().has_linked(Link::Sharded)
+            && self.gateway.catalog().has_groups()
             && prepared.statement.kind == StatementKind::Plan
             && prepared.args.is_none()
             && prepared.statement.as_of.is_none()
@@ -75,11 +74,12 @@ impl Executor {
         let statement = &prepared.statement;
         self.update_plan_settings(statement);
         let plan = self.planner().current_plan(prepared).await?;
-        let leader = match plan.course((params, &statement.lifted)) {
+        let call = self.gateway.calls.find(&plan, &statement.text);
+        let leader = match plan.course((params, &statement.lifted, call.as_ref())) {
             Course::Go(key) => self.gateway.kv().sender().remote_leader(&key),
             Course::Stay => None,
             Course::Observe => {
-                self.forwarding.observed = Some((plan, params.clone(), statement.lifted.clone()));
+                self.forwarding.observed = Some((plan, params.clone(), statement.lifted.clone(), call));
                 return Ok(None);
             }
         };
@@ -107,7 +107,7 @@ impl Executor {
                     "the node that ran the statement has not confirmed it",
                 ));
             }
-            Remote::Unsuited => plan.forget_home(),
+            Remote::Unsuited => plan.forget_home(call.as_ref()),
             Remote::Unknown | Remote::Failed => {}
         }
         metrics.returned.fetch_add(1, Ordering::Relaxed);
@@ -197,9 +197,9 @@ impl Executor {
     /// Gives the keys of an observed statement to its plan.
     pub(super) fn learn_from(&mut self, keys: &[Bytes]) {
         let observed = self.forwarding.observed.take().zip(self.txn.open());
-        if let Some(((plan, params, lifted), open)) = observed {
+        if let Some(((plan, params, lifted, call), open)) = observed {
             let rounds = open.txn.costs().rpc_rounds + u64::from(open.txn.has_writes());
-            plan.learn(open.catalog(), (&params, &lifted), keys, rounds);
+            plan.learn(open.catalog(), (&params, &lifted, call.as_ref()), keys, rounds);
         }
     }
 }

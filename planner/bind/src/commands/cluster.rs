@@ -26,6 +26,8 @@ pub enum ClusterCommand {
     ShowNodes,
     /// `SHOW RANGES [FROM TABLE t | FROM INDEX i]`
     ShowRanges(Option<SplitTarget>),
+    /// `SHOW HOT RANGES`
+    ShowHotRanges,
     /// `SHOW LEADER FROM TABLE t FOR VALUES (…)`
     ShowLeader(String, Vec<Option<String>>),
     /// `ALTER TABLE t SPLIT INTO n`
@@ -84,6 +86,9 @@ pub enum ClusterCommand {
 pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if r.take("nodes") {
         return Ok(Some(ClusterCommand::ShowNodes));
+    }
+    if r.take_all(&["hot", "ranges"]) {
+        return Ok(Some(ClusterCommand::ShowHotRanges));
     }
     if r.take("moves") {
         return Ok(Some(ClusterCommand::ShowMoves));

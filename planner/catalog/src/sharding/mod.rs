@@ -1,11 +1,13 @@
 //! Shard groups (rule G1): tables whose rows and indexes lie together by the value of a shard key.
 //!
+//! * `advice`: suggests shard keys.
 //! * `group`: the buckets of a group, and the bucket of a value.
 //! * `keys`: where the keys and spans of a table are stored. No other code adds a bucket to a key.
 //! * `options`: the storage parameters that put a table into a group.
 //! * `reference`: small tables that every gateway keeps in memory (rule G2).
 //! * `stored_key`: the key of rows whose primary key lacks the shard key.
 
+pub mod advice;
 mod group;
 mod keys;
 mod options;

@@ -476,7 +476,7 @@ impl Cluster {
         let token = self.next_token;
         let handle = self.nodes[&node].handle();
         let term = handle.lease(range).ok_or(ProposeError::NoReplica)?.term;
-        handle.propose(range, term, token, data.as_bytes().to_vec())?;
+        handle.propose(range, term, token, data.as_bytes().to_vec(), super::Urgency::Now)?;
         Ok(token)
     }
 

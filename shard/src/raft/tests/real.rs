@@ -152,7 +152,7 @@ async fn write(nodes: &[RealNode], leader: usize, token: u64, data: String) -> D
     let handle = nodes[leader].running.handle();
     let term = handle.lease(RANGE).unwrap().term;
     let began = Instant::now();
-    handle.propose(RANGE, term, token, data.into_bytes()).unwrap();
+    handle.propose(RANGE, term, token, data.into_bytes(), super::Urgency::Now).unwrap();
     let book = nodes[leader].book.clone();
     let visible = move |range: RangeId| {
         let book = book.lock();
