@@ -143,7 +143,8 @@ impl SltDb {
     /// Takes a table out of its group if an error asks for that. Returns whether it did.
     async fn unshard(&mut self, sql: &str, reply: &Reply) -> Result<bool, SltError> {
         let is_about_key = reply.error.as_ref().is_some_and(|it| it.message().contains(" shard"));
-        let table = sql.strip_prefix("ALTER TABLE ").and_then(|it| it.split_whitespace().next());
+        let table = sql.strip_prefix("ALTER TABLE ").or_else(|| sql.strip_prefix("alter table "));
+        let table = table.and_then(|it| it.split_whitespace().next());
         let Some(table) = table.filter(|_| is_about_key) else { return Ok(false) };
         Ok(self.answer(&format!("ALTER TABLE {table} RESET (shard_key)")).await?.error.is_none())
     }

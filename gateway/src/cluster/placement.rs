@@ -162,12 +162,18 @@ impl Cluster {
         }
     }
 
-    /// The range of a key. Its leader is asked, because the list of ranges lags behind a split.
-    pub(crate) async fn range_of(&self, key: &Bytes) -> Result<Option<PlacedRange>, SqlError> {
-        let led = self.range_status().await?.into_values().filter_map(|status| {
+    /// The ranges as their leaders know them. The list of the meta range lags behind a split.
+    async fn led_ranges(&self) -> Result<impl Iterator<Item = PlacedRange>, SqlError> {
+        Ok(self.range_status().await?.into_values().filter_map(|status| {
             let (descriptor, leader) = (status.descriptor?, status.leader_node_id);
-            let is_there = descriptor.start <= key && (descriptor.end.is_empty() || descriptor.end > key);
-            is_there.then(|| PlacedRange { descriptor, leader, ..PlacedRange::default() })
+            Some(PlacedRange { descriptor, leader, ..PlacedRange::default() })
+        }))
+    }
+
+    /// The range of a key.
+    pub(crate) async fn range_of(&self, key: &Bytes) -> Result<Option<PlacedRange>, SqlError> {
+        let led = self.led_ranges().await?.filter(|PlacedRange { descriptor, .. }| {
+            descriptor.start <= key && (descriptor.end.is_empty() || descriptor.end > key)
         });
         match led.max_by_key(|range| range.descriptor.epoch.map(|epoch| epoch.version)) {
             Some(range) => Ok(Some(range)),
@@ -278,8 +284,13 @@ impl Cluster {
         if let Some(node) = nodes.iter().find(member) {
             return Err(unknown(format!("node {node} does not exist")));
         }
-        let placed = self.placed_ranges(&Bytes::new(), &Bytes::new()).await?;
-        let found = placed.into_iter().find(|placed| placed.descriptor.range_id == range);
+        let is_meant = |placed: &PlacedRange| placed.descriptor.range_id == range;
+        let found = match self.led_ranges().await?.find(is_meant) {
+            Some(found) => Some(found),
+            None => {
+                self.placed_ranges(&Bytes::new(), &Bytes::new()).await?.into_iter().find(is_meant)
+            }
+        };
         let found = found.ok_or_else(|| unknown(format!("range {range} does not exist")))?;
         if matches!(&body, range_request::Body::TransferLeader(to) if to.node_id == found.leader) {
             return Ok(None);

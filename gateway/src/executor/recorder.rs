@@ -151,7 +151,7 @@ impl Recorder {
         }
     }
 
-    /// Records a commit in several ranges for `quorate_shard_advice`.
+    /// Records a commit in several ranges for `pg_shard_advice`.
     pub(super) fn committed_in_ranges(&self, txn: &Txn, catalog: &CatalogSnapshot) {
         self.gateway.cancels.statements.note_commit_in_ranges(&self.writers, || {
             let is_small = txn.written_bytes() <= ADVISED_BYTES_MAX;

@@ -662,6 +662,8 @@ fn set_type(
     let in_expression = from != ty && table.computed.iter().any(|part| used(&part.name));
     let free = domain.as_ref().is_none_or(|domain| !domain.has_constraints());
     let in_key = table.indexes.iter().flat_map(|i| &i.columns).any(|part| part.column == id);
+    // The shard key is in the stored key, also if no declared index has it.
+    let in_key = in_key || table.shard_key().is_some_and(|key| key.id == id);
     if using.is_some() || !free || in_expression || !is_kept_alike(from, ty, in_key) {
         let same = || crate::expressions::quoted(name);
         table.fills.retain(|(column, _)| *column != id);

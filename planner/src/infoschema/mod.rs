@@ -371,7 +371,7 @@ impl SystemTables for System {
                 live(views::TABLE_COUNTS)
             }
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
-            ("pg_catalog", "quorate_shard_advice") => live(views::ADVICE),
+            ("pg_catalog", "pg_shard_advice") => live(views::ADVICE),
             _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
         };
         if table.is_some() {

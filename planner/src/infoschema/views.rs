@@ -54,7 +54,7 @@ pub(super) const ACTIVITY: &[(&str, PgType)] = &[
     ("backend_type", Text),
 ];
 
-/// The columns of `quorate_shard_advice`.
+/// The columns of `pg_shard_advice`.
 pub(super) const ADVICE: &[(&str, PgType)] = &[
     ("datname", Name),
     ("usename", Name),

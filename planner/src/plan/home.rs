@@ -84,7 +84,12 @@ impl Prepared {
     }
 
     /// The bucket that a value of the statement would have as the shard key of a table.
-    fn bucket(&self, table: &TableDef, (params, lifted, call): Values<'_>, at: usize) -> Option<Bucket> {
+    fn bucket(
+        &self,
+        table: &TableDef,
+        (params, lifted, call): Values<'_>,
+        at: usize,
+    ) -> Option<Bucket> {
         let (group, ty) = (table.group()?, table.shard_key()?.ty);
         if let Some(call) = call {
             return group.bucket_of(&call.literals.get(at)?.value_as(ty).ok()?, ty).ok();

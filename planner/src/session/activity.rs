@@ -298,7 +298,7 @@ pub(super) fn statements(session: &SessionValues, table: &SystemTable) -> Rows {
     })
 }
 
-/// The rows of `quorate_shard_advice`.
+/// The rows of `pg_shard_advice`.
 pub(super) fn advice(session: &SessionValues, table: &SystemTable) -> Rows {
     let mut all = session.activity.as_ref().map_or_else(Vec::new, |access| access.statements());
     all.retain(|row| row.commits_in_ranges > 0 && is_shown(session, &row.user));

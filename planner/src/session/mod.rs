@@ -272,7 +272,7 @@ impl Session for SessionValues {
                 "pg_stat_progress_copy" => activity::copies(session, table),
                 "pg_stat_progress_create_index" => activity::index_builds(session, table),
                 "pg_stat_statements" => activity::statements(session, table),
-                "quorate_shard_advice" => activity::advice(session, table),
+                "pg_shard_advice" => activity::advice(session, table),
                 other => {
                     return Err(SqlError::internal(format!("the session has no rows of {other}")));
                 }

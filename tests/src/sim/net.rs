@@ -511,6 +511,9 @@ impl RaftTransport for Frames {
     }
 }
 
+/// How often the connection breaks before the answer to a forwarded statement arrives.
+const STATEMENTS_BROKEN_PER_MILLE: u32 = 100;
+
 /// How one incarnation calls one machine.
 struct Caller {
     net: Arc<Net>,
@@ -592,6 +595,10 @@ impl NodeService for Caller {
             return std::future::pending().await;
         }
         let limit = Duration::from_millis(u64::from(call.timeout_ms)) + TRAVEL_ALLOWANCE;
+        // Forwarded statements are few and short, so other faults rarely hit one (rule G3).
+        let body = call.node.as_ref().and_then(|request| request.body.as_ref());
+        let breaks = matches!(body, Some(pb::node_request::Body::Statement(_)))
+            && self.net.inner.lock().draws(STATEMENTS_BROKEN_PER_MILLE);
         let (to, mut answered) = oneshot::channel();
         match self.dispatch(call, Answer { to, life: self.life.clone() }) {
             TxnStatusCall::Fails { after, unsent } => {
@@ -607,8 +614,8 @@ impl NodeService for Caller {
                 Err(self.timed_out(limit))
             }
             TxnStatusCall::Arrives => match runtime::within(limit, &mut answered).await {
-                Some(Ok(reply)) => Ok(reply),
-                Some(Err(_)) => Err(self.broken()),
+                Some(Ok(reply)) if !breaks => Ok(reply),
+                Some(_) => Err(self.broken()),
                 None => Err(self.timed_out(limit)),
             },
         }

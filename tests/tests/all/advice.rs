@@ -7,7 +7,7 @@ use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
 
 use crate::groups::{PATIENCE, place, text};
-use crate::metrics::value_of;
+use crate::metrics::{three_with_metrics, value_of};
 
 const SCHEMA: &str = "
     CREATE TABLE account (id int PRIMARY KEY, orders int);
@@ -39,9 +39,9 @@ async fn the_advice_makes_commits_stay_in_one_range() {
     for id in 100..120 {
         sell(&client, id, "").await;
     }
-    let rows = "SELECT calls, commits_in_ranges, tables FROM quorate_shard_advice";
+    let rows = "SELECT calls, commits_in_ranges, tables FROM pg_shard_advice";
     assert_eq!(text(&client, rows).await, ["20|20|\"Sale\", account"; 2].join("\n"));
-    let advice = text(&client, "SELECT DISTINCT advice FROM quorate_shard_advice").await;
+    let advice = text(&client, "SELECT DISTINCT advice FROM pg_shard_advice").await;
     assert!(advice.contains("\"Sale\" SET (shard_key = 'Account', "), "{advice}");
 
     text(&client, "CREATE ROLE clerk; SET ROLE clerk").await;
@@ -56,7 +56,7 @@ async fn the_advice_makes_commits_stay_in_one_range() {
 
     text(&client, "CREATE INDEX by_note ON \"Sale\" (note)").await;
     sell(&client, 140, "").await;
-    let found = text(&client, "SELECT DISTINCT advice, remark FROM quorate_shard_advice").await;
+    let found = text(&client, "SELECT DISTINCT advice, remark FROM pg_shard_advice").await;
     assert_eq!(found, "|The index by_note lacks \"Account\".");
 }
 
@@ -97,7 +97,7 @@ async fn ranges_that_are_written_together_get_one_leader_and_show_their_statemen
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_in_two_ranges_logs_each_value_once() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = three_with_metrics().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     create(&client).await;
     let before = value_of(&cluster, 0, "quorate_shard_log_bytes").await;

@@ -118,6 +118,8 @@ async fn groups_survive_alterations_backups_and_dumps() {
         "ALTER TABLE orders RESET (shard_key)",
         "ALTER TABLE orders SET (shard_key = tenant, shard_group = shop)",
         "ALTER TABLE line ALTER price TYPE numeric",
+        "DROP INDEX orders_tenant_total_idx",
+        "ALTER TABLE orders ALTER tenant TYPE int8",
         "CREATE UNIQUE INDEX ON line (id, n)",
         "ALTER TABLE tenant SPLIT INTO 4",
         &format!("BACKUP INTO 'file://{url}'"),

@@ -49,3 +49,11 @@ async fn a_node_serves_exactly_the_released_metrics() {
     let released = RELEASED.lines().filter(|line| !line.contains("_certificate_"));
     assert_eq!(listed(&scrape().await), released.map(str::to_owned).collect());
 }
+
+/// Three nodes that serve their metrics, with every range on all of them.
+pub async fn three_with_metrics() -> Cluster {
+    let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
+    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }).await;
+    cluster.wait_until_replicated(crate::groups::PATIENCE).await;
+    cluster
+}

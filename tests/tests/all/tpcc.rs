@@ -102,7 +102,7 @@ async fn conditions_hold_when_split_by_warehouse_and_a_node_is_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditions_hold_with_shard_groups_and_procedures_when_a_node_is_killed() {
     let _permit = permit::heavy().await;
-    let mut cluster = Cluster::three().await;
+    let mut cluster = crate::metrics::three_with_metrics().await;
     let said = tpcc(&mut cluster, &["--shard-groups", "--procedures"], 1).await;
     assert!(said.contains("stored functions"), "{said}");
     let mut forwarded = 0;

@@ -81,6 +81,10 @@ pub async fn load(args: &TpccArgs, servers: &[Server], scale: Scale) -> Result<(
     }
     progress.finish();
     analyze(&client).await;
+    if args.shard_groups {
+        // Leaders have followed the connections that loaded their rows.
+        groups::place(&client, &scale).await?;
+    }
     Ok(())
 }
 

@@ -79,7 +79,8 @@ impl Executor {
             Course::Go(key) => self.gateway.kv().sender().remote_leader(&key),
             Course::Stay => None,
             Course::Observe => {
-                self.forwarding.observed = Some((plan, params.clone(), statement.lifted.clone(), call));
+                self.forwarding.observed =
+                    Some((plan, params.clone(), statement.lifted.clone(), call));
                 return Ok(None);
             }
         };
