@@ -45,7 +45,7 @@ const CLEAN_UPS_MAX: usize = 16;
 pub struct CommitMetrics {
     /// Transactions reported as committed.
     pub committed: AtomicU64,
-    /// Those of them whose commit took several commands.
+    /// Committed transactions that took several commands.
     pub in_ranges: AtomicU64,
     /// Transactions reported as aborted.
     pub aborted: AtomicU64,

@@ -176,6 +176,13 @@ impl Privileges {
         self.check(|catalog, role| check_needs(catalog, role, needs))
     }
 
+    /// Checks that the current role may use the schema of a name.
+    pub(super) fn check_schema_of(&self, name: &str) -> Result<(), SqlError> {
+        self.check(|catalog, role| {
+            quorate_planner::catalog::privileges::check_schema(catalog, role, name)
+        })
+    }
+
     /// Returns an error without the row values that the role may not read.
     pub fn redact(&self, error: &SqlError) -> SqlError {
         let (catalog, role, mut redacted) = (&self.catalog, self.role, error.clone());

@@ -35,7 +35,7 @@ pub(crate) struct Recorder {
     previous: Timeline,
     /// The text and fingerprint of the statement being measured.
     running: Option<(Arc<str>, Arc<str>)>,
-    /// Its keys are wanted for `SHOW HOT RANGES`.
+    /// The keys of that statement are wanted for `SHOW HOT RANGES`.
     is_sampled: bool,
     /// The ids of the first statements that have written in the transaction.
     writers: Vec<u64>,
@@ -78,11 +78,11 @@ impl Recorder {
     }
 
     /// Records the start of a plan's execution.
-    pub(super) fn begin_statement(&mut self, statement: &Statement, txn: &Txn) {
+    pub(super) fn begin_statement(&mut self, statement: &Statement, txn: &Txn, wants_keys: bool) {
         self.current.statement(self.now(), &statement.text, txn.costs());
         self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
         self.is_sampled = self.gateway.cancels.statements.samples.is_due();
-        if self.is_sampled {
+        if self.is_sampled || wants_keys {
             txn.sample().begin();
         }
     }

@@ -16,7 +16,9 @@ use quorate_kvclient::copies::TableCopy;
 use quorate_kvclient::errors::check_own_clock;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::{CatalogSnapshot, Link, catalog_span, decode_version, version_key};
+use quorate_planner::catalog::{
+    CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
+};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{Locality, NodeId};
@@ -26,7 +28,6 @@ use tokio::sync::Notify;
 
 use super::pin_table::PinTable;
 use super::reading::Committed;
-use super::references;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
     CONFLICT_ATTEMPTS_MAX,
@@ -67,6 +68,12 @@ struct Refreshed {
     /// The start of the refresh.
     began: Duration,
     failed: Option<SqlError>,
+}
+
+/// Whether the copy of a table is valid in a catalog.
+fn is_valid(copy: &TableCopy, catalog: &CatalogSnapshot) -> bool {
+    let identity = |table: &TableDef| (table.version, table.storage_id, table.reference);
+    catalog.table_by_id(copy.table.id).is_some_and(|it| identity(it) == identity(&copy.table))
 }
 
 impl CatalogStore {
@@ -116,7 +123,7 @@ impl CatalogStore {
     fn adopt(&self, copy: Committed, good_until: Duration) {
         let mut pins = self.pins.lock();
         if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
-            self.kv.copies.renew(|it| references::is_valid(it, &copy.catalog), good_until);
+            self.kv.copies.renew(|it| is_valid(it, &copy.catalog), good_until);
             let has = |link| copy.catalog.linked(link).next().is_some();
             self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
             self.has_references.store(has(Link::Reference), Ordering::SeqCst);
@@ -127,7 +134,7 @@ impl CatalogStore {
     /// Serves the copy of a reference table, unless the table has changed since it was read.
     pub(super) fn serve(&self, copy: TableCopy) {
         let pins = self.pins.lock();
-        if references::is_valid(&copy, &pins.current.catalog) {
+        if is_valid(&copy, &pins.current.catalog) {
             self.kv.copies.insert(copy);
         }
     }

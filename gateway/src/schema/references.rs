@@ -17,7 +17,7 @@ use quorate_kvclient::copies::TableCopy;
 use quorate_kvclient::intent::Intent;
 use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::impact::{is_read, schema_changed};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, Link, ObjectId, TableDef};
+use quorate_planner::catalog::{DdlOp, Link, ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, TableMode};
 use quorate_proto::{NodeId, Timestamp};
@@ -48,12 +48,6 @@ struct Watched {
     rests_until: Duration,
     /// The definition under which the table was too large.
     too_large: Option<Arc<TableDef>>,
-}
-
-/// Whether the copy of a table is valid in a catalog.
-pub(super) fn is_valid(copy: &TableCopy, catalog: &CatalogSnapshot) -> bool {
-    let identity = |table: &TableDef| (table.version, table.storage_id, table.reference);
-    catalog.table_by_id(copy.table.id).is_some_and(|it| identity(it) == identity(&copy.table))
 }
 
 impl SchemaChanger {
@@ -143,7 +137,7 @@ impl SchemaChanger {
                     false => self.freeze_if_quiet(table, watched).await,
                 };
                 if let Err(error) = done {
-                    tracing::debug!(%error, table = table.name, "a reference table is copied later");
+                    tracing::debug!(%error, table = table.name, "a reference table is not copied");
                 }
             }
         }

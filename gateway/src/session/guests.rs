@@ -20,12 +20,15 @@ const IDLE_MAX: usize = 128;
 /// The most statements that one of them keeps prepared.
 const PREPARED_MAX: usize = 64;
 
+/// The declared types of a request, and those of its parameters and columns.
+type Types = (Vec<u32>, Vec<i64>);
+
 struct StandIn {
     /// The description of the sessions that it stands for.
     session: Bytes,
     executor: Executor,
     /// The statements by their text, each with the types that it was requested with.
-    prepared: HashMap<String, ((Vec<u32>, Vec<i64>), Arc<PreparedStatement>)>,
+    prepared: HashMap<String, (Types, Arc<PreparedStatement>)>,
 }
 
 /// The requests that have arrived.

@@ -18,7 +18,8 @@ use crate::ddl::{add_hidden_key, changed, column_def, count_by, short_name};
 use crate::defs::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::expressions::{columns_of, parse, with_column_renamed};
 use crate::foreign_keys::{self, NewForeignKey};
-use crate::indexes::{add_constraint, check_type};
+use crate::indexes::add_constraint;
+use crate::key_types::check_type;
 use crate::operations::{Alteration, NewCheck, NewColumn, NewKey, NewSequence, NewType};
 use crate::sharding::{self, stored_key};
 use crate::snapshot::CatalogSnapshot;
@@ -135,7 +136,14 @@ fn must_copy(before: &TableDef, now: &TableDef) -> bool {
     let key = |table: &TableDef| -> Vec<ColumnId> {
         table.primary().columns.iter().map(|part| part.column).collect()
     };
+    // A column may have been in no key when the statement changed its type.
+    let kept = now.indexes.iter().filter(|index| before.index(index.id).is_some());
+    let is_widened = kept.flat_map(|index| &index.columns).any(|part| {
+        let both = before.column(part.column).zip(now.column(part.column));
+        both.is_some_and(|(old, new)| !is_kept_alike(old.ty, new.ty, true))
+    });
     !now.fills.is_empty()
+        || is_widened
         || now.columns.iter().any(|c| generated(&c))
         || key(before) != key(now)
         || before.sharding != now.sharding
@@ -662,8 +670,6 @@ fn set_type(
     let in_expression = from != ty && table.computed.iter().any(|part| used(&part.name));
     let free = domain.as_ref().is_none_or(|domain| !domain.has_constraints());
     let in_key = table.indexes.iter().flat_map(|i| &i.columns).any(|part| part.column == id);
-    // The shard key is in the stored key, also if no declared index has it.
-    let in_key = in_key || table.shard_key().is_some_and(|key| key.id == id);
     if using.is_some() || !free || in_expression || !is_kept_alike(from, ty, in_key) {
         let same = || crate::expressions::quoted(name);
         table.fills.retain(|(column, _)| *column != id);

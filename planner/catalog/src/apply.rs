@@ -7,6 +7,7 @@ use crate::change::CatalogChange;
 use crate::ddl::{create_table, drop_table, restart_sequences, set_options, truncate};
 use crate::defs::ObjectId;
 use crate::operations::DdlOp;
+use crate::sharding::reference::set_frozen;
 use crate::snapshot::CatalogSnapshot;
 use crate::{
     alter_relation, alter_table, alter_type, alter_work, codec, comments, foreign_keys, indexes,
@@ -40,9 +41,7 @@ impl DdlOp {
             DdlOp::Advance(work) => alter_work::advance(catalog, *work, &mut change)?,
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
             DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,
-            DdlOp::SetFrozen(table, is_frozen) => {
-                crate::sharding::reference::set_frozen(catalog, (*table, *is_frozen), &mut change)?;
-            }
+            DdlOp::SetFrozen(table, to) => set_frozen(catalog, (*table, *to), &mut change)?,
             DdlOp::Rewrite(table) => {
                 alter_work::rewrite(catalog, *table, ObjectId(ids()), &mut change)?;
             }

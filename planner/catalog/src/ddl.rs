@@ -2,7 +2,7 @@
 
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::text::{NAME_BYTES_MAX, cut_name};
+use quorate_types::text::cut_name;
 use quorate_types::{PgType, full_name};
 
 use crate::change::CatalogChange;
@@ -12,6 +12,7 @@ use crate::defs::{
 };
 use crate::indexes::add_constraint;
 use crate::kv::WriteOp;
+use crate::naming::{free_name, taken};
 use crate::operations::{DdlOp, NewColumn, NewKey, NewSequence};
 use crate::options::TableOptions;
 use crate::sequences::{self, SequenceOptions};
@@ -166,10 +167,8 @@ pub(super) fn new_table(
     id: ObjectId,
 ) -> SqlResult<TableDef> {
     if columns.len() > COLUMNS_MAX {
-        return Err(SqlError::new(
-            SqlState::TOO_MANY_COLUMNS,
-            format!("tables can have at most {COLUMNS_MAX} columns"),
-        ));
+        let message = format!("tables can have at most {COLUMNS_MAX} columns");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     let mut defs: Vec<ColumnDef> = Vec::with_capacity(columns.len() + 1);
     for column in columns {
@@ -270,12 +269,6 @@ pub(super) fn add_hidden_key(catalog: &CatalogSnapshot, table: &mut TableDef) {
     table.next_index_id = table.next_index_id.max(IndexId::PRIMARY.0 + 1);
 }
 
-pub(super) fn taken(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -> bool {
-    // An index of the table may have been dropped by the same statement.
-    let was_own = catalog.index(name).is_some_and(|(of, _)| of.id == table.id);
-    (catalog.is_taken(name) && !was_own) || table.name == name || table.index_named(name).is_some()
-}
-
 /// Creates a sequence for a column and makes the column's default call it.
 pub(super) fn count_by(
     catalog: &CatalogSnapshot,
@@ -315,54 +308,6 @@ pub(super) fn restart_sequences(
     for def in sequences::owned(catalog, table, None) {
         change.writes.push(WriteOp::put(def.key(), def.beginning().encode()));
         change.sequences.push(def.id);
-    }
-}
-
-/// Generates a name for an unnamed index: `t_a_b_idx`, `t_a_b_idx1`, ….
-pub(super) fn free_name(
-    catalog: &CatalogSnapshot,
-    table: &TableDef,
-    columns: &str,
-    label: &str,
-) -> String {
-    let made =
-        |label: &str| full_name::map_local(&table.name, |table| made_name(table, columns, label));
-    let mut name = made(label);
-    let mut n = 0;
-    while taken(catalog, table, &name) {
-        n += 1;
-        name = made(&format!("{label}{n}"));
-    }
-    name
-}
-
-/// The first name of a constraint that is not taken: `t_a_check`, `t_a_check1`, ….
-pub(super) fn constraint_name(
-    of: &str,
-    columns: &str,
-    label: &str,
-    taken: impl Fn(&str) -> bool,
-) -> String {
-    let labels = std::iter::once(label.to_owned()).chain((1..).map(|n| format!("{label}{n}")));
-    labels.map(|label| made_name(of, columns, &label)).find(|name| !taken(name)).unwrap_or_default()
-}
-
-/// Names and a label in one name. If there is no room for all, the longer name is cut, as in
-/// PostgreSQL (`makeObjectName`).
-fn made_name(table: &str, columns: &str, label: &str) -> String {
-    let signs = label.len() + 1 + usize::from(!columns.is_empty());
-    let room = NAME_BYTES_MAX.saturating_sub(signs);
-    let (mut first, mut second) = (table.len(), columns.len());
-    while first + second > room {
-        match first > second {
-            true => first -= 1,
-            false => second -= 1,
-        }
-    }
-    let first = &table[..table.floor_char_boundary(first)];
-    match &columns[..columns.floor_char_boundary(second)] {
-        "" => format!("{first}_{label}"),
-        second => format!("{first}_{second}_{label}"),
     }
 }
 

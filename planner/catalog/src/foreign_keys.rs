@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
-use crate::ddl::{changed, constraint_name, short_name};
+use crate::ddl::{changed, short_name};
 use crate::defs::{
     Action, ColumnId, ForeignKeyDef, IndexDef, IndexId, IndexState, ObjectId, TableDef,
 };
 use crate::key_types::KeyTypes;
+use crate::naming::constraint_name;
 use crate::objects::Link;
 use crate::snapshot::CatalogSnapshot;
 

@@ -1,17 +1,19 @@
 //! Indexes: `CREATE INDEX`, `DROP INDEX`, and the keys of constraints.
 
 use quorate_functions::terms::Scheme;
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::beside;
-use quorate_types::{PgType, keyenc};
 use serde::{Deserialize, Serialize};
 
 use crate::change::{CatalogChange, Work};
-use crate::ddl::{changed, exists, free_name, missing, short_name, taken};
+use crate::ddl::{changed, exists, missing, short_name};
 use crate::defs::{
     ColumnDef, ColumnId, IndexColumn, IndexDef, IndexId, IndexState, Method, Noted, TableDef,
 };
 use crate::expressions::with_columns_renamed;
+use crate::key_types::check_type;
+use crate::naming::{free_name, taken};
 use crate::operations::NewKey;
 use crate::snapshot::CatalogSnapshot;
 use crate::{codec, partition_keys};
@@ -282,13 +284,6 @@ fn check_count(count: usize) -> SqlResult<()> {
             format!("cannot use more than {COLUMNS_MAX} columns in an index"),
         )),
         false => Ok(()),
-    }
-}
-
-pub(super) fn check_type(ty: PgType) -> SqlResult<()> {
-    match keyenc::can_be_key(ty) {
-        true => Ok(()),
-        false => Err(SqlError::unsupported(format_args!("a key of type {ty}"))),
     }
 }
 

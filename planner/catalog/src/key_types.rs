@@ -1,4 +1,5 @@
-//! How a column of a foreign key is compared with the column that it references.
+//! The types that keys can have, and how a column of a foreign key is compared with the column
+//! that it references.
 //!
 //! As in PostgreSQL, the parent's type decides what is equal. Both values are converted to a
 //! *common type*, which is of the parent's kind and can hold the values of both columns.
@@ -10,6 +11,14 @@ use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
 
 use crate::defs::{ForeignKeyDef, TableDef};
+
+/// Refuses a type that no key can have.
+pub(super) fn check_type(ty: PgType) -> SqlResult<()> {
+    match quorate_types::keyenc::can_be_key(ty) {
+        true => Ok(()),
+        false => Err(SqlError::unsupported(format_args!("a key of type {ty}"))),
+    }
+}
 
 /// The types of one column of a foreign key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -68,6 +68,7 @@ pub mod like;
 mod loading;
 pub mod lookups;
 pub mod named;
+mod naming;
 mod new_type;
 mod objects;
 pub mod operations;

@@ -4,8 +4,8 @@
 use quorate_types::error::SqlResult;
 use serde::{Deserialize, Serialize};
 
-use crate::ddl::free_name;
 use crate::defs::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, TableDef};
+use crate::naming::free_name;
 use crate::operations::{NewColumn, NewKey, NewSequence};
 use crate::sequences::{SequenceOptions, owned};
 use crate::snapshot::CatalogSnapshot;

@@ -6,13 +6,14 @@ use crate::bounds::{NewBound, Partitioning};
 pub use crate::change::{CatalogChange, Work};
 
 use crate::databases::DatabaseOp;
-use crate::ddl::{constraint_name, short_name};
+use crate::ddl::short_name;
 use crate::defs::{CheckDef, ColumnId, DefaultExpr, ObjectId};
 use crate::foreign_keys::NewForeignKey;
 use crate::grants::AccessOp;
 use crate::indexes::NewIndex;
 use crate::like::Like;
 use crate::named::is_temporary;
+use crate::naming::constraint_name;
 pub use crate::new_type::NewType;
 use crate::options::{OnCommit, TableOptions};
 use crate::role_ops::{CURRENT, RoleOp};

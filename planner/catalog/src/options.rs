@@ -55,7 +55,7 @@ pub struct TableOptions {
     pub on_commit: Option<OnCommit>,
     /// The shard key and group. `ALTER TABLE` sets them by an alteration, which copies the rows.
     #[serde(default)]
-    pub sharding: ShardOptions,
+    pub sharding: Box<ShardOptions>,
 }
 
 /// What happens to a temporary table at each commit, unless its rows stay.

@@ -272,8 +272,34 @@ impl Checked<'_> {
             Alteration::SetType(_, ty, _) => self.uses(ty),
             Alteration::SetSchema(schema) => self.creates(&in_schema(schema, local(table))),
             Alteration::Rename(_) => self.creates(table),
+            Alteration::SetSharding(options) => self.joins(options),
+            Alteration::Then(op) if let DdlOp::SetOptions { options, .. } = &**op => {
+                self.sets_options(table, options)
+            }
             _ => Ok(()),
         }
+    }
+
+    /// The tables of a shard group share their ranges, so joining needs the rights of their owners.
+    fn joins(&self, options: &crate::sharding::ShardOptions) -> SqlResult<()> {
+        options.members(self.catalog).try_for_each(|member| self.owns(Sort::Table, &member.name))
+    }
+
+    fn sets_options(&self, name: &str, options: &crate::options::TableOptions) -> SqlResult<()> {
+        self.owns(Sort::Table, name)?;
+        let places = options.replicas.is_some() || options.constraints.is_some();
+        let Some(table) = self.catalog.table(name).filter(|_| places) else { return Ok(()) };
+        let group = table.group().and_then(|group| group.name.as_deref());
+        table.fellows(self.catalog, group).try_for_each(|it| self.owns(Sort::Table, &it.name))
+    }
+
+    fn alters_table(&self, table: &str, alterations: &[Alteration]) -> SqlResult<()> {
+        self.owns_index(table)?;
+        // A default partition is scanned for rows that belong to another partition.
+        if !alterations.contains(&Alteration::LookAtBound) {
+            self.owns(Sort::Table, table)?;
+        }
+        alterations.iter().try_for_each(|alteration| self.alters(table, alteration))
     }
 
     fn uses(&self, ty: &NewType) -> SqlResult<()> {
@@ -531,8 +557,10 @@ impl DdlOp {
         }
         let checked = Checked { catalog, access, who };
         match self {
-            Self::CreateTable { name, columns, foreign_keys, likes, partition_of, .. } => {
-                checked.creates(name)?;
+            Self::CreateTable {
+                name, columns, foreign_keys, likes, partition_of, options, ..
+            } => {
+                checked.creates(name).and(checked.joins(&options.sharding))?;
                 columns.iter().try_for_each(|column| checked.uses(&column.ty))?;
                 foreign_keys.iter().try_for_each(|key| checked.refers(key))?;
                 likes.iter().try_for_each(|like| checked.may(&like.source, Rights::SELECT))?;
@@ -541,7 +569,7 @@ impl DdlOp {
             Self::CreateOf(new) if new.replace && catalog.view(&new.name).is_some() => {
                 checked.owns(Sort::Table, &new.name).and(checked.creates(&new.name))
             }
-            Self::CreateOf(new) => checked.creates(&new.name),
+            Self::CreateOf(new) => checked.creates(&new.name).and(checked.joins(&new.sharding)),
             Self::CreateSequence { name, options, .. } => {
                 checked.creates(name).and(checked.owns_sequence_table(options))
             }
@@ -557,15 +585,10 @@ impl DdlOp {
             }
             Self::CreateIndex(new) => checked.owns(Sort::Table, &new.table),
             Self::Rebuild { index, .. } => checked.owns_index(index),
-            Self::SetOptions { table, .. } => checked.owns(Sort::Table, table),
+            Self::SetOptions { table, options, .. } => checked.sets_options(table, options),
             Self::AlterTable { table, alterations, .. }
             | Self::AlterRelation { name: table, alterations, .. } => {
-                checked.owns_index(table)?;
-                // A default partition is scanned for rows that belong to another partition.
-                if !alterations.contains(&Alteration::LookAtBound) {
-                    checked.owns(Sort::Table, table)?;
-                }
-                alterations.iter().try_for_each(|own| checked.alters(table, own))
+                checked.alters_table(table, alterations)
             }
             Self::Refresh { name, .. } => checked.owns(Sort::Table, name),
             Self::DropIndex { names, .. } | Self::Withdraw(names) => {
@@ -588,12 +611,8 @@ impl DdlOp {
             Self::Role(op) => checked.role(op),
             Self::Access(op) => checked.rights(op),
             // These are steps of a statement that was checked already.
-            Self::Advance(_) | Self::Finish(_) | Self::TakeBack(_) => Ok(()),
-            Self::Hold(_)
-            | Self::SetFrozen(..)
-            | Self::Rewrite(_)
-            | Self::Load(_)
-            | Self::Convert => Ok(()),
+            Self::Advance(_) | Self::Finish(_) | Self::TakeBack(_) | Self::SetFrozen(..) => Ok(()),
+            Self::Hold(_) | Self::Rewrite(_) | Self::Load(_) | Self::Convert => Ok(()),
         }
     }
 }

@@ -6,8 +6,9 @@ use quorate_types::full_name::local;
 
 use crate::alter_table::under_way;
 use crate::change::{CatalogChange, Work};
-use crate::ddl::{changed, free_name};
+use crate::ddl::changed;
 use crate::defs::{IndexDef, IndexId, IndexState, TableDef};
+use crate::naming::free_name;
 use crate::snapshot::CatalogSnapshot;
 
 /// Adds the copy of an index. An index that no longer exists needs none.

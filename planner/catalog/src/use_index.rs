@@ -4,8 +4,9 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{beside, local};
 use serde::{Deserialize, Serialize};
 
-use crate::ddl::{short_name, taken};
+use crate::ddl::short_name;
 use crate::defs::TableDef;
+use crate::naming::taken;
 use crate::snapshot::CatalogSnapshot;
 
 /// The constraint that an index becomes.

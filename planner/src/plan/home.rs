@@ -17,6 +17,8 @@ use super::Prepared;
 const OBSERVED_FIRST: u32 = 3;
 /// After those, one in so many is.
 const OBSERVED_ONE_IN: u32 = 128;
+/// The same for a statement that uses a group, while its shard key is not known.
+const RELEARNED_ONE_IN: u32 = 16;
 /// The most values of a statement that are candidates.
 const VALUES_MAX: usize = 32;
 /// What a value gains by giving the right bucket. Each observation takes a quarter from all.
@@ -110,7 +112,9 @@ impl Prepared {
         }
         let mut known = self.home(values.2).lock();
         known.executions = known.executions.wrapping_add(1);
-        if known.executions <= OBSERVED_FIRST || known.executions.is_multiple_of(OBSERVED_ONE_IN) {
+        let is_lost = known.table.is_some() && known.scores.iter().all(|it| *it < SCORE_MIN);
+        let one_in = if is_lost { RELEARNED_ONE_IN } else { OBSERVED_ONE_IN };
+        if known.executions <= OBSERVED_FIRST || known.executions.is_multiple_of(one_in) {
             return Course::Observe;
         }
         let best = known.scores.iter().enumerate().rev().max_by_key(|(_, score)| **score);

@@ -27,9 +27,9 @@ impl Guest {
         use names::{CLOCK, CURRENT_SETTING, CURRVAL, LASTVAL, NEXT_IDENTITY, NEXTVAL};
         let lists: [&[&str]; 4] = [
             &[NEXTVAL, NEXT_IDENTITY, CURRVAL, LASTVAL, CLOCK, CURRENT_SETTING],
-            &names::OF_RELATIONS,
-            &names::OF_ROUTINES,
-            &names::OF_RIGHTS,
+            names::OF_RELATIONS,
+            names::OF_ROUTINES,
+            names::OF_RIGHTS,
         ];
         if lists.iter().any(|list| list.contains(&name)) { Ok(()) } else { Err(self.refusal()) }
     }

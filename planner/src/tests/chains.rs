@@ -7,6 +7,8 @@ use sqlparser::ast::{self, BinaryOperator as Op, Expr};
 
 #[test]
 fn queries_nest_as_deeply_as_the_parser_allows() {
+    // Like the binary: unoptimized, one level of the parser outgrows the default reserve.
+    recursive::set_minimum_stack_size(512 << 10);
     let db = crate::testing::MemDb::new();
     let run = |sql: &str| futures::executor::block_on(db.run(sql));
     run("CREATE TABLE t (a int PRIMARY KEY, b int)").expect("a table");

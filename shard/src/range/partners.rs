@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_range_follows_the_one_with_most_of_its_anchors() {
-        let (a, b): ((&[u8], &[u8]), (&[u8], &[u8])) = ((b"a", b"b"), (b"b", b""));
+        let (a, b) = ((&b"a"[..], &b"b"[..]), (&b"b"[..], &b""[..]));
         let mutual = anchors(&["a1", "b1"], 0).expect("sampled");
         assert!(mutual.draw_to(b"b", a) && !mutual.draw_to(b"a", b) && !mutual.draw_to(b"a", a));
         assert!(anchors(&["b1"], 0).expect("sampled").draw_to(b"a", b));

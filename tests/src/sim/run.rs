@@ -307,6 +307,20 @@ async fn start_migrations(
     Ok(migrations::ROLES.map(start).into())
 }
 
+/// Starts the splits, merges and full disks that a run has.
+fn start_side_faults(setup: &Setup, rng: &mut StdRng, faults: &Faults) {
+    let mut next_rng = || StdRng::seed_from_u64(rng.random());
+    if setup.storms() {
+        runtime::spawn(faults.split_until(next_rng(), system::now() + setup.faults));
+    }
+    if setup.merges() {
+        runtime::spawn(faults.merge_until(next_rng(), system::now() + setup.faults));
+    }
+    if setup.fills_disks() {
+        runtime::spawn(faults.fill_disks_until(next_rng(), system::now() + setup.faults));
+    }
+}
+
 async fn work(
     setup: &Setup,
     rng: &mut StdRng,
@@ -355,18 +369,7 @@ async fn work(
         rng: StdRng::seed_from_u64(rng.random()),
         wild: rng.random_range(0..4) == 0,
     };
-    if setup.storms() {
-        let rng = StdRng::seed_from_u64(rng.random());
-        runtime::spawn(faults.split_until(rng, system::now() + setup.faults));
-    }
-    if setup.merges() {
-        let rng = StdRng::seed_from_u64(rng.random());
-        runtime::spawn(faults.merge_until(rng, system::now() + setup.faults));
-    }
-    if setup.fills_disks() {
-        let rng = StdRng::seed_from_u64(rng.random());
-        runtime::spawn(faults.fill_disks_until(rng, system::now() + setup.faults));
-    }
+    start_side_faults(setup, rng, &faults);
     match setup.is_healthy() {
         true => faults.move_leads(system::now() + setup.faults).await,
         false => faults.rage(system::now() + setup.faults).await,

@@ -91,6 +91,18 @@ async fn keys_without_the_shard_key_hold_across_buckets() {
     ] {
         assert_eq!(refusal(&client, sql).await, expected, "{sql}");
     }
+    text(&client, "CREATE SCHEMA hidden; CREATE TABLE hidden.t (k int PRIMARY KEY)").await;
+    text(&client, "CREATE ROLE guest; ALTER TABLE line OWNER TO guest; SET ROLE guest").await;
+    text(&client, "RESET ALL").await;
+    for sql in [
+        "CREATE TEMP TABLE t (k int) WITH (shard_key = k, shard_group = shop)",
+        "CREATE TEMP TABLE t WITH (shard_key = k, shard_group = shop) AS SELECT 1 AS k",
+        "ALTER TABLE line SET (replicas = 1)",
+        "SHOW LEADER FROM TABLE hidden.t FOR VALUES (1)",
+    ] {
+        assert_eq!(refusal(&client, sql).await, "42501", "{sql}");
+    }
+    text(&client, "RESET ROLE").await;
     let upsert = "INSERT INTO orders VALUES (5, 9) ON CONFLICT (id) \
                   DO UPDATE SET tenant = excluded.tenant RETURNING code";
     assert_eq!(text(&client, upsert).await, "c5");

@@ -74,8 +74,9 @@ async fn open_transactions_keep_their_snapshot_and_leave_no_orphan() {
     let (_cluster, clients) = open().await;
     wait_for_copies(&clients).await;
     let count = "SELECT count(*) FROM country";
-    // The read of `city` shows the leader's clock, so that no later write is uncertain.
-    assert_eq!(text(&clients[2], &format!("BEGIN; TABLE city; {count}")).await, "3000");
+    assert_eq!(text(&clients[2], &format!("BEGIN; {count}")).await, "3000");
+    // A write within the snapshot's uncertainty window would end the transaction with 40001.
+    text(&clients[2], "SELECT pg_sleep(0.5)").await;
     text(&clients[1], "BEGIN; INSERT INTO city VALUES (1, 9)").await;
     text(&clients[0], "DELETE FROM country WHERE id = 9").await;
     let error = clients[1].batch_execute("COMMIT").await.expect_err("the parent is gone");

@@ -169,6 +169,9 @@ impl Constraints {
     fn check_error(&self, statement: &str, outcome: &ClientOutcome) {
         if let ClientOutcome::Refused(code) = outcome
             && code != CODE_NO_TABLE
+            // A snapshot may show a deleted owner beside the block's new one with the same code.
+            // An upsert from both then meets its row twice, in PostgreSQL too.
+            && !(code == "21000" && statement.contains("ON CONFLICT (slot)"))
             && UNEXPECTED_CLASSES.iter().any(|class| code.starts_with(class))
         {
             self.report(format!("{statement} failed with {code}"));

@@ -55,6 +55,7 @@ impl Admin<'_> {
     ) -> Result<Outcome, SqlError> {
         let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
         let table = catalog.expect_table(name)?;
+        self.privileges().check_schema_of(&table.name)?;
         let key: Bytes = match table.sharding {
             Some(_) => bucket_of(&catalog, name, values)?.key(&table.prefix()),
             None => {

@@ -37,7 +37,15 @@ pub(super) struct Forwarding {
     /// The encoded session, and the settings that it has.
     described: Option<(SessionSettings, Bytes)>,
     /// The running statement, if its keys are observed.
-    observed: Option<(Arc<Prepared>, Params, Vec<Literal>, Option<Call>)>,
+    observed: Option<Observed>,
+}
+
+/// An execution whose keys will show its shard key.
+struct Observed {
+    plan: Arc<Prepared>,
+    params: Params,
+    lifted: Vec<Literal>,
+    call: Option<Call>,
 }
 
 impl Forwarding {
@@ -79,8 +87,8 @@ impl Executor {
             Course::Go(key) => self.gateway.kv().sender().remote_leader(&key),
             Course::Stay => None,
             Course::Observe => {
-                self.forwarding.observed =
-                    Some((plan, params.clone(), statement.lifted.clone(), call));
+                let (params, lifted) = (params.clone(), statement.lifted.clone());
+                self.forwarding.observed = Some(Observed { plan, params, lifted, call });
                 return Ok(None);
             }
         };
@@ -198,7 +206,7 @@ impl Executor {
     /// Gives the keys of an observed statement to its plan.
     pub(super) fn learn_from(&mut self, keys: &[Bytes]) {
         let observed = self.forwarding.observed.take().zip(self.txn.open());
-        if let Some(((plan, params, lifted, call), open)) = observed {
+        if let Some((Observed { plan, params, lifted, call }, open)) = observed {
             let rounds = open.txn.costs().rpc_rounds + u64::from(open.txn.has_writes());
             plan.learn(open.catalog(), (&params, &lifted, call.as_ref()), keys, rounds);
         }

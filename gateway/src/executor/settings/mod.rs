@@ -415,8 +415,10 @@ impl SessionSettings {
         if !in_transaction {
             self.transaction_ended(true);
         }
-        let of_session = |name: &&Name| !PER_TRANSACTION.contains(&&***name);
-        let names: Vec<Name> = self.values.keys().filter(of_session).cloned().collect();
+        // `RESET ALL` keeps the role, and `DISCARD ALL` does not.
+        let is_kept =
+            |name: &str| PER_TRANSACTION.contains(&name) || in_transaction && name == defs::ROLE;
+        let names: Vec<Name> = self.values.keys().filter(|name| !is_kept(name)).cloned().collect();
         for name in names {
             let before = self.values_mut().remove(&name);
             if in_transaction {

@@ -126,6 +126,14 @@ impl Executor {
         Ok(())
     }
 
+    /// Refuses what a forwarded statement needs its own session for.
+    fn check_guest(&self, request: &Request) -> Result<(), SqlError> {
+        use Request::{Command, EndTransaction, OpenCursor};
+        let needs_session =
+            matches!(request, OpenCursor { .. } | EndTransaction { .. } | Command(_));
+        self.guest.as_ref().filter(|_| needs_session).map_or(Ok(()), |guest| Err(guest.refusal()))
+    }
+
     async fn respond(
         &mut self,
         serving: &mut Serving,
@@ -133,12 +141,8 @@ impl Executor {
         overrides: &Overrides,
         outer: Nesting,
     ) -> Result<Response, SqlError> {
+        self.check_guest(&request)?;
         match request {
-            Request::OpenCursor { .. } | Request::EndTransaction { .. } | Request::Command(_)
-                if let Some(guest) = &self.guest =>
-            {
-                return Err(guest.refusal());
-            }
             Request::Refresh => {}
             Request::CatchUp => self.txn.catch_up(),
             Request::Savepoint => {

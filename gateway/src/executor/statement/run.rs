@@ -170,10 +170,7 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         let txn = &self.txn.running()?.txn;
         self.admission().admit(&plan.demands, &**txn)?;
-        self.recorder.begin_statement(statement, txn);
-        if self.forwarding.observes() {
-            txn.sample().begin();
-        }
+        self.recorder.begin_statement(statement, txn, self.forwarding.observes());
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
         // A statement that calls no routine acquires its last lock before it buffers its first

@@ -77,7 +77,7 @@ fn sharding_first(mut alteration: Alteration) -> Vec<Alteration> {
         && let DdlOp::SetOptions { options, .. } = &mut **op
         && !options.sharding.is_empty()
     {
-        let sharding = Alteration::SetSharding(std::mem::take(&mut options.sharding));
+        let sharding = Alteration::SetSharding(std::mem::take(&mut *options.sharding));
         let has_others = *options != TableOptions::default();
         return [sharding].into_iter().chain(has_others.then_some(alteration)).collect();
     }

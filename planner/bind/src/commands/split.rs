@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use quorate_catalog::kv::Span;
+use quorate_catalog::sharding::Bucket;
 use quorate_catalog::sharding::ShardGroup;
 use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
-use quorate_txn::keys::Bucket;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::text;

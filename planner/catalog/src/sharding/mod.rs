@@ -16,12 +16,12 @@ pub(crate) mod stored_key;
 #[cfg(test)]
 mod tests;
 
+pub use quorate_txn::keys::Bucket;
 use serde::{Deserialize, Serialize};
 
 pub use self::group::{Buckets, ShardGroup};
 pub(crate) use self::options::check_type_change;
 pub use self::options::{ShardOptions, rejoin};
-pub use self::reference::Reference;
 use crate::defs::ColumnId;
 
 /// The first format with shard groups and reference tables.
@@ -34,4 +34,16 @@ pub struct Sharding {
     pub key: ColumnId,
     /// The group. Each member has a copy, and the group exists as long as it has members.
     pub group: ShardGroup,
+}
+
+/// The state of a table that is or has been a reference table.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Reference {
+    /// The table has the parameter `reference`.
+    pub is_wanted: bool,
+    /// Gateways may keep copies, and no transaction may commit a write.
+    pub is_frozen: bool,
+    /// The table's version after the last freeze was ended; 0 if there has been none. Writers need
+    /// a barrier after each thaw.
+    pub thawed_at: u64,
 }

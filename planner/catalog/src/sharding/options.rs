@@ -115,7 +115,7 @@ impl TableDef {
     }
 
     /// The tables of a catalog that are in the group of this name, apart from this one.
-    fn fellows<'c>(
+    pub(crate) fn fellows<'c>(
         &self,
         catalog: &'c CatalogSnapshot,
         name: Option<&'c str>,
@@ -180,6 +180,18 @@ impl ShardOptions {
         Ok(true)
     }
 
+    /// The tables that are in the group that the statement names.
+    pub(crate) fn members<'c>(
+        &'c self,
+        catalog: &'c CatalogSnapshot,
+    ) -> impl Iterator<Item = &'c Arc<TableDef>> {
+        let named = self.group.iter().flatten();
+        named.flat_map(|name| {
+            let tables = catalog.linked_tables(Link::Sharded);
+            tables.filter(move |it| it.group().is_some_and(|it| it.name.as_ref() == Some(name)))
+        })
+    }
+
     /// Whether the statement names none of the parameters.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -200,7 +212,7 @@ impl ShardOptions {
             };
             return Err(SqlError::unsupported(format_args!("a shard key for a {kind}")));
         }
-        crate::indexes::check_type(column.ty).map(|()| Some(column))
+        crate::key_types::check_type(column.ty).map(|()| Some(column))
     }
 
     /// The buckets that the statement asks for, if it does.

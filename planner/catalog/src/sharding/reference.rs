@@ -1,24 +1,11 @@
 //! Reference tables (rule G2): gateways read them from memory while they are *frozen*.
 
 use quorate_types::error::{SqlError, SqlResult};
-use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::ddl::{changed, table_of};
 use crate::defs::{ObjectId, TableDef};
 use crate::snapshot::CatalogSnapshot;
-
-/// The state of a table that is or has been a reference table.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Reference {
-    /// The table has the parameter `reference`.
-    pub is_wanted: bool,
-    /// Gateways may keep copies, and no transaction may commit a write.
-    pub is_frozen: bool,
-    /// The table's version after the last freeze was ended; 0 if there has been none. Writers need
-    /// a barrier after each thaw.
-    pub thawed_at: u64,
-}
 
 impl TableDef {
     /// Whether the table has the parameter `reference`.
@@ -34,7 +21,7 @@ impl TableDef {
     /// Prepares the end of a freeze, for a change that raises the version.
     fn thaw(&mut self) {
         if let Some(reference) = self.reference.as_mut().filter(|it| it.is_frozen) {
-            (reference.is_frozen, reference.thawed_at) = (false, u64::from(self.version) + 1);
+            (reference.is_frozen, reference.thawed_at) = (false, self.version + 1);
         }
     }
 

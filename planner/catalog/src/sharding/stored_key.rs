@@ -6,8 +6,8 @@
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use crate::ddl::free_name;
 use crate::defs::{ColumnDef, IndexColumn, IndexDef, IndexId, IndexState, TableDef};
+use crate::naming::free_name;
 use crate::snapshot::CatalogSnapshot;
 
 /// Gives a table the indexes that it would have without a shard key.
