@@ -29,7 +29,7 @@ pub enum Buckets {
     Ranges {
         /// The bounds as the text of an array.
         text: String,
-        /// The bounds in the form of [`comparable`], ascending.
+        /// The bounds in the form of `comparable`, ascending.
         keys: Vec<Vec<u8>>,
     },
 }
