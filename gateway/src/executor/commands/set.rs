@@ -14,7 +14,7 @@ use crate::executor::transaction::{on_or_off, spelled};
 impl Executor {
     /// Runs `SET TRANSACTION`.
     pub(crate) fn set_transaction(&mut self, modes: &TxnModes) -> Result<Outcome, SqlError> {
-        if !self.warn_outside_a_block("SET TRANSACTION") {
+        if self.situation.in_list || !self.warn_outside_a_block("SET TRANSACTION") {
             self.set_modes(modes, "transaction", true)?;
         }
         Ok(tag("SET"))
@@ -35,7 +35,7 @@ impl Executor {
             SetValue::Values(values) => Some(joined(name, values)?),
         };
         let of_block = name.to_ascii_lowercase().starts_with("transaction_");
-        if (local && !self.situation.in_list || of_block) && !self.txn.in_block() {
+        if (local || of_block) && !self.situation.in_list && !self.txn.in_block() {
             let what = if local { "SET LOCAL" } else { name };
             let text = format!("{what} can only be used in transaction blocks");
             self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
@@ -58,7 +58,15 @@ impl Executor {
         let lower = name.to_ascii_lowercase();
         match lower.as_str() {
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
-                self.txn.set_own(&mut self.settings, &lower, value, local)
+                let in_list = self.situation.in_list;
+                if in_list && self.txn.is_idle() {
+                    self.begin_implicit();
+                }
+                if !in_list && !self.txn.in_block() {
+                    // The transaction ends with this statement, so the value is only checked.
+                    return self.settings.clone().set(&lower, value, local, false);
+                }
+                self.txn.set_mode(&mut self.settings, &lower, value, local)
             }
             // An implicit transaction counts too: it ends with the query text or with `Sync`.
             _ => {

@@ -287,6 +287,16 @@ async fn what_holds_for_a_block_is_settled_by_its_first_query() {
     // Outside a block the setting applies to that statement alone.
     run(&mut client, "RESET ALL; SET transaction_read_only = on").await.unwrap();
     run(&mut client, insert).await.unwrap();
+    // The statements of one query text are one transaction.
+    let mut outcomes = Vec::new();
+    for statement in client.split("SET TRANSACTION READ ONLY; INSERT INTO t VALUES (3)").unwrap() {
+        let ready = client.prepare(statement, &[]).await.unwrap();
+        let situation = Situation { in_list: true, ..Situation::default() };
+        outcomes.push(client.run(&ready, Vec::new(), situation).await.err().map(|e| e.sqlstate));
+    }
+    assert_eq!(outcomes, [None, Some(SqlState::READ_ONLY_SQL_TRANSACTION)]);
+    client.fail();
+    run(&mut client, "INSERT INTO t VALUES (3)").await.unwrap();
 }
 
 #[tokio::test]

@@ -79,24 +79,20 @@ impl Transaction {
         modes.as_of.map_or(Ok(()), |timestamp| open.txn.set_as_of(timestamp))
     }
 
-    /// Sets a per-transaction setting. Outside a block it applies only to this statement.
-    pub(crate) fn set_own(
+    /// Sets a per-transaction setting of a block, or of a query text with several statements.
+    pub(crate) fn set_mode(
         &self,
         settings: &mut SessionSettings,
         name: &str,
         value: Option<&str>,
         local: bool,
     ) -> Result<(), SqlError> {
-        let in_block = self.in_block();
         let mut changed = settings.clone();
         // A block no longer follows the default.
         let default = changed.get(&format!("default_{name}"))?;
         let value = value.unwrap_or(&default);
-        changed.set(name, Some(value), local, in_block)?;
-        if !in_block {
-            return Ok(());
-        }
-        if let State::Block(open) = &self.state {
+        changed.set(name, Some(value), local, true)?;
+        if let State::Implicit(open) | State::Block(open) = &self.state {
             let isolation = changed.cached().isolation;
             if name == "transaction_isolation" && isolation != open.txn.isolation() {
                 if !open.savepoints.is_empty() {
