@@ -15,6 +15,8 @@ use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
 
 /// The number of ranges per lookup.
 const LOCATED_MAX: u32 = 1_000;
+/// The number of requests to place a leader.
+const TRANSFERS_MAX: u32 = 10;
 
 /// A range as its leader reports it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -35,6 +37,11 @@ fn in_the_way(obstacles: &[String]) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "the node cannot leave now")
         .with_detail(format!("{}.", obstacles.join("; ")))
         .with_hint("Add a node first, or bring back one that is silent.")
+}
+
+fn not_changed(range: u64, why: String) -> SqlError {
+    let message = format!("range {range} was not changed");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(why)
 }
 
 fn wrong_answer() -> SqlError {
@@ -241,7 +248,7 @@ impl Cluster {
         end: &Bytes,
         node: u64,
     ) -> Result<(), SqlError> {
-        use range_request::Body::{ChangeReplicas, TransferLeader};
+        use range_request::Body::ChangeReplicas;
         for PlacedRange { descriptor, leader, .. } in self.placed_ranges(start, end).await? {
             // The list of ranges may not know of a split yet.
             let descriptor = match descriptor.start < *start {
@@ -258,10 +265,27 @@ impl Cluster {
                 let request = pb::ChangeReplicasRequest { node_ids: nodes, conf: 0 };
                 self.change_range(descriptor.range_id, &[node], ChangeReplicas(request)).await?;
             }
-            let request = pb::TransferLeaderRequest { node_id: node };
-            self.change_range(descriptor.range_id, &[node], TransferLeader(request)).await?;
+            self.place_leader(&descriptor, node).await?;
         }
         Ok(())
+    }
+
+    /// Transfers a leadership until the node itself answers as the leader, and keeps it there. The
+    /// old leader answers before the election, which another replica can win.
+    async fn place_leader(&self, range: &pb::RangeDescriptor, node: u64) -> Result<(), SqlError> {
+        let request = pb::TransferLeaderRequest { node_id: node, stay: true };
+        let body = range_request::Body::TransferLeader(request);
+        for _ in 0..TRANSFERS_MAX {
+            let request = Outgoing { key: range.start.clone(), body: body.clone() };
+            match self.kv.sender().settle(request, RELOCATE_TIMEOUT).await {
+                Ok(pb::range_response::Body::TransferLeader(answer)) if answer.stays => {
+                    return Ok(());
+                }
+                Ok(_) => {}
+                Err(failure) => return Err(not_changed(range.range_id, failure.to_string())),
+            }
+        }
+        Err(not_changed(range.range_id, format!("Node {node} loses the elections.")))
     }
 
     /// Asks the leader of a range to change its replicas or transfer leadership. Returns a warning
@@ -303,10 +327,6 @@ impl Cluster {
         };
         let request = Outgoing { key: found.descriptor.start, body };
         let changed = self.kv.sender().settle(request, RELOCATE_TIMEOUT).await;
-        changed.map(|_| warning).map_err(|failure| {
-            let message = format!("range {range} was not changed");
-            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_detail(failure.to_string())
-        })
+        changed.map(|_| warning).map_err(|failure| not_changed(range, failure.to_string()))
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! A range that is used from this node stays here, however many leaderships that makes, so the two
 //! goals do not move a leadership back and forth. A new leadership is left alone until its use is
-//! known.
+//! known. One that `ISOLATE … TO NODE` has placed is left alone until its term ends.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -63,6 +63,7 @@ impl Node {
         let live = self.live();
         for replica in settled {
             match favourite(&replica.uses.take()) {
+                _ if replica.is_placed() => {}
                 Some(node) if node == self.id() => {}
                 Some(node) if votes(&replica, node) => wanted.push((replica, node)),
                 Some(_) | None => free.push(replica),
@@ -151,7 +152,7 @@ impl Node {
     ) -> Vec<(RangeId, NodeId)> {
         let mut leaders = self.lead_counts(live);
         let (led, mut moves) = (self.led().len(), Vec::new());
-        // The last ranges move first. Those of shard groups may have been placed by a command.
+        // The last ranges move first. Clients may have connected to the leaders of shard groups.
         free.sort_by_cached_key(|replica| Bucket::of(&replica.span().start).is_none());
         while moves.len() < most
             && let Some((count, node)) = leaders.iter().map(|(node, count)| (*count, *node)).min()

@@ -116,16 +116,25 @@ impl Replica {
         self.applied(waiter, deadline).await
     }
 
+    /// Whether a command has placed the present leadership on this node.
+    pub(crate) fn is_placed(&self) -> bool {
+        self.placed_term.load(std::sync::atomic::Ordering::Relaxed) == self.group.lease().term
+    }
+
     pub(crate) async fn transfer(
         &self,
         request: &pb::TransferLeaderRequest,
         deadline: Instant,
     ) -> Outcome {
         let to = NodeId(request.node_id);
+        if request.stay && to == self.node.id() {
+            self.placed_term.store(self.lead()?, std::sync::atomic::Ordering::Relaxed);
+            return Ok(Answer::TransferLeader(pb::TransferLeaderResponse { stays: true }));
+        }
         let raft = self.driver()?;
         let transferred = tokio::time::timeout_at(deadline, raft.transfer(self.range, to)).await;
         match transferred {
-            Ok(Ok(())) => Ok(Answer::TransferLeader(pb::TransferLeaderResponse {})),
+            Ok(Ok(())) => Ok(Answer::TransferLeader(pb::TransferLeaderResponse { stays: false })),
             Ok(Err(why)) => Err(errors::not_changed(self.range, &why)),
             Err(_) => Err(errors::unknown(format!("the transfer of {} goes on", self.range))),
         }

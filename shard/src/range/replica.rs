@@ -102,6 +102,8 @@ pub struct Replica {
     /// The gateways that have used the range recently.
     pub(crate) uses: Uses,
     pub(crate) partners: super::partners::Partners,
+    /// The term of a leadership that a command placed here. Balancing does not move it.
+    pub(super) placed_term: AtomicU64,
     /// The requests that wait for another transaction.
     pub(super) waiting: AtomicUsize,
     /// The range's request load.
@@ -226,6 +228,7 @@ impl Replica {
             next_token: AtomicU64::new(1),
             uses: Uses::default(),
             partners: Default::default(),
+            placed_term: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             load: Load::default(),
             changing: tokio::sync::Mutex::default(),

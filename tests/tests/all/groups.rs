@@ -67,6 +67,18 @@ async fn a_tenant_commits_in_one_range_and_moves_as_a_whole() {
     let home = place(&client, "tenant", 7).await;
     assert_eq!((home.1, place(&client, "line", 7).await), (3, home));
     assert_ne!(place(&client, "tenant", 8).await.0, home.0);
+    // Node 1 reads two tenants at node 3. Only the one that no command placed follows its user.
+    let (other, _) = place(&client, "tenant", 8).await;
+    text(&client, &format!("ALTER RANGE {other} TRANSFER LEADER TO 3")).await;
+    text(&client, "SET quorate.forward_statements = off").await;
+    wait_until_async("tenant 8 is led by its user", PATIENCE, async || {
+        for tenant in [7, 8].repeat(20) {
+            text(&client, &format!("SELECT name FROM tenant WHERE id = {tenant}")).await;
+        }
+        place(&client, "tenant", 8).await.1 == 1
+    })
+    .await;
+    assert_eq!(place(&client, "tenant", 7).await, home);
     assert_eq!(text(&client, CONTENTS).await, "600|120660|20");
     assert_eq!(text(&client, "SELECT id FROM tenant ORDER BY id DESC LIMIT 2").await, "20\n19");
     assert_eq!(refusal(&client, "ALTER TABLE tenant SPLIT INTO 65").await, "22023");

@@ -208,7 +208,7 @@ impl Admin<'_> {
                 return self.alter_range(*range, nodes, Body::ChangeReplicas(request)).await;
             }
             ClusterCommand::TransferLeader { range, node } => {
-                let request = pb::TransferLeaderRequest { node_id: *node };
+                let request = pb::TransferLeaderRequest { node_id: *node, stay: false };
                 return self.alter_range(*range, &[*node], Body::TransferLeader(request)).await;
             }
             ClusterCommand::Drain(node) => {
