@@ -11,6 +11,7 @@ mod manual;
 mod memory;
 mod output;
 mod process;
+mod recycling;
 mod serving;
 mod start;
 
@@ -28,7 +29,7 @@ use serving::ServeError;
 /// A query is many small allocations on several threads; the system's allocator took two fifths of
 /// the CPU time of TPC-C.
 #[global_allocator]
-static ALLOCATOR: Counting<mimalloc::MiMalloc> = Counting(mimalloc::MiMalloc);
+static ALLOCATOR: Counting<recycling::Recycling> = Counting(recycling::Recycling);
 
 /// Exit code of a command that could not do what it was asked to.
 const FAILED: u8 = 1;
