@@ -4,8 +4,8 @@
 pub(crate) mod stored;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_kvclient::runtime;
@@ -13,6 +13,7 @@ use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::Planner;
+use quorate_planner::rows::statistics::TableStatistics;
 use quorate_planner::rows::statistics::usage::Figure;
 use quorate_planner::sample::Sample;
 use tokio::sync::Mutex;
@@ -35,6 +36,8 @@ const CHANGES_SHARE: f64 = 0.1;
 struct Watched {
     /// The rows that this gateway has written since the last analysis.
     changes: u64,
+    /// The statistics that the changes are counted from.
+    counted_from: Weak<TableStatistics>,
     /// Whether a plan has missed statistics.
     is_missed: bool,
     /// No analysis starts before this time.
@@ -132,33 +135,50 @@ impl Analyzer {
     /// Gathers the statistics that are missing or stale.
     pub(crate) async fn analyze_due(&self, watch: &mut Watch) {
         let (catalog, statistics) = (self.catalog.current(), self.planner.statistics());
+        let known = |storage| {
+            let known = catalog.table_of_storage(storage).and_then(|table| statistics.of(table));
+            known.as_ref().map(Arc::downgrade).unwrap_or_default()
+        };
+        let new = |storage| Watched { counted_from: known(storage), ..Watched::default() };
+        for (storage, watched) in &mut watch.storages {
+            // `ANALYZE`, or another node, has gathered statistics that include the earlier changes.
+            let known = known(*storage);
+            if !known.ptr_eq(&watched.counted_from) {
+                (watched.changes, watched.counted_from) = (0, known);
+            }
+        }
         for (storage, rows) in self.kv.written.take() {
-            watch.storages.entry(ObjectId(storage)).or_default().changes += rows;
+            watch
+                .storages
+                .entry(ObjectId(storage))
+                .or_insert_with(|| new(ObjectId(storage)))
+                .changes += rows;
         }
         for storage in statistics.take_missed() {
-            watch.storages.entry(storage).or_default().is_missed = true;
+            watch.storages.entry(storage).or_insert_with(|| new(storage)).is_missed = true;
         }
         let now = || self.kv.clock().monotonic();
-        for (storage, own) in &mut watch.storages {
+        for (storage, watched) in &mut watch.storages {
             let table = catalog.table_of_storage(*storage).filter(|table| table.before.is_none());
-            let Some(table) = table.filter(|_| own.rests_until <= now()) else { continue };
+            let Some(table) = table.filter(|_| watched.rests_until <= now()) else { continue };
             let (known, began) = (statistics.of(table), now());
             let before = known.as_ref().map_or(0.0, |known| known.rows);
-            own.is_missed &= !known.is_some_and(|known| known.covers(table));
-            if !own.is_missed && own.changes as f64 <= CHANGES_MIN + CHANGES_SHARE * before {
+            watched.is_missed &= !known.is_some_and(|known| known.covers(table));
+            if !watched.is_missed && watched.changes as f64 <= CHANGES_MIN + CHANGES_SHARE * before
+            {
                 continue;
             }
             let rows = self.analyze(table, &catalog.around(table.id), true).await;
             let took = now().saturating_sub(began);
             let rest = match &rows {
-                Ok(rows) if own.is_missed || (rows - before).abs() > 0.5 * before => {
+                Ok(rows) if watched.is_missed || (rows - before).abs() > 0.5 * before => {
                     took * REST_WHILE_GROWING
                 }
                 _ => (took * REST).max(ANALYZE_REST_MIN),
             };
-            own.rests_until = now() + rest;
+            watched.rests_until = now() + rest;
             match rows {
-                Ok(_) => (own.changes, own.is_missed) = (0, false),
+                Ok(_) => (watched.changes, watched.is_missed) = (0, false),
                 Err(error) => {
                     tracing::info!(table = table.name, %error, "no statistics were gathered")
                 }

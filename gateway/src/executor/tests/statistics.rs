@@ -41,6 +41,11 @@ async fn statistics_follow_enough_changes_and_reach_a_new_gateway() {
     );
     assert_eq!(after("DELETE FROM t WHERE k <= 100").await, Some(1000.0), "too few changes");
     assert_eq!(after("DELETE FROM t WHERE k <= 200").await, Some(800.0));
+    assert_eq!(after("DELETE FROM t WHERE k <= 300").await, Some(800.0));
+    assert_eq!(after("ANALYZE t").await, Some(700.0));
+    assert_eq!(after("DELETE FROM t WHERE k <= 400").await, Some(700.0), "counted from ANALYZE");
+    let back = "INSERT INTO t SELECT i, i % 2 FROM generate_series(201, 400) i";
+    assert_eq!(after(back).await, Some(800.0));
     assert_eq!(rows(&first, "idle"), None);
 
     let started = gateway(&node, &clock);
