@@ -325,7 +325,7 @@ impl NodeConfig {
             range_requests_max: RANGE_REQUESTS_MAX_DEFAULT,
             reserve: Reserve::Default,
             free_space: None,
-            workers: crate::raft::config::WORKERS_DEFAULT,
+            workers: crate::raft::config::workers_default(),
             seed: None,
             cache: None,
             workers_as_tasks: false,

@@ -24,7 +24,18 @@ fn bytes_of(message: &Message) -> u64 {
     message.entries.iter().map(|entry| entry.data.len() as u64).sum()
 }
 
-/// Joins each append to the one before it for the same peer, if it continues that one.
+/// Whether both messages acknowledge entries, and the later one says all that the earlier does.
+fn supersedes(later: &Message, earlier: &Message) -> bool {
+    let acknowledges =
+        |it: &Message| it.get_msg_type() == MessageType::MsgAppendResponse && !it.reject;
+    acknowledges(later)
+        && acknowledges(earlier)
+        && (later.to, later.term) == (earlier.to, earlier.term)
+        && later.index >= earlier.index
+}
+
+/// Joins each append to the one before it for the same peer, if it continues that one. Of
+/// consecutive acknowledgements only the last is kept.
 ///
 /// # Panics
 /// If entries do not follow the place that their message names: the receiver would hold other
@@ -34,6 +45,7 @@ pub(super) fn join(messages: Vec<Message>) -> Vec<Message> {
     let mut last_append: BTreeMap<u64, usize> = BTreeMap::new();
     for mut message in messages {
         if message.get_msg_type() != MessageType::MsgAppend {
+            joined.pop_if(|earlier| supersedes(&message, earlier));
             joined.push(message);
             continue;
         }
@@ -106,6 +118,17 @@ mod tests {
         message.set_msg_type(kind);
         (message.from, message.to, message.term) = (from, 1, term);
         message
+    }
+
+    #[test]
+    fn only_the_last_of_consecutive_acknowledgements_leaves() {
+        let answer = |(index, reject)| Message {
+            index,
+            reject,
+            ..response(2, MessageType::MsgAppendResponse, 3)
+        };
+        let answers = [(4, false), (6, false), (9, true), (7, false), (5, false)].map(answer);
+        assert_eq!(shape(answers.into()), [6, 9, 7, 5].map(|index| (1, index, 0)));
     }
 
     fn take_messages(raw: &mut RawNode<MemStorage>) -> Vec<Message> {

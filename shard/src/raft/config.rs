@@ -39,8 +39,15 @@ pub const QUIET_AFTER_TICKS: u32 = 15;
 pub const PAIR_SILENCE: Duration = Duration::from_millis(700);
 /// Buckets of ranges: a bucket belongs to one worker on every node, however many it runs.
 pub const BUCKETS: usize = 16;
-/// Workers of a node unless configured.
-pub const WORKERS_DEFAULT: usize = 2;
+/// The most workers of a node, unless configured.
+const WORKERS_MAX: usize = 2;
+
+/// Workers of a node unless configured. Each syncs the log and sends frames by itself, so a small
+/// machine does less work with one.
+pub fn workers_default() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores / 2).clamp(1, WORKERS_MAX)
+}
 
 /// Index and term at which the log of a group made by bootstrap or split begins. Not zero: a
 /// replica that starts empty then needs a snapshot, which brings it the state.
@@ -111,7 +118,9 @@ pub const HELD_TICKS_MAX: u32 = 2 * ELECTION_TICKS;
 
 /// A follower that commits do not wait for gets its entries at most once in this time, so that it
 /// writes and syncs them in batches. If another follower fails, commits wait this long once.
-pub const SPARE_FOLLOWER_PERIOD: Duration = Duration::from_millis(8);
+pub const SPARE_FOLLOWER_PERIOD: Duration = Duration::from_millis(32);
+/// A worker looks for postponed messages and held proposals after this time.
+pub const WAKE_AFTER: Duration = Duration::from_millis(8);
 /// Entries of more bytes than these are worth a frame of their own.
 pub const POSTPONED_BYTES_MAX: usize = 128 << 10;
 

@@ -241,15 +241,18 @@ impl Group {
     }
 
     /// Whether the leader and the followers that are ahead of this peer are a majority without it.
-    /// A follower that fails or is slow falls behind, and so the choice changes.
+    /// A follower that fails or is slow falls behind, and so the choice changes. Among equals, the
+    /// nodes that come next after the leader's are preferred, which spreads the work.
     pub fn is_spare(&self, peer: u64) -> bool {
         let (raft, all) = (&self.raw.raft, self.raw.raft.prs());
         let voters = all.conf().voters();
+        let node = |id: u64| self.node_of(id).map_or(0, |node| node.0);
         let rank = |id: u64| {
             let progress = all.get(id).filter(|it| it.state == raft::ProgressState::Replicate)?;
-            voters.contains(id).then(|| (progress.matched, self.node_of(id)))
+            voters.contains(id).then(|| (progress.matched, node(raft.id).wrapping_sub(node(id))))
         };
-        let Some(behind) = rank(peer).filter(|_| raft.lead_transferee.is_none()) else {
+        let stays = self.lead.as_ref().is_none_or(|lead| lead.transfer.is_none());
+        let Some(behind) = rank(peer).filter(|_| stays && raft.lead_transferee.is_none()) else {
             return false;
         };
         let (mut count, mut ahead) = (0, 0);

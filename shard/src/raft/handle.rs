@@ -243,9 +243,10 @@ impl NodeShared {
         (Arc::new(shared), receivers)
     }
 
-    /// The worker that owns a bucket.
+    /// The worker that owns a bucket. A split takes ids for the range and its three replicas, so
+    /// ranges often fill only every fourth bucket.
     pub fn worker_of_bucket(&self, bucket: usize) -> usize {
-        bucket % self.inboxes.len()
+        (bucket + bucket / 4) % self.inboxes.len()
     }
 
     pub fn has_stopped(&self, worker: usize) -> bool {

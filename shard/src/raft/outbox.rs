@@ -1,6 +1,6 @@
 //! [`Outbox`]: what a pass of a worker sends to other nodes, in frames that fit their streams.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prost::Message as _;
@@ -16,7 +16,8 @@ use super::shared::RaftMetrics;
 /// * A frame above `FRAME_BYTES_MAX` has one message: the stream to a node carries all its ranges,
 ///   and an oversized frame breaks it.
 /// * Frames carry one pair heartbeat at most.
-/// * The messages for a node leave in their order. While some are postponed, a timer is set.
+/// * The messages of a range leave in their order, and before a later pair heartbeat.
+/// * While some are postponed, a timer is set.
 #[derive(Default)]
 pub(crate) struct Outbox {
     peers: BTreeMap<NodeId, Peer>,
@@ -25,11 +26,18 @@ pub(crate) struct Outbox {
 
 #[derive(Default)]
 struct Peer {
+    /// What leaves in this pass.
     frames: Vec<Frame>,
-    /// One of the messages must leave in this pass.
-    is_urgent: bool,
-    /// Until then, messages that are not urgent are collected.
+    postponed: Postponed,
+    /// Until then, messages that nobody waits for are collected.
     rests_until: Duration,
+}
+
+#[derive(Default)]
+struct Postponed {
+    messages: Vec<pb::RaftMessage>,
+    ranges: BTreeSet<u64>,
+    bytes: usize,
 }
 
 #[derive(Default)]
@@ -38,25 +46,52 @@ struct Frame {
     bytes: usize,
 }
 
-impl Outbox {
-    pub fn push(&mut self, node: NodeId, message: pb::RaftMessage) {
-        self.push_for_later(node, message);
-        self.peers.entry(node).or_default().is_urgent = true;
-    }
-
-    /// Adds a message that nobody waits for.
-    pub fn push_for_later(&mut self, node: NodeId, message: pb::RaftMessage) {
+impl Peer {
+    fn add(&mut self, message: pb::RaftMessage) {
         let bytes = message.encoded_len();
-        let fits = |frame: &Frame| frame.bytes == 0 || frame.bytes + bytes <= FRAME_BYTES_MAX;
-        let frame = self.last(node, fits);
+        let frame = self.last(|frame| frame.bytes == 0 || frame.bytes + bytes <= FRAME_BYTES_MAX);
         frame.bytes += bytes;
         frame.frame.messages.push(message);
     }
 
+    fn add_postponed(&mut self) {
+        for message in std::mem::take(&mut self.postponed).messages {
+            self.add(message);
+        }
+    }
+
+    /// The newest frame, or another one if the next item does not fit.
+    fn last(&mut self, takes: impl Fn(&Frame) -> bool) -> &mut Frame {
+        if !self.frames.last().is_some_and(takes) {
+            self.frames.push(Frame::default());
+        }
+        self.frames.last_mut().expect("one was pushed if there was none")
+    }
+}
+
+impl Outbox {
+    /// Adds a message that leaves in this pass. The postponed messages of other ranges stay, since
+    /// the peer would have to sync its log for them.
+    pub fn push(&mut self, node: NodeId, message: pb::RaftMessage) {
+        let peer = self.peers.entry(node).or_default();
+        if peer.postponed.ranges.contains(&message.range_id) {
+            peer.add_postponed();
+        }
+        peer.add(message);
+    }
+
+    /// Adds a message that nobody waits for.
+    pub fn push_for_later(&mut self, node: NodeId, message: pb::RaftMessage) {
+        let postponed = &mut self.peers.entry(node).or_default().postponed;
+        postponed.bytes += message.encoded_len();
+        postponed.ranges.insert(message.range_id);
+        postponed.messages.push(message);
+    }
+
     pub fn push_heartbeat(&mut self, node: NodeId, heartbeat: pb::PairHeartbeat) {
-        let frame = self.last(node, |frame| frame.frame.heartbeat.is_none());
-        frame.frame.heartbeat = Some(heartbeat);
-        self.peers.entry(node).or_default().is_urgent = true;
+        let peer = self.peers.entry(node).or_default();
+        peer.add_postponed();
+        peer.last(|frame| frame.frame.heartbeat.is_none()).frame.heartbeat = Some(heartbeat);
     }
 
     /// Notes that a timer has woken the worker.
@@ -64,30 +99,20 @@ impl Outbox {
         self.is_timer_set = false;
     }
 
-    /// The newest frame for a node, or another one if the next item does not fit.
-    fn last(&mut self, node: NodeId, takes: impl Fn(&Frame) -> bool) -> &mut Frame {
-        let frames = &mut self.peers.entry(node).or_default().frames;
-        if !frames.last().is_some_and(takes) {
-            frames.push(Frame::default());
-        }
-        frames.last_mut().expect("one was pushed if there was none")
-    }
-
     /// Sends what is due. `worker` is the number of the owner.
     pub fn flush(&mut self, of: &NodeShared, worker: usize, now: Duration) {
         for (to, peer) in &mut self.peers {
-            let is_small = match &peer.frames[..] {
-                [] => continue,
-                [only] => only.bytes < POSTPONED_BYTES_MAX,
-                _ => false,
-            };
-            if is_small && !peer.is_urgent && now < peer.rests_until {
-                if !std::mem::replace(&mut self.is_timer_set, true) {
+            if !peer.postponed.messages.is_empty() {
+                if now >= peer.rests_until || peer.postponed.bytes >= POSTPONED_BYTES_MAX {
+                    peer.add_postponed();
+                    peer.rests_until = now + SPARE_FOLLOWER_PERIOD;
+                } else if !std::mem::replace(&mut self.is_timer_set, true) {
                     of.timers[worker].notify_one();
                 }
+            }
+            if peer.frames.is_empty() {
                 continue;
             }
-            (peer.is_urgent, peer.rests_until) = (false, now + SPARE_FOLLOWER_PERIOD);
             let life = of.deps.incarnations.as_ref().map(|incarnations| incarnations.current());
             for Frame { mut frame, .. } in peer.frames.drain(..) {
                 RaftMetrics::inc(&of.metrics.frames_sent);

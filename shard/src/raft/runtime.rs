@@ -15,7 +15,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::config::{INPUTS_PER_PASS_MAX, SPARE_FOLLOWER_PERIOD, TICK};
+use super::config::{INPUTS_PER_PASS_MAX, TICK, WAKE_AFTER};
 use super::handle::{Background, Input, NodeShared, RaftConfig, RaftDeps, RaftHandle};
 use super::start::recover;
 use super::worker::Worker;
@@ -150,7 +150,7 @@ fn spawn_timers(
 async fn wake(shared: Arc<NodeShared>, worker: usize) {
     loop {
         shared.timers[worker].notified().await;
-        tokio::time::sleep(SPARE_FOLLOWER_PERIOD).await;
+        tokio::time::sleep(WAKE_AFTER).await;
         shared.wake(worker);
     }
 }
