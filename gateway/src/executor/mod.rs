@@ -134,6 +134,8 @@ pub struct Executor {
     configured: bool,
     /// The names given to `DEALLOCATE` since [`Self::take_deallocated`]; `None` stands for all.
     deallocated: Vec<Option<String>>,
+    /// Texts of `BEGIN` and `COMMIT`, which most drivers do not prepare.
+    boundaries: Vec<(Box<str>, quorate_planner::parse::Statement)>,
     forwarding: forwarding::Forwarding,
     /// Set if this stands in for a session of another node.
     guest: Option<Arc<quorate_planner::session::guest::Guest>>,
@@ -182,6 +184,7 @@ impl Executor {
             recorder: Recorder::new(gateway.clone()),
             channels: Channels::new(gateway.notifications.clone()),
             cursors: Cursors::default(),
+            boundaries: Vec::new(),
             listed: Listed::new(gateway.kv().clock().clone()),
             sequences: Arc::default(),
             releases: Arc::default(),

@@ -3,15 +3,20 @@
 //!
 //! # Invariants
 //! * Once the write of a key has returned, the cache has the key's new version or none.
+//! * A key's prefix is marked before the key is looked up for the cache, and stays marked.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, Hash, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 const SHARDS: usize = 256;
+/// So many bytes of a key tell its table and, in a shard group, its bucket.
+const PREFIX_BYTES: usize = 8;
+const PREFIX_MARKS: usize = 4 << 10;
 /// Longer rows are not cached.
 const ROW_BYTES_MAX: usize = 4 << 10;
 /// The memory of a row besides its key and value.
@@ -87,6 +92,8 @@ impl Shard {
 #[derive(Debug)]
 pub(super) struct RowCache {
     shards: Box<[Mutex<Shard>]>,
+    /// By their hash, the prefixes of keys that have been read. A follower only writes its keys.
+    read_prefixes: Box<[AtomicBool]>,
     hasher: RandomState,
     generation_bytes: usize,
 }
@@ -97,11 +104,22 @@ pub(super) struct Miss(u64);
 impl RowCache {
     pub fn new(bytes: usize) -> Self {
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
-        Self { shards, hasher: RandomState::default(), generation_bytes: bytes / SHARDS / 2 }
+        let read_prefixes = (0..PREFIX_MARKS).map(|_| AtomicBool::default()).collect();
+        Self {
+            shards,
+            read_prefixes,
+            hasher: RandomState::default(),
+            generation_bytes: bytes / SHARDS / 2,
+        }
     }
 
     fn shard(&self, key: &[u8]) -> &Mutex<Shard> {
         &self.shards[self.hasher.hash_one(key) as usize % SHARDS]
+    }
+
+    fn is_read(&self, key: &[u8]) -> &AtomicBool {
+        let prefix = &key[..key.len().min(PREFIX_BYTES)];
+        &self.read_prefixes[self.hasher.hash_one(prefix) as usize % PREFIX_MARKS]
     }
 
     /// Passes the cached version of a key to `read`. Returns false if the key has none.
@@ -113,7 +131,12 @@ impl RowCache {
         if let Some(row) = shard.young.get(key) {
             return Ok(pass(row));
         }
-        let row = shard.old.take(key).ok_or(Miss(shard.writes))?;
+        let Some(row) = shard.old.take(key) else {
+            self.is_read(key).store(true, Ordering::Relaxed);
+            // A writer either sees the mark, or has written before the caller's look-up.
+            fence(Ordering::SeqCst);
+            return Err(Miss(shard.writes));
+        };
         let is_present = pass(&row);
         shard.add(row, self.generation_bytes);
         Ok(is_present)
@@ -131,6 +154,10 @@ impl RowCache {
 
     /// Follows a write that RocksDB already shows. A row that was not cached stays so.
     pub fn written(&self, key: &[u8], value: Option<&[u8]>) {
+        fence(Ordering::SeqCst);
+        if !self.is_read(key).load(Ordering::Relaxed) {
+            return;
+        }
         let mut shard = self.shard(key).lock();
         shard.writes += 1;
         if shard.remove(key)

@@ -1,62 +1,56 @@
 //! The recent writers of keys, so that a conflict error can name the writer. This is only
 //! diagnostic: it decides nothing, and is lost with the leader.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::quality::FixedState;
 use quorate_proto::{Timestamp, pb};
 
 /// Writes remembered.
 const WRITES_MAX: usize = 1_024;
 
-/// The last writers of keys.
-///
-/// # Invariants
-/// * Each key in `by_key` is in `order` with the same timestamp, so old ones are found by age.
-/// * No other transaction has written a key in `by_key` since.
+/// The last writes, the oldest first. Every commit adds to them and only conflicts search them, so
+/// they have no index.
 #[derive(Debug, Default)]
-pub struct RecentWriters {
-    by_key: HashMap<Bytes, (Timestamp, Arc<pb::LockOwner>)>,
-    order: VecDeque<(Bytes, Timestamp)>,
+pub struct RecentWriters(VecDeque<RecentWrite>);
+
+#[derive(Debug)]
+struct RecentWrite {
+    key_hash: u64,
+    ts: Timestamp,
+    who: Option<Arc<pb::LockOwner>>,
+}
+
+fn hash_of(key: &[u8]) -> u64 {
+    FixedState::default().hash_one(key)
 }
 
 impl RecentWriters {
-    /// Records a write of these keys at this time or later. An unknown writer clears the entries,
-    /// so that no transaction is named for another's write.
+    /// Records a write of these keys at this time or later. An unknown writer is recorded too, so
+    /// that no transaction is named for another's write.
     pub fn note<'a>(
         &mut self,
         who: Option<&pb::LockOwner>,
-        mut keys: impl ExactSizeIterator<Item = &'a Bytes>,
+        keys: impl ExactSizeIterator<Item = &'a Bytes>,
         ts: Timestamp,
     ) {
-        while keys.len() > WRITES_MAX {
-            keys.next().map(|key| self.by_key.remove(key));
-        }
-        let Some(who) = who.map(|who| Arc::new(who.clone())) else {
-            keys.for_each(|key| {
-                self.by_key.remove(key);
-            });
-            return;
-        };
-        for key in keys {
-            // Copy the key: a slice would keep the whole request alive.
-            let key = Bytes::copy_from_slice(key);
-            self.by_key.insert(key.clone(), (ts, who.clone()));
-            self.order.push_back((key, ts));
-        }
-        while self.order.len() > WRITES_MAX {
-            let Some((key, ts)) = self.order.pop_front() else { return };
-            if self.by_key.get(&key).is_some_and(|(newest, _)| *newest == ts) {
-                self.by_key.remove(&key);
+        let (who, skipped) = (who.cloned().map(Arc::new), keys.len().saturating_sub(WRITES_MAX));
+        for key in keys.skip(skipped) {
+            if self.0.len() == WRITES_MAX {
+                self.0.pop_front();
             }
+            self.0.push_back(RecentWrite { key_hash: hash_of(key), ts, who: who.clone() });
         }
     }
 
     /// The writer of a key's event, if known.
     pub fn writer(&self, key: &[u8], event: Timestamp) -> Option<&pb::LockOwner> {
-        let (ts, who) = self.by_key.get(key)?;
-        (*ts <= event).then_some(&**who)
+        let key_hash = hash_of(key);
+        let last = self.0.iter().rfind(|write| write.key_hash == key_hash)?;
+        last.who.as_deref().filter(|_| last.ts <= event)
     }
 }
 
@@ -91,6 +85,6 @@ mod tests {
         assert_eq!(writer(&recent, "a", 8), None);
         recent.note(None, [&b].into_iter(), Timestamp(11));
         assert_eq!(writer(&recent, "b", 12), None);
-        assert!(recent.by_key.len() <= WRITES_MAX);
+        assert!(recent.0.len() <= WRITES_MAX);
     }
 }

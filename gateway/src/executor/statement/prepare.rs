@@ -21,10 +21,25 @@ use crate::executor::outcome::Outcome;
 use crate::executor::rows::Params;
 use crate::executor::transaction::{State, tokens};
 
+/// The number of texts of `BEGIN` and `COMMIT` that a session keeps parsed, and the length of each.
+const BOUNDARIES_MAX: usize = 4;
+const BOUNDARY_BYTES_MAX: usize = 100;
+
 impl Executor {
     /// Parses a text into statements.
     pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
+        if let Some((_, known)) = self.boundaries.iter().find(|(known, _)| **known == *text) {
+            return Ok(vec![known.clone()]);
+        }
         let statements = self.client.watched(|| parse(text))?;
+        if let [only] = &statements[..]
+            && matches!(only.kind, StatementKind::Begin(_) | StatementKind::Commit(_))
+            && only.notices.is_empty()
+            && text.len() <= BOUNDARY_BYTES_MAX
+            && self.boundaries.len() < BOUNDARIES_MAX
+        {
+            self.boundaries.push((text.into(), only.clone()));
+        }
         statements.iter().flat_map(|one| &one.notices).for_each(|notice| self.notices.note(notice));
         Ok(statements)
     }
