@@ -69,6 +69,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         AdminCommand::Decommission(words) => ("DECOMMISSION", words),
         AdminCommand::Recommission(words) => ("RECOMMISSION", words),
         AdminCommand::Rebalance(words) => ("REBALANCE", words),
+        AdminCommand::Check(words) => ("CHECK", words),
         AdminCommand::Pause(words) => ("PAUSE", words),
         AdminCommand::Resume(words) => ("RESUME", words),
         AdminCommand::Cancel(words) => ("CANCEL", words),

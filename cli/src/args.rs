@@ -259,6 +259,8 @@ pub enum AdminCommand {
     Recommission(Words),
     /// REBALANCE: make the nodes as even as the ranges allow
     Rebalance(Words),
+    /// CHECK: cluster, replicas, table T; prints the differences that it finds
+    Check(Words),
     /// PAUSE: job N; or moves, so that only replicas that are lost or leave are replaced
     Pause(Words),
     /// RESUME: job N, moves

@@ -1,7 +1,7 @@
 //! [`Recycling`]: hands out the block that the thread has freed last.
 //!
 //! mimalloc reuses a block only after all other free blocks of its page. A statement makes many
-//! short-lived allocations, which would thus walk through megabytes and evict the processor's cache.
+//! short-lived allocations, which would walk through megabytes and evict the processor's cache.
 //!
 //! # Invariants
 //! * mimalloc sees a small block only with the layout of its class.

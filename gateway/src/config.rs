@@ -157,3 +157,6 @@ pub const SHUTDOWN_COMMITS_GRACE: Duration =
     COMMIT_RETRY_DEADLINE.saturating_add(ABORT_RETRY_GRACE);
 /// How long the clean-up after those commits may take.
 pub const SHUTDOWN_CLEANUP_GRACE: Duration = Duration::from_secs(1);
+
+/// How long a consistency check waits for the checksums of a range, or of one replica.
+pub const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(20);

@@ -29,6 +29,7 @@
 pub mod backup;
 pub mod cluster;
 pub mod config;
+mod consistency;
 pub mod executor;
 pub mod jobs;
 pub mod monitor;
@@ -61,6 +62,7 @@ use quorate_txn::keys::next_key;
 use backup::{Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules};
 use cluster::Cluster;
 use config::MAINTENANCE_INTERVAL;
+use consistency::Checker;
 use executor::contention::Contention;
 use jobs::Jobs;
 use monitor::cancel::CancelRegistry;
@@ -101,6 +103,7 @@ pub struct Gateway {
     pub notifications: Arc<Notifications>,
     /// Gathers, stores and loads table statistics.
     pub analyzer: Arc<Analyzer>,
+    checker: Arc<Checker>,
     backups: Arc<Backups>,
     restores: Arc<Restores>,
     markers: Arc<RestoreMarkers>,
@@ -148,6 +151,7 @@ impl Gateway {
         Arc::new(Self {
             notifications: Notifications::new(&kv),
             analyzer: Analyzer::new(&kv, &catalog, &planner),
+            checker: Checker::new(&kv, &catalog, &planner, &cluster),
             backups: Backups::new(&kv, &catalog, &cluster, &jobs, &schedules),
             restores: Restores::new(
                 &kv, &catalog, &planner, &cluster, &schema, &schedules, &markers,
@@ -179,12 +183,12 @@ impl Gateway {
         })
     }
 
-    /// Cleans up after dead gateways and starts scheduled backups, until the caller holds the last
-    /// reference to this gateway.
+    /// Cleans up after dead gateways and starts scheduled backups and checks, until the caller
+    /// holds the last reference to this gateway.
     pub async fn run_maintenance(self: Arc<Self>) {
         let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
         let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
-        let mut upgrading = None;
+        let (mut upgrading, mut checks) = (None, consistency::Schedule::default());
         let _collecting =
             AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
         while Arc::strong_count(&self) > 1 {
@@ -193,6 +197,8 @@ impl Gateway {
             self.schema.check_dead_sessions(&mut sessions).await;
             self.markers.check_dead_restores(&mut restores).await;
             scheduler.check().await;
+            let interval = executor::check_interval(&self.catalog.current());
+            checks.look(&self.checker, &self.jobs, interval).await;
             // Rebuilding an index takes long, and must not delay the other checks.
             upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
             let schema = self.schema.clone();

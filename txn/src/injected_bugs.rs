@@ -141,6 +141,8 @@ pub enum Bug {
     ThawedUnasked,
     /// G1: a span without the shard key leaves out the last bucket.
     BucketsOverlooked,
+    /// C1: a replica sums a piece before the entries ahead of it are written.
+    SummedUnwritten,
     /// G2: a writer commits after a thaw without waiting until the copies are dropped.
     CopiesKept,
     /// G3: a forwarded statement whose answer is lost runs again in its own session.

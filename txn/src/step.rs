@@ -178,6 +178,7 @@ fn request(body: &pb::range_request::Body) -> String {
         | Body::IsTaking(_)
         | Body::KeepApart(_)
         | Body::ClearSpan(_)
+        | Body::Checksum(_)
         | Body::CloseTimestamp(_) => String::from("not a transaction's"),
     }
 }

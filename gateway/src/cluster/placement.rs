@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::runtime;
 use quorate_kvclient::sender::Outgoing;
 use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
@@ -15,8 +17,9 @@ use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
 
 /// The number of ranges per lookup.
 const LOCATED_MAX: u32 = 1_000;
-/// The number of requests to place a leader.
-const TRANSFERS_MAX: u32 = 10;
+/// How long attempts to place a leader are repeated, and the pause between two.
+const PLACING_RETRIES: Duration = Duration::from_secs(30);
+const PLACING_PAUSE: Duration = Duration::from_millis(100);
 
 /// A range as its leader reports it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -248,44 +251,84 @@ impl Cluster {
         end: &Bytes,
         node: u64,
     ) -> Result<(), SqlError> {
-        use range_request::Body::ChangeReplicas;
-        for PlacedRange { descriptor, leader, .. } in self.placed_ranges(start, end).await? {
-            // The list of ranges may not know of a split yet.
-            let descriptor = match descriptor.start < *start {
-                true => match self.kv.sender().route(start).await {
-                    Ok(route) => pb::RangeDescriptor::clone(&route.range),
-                    Err(failure) => return Err(SqlError::internal(failure.to_string())),
-                },
-                false => descriptor,
-            };
-            let mut nodes = Vec::from_iter(descriptor.replicas.iter().map(|it| it.node_id));
-            if !nodes.contains(&node) {
-                let place = nodes.iter().position(|it| *it == leader).unwrap_or(0);
-                nodes[place] = node;
-                let request = pb::ChangeReplicasRequest { node_ids: nodes, conf: 0 };
-                self.change_range(descriptor.range_id, &[node], ChangeReplicas(request)).await?;
+        let now = || self.kv.clock().monotonic();
+        let (mut key, mut began) = (start.clone(), now());
+        while !key.is_empty() && key < *end {
+            match self.place_leader(&key, node).await {
+                Ok(Some(next)) => (key, began) = (next, now()),
+                Err(error) if error.sqlstate != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
+                    return Err(error);
+                }
+                // A split, a move or an election may be under way.
+                _ if now() < began + PLACING_RETRIES => {
+                    runtime::pause(PLACING_PAUSE).await;
+                }
+                Err(error) => return Err(error),
+                Ok(None) => {
+                    let message = format!("node {node} has not become the leader");
+                    return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+                }
             }
-            self.place_leader(&descriptor, node).await?;
         }
         Ok(())
     }
 
-    /// Transfers a leadership until the node itself answers as the leader, and keeps it there. The
-    /// old leader answers before the election, which another replica can win.
-    async fn place_leader(&self, range: &pb::RangeDescriptor, node: u64) -> Result<(), SqlError> {
-        let request = pb::TransferLeaderRequest { node_id: node, stay: true };
-        let body = range_request::Body::TransferLeader(request);
-        for _ in 0..TRANSFERS_MAX {
-            let request = Outgoing { key: range.start.clone(), body: body.clone() };
-            match self.kv.sender().settle(request, RELOCATE_TIMEOUT).await {
-                Ok(pb::range_response::Body::TransferLeader(answer)) if answer.stays => {
-                    return Ok(());
-                }
-                Ok(_) => {}
-                Err(failure) => return Err(not_changed(range.range_id, failure.to_string())),
-            }
+    /// One attempt to have a node lead the range that starts at `key`, and keep it. Returns the end
+    /// of the range once that node has answered as its leader. The old leader answers a transfer
+    /// before the election, which another replica can win.
+    async fn place_leader(&self, key: &Bytes, node: u64) -> Result<Option<Bytes>, SqlError> {
+        use range_request::Body::{ChangeReplicas, TransferLeader};
+        let found = self.range_of(key).await?.filter(|range| range.descriptor.start == key);
+        let Some(PlacedRange { descriptor, leader, .. }) = found else { return Ok(None) };
+        let mut nodes = Vec::from_iter(descriptor.replicas.iter().map(|it| it.node_id));
+        if !nodes.contains(&node) {
+            let place = nodes.iter().position(|it| *it == leader).unwrap_or(0);
+            nodes[place] = node;
+            let request = pb::ChangeReplicasRequest { node_ids: nodes, conf: 0 };
+            self.change_range(descriptor.range_id, &[node], ChangeReplicas(request)).await?;
         }
-        Err(not_changed(range.range_id, format!("Node {node} loses the elections.")))
+        let body = TransferLeader(pb::TransferLeaderRequest { node_id: node, stay: true });
+        let request = Outgoing { key: key.clone(), body };
+        match self.kv.sender().settle(request, RELOCATE_TIMEOUT).await {
+            Ok(pb::range_response::Body::TransferLeader(answer)) if answer.stays => {
+                Ok(Some(descriptor.end))
+            }
+            Ok(_) => Ok(None),
+            Err(failure) => Err(not_changed(descriptor.range_id, failure.to_string())),
+        }
+    }
+
+    /// Removes a node's replica of a range, and gives the node a new copy from the others.
+    ///
+    /// # Errors
+    /// `42704` if the node has no replica, `55000` if it has the only one or the leader refuses.
+    pub(crate) async fn replace_replica(&self, range: u64, node: u64) -> Result<(), SqlError> {
+        let replicas = self.range_by_id(range).await?.descriptor.replicas;
+        let all = Vec::from_iter(replicas.iter().map(|replica| replica.node_id));
+        let others = Vec::from_iter(all.iter().copied().filter(|other| *other != node));
+        if others.len() == all.len() {
+            let message = format!("node {node} has no replica of range {range}");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+        if others.is_empty() {
+            return Err(not_changed(range, String::from("It has no other replica to copy.")));
+        }
+        for node_ids in [others, all] {
+            let request = pb::ChangeReplicasRequest { node_ids, conf: 0 };
+            self.change_range(range, &[node], range_request::Body::ChangeReplicas(request)).await?;
+        }
+        Ok(())
+    }
+
+    async fn range_by_id(&self, range: u64) -> Result<PlacedRange, SqlError> {
+        let is_meant = |placed: &PlacedRange| placed.descriptor.range_id == range;
+        if let Some(found) = self.led_ranges().await?.find(is_meant) {
+            return Ok(found);
+        }
+        let all = self.placed_ranges(&Bytes::new(), &Bytes::new()).await?;
+        all.into_iter().find(is_meant).ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("range {range} does not exist"))
+        })
     }
 
     /// Asks the leader of a range to change its replicas or transfer leadership. Returns a warning
@@ -308,14 +351,7 @@ impl Cluster {
         if let Some(node) = nodes.iter().find(member) {
             return Err(unknown(format!("node {node} does not exist")));
         }
-        let is_meant = |placed: &PlacedRange| placed.descriptor.range_id == range;
-        let found = match self.led_ranges().await?.find(is_meant) {
-            Some(found) => Some(found),
-            None => {
-                self.placed_ranges(&Bytes::new(), &Bytes::new()).await?.into_iter().find(is_meant)
-            }
-        };
-        let found = found.ok_or_else(|| unknown(format!("range {range} does not exist")))?;
+        let found = self.range_by_id(range).await?;
         if matches!(&body, range_request::Body::TransferLeader(to) if to.node_id == found.leader) {
             return Ok(None);
         }

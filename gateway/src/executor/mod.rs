@@ -56,6 +56,7 @@ use notices::Notices;
 use privileges::{Privileges, begin_session};
 use quorate_planner::session::node::Addresses;
 use recorder::Recorder;
+pub(crate) use settings::check_interval;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
 pub(crate) use statement::listed::Listed;

@@ -115,6 +115,7 @@ impl Scrape {
             ("reference_reads", count(&gateway.kv().copies.reads), "Reads of tables in memory."),
             ("forwarded_statements", count(&gateway.metrics.forwarded), "Run by other nodes."),
             ("returned_statements", count(&gateway.metrics.returned), "Forwarded in vain."),
+            ("inconsistencies", count(&gateway.checker.differences), "Found by checks here."),
             ("plan_cache_hits", cache.hits, "Statements planned before."),
             ("plan_cache_misses", cache.misses, "Statements planned anew."),
         ];

@@ -1,4 +1,4 @@
-//! Checks the rows of a table against new constraints.
+//! Checks the rows of a table against constraints.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{FormatSettings, full_name};
+use quorate_types::{FormatSettings, full_name, text};
 
 use crate::plan::{ExecContext, Execution, Planner};
 use crate::session::SessionValues;
@@ -28,25 +28,63 @@ impl Planner {
     ) -> SqlResult<()> {
         for (table, sought, error) in new_constraints(table, catalog) {
             let table = catalog.table_by_id(table.id).unwrap_or(table);
-            let plan = Arc::new(self.violation(table, sought, catalog, style)?);
-            let context = ExecContext {
-                txn: Arc::clone(&txn),
-                params: vec![],
-                nesting: quorate_rows::Nesting { is_read_only: true, ..Default::default() },
-                session: Arc::new(SessionValues {
-                    style,
-                    ..SessionValues::of_owner(catalog, table.id)
-                }),
-                catalog: Arc::clone(catalog),
-            };
-            let Execution::Rows(mut rows) = plan.execute(context, &[]).await? else {
-                return Err(SqlError::internal("a SELECT gives rows"));
-            };
-            if rows.next().await? {
+            if self.violating(table, sought, (catalog, &txn), style).await?.next().await? {
                 return Err(error);
             }
         }
         Ok(())
+    }
+
+    /// The keys, such as `(a, b)=(1, 2)`, of up to `most` rows that refer to no row.
+    ///
+    /// # Errors
+    /// Any error of a query.
+    pub async fn orphans(
+        &self,
+        (table, key): (&Arc<TableDef>, &ForeignKeyDef),
+        catalog: &Arc<CatalogSnapshot>,
+        txn: Arc<dyn KvTxn>,
+        most: usize,
+    ) -> SqlResult<Vec<String>> {
+        let sought = Violation::Orphans(key, i32::try_from(most).unwrap_or(i32::MAX));
+        let style = FormatSettings::default();
+        let mut rows = self.violating(table, sought, (catalog, &txn), style).await?;
+        let columns = Vec::from_iter(key.columns.iter().filter_map(|id| table.column(*id)));
+        let names = Vec::from_iter(columns.iter().map(|column| full_name::sql(&column.name)));
+        let mut keys = Vec::new();
+        while rows.next().await? {
+            let mut values = Vec::new();
+            for (value, column) in rows.values().zip(&columns) {
+                values.push(text::to_text(value, column.ty)?.unwrap_or_else(|| "null".into()));
+            }
+            keys.push(format!("({})=({})", names.join(", "), values.join(", ")));
+        }
+        Ok(keys)
+    }
+
+    /// Runs the query for a violation with the rights of the table's owner.
+    async fn violating(
+        &self,
+        table: &Arc<TableDef>,
+        sought: Violation<'_>,
+        (catalog, txn): (&Arc<CatalogSnapshot>, &Arc<dyn KvTxn>),
+        style: FormatSettings,
+    ) -> SqlResult<quorate_rows::Rows> {
+        let plan = Arc::new(self.violation(table, sought, catalog, style)?);
+        let context = ExecContext {
+            txn: Arc::clone(txn),
+            params: vec![],
+            nesting: quorate_rows::Nesting { is_read_only: true, ..Default::default() },
+            session: Arc::new(SessionValues {
+                style,
+                ..SessionValues::of_owner(catalog, table.id)
+            }),
+            catalog: Arc::clone(catalog),
+        };
+        match plan.execute(context, &[]).await? {
+            Execution::Rows(rows) => Ok(rows),
+            _ => Err(SqlError::internal("a SELECT gives rows")),
+        }
     }
 }
 

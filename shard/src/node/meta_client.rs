@@ -300,6 +300,7 @@ impl Node {
             | Ask::Sessions(_)
             | Ask::TableLocks(_)
             | Ask::Statement(_)
+            | Ask::Checksums(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }

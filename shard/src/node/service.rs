@@ -218,6 +218,7 @@ impl Node {
             Some(Ask::Statement(request)) => {
                 Ok(Answer::Statement(self.run_statement(request).await))
             }
+            Some(Ask::Checksums(request)) => Ok(self.checksums(&request, deadline).await),
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {
@@ -249,6 +250,14 @@ impl Node {
             // An earlier incarnation may have run a copy of the request.
             None => pb::StatementResponse::unknown(),
         }
+    }
+
+    async fn checksums(&self, request: &pb::ChecksumsRequest, deadline: Instant) -> Answer {
+        let checksums = match self.ranges.replica(quorate_proto::RangeId(request.range_id)) {
+            Some(replica) => replica.checksums_at(&request.indexes, deadline).await,
+            None => Vec::new(),
+        };
+        Answer::Checksums(pb::ChecksumsResponse { checksums })
     }
 
     /// Whether the joining node has another `max_clock_offset` than the cluster.

@@ -21,6 +21,7 @@
 mod abandoned_txns;
 pub mod admin;
 mod behind;
+mod checksums;
 mod clear;
 mod closed;
 mod cluster;

@@ -102,6 +102,8 @@ pub struct Replica {
     /// The gateways that have used the range recently.
     pub(crate) uses: Uses,
     pub(crate) partners: super::partners::Partners,
+    /// The last checksums, the oldest first (rule C1).
+    pub(super) checksums: Mutex<std::collections::VecDeque<pb::Checksum>>,
     /// The term of a leadership that a command placed here. Balancing does not move it.
     pub(super) placed_term: AtomicU64,
     /// The requests that wait for another transaction.
@@ -228,6 +230,7 @@ impl Replica {
             next_token: AtomicU64::new(1),
             uses: Uses::default(),
             partners: Default::default(),
+            checksums: Default::default(),
             placed_term: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             load: Load::default(),
@@ -407,9 +410,21 @@ impl Replica {
         ticket: Option<Ticket>,
         body: pb::command::Body,
     ) -> Result<oneshot::Receiver<Body>, pb::RangeError> {
-        let split = matches!(body, pb::command::Body::Split(_) | pb::command::Body::Freeze(_));
-        let urgency = super::writes::urgency_of(&body, core);
-        let command = pb::Command { term, epoch_version: core.version(), body: Some(body) };
+        let command = pb::Command { term, body: Some(body), ..pb::Command::default() };
+        self.propose_command(core, ticket, command)
+    }
+
+    /// Like [`Self::propose`]. The command gets the range's version.
+    pub(super) fn propose_command(
+        &self,
+        core: &mut Core,
+        ticket: Option<Ticket>,
+        mut command: pb::Command,
+    ) -> Result<oneshot::Receiver<Body>, pb::RangeError> {
+        use pb::command::Body::{Freeze, Split};
+        let (term, split) = (command.term, matches!(command.body, Some(Split(_) | Freeze(_))));
+        let urgency = super::writes::urgency_of(&command, core);
+        command.epoch_version = core.version();
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let (answer, outcome) = oneshot::channel();
         core.waiters.insert(token, Waiter { ticket, split, answer });

@@ -122,6 +122,7 @@ pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Hint(r) => r.keys.first().cloned(),
         Ask::Split(r) => Some(r.key.clone()),
         Ask::ClearSpan(r) => Some(r.start.clone()),
+        Ask::Checksum(r) => Some(r.start.clone()),
         Ask::Lock(r) => r.keys.first().cloned(),
         Ask::Unlock(r) => r.keys.first().cloned(),
         Ask::TransferLeader(_)
@@ -188,6 +189,7 @@ impl Replica {
             Ask::Unlock(r) => self.unlock(&r),
             Ask::Split(r) => Box::pin(self.split(epoch, r, deadline)).await,
             Ask::ClearSpan(r) => Box::pin(self.clear_span(epoch, r, deadline)).await,
+            Ask::Checksum(r) => Box::pin(self.request_checksums(epoch, r, deadline)).await,
             Ask::Merge(r) => Box::pin(self.merge(&r, deadline)).await,
             Ask::Freeze(r) => Box::pin(self.freeze(&r, deadline)).await,
             Ask::IsTaking(r) => self.is_taking(&r),

@@ -602,7 +602,8 @@ impl Alone {
     }
 
     fn run(&mut self, term: u64, version: u64, body: Command) -> Answer {
-        let command = pb::Command { term: 5, epoch_version: version, body: Some(body) };
+        let command =
+            pb::Command { term: 5, epoch_version: version, body: Some(body), checksum: None };
         let mut batch = Batch::new();
         let mut answer = self.apply(term, &command, None, &mut batch);
         self.make_visible(&batch);
@@ -702,7 +703,7 @@ fn keys_stay_in_the_lock_table_until_the_batch_is_visible() {
         panic!("it is proposed")
     };
     alone.replica.core.lock().leader = Some(leader);
-    let command = pb::Command { term: 5, epoch_version: 1, body: Some(body) };
+    let command = pb::Command { term: 5, epoch_version: 1, body: Some(body), checksum: None };
     let mut batch = Batch::new();
     let answer = alone.apply(5, &command, Some(ticket), &mut batch);
     let start = |alone: &Alone| {
@@ -723,13 +724,17 @@ fn an_entry_that_reads_what_is_not_written_yet_waits_for_it() {
     use prost::Message as _;
     let mut alone = Alone::new();
     let waits = |alone: &mut Alone, body: Command| {
-        let command = pb::Command { term: 5, epoch_version: 1, body: Some(body) };
+        let command = pb::Command { term: 5, epoch_version: 1, body: Some(body), checksum: None };
         let data = command.encode_to_vec();
         let index = alone.index + 1;
         alone.machine.needs_written(LogEntry { index, term: 5, data: &data })
     };
-    let command =
-        pb::Command { term: 5, epoch_version: 1, body: Some(prepare_command(1, "a", "m")) };
+    let command = pb::Command {
+        term: 5,
+        epoch_version: 1,
+        body: Some(prepare_command(1, "a", "m")),
+        checksum: None,
+    };
     let mut batch = Batch::new();
     let answer = alone.apply(5, &command, None, &mut batch);
     let close = |record| {

@@ -55,8 +55,10 @@ const SHORT_KEYS_MAX: usize = 100;
 const PRESENCE_FORMAT: u32 = 12;
 
 /// Rule P10: no client waits for the resolve of a few rows, so it rides on the next proposal.
-pub(super) fn urgency_of(command: &Command, core: &Core) -> Urgency {
-    let Command::Resolve(pb::ResolveCommand { keys, .. }) = command else { return Urgency::Now };
+pub(super) fn urgency_of(command: &pb::Command, core: &Core) -> Urgency {
+    let Some(Command::Resolve(pb::ResolveCommand { keys, .. })) = &command.body else {
+        return Urgency::Now;
+    };
     let has_parts = core.leader.as_ref().is_some_and(LeaderState::has_parts);
     let are_rows = keys.first().is_some_and(|key| keys::table_and_index(key).is_some());
     if are_rows && keys.len() <= SHORT_KEYS_MAX && !has_parts {

@@ -20,6 +20,7 @@ pub mod bank;
 pub mod checks;
 pub mod client;
 pub mod clock;
+mod comparisons;
 pub mod constraints;
 pub mod disk;
 mod drops;

@@ -146,6 +146,7 @@ fn name_of(call: &pb::Call) -> String {
         Some(B::IsTaking(_)) => "is_taking",
         Some(B::KeepApart(_)) => "keep_apart",
         Some(B::ClearSpan(_)) => "clear_span",
+        Some(B::Checksum(_)) => "checksum",
         Some(B::TransferLeader(_) | B::ChangeReplicas(_) | B::RaiseSafePoint(_)) | None => "admin",
     });
     let mut names: Vec<_> = names.collect();

@@ -67,6 +67,7 @@ pub const PLANTS: &[Plant] = &[
     plant("buckets-overlooked", "G1", &[Bug::BucketsOverlooked], 20),
     plant("copies-kept", "G2", &[Bug::CopiesKept], 60),
     plant("forwarded-twice", "G3", &[Bug::ForwardedTwice], 60),
+    plant("summed-unwritten", "C1", &[Bug::SummedUnwritten], 20),
     plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),
     plant("replay-uncompared", "sessions", &[Bug::ReplayUncompared], 30),
     plant("retried-after-sending", "sessions", &[Bug::RetriedAfterSending], 30),

@@ -356,6 +356,8 @@ async fn work(
         tasks.extend(tenants::start(&machines[0], bank, rng).await?);
         tasks.extend(references::start(&machines[0], bank, rng).await?);
     }
+    let compare = || runtime::spawn(super::comparisons::work(bank.clone(), trace.clone()));
+    tasks.extend((setup.seed % 4 == 1).then(compare));
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;
         let after = setup.faults.mul_f64(rng.random_range(0.0..0.5));

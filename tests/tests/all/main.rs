@@ -11,6 +11,7 @@ mod clocks;
 mod compare;
 mod compat;
 mod conformity;
+mod consistency;
 mod copying;
 mod counts;
 mod crash;

@@ -149,6 +149,7 @@ const GATEWAY_LAYERS: &[&str] = &[
     "sequences",
     "schema",
     "statistics",
+    "consistency",
     "backup",
     "monitor",
     "notifications",

@@ -235,6 +235,7 @@ fn name(body: &range_request::Body) -> &'static str {
         B::IsTaking(_) => "is_taking",
         B::KeepApart(_) => "keep_apart",
         B::ClearSpan(_) => "clear_span",
+        B::Checksum(_) => "checksum",
         B::Lock(_) => "lock",
         B::Unlock(_) => "unlock",
         B::CloseTimestamp(_) => "close_timestamp",
@@ -332,6 +333,7 @@ impl FakeNode {
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
+            node_request::Body::Checksums(_) => node_response::Body::Checksums(Default::default()),
             node_request::Body::Statement(_) => {
                 node_response::Body::Statement(pb::StatementResponse::default())
             }

@@ -26,6 +26,11 @@ pub(super) struct Range {
     pub leader: LeaderState,
 }
 
+fn floors_command(raise: &pb::RaiseSafePointRequest) -> pb::command::Body {
+    let &pb::RaiseSafePointRequest { safe_point, txn_floor } = raise;
+    pb::command::Body::RaiseFloors(pb::RaiseFloorsCommand { safe_point, txn_floor })
+}
+
 impl Range {
     pub(super) fn serve(
         &mut self,
@@ -83,15 +88,14 @@ impl Range {
                 self.leader.rows.give_up(id, keys, unlock.sequence, now);
                 Ok(Body::Unlock(pb::UnlockResponse {}))
             }
-            &B::RaiseSafePoint(pb::RaiseSafePointRequest { safe_point, txn_floor }) => {
-                self.apply(&C::RaiseFloors(pb::RaiseFloorsCommand { safe_point, txn_floor }))
-            }
+            B::RaiseSafePoint(raise) => self.apply(&floors_command(raise)),
             B::Split(_)
             | B::Merge(_)
             | B::Freeze(_)
             | B::IsTaking(_)
             | B::KeepApart(_)
             | B::ClearSpan(_)
+            | B::Checksum(_)
             | B::TransferLeader(_)
             | B::ChangeReplicas(_)
             | B::CloseTimestamp(_) => Err(invalid("not here")),

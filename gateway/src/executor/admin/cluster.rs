@@ -68,6 +68,7 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
         ClusterCommand::ShowLeader(..) => &super::shards::LEADER,
         ClusterCommand::ShowHotRanges => &super::hot_ranges::COLUMNS,
         ClusterCommand::ShowMoves => &MOVES,
+        ClusterCommand::Check(_) => &super::checks::COLUMNS,
         ClusterCommand::ShowJobs => &JOBS,
         ClusterCommand::ShowSystem => &[("name", PgType::Text), ("setting", PgType::Text)],
         ClusterCommand::ExplainRebalance | ClusterCommand::Decommission { .. } => &MOVES[..PLANNED],
@@ -77,6 +78,7 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
         | ClusterCommand::Isolate { .. }
         | ClusterCommand::PauseMoves(_)
         | ClusterCommand::Relocate { .. }
+        | ClusterCommand::ReplaceReplica { .. }
         | ClusterCommand::TransferLeader { .. }
         | ClusterCommand::Drain(_)
         | ClusterCommand::Recommission(_) => return None,
@@ -211,6 +213,10 @@ impl Admin<'_> {
                 let request = pb::TransferLeaderRequest { node_id: *node, stay: false };
                 return self.alter_range(*range, &[*node], Body::TransferLeader(request)).await;
             }
+            ClusterCommand::Check(checked) => ("CHECK", Box::pin(self.check_rows(checked)).await?),
+            ClusterCommand::ReplaceReplica { range, node } => {
+                return self.replace_replica(*range, *node).await;
+            }
             ClusterCommand::Drain(node) => {
                 self.may_change_the_cluster("DRAIN")?;
                 gateway.cluster.change_standing(*node, pb::NodeStanding::Drained, false).await?;
@@ -222,19 +228,26 @@ impl Admin<'_> {
                 return Ok(tag("RECOMMISSION"));
             }
             ClusterCommand::Decommission { node, dry_run } => {
-                if !dry_run {
-                    self.may_change_the_cluster("DECOMMISSION")?;
-                }
-                let leaving = pb::NodeStanding::Leaving;
-                let pb::StandingResponse { moves, warnings, .. } =
-                    gateway.cluster.change_standing(*node, leaving, *dry_run).await?;
-                self.notices.warn_all(warnings);
-                ("DECOMMISSION", moves.iter().map(|moved| move_row(moved, PLANNED)).collect())
+                ("DECOMMISSION", self.decommission(*node, *dry_run).await?)
             }
         };
         let shape = shape(command).unwrap_or_default();
         let rows = Some(RowSource::of_values(shape, rows));
         Ok(Outcome::Command { tag: String::from(done), rows })
+    }
+
+    async fn decommission(
+        &self,
+        node: u64,
+        dry_run: bool,
+    ) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
+        if !dry_run {
+            self.may_change_the_cluster("DECOMMISSION")?;
+        }
+        let pb::StandingResponse { moves, warnings, .. } =
+            self.gateway.cluster.change_standing(node, pb::NodeStanding::Leaving, dry_run).await?;
+        self.notices.warn_all(warnings);
+        Ok(moves.iter().map(|moved| move_row(moved, PLANNED)).collect())
     }
 
     async fn alter_range(

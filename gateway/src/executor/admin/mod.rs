@@ -2,6 +2,7 @@
 //! adding notices.
 
 pub(super) mod backups;
+mod checks;
 pub(super) mod cluster;
 mod hot_ranges;
 mod jobs;

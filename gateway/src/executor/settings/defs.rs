@@ -262,6 +262,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("pg_trgm.strict_word_similarity_threshold", Kind::Real(0.0, 1.0), "0.5"),
     setting("pg_trgm.word_similarity_threshold", Kind::Real(0.0, 1.0), "0.6"),
     inert("plan_cache_mode", Kind::OneOf(PLAN_MODES), "auto"),
+    setting("quorate.check_interval", Kind::Millis, "7d"),
     setting("quorate.commit_token", Kind::Text, ""),
     setting("quorate.forward_statements", Kind::Bool, "on"),
     setting("quorate.repeat_statements", Kind::Bool, "on"),

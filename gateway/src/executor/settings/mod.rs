@@ -21,6 +21,16 @@ use quorate_planner::types::{FormatSettings, Zone};
 use cache::CachedSettings;
 use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 
+/// The time between two scheduled consistency checks. Only `ALTER SYSTEM` changes it.
+pub(crate) fn check_interval(
+    catalog: &quorate_planner::catalog::CatalogSnapshot,
+) -> std::time::Duration {
+    const NAME: &str = "quorate.check_interval";
+    let set = catalog.access().system.0.get(NAME).map(String::as_str);
+    let millis = set.or(find(NAME).map(|def| def.default)).and_then(defs::millis);
+    std::time::Duration::from_millis(millis.unwrap_or(0))
+}
+
 /// The settings that apply to a single transaction.
 const PER_TRANSACTION: &[&str] = &[
     "quorate.commit_token",

@@ -12,7 +12,9 @@ use quorate_types::error::{SqlError, SqlResult};
 use super::Binder;
 use super::relations::Opened;
 use super::stored::CHECK;
-use crate::tree::{AggregateCall, Body, Bound, CompareOp, Expr, JoinKind, Op, Query, Rel};
+use crate::tree::{
+    AggregateCall, Body, Bound, CompareOp, Expr, JoinKind, Op, OutColumn, Query, Rel,
+};
 
 /// What is wrong with a row.
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +27,8 @@ pub enum Violation<'t> {
     Bound,
     /// The row refers to none in the parent table.
     Orphan(&'t ForeignKeyDef),
+    /// Like `Orphan`. The query returns the values of the key, for up to so many rows.
+    Orphans(&'t ForeignKeyDef, i32),
     /// Another row has the same values in the columns of this index.
     Duplicate(&'t IndexDef),
 }
@@ -44,6 +48,7 @@ impl Binder<'_> {
     pub fn violation(mut self, table: &Arc<TableDef>, sought: Violation<'_>) -> SqlResult<Bound> {
         let mut opened = self.open_table(table, None, Rights::REFERENCES)?;
         let readable = TableDef::readable(table);
+        let (mut outputs, mut count) = (Vec::new(), 1);
         let rows = match sought {
             Violation::Null(id) => {
                 let value = self.values_of(table, &opened, &[id])?.remove(0);
@@ -62,11 +67,16 @@ impl Binder<'_> {
                 opened.rel.filter(vec![within.map_or(Expr::boolean(false), Expr::negated)])
             }
             Violation::Orphan(key) => self.orphans(table, opened, key)?,
+            Violation::Orphans(key, most) => {
+                (outputs, count) = (self.values_of(table, &opened, &key.columns)?, most);
+                self.orphans(table, opened, key)?
+            }
             Violation::Duplicate(index) => self.duplicates(table, opened, index)?,
         };
-        let (count, offset) = (Expr::int(1), Expr::null(PgType::Int8));
+        let (count, offset) = (Expr::int(count), Expr::null(PgType::Int8));
         let rel = rows.then(Op::Limit { count, offset, ties: Vec::new() });
-        self.finish(Body::Query(Query { rel, outputs: Vec::new() }), Some(Vec::new()), None)
+        let results = outputs.iter().map(|value| OutColumn::new("key", value.ty)).collect();
+        self.finish(Body::Query(Query { rel, outputs }), Some(results), None)
     }
 
     /// The values of columns, from the rows that can be read while the table is altered.

@@ -19,6 +19,17 @@ pub enum JobAction {
     Cancel,
 }
 
+/// What `CHECK` checks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Checked {
+    /// `CLUSTER`
+    Cluster,
+    /// `REPLICAS`
+    Replicas,
+    /// `TABLE t`
+    Table(String),
+}
+
 /// A command about the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClusterCommand {
@@ -69,6 +80,15 @@ pub enum ClusterCommand {
         /// The new leader.
         node: u64,
     },
+    /// `ALTER RANGE n REPLACE REPLICA ON NODE n`
+    ReplaceReplica {
+        /// The range.
+        range: u64,
+        /// The node that gets a new copy.
+        node: u64,
+    },
+    /// `CHECK CLUSTER`, `CHECK REPLICAS`, `CHECK TABLE t`
+    Check(Checked),
     /// `DRAIN NODE n`: the node leads no ranges and receives no replicas.
     Drain(u64),
     /// `DECOMMISSION NODE n [DRY RUN]`: moves all replicas off the node, then removes it.
@@ -130,6 +150,9 @@ pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if r.take_all(&["transfer", "leader", "to"]) {
         return Ok(Some(ClusterCommand::TransferLeader { range, node: number(r)? }));
     }
+    if r.take_all(&["replace", "replica", "on", "node"]) {
+        return Ok(Some(ClusterCommand::ReplaceReplica { range, node: number(r)? }));
+    }
     if !r.take_all(&["relocate", "to"]) {
         return Err(r.error());
     }
@@ -156,6 +179,12 @@ pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
 /// A command that begins with this word; `None` if it is another statement.
 pub(super) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<ClusterCommand>> {
     match verb {
+        "check" if r.take("cluster") => return Ok(Some(ClusterCommand::Check(Checked::Cluster))),
+        "check" if r.take("replicas") => return Ok(Some(ClusterCommand::Check(Checked::Replicas))),
+        "check" if r.take("table") => {
+            return Ok(Some(ClusterCommand::Check(Checked::Table(r.object()?))));
+        }
+        "check" => return Err(r.error()),
         "rebalance" => {
             let table = r.take("table").then(|| r.object()).transpose()?;
             return Ok(Some(ClusterCommand::Rebalance(table.map(SplitTarget::Table))));
@@ -219,6 +248,8 @@ mod tests {
             ("EXPLAIN REBALANCE", ClusterCommand::ExplainRebalance),
             ("REBALANCE", ClusterCommand::Rebalance(None)),
             ("REBALANCE TABLE t", ClusterCommand::Rebalance(Some(SplitTarget::Table("t".into())))),
+            ("CHECK CLUSTER", ClusterCommand::Check(Checked::Cluster)),
+            ("check table t", ClusterCommand::Check(Checked::Table("t".into()))),
             ("SHOW JOBS", ClusterCommand::ShowJobs),
             ("CANCEL JOB 7", ClusterCommand::Job(JobAction::Cancel, 7)),
             ("PAUSE MOVES", ClusterCommand::PauseMoves(true)),

@@ -42,7 +42,7 @@ pub use absent::{EXTENSIONS, LockTable};
 pub use backups::BackupCommand;
 
 pub use channels::ChannelCommand;
-pub use cluster::{ClusterCommand, JobAction};
+pub use cluster::{Checked, ClusterCommand, JobAction};
 pub use cursors::{Declare, Direction, Fetch};
 pub use maintenance::Maintenance;
 pub use quorate_syntax::locking::IsolationLevel;

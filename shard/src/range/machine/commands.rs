@@ -72,7 +72,10 @@ impl Machine {
         } else if state.frozen.is_some() && !concerns_frozen(body) {
             Work::error(errors::unavailable("the range has stopped, to be merged"))
         } else {
-            self.command(body, entry, state, batch)?
+            let sum = |piece| self.replica.apply_checksum(piece, entry.index, state);
+            let summed = command.checksum.as_ref().map(sum);
+            let work = self.command(body, entry, state, batch)?;
+            Work { answer: summed.unwrap_or(work.answer), ..work }
         };
         // The mark on leaving keys is cleared whatever the command's outcome was.
         work.change = work.change.or(match body {

@@ -250,7 +250,10 @@ impl RangeMachine for Machine {
     fn needs_written(&mut self, entry: LogEntry<'_>) -> bool {
         // What does not decode stops the node in `apply`.
         let Ok(command) = command_of(entry) else { return true };
-        let waits = command.body.as_ref().is_none_or(|body| self.looks_into_batch(body));
+        let waits = match command.checksum {
+            Some(_) => !Bug::SummedUnwritten.is_injected(),
+            None => command.body.as_ref().is_none_or(|body| self.looks_into_batch(body)),
+        };
         self.decoded = Some((entry.index, command));
         waits
     }
@@ -412,6 +415,7 @@ impl RangeMachine for Machine {
             term,
             epoch_version: state.descriptor.as_ref().map_or(0, version_of),
             body: Some(Command::LeaseHandover(handover)),
+            checksum: None,
         }
         .encode_to_vec()
     }
