@@ -86,7 +86,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("changes-unreplayed", 6),
     ("cleared-under-readers", 11),
     ("clock-bound-forgotten", 6),
-    ("copies-kept", 12),
+    ("copies-kept", 52),
     ("drops-unreported", 30),
     ("entries-uncounted", 23),
     ("family-not-flushed", 2),

@@ -16,6 +16,14 @@ async fn an_older_copy_of_a_folder_is_refused_and_changes_nothing() {
     for n in 0..20 {
         cluster.commit(&key(&format!("b{n}")), b"1").await.expect("committed");
     }
+    // Commits do not wait for a spare follower, and the copy is older only once that has answered.
+    let leader = cluster.serving(FIRST_DB_RANGE).await;
+    until("all replicas acknowledge", || async {
+        let status = leader.raft().status(FIRST_DB_RANGE).await?;
+        status.progress.iter().all(|(_, index)| *index == status.last_index).then_some(())
+    })
+    .await;
+    drop(leader);
     cluster.kill(2).await;
     let right = std::mem::replace(&mut cluster.disks[2], copy);
     cluster.open(2, Start::Restart).await;
