@@ -12,7 +12,7 @@ use quorate_proto::tls::{self, CertError, Certs};
 use quorate_proto::{CallError, NodeService, RemoteNode};
 
 use crate::args::{AdminArgs, AdminCommand, Words};
-use crate::output::{self, say};
+use crate::output::{self, bytes, say, table};
 
 /// Milliseconds a node may take to answer.
 const STATUS_TIMEOUT_MS: u32 = 3_000;
@@ -34,6 +34,12 @@ pub enum AdminError {
     /// The node's SQL port cannot be reached.
     #[error("{0}")]
     Shell(ShellError),
+    /// A recovery has stopped.
+    #[error("{0}")]
+    Recovery(#[from] quorate_recovery::RecoveryError),
+    /// An export has failed.
+    #[error("{0}")]
+    Export(#[from] crate::export::ExportError),
     /// The node returned an error.
     #[error("the node refused: {0}")]
     Refused(String),
@@ -62,6 +68,11 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
             }
             return Ok(0);
         }
+        AdminCommand::Recover { lost } => match crate::recover::run(&args.rpc_addr, &lost).await? {
+            true => ("CHECK", Words { words: vec![String::from("CLUSTER")], json: false }),
+            false => return Ok(0),
+        },
+        AdminCommand::Export(export) => return Ok(crate::export::run(export).await.map(|()| 0)?),
         AdminCommand::Show(words) => ("SHOW", words),
         AdminCommand::Explain(words) => ("EXPLAIN", words),
         AdminCommand::Alter(words) => ("ALTER", words),
@@ -220,34 +231,6 @@ fn state_of(status: &pb::StatusResponse) -> String {
         (true, false) => format!("{off}: does not lead"),
         (true, true) => format!("{off}: does not lead, runs no statements"),
     }
-}
-
-fn bytes(n: u64) -> String {
-    match n {
-        n if n >= 10 << 30 => format!("{} GiB", n >> 30),
-        n if n >= 10 << 20 => format!("{} MiB", n >> 20),
-        n if n >= 10 << 10 => format!("{} KiB", n >> 10),
-        n => format!("{n} B"),
-    }
-}
-
-/// Columns as wide as their widest cell.
-fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
-    let mut widths: Vec<usize> = head.iter().map(|h| h.chars().count()).collect();
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
-    }
-    let line = |cells: Vec<&str>| {
-        let padded = cells.iter().zip(&widths).map(|(cell, w)| format!("{cell:w$}", w = *w));
-        padded.collect::<Vec<_>>().join("  ").trim_end().to_string() + "\n"
-    };
-    let mut out = line(head.to_vec());
-    for row in &rows {
-        out += &line(row.iter().map(String::as_str).collect());
-    }
-    out
 }
 
 fn to_text(seen: &Seen, with_ranges: bool, with_metrics: bool) -> String {

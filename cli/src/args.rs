@@ -267,6 +267,31 @@ pub enum AdminCommand {
     Resume(Words),
     /// CANCEL: job N
     Cancel(Words),
+    /// Show how the cluster can go on after ranges have lost their majority for good, or do so
+    Recover {
+        /// Carry out the plan. This confirms that these nodes are stopped and will not return
+        #[arg(long, value_name = "NODE", value_delimiter = ',')]
+        lost: Vec<u64>,
+    },
+    /// Write the rows in the data directory of a stopped node as a backup
+    Export(ExportArgs),
+}
+
+/// `quorate admin export`
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// Where the backup is written, for instance file:///backups or s3://bucket/path
+    pub url: String,
+    /// Data directory of the stopped node; it is not changed
+    #[arg(long, value_name = "FOLDER")]
+    pub data_dir: PathBuf,
+    /// Where a temporary copy is made; on the same file system it needs little space [default: the
+    /// system's temporary directory]
+    #[arg(long, value_name = "FOLDER")]
+    pub work_dir: Option<PathBuf>,
+    /// Export even if the node has no replica of some ranges; their rows are missing then
+    #[arg(long)]
+    pub partial: bool,
 }
 
 /// The rest of a statement, as in SQL.

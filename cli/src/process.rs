@@ -46,6 +46,19 @@ where
     tokio::spawn(task)
 }
 
+/// Replaces the process by a new run of the same command, with one more variable. Returns only if
+/// that fails.
+pub fn restart((name, value): (&str, &str)) -> std::io::Error {
+    use std::os::unix::process::CommandExt as _;
+    match std::env::current_exe() {
+        Ok(program) => {
+            let mut command = std::process::Command::new(program);
+            command.args(std::env::args_os().skip(1)).env(name, value).exec()
+        }
+        Err(error) => error,
+    }
+}
+
 /// A random password.
 pub fn random_word() -> String {
     const LETTERS: &[u8] = b"abcdefghijkmnpqrstuvwxyz23456789";

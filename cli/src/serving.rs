@@ -151,6 +151,11 @@ impl GatewayHook for Hook {
         self.0.kv().table_locks.list(waiting_only)
     }
 
+    async fn finish_recovery(&self, spans: Vec<KeySpan>) -> Result<(), String> {
+        let spans = Vec::from_iter(spans.into_iter().map(|span| Span::new(span.start, span.end)));
+        self.0.finish_recovery(&spans).await.map_err(|error| error.to_string())
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }
@@ -176,6 +181,13 @@ impl GatewayHook for Hook {
     }
 }
 
+/// Creates the gateway of a node.
+pub fn attach_gateway(node: &Node, gc_window: Duration) -> Arc<Gateway> {
+    let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
+    node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
+    gateway
+}
+
 impl Serving {
     /// Opens a node and serves on these listeners.
     ///
@@ -199,8 +211,7 @@ impl Serving {
                 disk.state_before_writing(bytes).shortage(id)
             });
         }
-        let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
-        node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
+        let gateway = attach_gateway(&node, gc_window);
         let rpc = listeners.rpc.map(|listener| {
             let (stop, stopped) = oneshot::channel::<()>();
             let node = node.clone();

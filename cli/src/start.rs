@@ -16,6 +16,9 @@ use crate::output::say;
 use crate::process::{self, Programs, stop_signal, survive_hangups};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
+/// The variable in which a process that restarts passes its SQL, RPC and HTTP addresses on.
+const BOUND_ADDRESSES: &str = "QUORATE_BOUND_ADDRESSES";
+
 fn announce(serving: &Serving, rpc_addr: &str, http_addr: Option<&str>) {
     if serving.is_open() {
         say!("open: everybody who can connect may do everything (see --certs-dir)");
@@ -56,8 +59,9 @@ async fn first_password(serving: &Serving, file: Option<&Path>) -> Result<(), Se
 ///
 /// # Errors
 /// [`ServeError`], also if the node stops by itself.
-pub async fn run(config: StartConfig) -> Result<(), ServeError> {
+pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     survive_hangups()?;
+    keep_addresses(&mut config);
     if let Some(dir) = &config.certs_dir {
         let certs = Arc::new(Certs::of_node(dir)?.open_to_others(config.still_open));
         tls::identify(certs.clone());
@@ -109,14 +113,33 @@ pub async fn run(config: StartConfig) -> Result<(), ServeError> {
         first_password(&serving, config.password_file.as_deref()).await?;
     }
     announce(&serving, &rpc_addr, http_addr.as_deref());
-    serve_until_stopped(serving).await
+    if serve_until_stopped(serving).await? {
+        let addresses = [sql_addr, rpc_addr, http_addr.unwrap_or_default()].join(" ");
+        return Err(process::restart((BOUND_ADDRESSES, &addresses)).into());
+    }
+    Ok(())
 }
 
-async fn serve_until_stopped(mut serving: Serving) -> Result<(), ServeError> {
-    let node = serving.node.clone();
+/// After a restart the node listens where it did before, also if the system had chosen its ports.
+fn keep_addresses(config: &mut StartConfig) {
+    let bound = std::env::var(BOUND_ADDRESSES).unwrap_or_default();
+    if let [sql, rpc, http] = bound.split(' ').collect::<Vec<_>>()[..] {
+        (config.sql_addr, config.rpc_addr) = (sql.to_owned(), rpc.to_owned());
+        config.http_addr = (!http.is_empty()).then(|| http.to_owned());
+    }
+}
+
+/// Returns whether the process must start again.
+async fn serve_until_stopped(mut serving: Serving) -> Result<bool, ServeError> {
+    let (node, mut restarts) = (serving.node.clone(), false);
     let failed = tokio::select! {
         stopped = stop_signal() => { stopped?; None }
         why = node.failed() => Some(why),
+        () = node.restarts() => {
+            say!("node {} restarts to apply a recovery", node.id().0);
+            restarts = true;
+            None
+        }
         () = node.left() => {
             say!(
                 "node {} has left the cluster. To use the machine again, start it with an empty \
@@ -130,6 +153,6 @@ async fn serve_until_stopped(mut serving: Serving) -> Result<(), ServeError> {
     serving.shut_down().await;
     match failed {
         Some(why) => Err(ServeError::Failed(why)),
-        None => Ok(()),
+        None => Ok(restarts),
     }
 }

@@ -112,6 +112,8 @@ pub const UPGRADE_WAIT: Duration = Duration::from_secs(45);
 pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a node may take to list its ranges.
 pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long `SHOW NODES` and `SHOW RANGES` wait for a majority before they answer without one.
+pub const MAJORITY_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a manual split or unsplit of one range may take.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to list or interrupt its sessions.

@@ -35,6 +35,7 @@ pub mod jobs;
 pub mod monitor;
 pub mod notifications;
 pub mod pg;
+mod recovery;
 pub mod schema;
 mod scram;
 pub mod sequences;

@@ -41,6 +41,8 @@ const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
 const BLOCK: i64 = 32;
 /// The largest block size.
 const BLOCK_MAX: i64 = 8192;
+/// The values that a recovery skips, unless they are more than a hundredth of those left.
+const LOST_VALUES: i128 = 100_000;
 
 #[derive(Debug, Clone, Copy)]
 struct Block {
@@ -149,6 +151,28 @@ impl Sequences {
 
     async fn set_value(&self, def: &SequenceDef, state: SequenceState) -> Result<(), SqlError> {
         self.move_sequence(def, |_| Ok(((), state))).await?;
+        self.invalidate_everywhere(&[def.id]).await;
+        Ok(())
+    }
+
+    /// Moves a sequence past the reservations that a recovery may have lost, and past a value that
+    /// is known to be in use (rule U1).
+    pub(crate) async fn skip_lost_values(
+        &self,
+        def: &SequenceDef,
+        used: Option<i64>,
+    ) -> Result<(), SqlError> {
+        let (increment, end) =
+            (i128::from(def.increment), if def.increment > 0 { def.max } else { def.min });
+        let skip = |state: SequenceState| {
+            let last = i128::from(state.last);
+            let left = (i128::from(end) - last) / increment;
+            let behind = used.map_or(0, |used| (i128::from(used) - last) / increment + 1);
+            let steps = (behind.max(0) + LOST_VALUES.min(left / 100)).min(left);
+            let last = i64::try_from(last + steps * increment).unwrap_or(end);
+            Ok(((), SequenceState { last, called: state.called || steps > 0 }))
+        };
+        self.move_sequence(def, skip).await?;
         self.invalidate_everywhere(&[def.id]).await;
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! Synced appends to the Raft log are numbered, and every frame of Raft traffic carries the last
 //! durable number. So a peer that received an acknowledgement knows how far the folder got.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use crate::log::{LogBatch, LogError, LogStore};
 const OWN_KEY: &[u8] = b"node/lives";
 const BATCHES_PREFIX: &[u8] = b"node/batches/";
 const PEERS_PREFIX: &[u8] = b"node/heard/";
+const BANNED_KEY: &[u8] = b"node/banned";
 
 /// The number of incarnations that a folder remembers. Earlier ones got no further than the oldest
 /// of these.
@@ -31,6 +32,8 @@ pub enum Missing {
     Later,
     /// The report comes from an earlier incarnation of a node that now has a later one.
     Replaced,
+    /// A recovery has gone on without the node (rule U1).
+    Lost,
 }
 
 /// A node's own incarnations, and those that it has seen of its peers.
@@ -45,6 +48,7 @@ pub struct Incarnations {
     numbered: AtomicU64,
     durable: AtomicU64,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
+    banned: parking_lot::RwLock<BTreeSet<u64>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -84,7 +88,31 @@ impl Incarnations {
         batch.put_meta(OWN_KEY, reported.encode_to_vec());
         log.append(&mut batch)?;
         let (numbered, durable) = (AtomicU64::new(reached), AtomicU64::new(reached));
-        Ok(Self { own, numbered, durable, peers: Mutex::new(peers) })
+        let banned = pb::Ids::decode(log.meta(BANNED_KEY).unwrap_or_default());
+        let banned = banned.map_err(|e| LogError::Damaged(format!("banned nodes: {e}")))?;
+        let banned = BTreeSet::from_iter(banned.ids).into();
+        Ok(Self { own, numbered, durable, peers: Mutex::new(peers), banned })
+    }
+
+    /// Refuses these nodes from now on, also after a restart (rule U1).
+    ///
+    /// # Errors
+    /// [`LogError`].
+    pub fn ban(&self, log: &dyn LogStore, nodes: &[u64]) -> Result<(), LogError> {
+        self.banned.write().extend(nodes);
+        let mut batch = LogBatch::new();
+        batch.put_meta(BANNED_KEY, pb::Ids { ids: self.banned() }.encode_to_vec());
+        log.append(&mut batch)
+    }
+
+    /// The nodes that recoveries have declared lost.
+    pub fn banned(&self) -> Vec<u64> {
+        self.banned.read().iter().copied().collect()
+    }
+
+    /// Whether a recovery has declared the node lost.
+    pub fn is_banned(&self, node: NodeId) -> bool {
+        self.banned.read().contains(&node.0) && !Bug::LostNodeLetIn.is_injected()
     }
 
     /// Numbers a batch that is about to be appended by one of the writers, each of which appends
@@ -121,6 +149,9 @@ impl Incarnations {
     /// # Errors
     /// The report contradicts what is known of the node, so its messages must be ignored.
     pub fn observe(&self, node: NodeId, reported: &pb::FolderLives) -> Result<(), Missing> {
+        if self.is_banned(node) {
+            return Err(Missing::Lost);
+        }
         let (reported, only_asks) = (&reported.lives, reported.only_asks);
         let Some(current) = reported.last() else { return Ok(()) };
         let mut peers = self.peers.lock();
@@ -147,6 +178,9 @@ impl Incarnations {
     /// Records the progress in a frame from a node, and returns whether to accept the frame. A new
     /// incarnation must be reported to this node before its frames reach the replicas.
     pub fn observe_frame(&self, node: NodeId, life: Option<pb::FolderLife>) -> bool {
+        if self.is_banned(node) {
+            return false;
+        }
         let Some(life) = life else { return true };
         let mut peers = self.peers.lock();
         let Some(known) = peers.get_mut(&node) else { return true };

@@ -211,6 +211,15 @@ impl Cluster {
         started.unwrap_or_else(|error| panic!("node {} does not restart: {error}", index + 1));
     }
 
+    /// Starts a node again, and waits until it has stopped by itself with these words.
+    pub async fn restart_failing(&mut self, index: usize, words: &str) {
+        let node = &mut self.nodes[index];
+        node.spawn(&[]).unwrap_or_else(|error| panic!("node {}: {error}", index + 1));
+        let has_said = async || self.said(index).contains(words);
+        wait_until_async(words, START_LIMIT, has_said).await;
+        self.kill(index);
+    }
+
     /// Restarts a node with other arguments.
     pub fn restart_with(&mut self, index: usize, args: Vec<String>) {
         self.nodes[index].args = args;

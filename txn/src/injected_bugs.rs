@@ -147,6 +147,8 @@ pub enum Bug {
     CopiesKept,
     /// G3: a forwarded statement whose answer is lost runs again in its own session.
     ForwardedTwice,
+    /// U1: a node that a recovery has declared lost is admitted again.
+    LostNodeLetIn,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -84,6 +84,8 @@ pub enum SystemClass {
     Statistics = 0x50,
     /// Spans of dropped tables and indexes that are not cleared yet (rule I3).
     Garbage = 0x58,
+    /// The time of the last recovery from a lost majority (rule U1).
+    Recoveries = 0x60,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.
@@ -442,6 +444,7 @@ mod tests {
             (SystemClass::Notifications, 0x40),
             (SystemClass::AbsentGateways, 0x48),
             (SystemClass::Garbage, 0x58),
+            (SystemClass::Recoveries, 0x60),
         ] {
             assert_eq!(system_key(class, b"x").as_ref(), [0x02, byte, b'x']);
         }

@@ -156,11 +156,19 @@ impl Backups {
         wanted: Wanted,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
-        let base = match wanted.changes {
+        let mut base = match wanted.changes {
             true => Base::newest(&*store, &self.cluster_id(), &mut warnings).await?,
             false => None,
         };
         let txn = self.begin_snapshot().await?;
+        if let Some(made) = base.as_ref().map(|base| base.timestamp.0.to_be_bytes())
+            && let Some(recovered) = txn.get(vec![super::recovery_key()]).await?.pop().flatten()
+            && made[..] <= recovered[..]
+        {
+            let why = "a full backup is made: the cluster was recovered since the last one";
+            warnings.push(super::manifest::warning(why.to_owned()));
+            base = None;
+        }
         let export = self.export(txn, tables, store, base, wanted.history);
         Ok((self.jobs.run("BACKUP".into(), export).await?, warnings))
     }

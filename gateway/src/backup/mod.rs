@@ -97,6 +97,12 @@ pub struct Summary {
     pub bytes: u64,
 }
 
+/// The key of the time of the last recovery from a lost majority. No backup builds on an earlier
+/// one, because an increment cannot record lost writes (rule U1).
+pub(crate) fn recovery_key() -> bytes::Bytes {
+    quorate_txn::keys::system_prefix(quorate_txn::keys::SystemClass::Recoveries)
+}
+
 /// Whether a retry may succeed.
 fn is_retryable(error: &SqlError) -> bool {
     [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN]

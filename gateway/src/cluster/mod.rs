@@ -1,5 +1,6 @@
 //! Requests to the cluster about its nodes and ranges.
 
+pub(crate) mod hearsay;
 pub(crate) mod placement;
 mod sizes;
 mod splits;

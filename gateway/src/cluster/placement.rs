@@ -13,7 +13,7 @@ use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
 
 use super::Cluster;
-use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
+use crate::config::RELOCATE_TIMEOUT;
 
 /// The number of ranges per lookup.
 const LOCATED_MAX: u32 = 1_000;
@@ -193,18 +193,9 @@ impl Cluster {
 
     /// The status of each range, from its leader.
     async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
-        let sender = self.kv.sender();
-        let ask = async |node| {
-            let body = node_request::Body::Status(pb::StatusRequest { ranges: true });
-            let reply = sender.call(node, Vec::new(), Some(body), RANGE_STATUS_TIMEOUT).await;
-            match reply.ok()?.node?.body? {
-                node_response::Body::Status(status) => Some(status.ranges),
-                _ => None,
-            }
-        };
-        let nodes = self.members().await?;
-        let status = futures::future::join_all(nodes.into_iter().map(ask)).await;
-        let led = status.into_iter().flatten().flatten().filter(|range| range.leader);
+        let nodes = self.members().await?.into_iter();
+        let status = futures::future::join_all(nodes.map(|node| self.status_of(node))).await;
+        let led = status.into_iter().flatten().flat_map(|it| it.ranges).filter(|it| it.leader);
         let id = |range: &pb::RangeStatus| range.descriptor.as_ref().map_or(0, |d| d.range_id);
         Ok(led.map(|range| (id(&range), range)).collect())
     }
@@ -233,7 +224,8 @@ impl Cluster {
         standing: pb::NodeStanding,
         dry_run: bool,
     ) -> Result<pb::StandingResponse, SqlError> {
-        let request = pb::StandingRequest { node_id, standing: standing as i32, dry_run };
+        let request =
+            pb::StandingRequest { node_id, standing: standing as i32, dry_run, is_lost: false };
         match self.ask_any_node(node_request::Body::Standing(request)).await? {
             node_response::Body::Standing(answer) if answer.obstacles.is_empty() => Ok(answer),
             node_response::Body::Standing(answer) => Err(in_the_way(&answer.obstacles)),

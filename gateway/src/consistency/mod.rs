@@ -83,7 +83,7 @@ impl Checker {
         let replicas = ReplicaCheck::new(&self.kv, &self.cluster, &catalog, pace);
         let mut findings = replicas.run(&spans).await?;
         let mut committed = Committed::default();
-        for id in tables {
+        for id in tables.iter().copied() {
             // Each table has its own snapshot, so that old versions can go meanwhile.
             let txn = Arc::new(Txn::begin_fixed(self.kv.clone()));
             committed = committed.updated(&txn).await?;
@@ -94,7 +94,7 @@ impl Checker {
                 continue;
             };
             jobs::phase(&format!("checking {}", plain(&named.name)));
-            match self.check_table((table, &catalog), &txn, pace).await {
+            match self.check_table((table, &catalog), &tables, &txn, pace).await {
                 Ok(found) => findings.extend(found.into_iter().map(|it| it.in_table(named))),
                 Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),
                 Err(error) => findings.push(Finding::unchecked(&error.message).in_table(named)),
@@ -108,6 +108,7 @@ impl Checker {
     async fn check_table(
         &self,
         (table, catalog): (&Arc<TableDef>, &Arc<CatalogSnapshot>),
+        checked: &[ObjectId],
         txn: &Arc<Txn>,
         pace: &Pace,
     ) -> SqlResult<Vec<Finding>> {
@@ -117,6 +118,8 @@ impl Checker {
         let indexes = IndexCheck::new(&self.planner, (table, catalog), txn, pace)?;
         let mut findings = indexes.run().await?;
         let parent = table.partition_of.as_ref().and_then(|of| catalog.table_by_id(of.parent));
+        // The check of the parent covers the foreign keys that its partitions inherit.
+        let parent = parent.filter(|parent| checked.contains(&parent.id));
         let inherited = parent.map_or(&[][..], |parent| &parent.foreign_keys);
         for key in table.foreign_keys.iter().filter(|key| key.valid) {
             let Some(referenced) = catalog.table_by_id(key.parent) else { continue };

@@ -16,6 +16,7 @@
 mod copying;
 mod extended;
 pub mod guests;
+pub mod local;
 pub mod output;
 mod pipeline;
 pub mod portals;

@@ -170,6 +170,8 @@ pub enum Given {
 #[derive(Debug)]
 pub struct Buffer {
     given: Vec<Given>,
+    /// The names of the last columns that were described.
+    pub(super) columns: Vec<String>,
     /// The error of the statement that failed last.
     error: Option<SqlError>,
     flushes: u64,
@@ -180,7 +182,7 @@ pub struct Buffer {
 impl Buffer {
     /// Creates a buffer that treats its content as sent once it exceeds this number of answers.
     pub fn new(full_at: usize) -> Self {
-        Self { given: Vec::new(), error: None, flushes: 0, sent: 0, full_at }
+        Self { given: Vec::new(), columns: Vec::new(), error: None, flushes: 0, sent: 0, full_at }
     }
 
     /// Returns the answers.
@@ -199,6 +201,9 @@ impl Output for Buffer {
     fn put(&mut self, answer: Answer<'_>) -> io::Result<()> {
         match answer {
             Answer::Complete(tag) => self.given.push(Given::Complete(tag.to_string())),
+            Answer::Columns(columns, _) => {
+                self.columns = columns.iter().map(|column| column.name.to_string()).collect();
+            }
             Answer::Notice(notice) => {
                 self.given.push(Given::Notice(notice.severity, notice.fields.message.clone()));
             }

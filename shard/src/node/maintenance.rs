@@ -76,7 +76,7 @@ impl Node {
         let (keeper, reporter) = (self.clone(), self.clone());
         let (pinger, placer, asker) = (self.clone(), self.clone(), self.clone());
         let (rejoiner, settler, compactor) = (self.clone(), self.clone(), self.clone());
-        vec![
+        let mut tasks = vec![
             runtime::spawn(async move { keeper.keep().await }),
             runtime::spawn(async move { reporter.report_on().await }),
             runtime::spawn(async move { pinger.ping_on().await }),
@@ -85,7 +85,9 @@ impl Node {
             runtime::spawn(async move { rejoiner.rejoin_loop().await }),
             runtime::spawn(async move { settler.settle_on().await }),
             runtime::spawn(async move { compactor.compact_on().await }),
-        ]
+        ];
+        tasks.extend(self.finishing().map(runtime::spawn));
+        tasks
     }
 
     // ------------------------------------------------------------ keeper

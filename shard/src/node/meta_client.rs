@@ -289,6 +289,9 @@ impl Node {
                 }))
             }
             Ask::Report(request) => self.take_report(replica, request, deadline).await,
+            Ask::Standing(request) if request.is_lost => {
+                self.give_up(replica, request.node_id).await
+            }
             Ask::Standing(request) => self.change_standing(replica, &request).await,
             Ask::Moves(request) => self.list_moves(replica, &request).await,
             Ask::Locate(request) => self.locate_exactly(replica, &request).map(Answer::Locate),
@@ -301,6 +304,7 @@ impl Node {
             | Ask::TableLocks(_)
             | Ask::Statement(_)
             | Ask::Checksums(_)
+            | Ask::Recovery(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }

@@ -42,6 +42,7 @@ mod offsets;
 mod open;
 mod pinger;
 mod placement;
+mod recovery;
 mod rejoin;
 mod runtime;
 pub mod server;
@@ -238,6 +239,12 @@ pub trait GatewayHook: Send + Sync {
         Some(Vec::new())
     }
 
+    /// Moves ids and sequences past the commits that these spans may have lost (rule U1).
+    async fn finish_recovery(&self, spans: Vec<KeySpan>) -> Result<(), String> {
+        drop(spans);
+        Ok(())
+    }
+
     /// Finishes what coordinators that died have left in ranges led here.
     async fn clean_up(&self, leftovers: Vec<AbandonedTxn>) {
         drop(leftovers);
@@ -306,7 +313,8 @@ pub struct Node {
     pub(crate) idle: Notify,
     running: Mutex<Option<Running>>,
     tasks: Mutex<Vec<tokio::task::JoinHandle<()>>>,
-    /// Held while addresses are persisted: the newest are written last.
+    restart: Notify,
+    /// Held while addresses or a recovery are persisted: the newest are written last.
     saving: tokio::sync::Mutex<()>,
 }
 

@@ -437,6 +437,20 @@ impl Node {
         meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await.map(drop)
     }
 
+    /// Has a node leave that a recovery has declared lost (rule U1).
+    pub(super) async fn give_up(
+        &self,
+        meta: &Arc<Replica>,
+        node: u64,
+    ) -> Result<Answer, pb::RangeError> {
+        let stays =
+            |it: &pb::NodeInfo| it.node_id == node && it.standing() != pb::NodeStanding::Removed;
+        if self.stored_nodes()?.iter().any(stays) {
+            self.write_standing(meta, node, pb::NodeStanding::Leaving).await?;
+        }
+        Ok(Answer::Standing(pb::StandingResponse::default()))
+    }
+
     /// Changes a node's standing, or reports what the change would do.
     pub(super) async fn change_standing(
         &self,

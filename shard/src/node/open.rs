@@ -160,6 +160,7 @@ impl Node {
         // readings.
         let max_offset = identity.max_clock_offset();
         let clock = Arc::new(NodeClock::new(config.clock.clone(), clock.last(), max_offset));
+        super::recovery::apply_decided((&*opened.engine, &*opened.log), identity.node_id)?;
         let node = Self::start(config, opened, identity, restarted, clock)?;
         if node.identity.bootstrapping {
             node.bootstrap().await?;
@@ -192,8 +193,7 @@ impl Node {
         let incarnations = begin_incarnation(&config, &opened, &ranges)?;
         let running =
             start_driver(&config, &opened, &identity, &ranges, &connector, &incarnations)?;
-        let raft = running.handle();
-        ranges.attach(raft.clone());
+        ranges.attach(running.handle());
         if let Ok(nodes) = meta::nodes(&*opened.engine.snapshot()) {
             connector.adopt(&nodes);
         }
@@ -203,7 +203,7 @@ impl Node {
             config,
             identity,
             ranges,
-            raft,
+            raft: running.handle(),
             log: opened.log,
             disk: opened.disk,
             connector,
@@ -225,6 +225,7 @@ impl Node {
             idle: Notify::new(),
             running: Mutex::new(Some(running)),
             tasks: Mutex::new(Vec::new()),
+            restart: Notify::new(),
             saving: tokio::sync::Mutex::default(),
         });
         node.connector.adopt(&[node.info()]);

@@ -286,7 +286,10 @@ impl<'a> Plan<'a> {
     }
 
     fn begin(&mut self, range: &RangeView, from: Option<NodeId>, to: Option<NodeId>, why: Why) {
-        let kept = range.replicas.iter().map(|(node, _)| *node).filter(|node| Some(*node) != from);
+        // A learner on a node that is gone would never be promoted, and hold up the move.
+        let stays = |(node, votes): &&(NodeId, bool)| *votes || self.gone(*node).is_none();
+        let kept = range.replicas.iter().filter(stays).map(|(node, _)| *node);
+        let kept = kept.filter(|node| Some(*node) != from);
         // If the leader is removed, the first node in the list succeeds it.
         let mut wanted: Vec<NodeId> = kept.chain(to).collect();
         wanted.sort_by_key(|node| (self.health(*node) != Health::Open, Some(*node) == to));

@@ -112,7 +112,8 @@ impl Node {
                  and stops"
             ));
         }
-        Some(pb::Refusal { replaced: missing == Missing::Replaced, runs_at: String::new() })
+        let (replaced, is_lost) = (missing == Missing::Replaced, missing == Missing::Lost);
+        Some(pb::Refusal { replaced, is_lost, runs_at: String::new() })
     }
 
     /// Like `check_peer`, for the sender of a ping. A new incarnation at another address is refused
@@ -127,7 +128,7 @@ impl Node {
             && let Some(addr) = self.connector.rpc_addr(node).filter(|addr| *addr != info.rpc_addr)
             && doubles::runs_at(&self.identity.cluster_id, node, &addr).await
         {
-            return Some(pb::Refusal { replaced: false, runs_at: addr });
+            return Some(pb::Refusal { runs_at: addr, ..pb::Refusal::default() });
         }
         self.check_peer(node, reported)
     }
@@ -148,6 +149,11 @@ impl Node {
             pb::Refusal { runs_at, .. } if !runs_at.is_empty() => {
                 super::OpenError::RunsElsewhere { node: own, addr: runs_at.clone() }.to_string()
             }
+            pb::Refusal { is_lost: true, .. } => format!(
+                "{own} was declared lost, and the cluster was recovered without it. `quorate admin \
+                 export` can still read its rows. To use the machine again, start it with an empty \
+                 folder and --join"
+            ),
             pb::Refusal { replaced: true, .. } => {
                 format!("{own} was started again from the same data folder or a copy of it")
             }

@@ -169,7 +169,7 @@ impl Node {
             return Some(pb::RangeError::new(kind, "the node belongs to another cluster"));
         }
         let from = NodeId(call.from_node);
-        if self.membership.is_removed(from) {
+        if self.membership.is_removed(from) || self.incarnations.is_banned(from) {
             // A removed node's gateway uses a catalog that no barrier invalidates any more.
             let kind = Kind::WrongCluster(pb::WrongCluster { cluster_id: self.cluster_id() });
             return Some(pb::RangeError::new(kind, format!("{from} has left the cluster")));
@@ -219,6 +219,7 @@ impl Node {
                 Ok(Answer::Statement(self.run_statement(request).await))
             }
             Some(Ask::Checksums(request)) => Ok(self.checksums(&request, deadline).await),
+            Some(Ask::Recovery(request)) => self.recover(request).await.map(Answer::Recovery),
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {

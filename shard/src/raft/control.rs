@@ -133,6 +133,7 @@ impl Group {
             peer: self.peer,
             lease: self.shared.lease(),
             last_index: self.last_index(),
+            last_term: self.raw.raft.raft_log.last_term(),
             first_index: self.raw.store().truncated().index + 1,
             quiet: self.quiet.is_some(),
             progress,

@@ -127,6 +127,10 @@ pub(crate) enum Input {
     Resume {
         range: RangeId,
     },
+    /// Rule U1.
+    CommitLog {
+        range: RangeId,
+    },
     Status {
         range: Option<RangeId>,
         answer: oneshot::Sender<Vec<GroupStatus>>,
@@ -403,6 +407,11 @@ impl RaftHandle {
     /// any more, or whose range has ended.
     pub fn remove(&self, range: RangeId) {
         self.shared.post(range, Input::Remove { range, awaited_by: None });
+    }
+
+    /// Has a replica whose range has lost its majority apply its whole log (rule U1).
+    pub fn commit_log(&self, range: RangeId) {
+        self.shared.post(range, Input::CommitLog { range });
     }
 
     async fn ask<T>(

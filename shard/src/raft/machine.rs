@@ -316,6 +316,8 @@ pub struct GroupStatus {
     pub lease: LeaseState,
     /// Last index of its log.
     pub last_index: u64,
+    /// The term of that entry.
+    pub last_term: u64,
     /// First index its log still has.
     pub first_index: u64,
     /// Quiet (rule L6).

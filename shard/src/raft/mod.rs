@@ -30,6 +30,7 @@ pub mod quiet;
 pub mod runtime;
 pub mod shared;
 mod snapshot;
+mod sole_voter;
 mod start;
 mod storage;
 mod worker;
@@ -45,4 +46,5 @@ pub use machine::{
 };
 pub use runtime::{Driver, InlineBackground, Running, ThreadBackground};
 pub use shared::{GroupShared, RaftMetrics};
+pub use sole_voter::apply_plan;
 pub use start::peer_on;

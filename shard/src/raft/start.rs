@@ -30,11 +30,11 @@ pub(crate) struct Tombstone {
 }
 
 impl Tombstone {
-    fn key(range: RangeId) -> Vec<u8> {
+    pub fn key(range: RangeId) -> Vec<u8> {
         [TOMBSTONE_PREFIX, &range.0.to_be_bytes()].concat()
     }
 
-    fn encode(self) -> Vec<u8> {
+    pub fn encode(self) -> Vec<u8> {
         [self.peer.to_be_bytes(), self.conf.to_be_bytes()].concat()
     }
 

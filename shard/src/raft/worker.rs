@@ -160,6 +160,7 @@ impl Worker {
             Input::Remove { range, awaited_by } => self.remove(range, awaited_by, now),
             Input::RemoveIfEnded { range, newer } => self.remove_if_ended(range, &newer, now),
             Input::Resume { range } => self.resume(range),
+            Input::CommitLog { range } => self.commit_log(range, now),
             Input::Status { range, answer } => self.status(range, answer),
             Input::Stop => self.stopping = true,
         }

@@ -136,6 +136,28 @@ pub fn loads(
     loads.into_values().collect()
 }
 
+/// The next id that was not given out.
+pub(crate) fn next_id(view: &dyn EngineSnapshot) -> Result<u64, String> {
+    let next: Option<pb::AllocateResponse> = get(view, &keys::meta_allocator())?;
+    Ok(next.map_or(FIRST_ID, |next| next.first))
+}
+
+/// Makes the only remaining replica give out no id, of a node or otherwise, twice (rule U1).
+pub(crate) fn recover(
+    plan: &pb::RecoveryPlan,
+    view: &dyn EngineSnapshot,
+    batch: &mut Batch,
+) -> Result<(), String> {
+    let first = plan.next_id.max(next_id(view)?);
+    put(batch, &keys::meta_allocator(), &pb::AllocateResponse { first });
+    for node_id in plan.lost.iter().chain(&plan.survivors).copied() {
+        if get::<pb::NodeInfo>(view, &keys::meta_node(node_id))?.is_none() {
+            put(batch, &keys::meta_node(node_id), &pb::NodeInfo { node_id, ..Default::default() });
+        }
+    }
+    Ok(())
+}
+
 /// Applies a command of the meta range.
 ///
 /// # Errors
@@ -155,8 +177,7 @@ pub(crate) fn apply(
         }
         Command::Allocate(allocate) => {
             let count = allocate.count.clamp(1, ALLOCATE_MAX);
-            let next: Option<pb::AllocateResponse> = get(view, &keys::meta_allocator())?;
-            let first = next.map_or(FIRST_ID, |next| next.first);
+            let first = next_id(view)?;
             put(batch, &keys::meta_allocator(), &pb::AllocateResponse { first: first + count });
             Ok(allocated(first))
         }

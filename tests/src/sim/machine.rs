@@ -84,6 +84,11 @@ impl GatewayHook for Hook {
         self.0.kv().table_locks.list(waiting_only)
     }
 
+    async fn finish_recovery(&self, spans: Vec<KeySpan>) -> Result<(), String> {
+        let spans = Vec::from_iter(spans.into_iter().map(|span| Span::new(span.start, span.end)));
+        self.0.finish_recovery(&spans).await.map_err(|error| error.to_string())
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }
@@ -193,7 +198,7 @@ impl Machine {
         while !self.has_left() {
             let copy = self.state.lock().copy.take();
             if let Some(copy) = copy {
-                self.live_on_a_copy(copy).await;
+                self.live_unwanted(copy, "an older copy").await;
             }
             let life = self.begin_life();
             self.live(&life, how).await;
@@ -233,11 +238,23 @@ impl Machine {
         self.has_left() || !has_copy && self.up().is_some()
     }
 
-    /// Rule N1: peers have seen more, so the node must stop before it participates.
-    async fn live_on_a_copy(&self, copy: MemoryDisk) {
+    /// Crashes the machine, and does not start it again.
+    pub fn lose(&self) {
+        self.state.lock().has_left = true;
+        self.life().inspect(|life| life.end(&self.trace, "for good"));
+    }
+
+    /// Starts a machine that a recovery has declared lost.
+    pub async fn come_back(&self) {
+        let disk = self.state.lock().disk.clone();
+        self.live_unwanted(disk, "the disk of a lost node").await;
+    }
+
+    /// Rules N1 and U1: the cluster has gone on, so the node must stop before it participates.
+    async fn live_unwanted(&self, copy: MemoryDisk, what: &str) {
         let disk = std::mem::replace(&mut self.state.lock().disk, copy);
         let life = self.begin_life();
-        self.trace.event(format_args!("m{} starts from an older copy", self.number));
+        self.trace.event(format_args!("m{} starts from {what}", self.number));
         match Node::open(self.config(&life, Start::Restart)).await {
             Ok(node) => {
                 let let_in = async {
@@ -249,8 +266,7 @@ impl Machine {
                     Some(why) => self.trace.event(format_args!("m{}: {why}", self.number)),
                     None => {
                         let number = self.number;
-                        self.trace
-                            .violation(format_args!("m{number} was let in with an older copy"));
+                        self.trace.violation(format_args!("m{number} was let in with {what}"));
                     }
                 }
                 node.kill().await;
@@ -288,7 +304,8 @@ impl Machine {
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
         let leaves = async {
-            if runtime::unless(life.leave.cancelled(), node.left()).await.is_some() {
+            let left = runtime::unless(node.restarts(), node.left());
+            if runtime::unless(life.leave.cancelled(), left).await.flatten().is_some() {
                 self.trace.event(format_args!("m{} has left the cluster", self.number));
                 self.state.lock().has_left = true;
             }

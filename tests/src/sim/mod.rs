@@ -22,6 +22,7 @@ pub mod client;
 pub mod clock;
 mod comparisons;
 pub mod constraints;
+mod disaster;
 pub mod disk;
 mod drops;
 mod families;

@@ -68,6 +68,7 @@ pub const PLANTS: &[Plant] = &[
     plant("copies-kept", "G2", &[Bug::CopiesKept], 60),
     plant("forwarded-twice", "G3", &[Bug::ForwardedTwice], 60),
     plant("summed-unwritten", "C1", &[Bug::SummedUnwritten], 20),
+    plant("lost-node-let-in", "U1", &[Bug::LostNodeLetIn], 181),
     plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),
     plant("replay-uncompared", "sessions", &[Bug::ReplayUncompared], 30),
     plant("retried-after-sending", "sessions", &[Bug::RetriedAfterSending], 30),

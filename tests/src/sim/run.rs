@@ -24,7 +24,7 @@ use super::migrations::{self, Migrating};
 use super::net::Net;
 use super::trace::Trace;
 use super::watch::COPIES;
-use super::{families, references, runtime, system, tenants, watch};
+use super::{disaster, families, references, runtime, system, tenants, watch};
 
 /// Clients that work on lists.
 const LIST_CLIENTS: usize = 2;
@@ -107,6 +107,12 @@ impl Setup {
         self.seed % 40 == 30
     }
 
+    /// Whether machines are lost for good, in place of all other workloads: in one of twenty seeds,
+    /// above those in which the other plants are searched for.
+    fn loses_majority(&self) -> bool {
+        self.seed > 120 && self.seed % 20 == 1
+    }
+
     /// Whether disks run full: in one of sixteen seeds.
     fn fills_disks(&self) -> bool {
         self.seed % 16 == 15
@@ -114,6 +120,9 @@ impl Setup {
 
     /// Machines of the cluster: in one of three seeds not every range is on each.
     fn machines(&self) -> usize {
+        if self.loses_majority() {
+            return COPIES + (self.seed / 20 % 3) as usize + disaster::LOST;
+        }
         if self.seed % 3 == 1 || self.leaver().is_some() { COPIES + 1 } else { COPIES }
     }
 
@@ -162,6 +171,19 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
         setup.has_constraints().then(|| Constraints::new(&bank, trace, setup.is_healthy()));
     let load = Load { bank: bank.clone(), lists: lists.clone(), constraints };
     let life = async {
+        if setup.loses_majority() {
+            let (founders, spares) = machines.split_at(machines.len() - disaster::LOST);
+            come_up(founders, &load, trace).await?;
+            let faults = Faults {
+                machines: founders.to_vec(),
+                net,
+                bank: bank.clone(),
+                trace: trace.clone(),
+                rng,
+                wild: false,
+            };
+            return Box::pin(disaster::run(faults, spares, setup.faults / 3)).await;
+        }
         let founders = machines.len() - usize::from(setup.leaver().is_some());
         come_up(&machines[..founders], &load, trace).await?;
         work(&setup, &mut rng, &machines, &net, &load, trace).await?;
@@ -234,7 +256,10 @@ fn machines(
 }
 
 /// Waits until the condition gives something.
-async fn until<T>(what: &str, mut ready: impl FnMut() -> Option<T>) -> Result<T, String> {
+pub(super) async fn until<T>(
+    what: &str,
+    mut ready: impl FnMut() -> Option<T>,
+) -> Result<T, String> {
     let ends = system::now() + PROGRESS_TIMEOUT;
     while system::now() < ends {
         if let Some(value) = ready() {
@@ -245,7 +270,7 @@ async fn until<T>(what: &str, mut ready: impl FnMut() -> Option<T>) -> Result<T,
     Err(format!("waited too long: {what}"))
 }
 
-fn everywhere(machines: &[Arc<Machine>]) -> Option<()> {
+pub(super) fn everywhere(machines: &[Arc<Machine>]) -> Option<()> {
     let led = watch::led(machines);
     let whole = |range: &pb::RangeDescriptor| {
         let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
@@ -254,7 +279,7 @@ fn everywhere(machines: &[Arc<Machine>]) -> Option<()> {
     (watch::all_led(machines) && led.iter().all(whole)).then_some(())
 }
 
-async fn start(machine: &Arc<Machine>) -> Result<(), String> {
+pub(super) async fn start(machine: &Arc<Machine>) -> Result<(), String> {
     let start = match machine.number {
         1 => Start::Bootstrap,
         _ => Start::Join(vec![String::from("m1")]),

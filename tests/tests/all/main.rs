@@ -34,6 +34,7 @@ mod past;
 mod pipelines;
 mod placement;
 mod quoting;
+mod recovery;
 mod references;
 mod security;
 mod sessions;

@@ -70,6 +70,14 @@ async fn read_committed_has_no_conflicts_on_a_healthy_cluster() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
+/// U1, with three, four and five machines.
+#[tokio::test]
+async fn a_recovery_keeps_what_the_survivors_had_applied() {
+    let _permit = permit::busy().await;
+    let output = simulate(&["--seeds", "121,141,161,181,201,221", "--seconds", SECONDS]).await;
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// Violations that do not count as finding a plant: delays and panics.
 const NO_HARM: [&str; 4] = [" is stuck", "waited too long", "does not answer", "panicked at"];
 /// The exception: for this plant, a panic of Raft about lost entries counts.
@@ -99,6 +107,8 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("locks-left-behind", 30),
     ("locks-not-rebuilt", 7),
     ("log-cut-too-far", 5),
+    ("lost-node-let-in", 121),
+    ("lost-node-let-in", 181),
     ("older-copy-let-in", 7),
     ("parent-unchecked", 14),
     ("parts-overlooked", 8),

@@ -91,6 +91,11 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: &["rocksdb", "datafusion", "sqlparser", "pgwire"],
     },
     Arrow {
+        crate_folder: "shard/recovery",
+        may_use: &["txn", "proto"],
+        knows_nothing_of: WITHOUT_IO,
+    },
+    Arrow {
         crate_folder: "shard",
         may_use: &["log", "txn", "proto"],
         knows_nothing_of: &["datafusion", "sqlparser", "pgwire"],
@@ -156,6 +161,7 @@ const GATEWAY_LAYERS: &[&str] = &[
     "shutdown",
     "executor",
     "session",
+    "recovery",
     "pg",
 ];
 

@@ -10,7 +10,7 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 15] = [
+const RULES: [(char, usize, usize); 16] = [
     ('T', 1, 4),
     ('L', 1, 7),
     ('P', 1, 15),
@@ -24,6 +24,7 @@ const RULES: [(char, usize, usize); 15] = [
     ('N', 1, 5),
     ('G', 1, 3),
     ('C', 1, 1),
+    ('U', 1, 1),
     ('Z', 1, 3),
     ('X', 1, 3),
 ];

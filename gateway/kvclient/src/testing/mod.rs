@@ -17,6 +17,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_proto::pb::node_request::Body::{Checksums, Recovery};
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, node_request, node_response, range_error, range_request};
 use quorate_proto::{CallError, Connector, NodeId, NodeService, Timestamp};
@@ -333,7 +334,7 @@ impl FakeNode {
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
-            node_request::Body::Checksums(_) => node_response::Body::Checksums(Default::default()),
+            Checksums(_) | Recovery(_) => node_response::Body::Checksums(Default::default()),
             node_request::Body::Statement(_) => {
                 node_response::Body::Statement(pb::StatementResponse::default())
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::{CatalogSnapshot, describe::describe_bucket, describe_bound};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
@@ -18,7 +19,7 @@ use quorate_txn::keys::Pretty;
 use super::Admin;
 use super::jobs::JOBS;
 use crate::cluster::placement::PlacedRange;
-use crate::config::NODE_SILENT_AFTER;
+use crate::config::{MAJORITY_TIMEOUT, NODE_SILENT_AFTER};
 use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
@@ -103,6 +104,7 @@ fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<Datum<'static>> {
         (false, _) if Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER => {
             String::from("does not lead")
         }
+        (false, _) if load.silent_ms == u64::MAX => String::from("silent"),
         (false, _) => format!("silent for {} s", load.silent_ms / 1_000),
     };
     vec![
@@ -115,6 +117,21 @@ fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<Datum<'static>> {
         int8(load.leaders),
         int8(load.bytes),
     ]
+}
+
+/// The load of a node by the descriptors of ranges; how long it has been silent is not known.
+fn load_of(node_id: u64, up: bool, ranges: &[PlacedRange]) -> pb::NodeLoad {
+    let is_here = |it: &&PlacedRange| it.descriptor.replicas.iter().any(|r| r.node_id == node_id);
+    let here = || ranges.iter().filter(is_here);
+    pb::NodeLoad {
+        node_id,
+        replicas: here().count() as u64,
+        leaders: here().filter(|range| range.leader == node_id).count() as u64,
+        bytes: here().map(|range| range.bytes).sum(),
+        silent_ms: u64::MAX,
+        up,
+        disk_full: false,
+    }
 }
 
 fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<Datum<'static>> {
@@ -310,8 +327,27 @@ impl Admin<'_> {
         self.restrictions.check_may_write(what)
     }
 
+    /// Runs work that needs a majority. Without one, it warns and returns `None`.
+    async fn by_majority<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Option<T> {
+        let done = runtime::within(MAJORITY_TIMEOUT, work).await.and_then(Result::ok);
+        if done.is_none() {
+            let warning =
+                SqlError::new(SqlState::WARNING, "no majority answers: the rows may be stale");
+            self.notices
+                .note(&warning.with_hint("If nodes are lost for good, see quorate admin recover."));
+        }
+        done
+    }
+
     async fn node_rows(&self) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
-        let report = self.gateway.cluster.report().await?;
+        let Some(report) = self.by_majority(self.gateway.cluster.report()).await else {
+            let hearsay = self.gateway.cluster.hearsay().await;
+            let ranges = hearsay.ranges();
+            let row = |(node, status): (&pb::NodeInfo, Option<_>)| {
+                node_row(node, &load_of(node.node_id, status.is_some(), &ranges))
+            };
+            return Ok(hearsay.nodes().into_iter().map(row).collect());
+        };
         let stay = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
         let row = |node: &pb::NodeInfo| {
             let load = report.loads.iter().find(|load| load.node_id == node.node_id);
@@ -324,9 +360,18 @@ impl Admin<'_> {
         &self,
         of: Option<&SplitTarget>,
     ) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
-        let catalog = self.gateway.catalog().refresh().await?;
+        let (store, cluster) = (self.gateway.catalog(), &self.gateway.cluster);
+        let fresh = futures::future::try_join(store.refresh(), cluster.report());
+        let has_majority = self.by_majority(fresh).await.is_some();
+        let catalog = store.current();
         let (start, end) = self.keys_of(&catalog, of)?;
-        let placed = self.gateway.cluster.placed_ranges(&start, &end).await?;
+        let mut placed = match has_majority {
+            true => cluster.placed_ranges(&start, &end).await?,
+            false => cluster.hearsay().await.ranges(),
+        };
+        placed.retain(|PlacedRange { descriptor: range, .. }| {
+            (end.is_empty() || range.start < end) && (range.end.is_empty() || start < range.end)
+        });
         Ok(placed.iter().map(|range| range_row(&catalog, range)).collect())
     }
 }

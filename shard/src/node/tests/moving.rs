@@ -44,7 +44,7 @@ impl Cluster {
 
     async fn ask_to_be(&self, node: u64, standing: pb::NodeStanding) -> node_response::Body {
         let standing = standing as i32;
-        let request = pb::StandingRequest { node_id: node, standing, dry_run: false };
+        let request = pb::StandingRequest { node_id: node, standing, ..Default::default() };
         let mut call = self.make_call(Vec::new());
         call.node = Some(pb::NodeRequest { body: Some(node_request::Body::Standing(request)) });
         let any = self.any().clone();

@@ -1,0 +1,136 @@
+//! `quorate admin export`: writes the rows of a stopped node as a backup. It recovers a copy of the
+//! folder as a cluster of one node, which has no network, and backs that up.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_gateway::session::local::LocalSession;
+use quorate_planner::error::SqlError;
+use quorate_proto::{NodeId, pb};
+use quorate_recovery::{Dial, Recovery, RecoveryError};
+use quorate_shard::engine::{RocksConfig, RocksEngine};
+use quorate_shard::log::{LogConfig, RaftEngineLog};
+use quorate_shard::node::config::NodeConfig;
+use quorate_shard::node::identity::Identity;
+use quorate_shard::node::{LocalNetwork, Network, Node, OpenDisk, OpenError, Start, Storage};
+use rustix::fs::{FlockOperation, fcntl_lock};
+
+use crate::args::ExportArgs;
+use crate::output::{self, say};
+use crate::process::{self, Programs};
+use crate::serving::attach_gateway;
+use crate::{clock, recover};
+
+/// Why nothing was exported.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// The folder is no stopped node's, or is damaged.
+    #[error("{0}")]
+    Open(#[from] OpenError),
+    /// The copy cannot be made.
+    #[error("the data folder cannot be copied: {0}")]
+    Copy(#[from] io::Error),
+    /// The copy cannot be recovered.
+    #[error("{0}")]
+    Recovery(#[from] RecoveryError),
+    /// The backup has failed.
+    #[error("{}", .0.message)]
+    Backup(#[from] SqlError),
+    /// The node has only a part of the cluster's rows.
+    #[error("the node has no replica of some ranges; --partial exports the others")]
+    Partial,
+}
+
+/// Copies a folder. RocksDB never changes its tables, so they are linked where that is possible.
+fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        let (source, target) = (from.join(&name), to.join(&name));
+        let is_table = source.extension().is_some_and(|extension| extension == "sst");
+        if source.is_dir() {
+            copy_folder(&source, &target)?;
+        } else if name != "LOCK" && !(is_table && fs::hard_link(&source, &target).is_ok()) {
+            fs::copy(&source, &target)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies a stopped node, and gives the copy a cluster id of its own, so that no later backup of
+/// the real cluster builds on the export.
+fn copy_node(from: &Path, to: &Path) -> Result<(NodeId, OpenDisk), ExportError> {
+    let lock = fs::OpenOptions::new().write(true).open(from.join("rows/LOCK"));
+    let lock = lock.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => io::Error::other(format!("{} holds no node", from.display())),
+        _ => error,
+    })?;
+    fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive)
+        .map_err(|_| OpenError::Locked(from.to_owned()))?;
+    for part in ["rows", "raft", "snapshots"] {
+        copy_folder(&from.join(part), &to.join(part))?;
+    }
+    let log =
+        RaftEngineLog::open(&to.join("raft"), LogConfig::default()).map_err(OpenError::Log)?;
+    let identity = Identity::load(&log)?;
+    let identity = identity.ok_or_else(|| OpenError::NoNode(from.display().to_string()))?;
+    let renamed = Identity { cluster_id: rand::random::<[u8; 16]>().to_vec(), ..identity };
+    renamed.store(&log).map_err(OpenError::Log)?;
+    let engine = RocksEngine::open(&to.join("rows"), RocksConfig::default());
+    let (engine, dir) = (Arc::new(engine.map_err(OpenError::Engine)?), to.join("snapshots"));
+    Ok((renamed.node_id, OpenDisk { engine, log: Arc::new(log), dir }))
+}
+
+async fn reopen(node: Arc<Node>, config: &NodeConfig) -> Result<Arc<Node>, OpenError> {
+    node.restarts().await;
+    node.shutdown().await;
+    Node::open(config.clone()).await
+}
+
+/// Exports a folder, which stays unchanged.
+///
+/// # Errors
+/// [`ExportError`]
+pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
+    let parent = args.work_dir.unwrap_or_else(std::env::temp_dir);
+    let copy = tempfile::Builder::new().prefix("quorate-export-").tempdir_in(parent)?;
+    let (id, disk) = copy_node(&args.data_dir, copy.path())?;
+    let (storage, network) = (Storage::Open(disk), LocalNetwork::new());
+    let (clock, programs) = (clock::of_this_process(), Arc::new(Programs::default()));
+    let mut config = NodeConfig::new(storage, Start::Restart, "export", clock, programs);
+    config.network = Network::InProcess(network.clone());
+    let node = Node::open(config.clone()).await?;
+    let dial: Arc<Dial> = Arc::new(move |node: &pb::NodeInfo| network.node(NodeId(node.node_id)));
+    let recovery = Recovery::survey(&pb::NodeInfo { node_id: id.0, ..node.info() }, dial).await?;
+    let (preview, lost) = (recovery.preview(), recovery.silent());
+    let is_missing = |range: &pb::RecoveredRange| {
+        range.source.is_none() && range.descriptor.as_ref().is_some_and(|it| !it.start.is_empty())
+    };
+    if preview.ranges.iter().any(is_missing) && !args.partial {
+        output::print(format_args!("{}", recover::describe(&preview)));
+        node.kill().await;
+        return Err(ExportError::Partial);
+    }
+    let serving = async {
+        let node = if preview.ranges.is_empty() { node } else { reopen(node, &config).await? };
+        let gateway = attach_gateway(&node, config.gc_window);
+        process::spawn(gateway.catalog().clone().keep_fresh());
+        Ok::<_, ExportError>((node, gateway))
+    };
+    let recovered = async { Ok::<_, ExportError>(recovery.carry_out(&lost).await?) };
+    let ((node, gateway), plan) = futures::try_join!(serving, recovered)?;
+    gateway.ready().await?;
+    let statement = format!("BACKUP INTO '{}'", args.url.replace('\'', "''"));
+    let done = LocalSession::of_first_user(&gateway, gateway.database())?.query(&statement).await;
+    node.kill().await;
+    let done = done?;
+    if !plan.ranges.is_empty() {
+        say!("{}", recover::describe(&plan));
+    }
+    let rows = done.rows.into_iter().map(|row| row.into_iter().flatten().collect());
+    let columns: Vec<&str> = done.columns.iter().map(String::as_str).collect();
+    output::print(format_args!("{}", output::table(&columns, rows.collect())));
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! What the SQL side does after ranges have lost their majority (rule U1): ids and sequences move
+//! past the values in use, and the next backup becomes a full one.
+
+use std::sync::Arc;
+
+use quorate_kvclient::internal::write_all;
+use quorate_planner::catalog::{CatalogSnapshot, SequenceDef};
+use quorate_planner::error::SqlError;
+use quorate_planner::full_name::{database_of, parts, sql, sql_with_schema, without_database};
+use quorate_planner::kv::{Span, WriteOp};
+
+use crate::Gateway;
+use crate::backup::recovery_key;
+use crate::session::local::LocalSession;
+
+impl Gateway {
+    /// Finishes the recovery of these spans. The call may be repeated.
+    ///
+    /// # Errors
+    /// A range does not answer.
+    pub async fn finish_recovery(self: &Arc<Self>, spans: &[Span]) -> Result<(), SqlError> {
+        self.ready().await?;
+        let catalog = self.catalog.refresh().await?;
+        let tables = catalog.tables().flat_map(|table| [table.id, table.storage_id.unmarked()]);
+        let others = (catalog.sequences().map(|it| it.id))
+            .chain(catalog.views().map(|it| it.id))
+            .chain(catalog.types().map(|it| it.id))
+            .chain(catalog.routines().map(|it| it.id));
+        let (largest, mut count) = (tables.chain(others).map(|id| id.0).max().unwrap_or(0), 1);
+        while let Some(behind) = largest.checked_sub(self.cluster.allocate_ids(count).await?) {
+            count = behind + 1;
+        }
+        for sequence in catalog.sequences().filter(|sequence| !sequence.cycle) {
+            let key = sequence.key();
+            if spans.iter().any(|span| span.start <= key && (span.end.is_empty() || key < span.end))
+            {
+                let used = self.last_value_used(&catalog, sequence).await?;
+                self.sequences.skip_lost_values(sequence, used).await?;
+            }
+        }
+        let now = self.kv.clock().now().bound_after(self.kv.clock().max_offset());
+        write_all(&self.kv, vec![WriteOp::put(recovery_key(), now.0.to_be_bytes().to_vec())]).await
+    }
+
+    /// The furthest value of a sequence in the integer column that owns it.
+    async fn last_value_used(
+        self: &Arc<Self>,
+        catalog: &CatalogSnapshot,
+        sequence: &SequenceDef,
+    ) -> Result<Option<i64>, SqlError> {
+        let Some((table, column)) = sequence.owner.and_then(|(table, column)| {
+            let table = catalog.table_by_id(table)?;
+            Some((table, table.columns.iter().find(|it| it.id == column && it.ty.is_integer())?))
+        }) else {
+            return Ok(None);
+        };
+        let database = database_of(parts(&table.name).0).unwrap_or(self.database());
+        let function = if sequence.increment > 0 { "max" } else { "min" };
+        let (column, table) = (sql(&column.name), sql_with_schema(&without_database(&table.name)));
+        let (min, max) = (sequence.min, sequence.max);
+        let query = format!(
+            "SELECT pg_catalog.{function}({column}) FROM {table} \
+             WHERE {column} BETWEEN {min} AND {max}"
+        );
+        match LocalSession::of_first_user(self, database)?.query(&query).await {
+            Ok(found) => Ok(found.rows.iter().flatten().flatten().find_map(|it| it.parse().ok())),
+            // For example, the temporary table of a session that is gone.
+            Err(error) if error.sqlstate.code().starts_with(['0', '3', '4']) => {
+                tracing::warn!(%error, table, "a sequence was not compared with its column");
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! A session for callers within the process, which take results as text.
+
+use std::sync::Arc;
+
+use quorate_planner::error::SqlError;
+
+use super::output::{Buffer, Given};
+use super::portals::Failure;
+use super::{Request, Session};
+use crate::Gateway;
+use crate::executor::Hello;
+
+/// The result of a query text.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Table {
+    /// The names of the columns.
+    pub columns: Vec<String>,
+    /// The rows; NULL is `None`.
+    pub rows: Vec<Vec<Option<String>>>,
+    /// The messages of notices and warnings.
+    pub notices: Vec<String>,
+}
+
+/// A session without a connection. Its caller vouches for the user.
+pub struct LocalSession(Session);
+
+impl LocalSession {
+    /// Opens a session.
+    ///
+    /// # Errors
+    /// As [`Session::open`].
+    pub fn open(gateway: &Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
+        Session::open(gateway.clone(), hello).map(Self)
+    }
+
+    /// Opens a session of the first user, whose statements have no time limit.
+    ///
+    /// # Errors
+    /// As [`Session::open`].
+    pub fn of_first_user(gateway: &Arc<Gateway>, database: &str) -> Result<Self, SqlError> {
+        let user = quorate_planner::catalog::roles::FIRST_NAME.to_owned();
+        let settings = vec![(String::from("statement_timeout"), String::from("0"))];
+        Self::open(gateway, Hello { user, database: database.to_owned(), settings })
+    }
+
+    /// Runs a text, as the simple protocol does.
+    ///
+    /// # Errors
+    /// The error of the statement that failed.
+    pub async fn query(&mut self, text: &str) -> Result<Table, SqlError> {
+        let mut out = Buffer::new(usize::MAX);
+        match Box::pin(self.0.execute(Request::Text(text), &mut out)).await {
+            Ok(()) => {}
+            Err(Failure::Sql(error)) => return Err(error),
+            Err(Failure::Output(error)) => return Err(SqlError::internal(error.to_string())),
+        }
+        let mut table = Table { columns: std::mem::take(&mut out.columns), ..Table::default() };
+        for given in out.into_given()? {
+            match given {
+                Given::Row(row) => table.rows.push(row),
+                Given::Notice(_, message) => table.notices.push(message),
+                Given::Complete(_) => {}
+            }
+        }
+        Ok(table)
+    }
+}
