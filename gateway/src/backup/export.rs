@@ -12,22 +12,22 @@ use quorate_kvclient::errors::{check_own_clock, too_old};
 use quorate_kvclient::runtime;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn, tokens};
-use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableDef};
+use quorate_planner::catalog::TableDef;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::Bucket;
 
 use super::chain::Base;
+use super::earlier::CatalogHistory;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
 use super::history::{add_history, unchanged_since};
 use super::manifest::{
-    CHANGES_FORMAT, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup, prefix_of,
+    CHANGES_FORMAT, Earlier, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup, prefix_of,
 };
 use super::schedules::Schedules;
+use super::selection::chosen;
 use super::store::{self, Store};
 use super::{PARALLEL, Summary, Wanted};
 use crate::cluster::Cluster;
@@ -200,11 +200,6 @@ impl Backups {
         }
         let folder = store::name(timestamp);
         store.create(&folder).await?;
-        let (splits, mut parts) = self.parts(&definitions, base.as_ref()).await?;
-        if tables.is_empty() {
-            parts.push(Part::of_tokens(definitions.len()));
-        }
-        let statistics = crate::statistics::stored::of_tables(&txn, &definitions).await?;
         let before = base.as_ref().map_or(Timestamp::ZERO.next(), |base| base.timestamp);
         let history_after = if history { before } else { Timestamp::ZERO };
         let mut manifest = Manifest {
@@ -216,22 +211,49 @@ impl Backups {
             tokens: Vec::new(),
             definitions: others,
             cluster: self.cluster_id(),
-            base: base.map(|base| (base.folder, base.length)),
+            base: base.as_ref().map(|base| (base.folder.clone(), base.length)),
             schedules: if tables.is_empty() { self.schedules.list().await? } else { Vec::new() },
             since: None,
+            earlier: None,
             unauthenticated: false,
         };
-        let export = Arc::new(Export {
-            txn,
-            store,
-            folder,
-            files: AtomicU64::new(1),
-            clock: self.kv.clock().clone(),
-            rest: rest(std::thread::available_parallelism().map_or(1, usize::from)),
-            history_after,
-            history_since: AtomicU64::new(0),
-            so_far: Mutex::new(SoFar { manifest: manifest.clone(), new: 0 }),
-        });
+        let export = Export::new(txn, (store, folder), &self.kv, history_after, &manifest);
+        let (mut stored, mut schema_since, mut earlier) = (definitions, Timestamp::ZERO, None);
+        if history {
+            let has_changed;
+            (schema_since, has_changed) = unchanged_since(&export.txn, history_after).await?;
+            if has_changed {
+                let past = CatalogHistory::read(&export.txn, history_after, (tables, &stored));
+                let past = earlier.insert(past.await.map_err(too_late)?);
+                stored.extend(past.former_tables(&stored)?);
+            }
+        }
+        let count = manifest.tables.len();
+        let written = self.write_tables(&export, stored, base.as_ref(), tables.is_empty());
+        (manifest.tables, manifest.tokens) = written.await?;
+        let former = manifest.tables.split_off(count);
+        let rows_since = Timestamp(export.history_since.load(Ordering::Relaxed));
+        manifest.since = history.then_some(rows_since.max(schema_since).min(timestamp));
+        if let Some(past) = earlier {
+            let since = rows_since.max(past.since).min(timestamp);
+            let catalog = past.write(&*export.store, &export.folder).await?;
+            manifest.earlier = Some(Earlier { since, catalog, tables: former });
+        }
+        manifest.write(&*export.store, &export.folder).await?;
+        Ok(manifest.summary())
+    }
+
+    /// Writes the rows of tables, and the commit tokens if they are wanted.
+    async fn write_tables(
+        &self,
+        export: &Arc<Export>,
+        definitions: Vec<TableDef>,
+        base: Option<&Base>,
+        with_tokens: bool,
+    ) -> Result<(Vec<TableBackup>, Vec<FileInfo>), SqlError> {
+        let (splits, mut parts) = self.parts(&definitions, base).await?;
+        parts.extend(with_tokens.then(|| Part::of_tokens(definitions.len())));
+        let statistics = crate::statistics::stored::of_tables(&export.txn, &definitions).await?;
         let mut files = export.write_all(parts, definitions.len() + 1).await?;
         let tokens = files.pop().unwrap_or_default();
         let tables = definitions.into_iter().zip(splits).zip(files).zip(statistics);
@@ -240,14 +262,7 @@ impl Backups {
             let apart = kept_apart(&definition, &splits, &merges);
             TableBackup { definition, splits, apart, files, statistics }
         });
-        (manifest.tables, manifest.tokens) = (tables.collect(), tokens);
-        if history {
-            let rows_since = Timestamp(export.history_since.load(Ordering::Relaxed));
-            let schema_since = unchanged_since(&export.txn, history_after).await?;
-            manifest.since = Some(rows_since.max(schema_since).min(timestamp));
-        }
-        manifest.write(&*export.store, &export.folder).await?;
-        Ok(manifest.summary())
+        Ok((tables.collect(), tokens))
     }
 
     /// The start keys of ranges that may be merged with their predecessor.
@@ -325,31 +340,6 @@ fn cut_at(span: Span, keys: &[Bytes]) -> Vec<Span> {
     bounds.windows(2).map(|pair| Span::new(pair[0].clone(), pair[1].clone())).collect()
 }
 
-/// The definitions of the named tables, or of all, in a form that can be restored.
-fn chosen(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<TableDef>, SqlError> {
-    let mut found: Vec<TableDef> = match names {
-        [] => {
-            let tables = catalog.tables().filter(|table| !is_temporary(parts(&table.name).0));
-            tables.map(|table| TableDef::clone(table)).collect()
-        }
-        _ => names
-            .iter()
-            .map(|name| catalog.expect_table(name).map(|table| TableDef::clone(table)))
-            .collect::<Result<_, _>>()?,
-    };
-    for table in &mut found {
-        // The `ALTER TABLE` had not returned at the backup's timestamp.
-        if let Some(before) = table.before.take() {
-            *table = *before;
-        }
-        for index in &mut table.indexes {
-            index.as_recorded().into_iter().for_each(|recorded| *index = recorded);
-        }
-        table.indexes.retain(|index| index.state == IndexState::Public);
-    }
-    Ok(found)
-}
-
 /// The pause factor that leaves most of a machine with `cores` cores to clients.
 #[expect(clippy::cast_precision_loss, reason = "few cores and few tasks")]
 fn rest(cores: usize) -> f64 {
@@ -365,6 +355,26 @@ fn too_late(error: SqlError) -> SqlError {
 }
 
 impl Export {
+    fn new(
+        txn: Txn,
+        (store, folder): (Arc<dyn Store>, String),
+        kv: &KvClient,
+        history_after: Timestamp,
+        manifest: &Manifest,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            txn,
+            store,
+            folder,
+            files: AtomicU64::new(1),
+            clock: kv.clock().clone(),
+            rest: rest(std::thread::available_parallelism().map_or(1, usize::from)),
+            history_after,
+            history_since: AtomicU64::new(0),
+            so_far: Mutex::new(SoFar { manifest: manifest.clone(), new: 0 }),
+        })
+    }
+
     /// Writes all parts, several at a time. Returns the files of each owner, unordered.
     async fn write_all(
         self: &Arc<Self>,

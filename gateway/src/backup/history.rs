@@ -22,6 +22,11 @@ pub(super) fn add_history(
     after: Timestamp,
     prefix: usize,
 ) -> Result<(), SqlError> {
+    push_versions(out, versions(page, after), prefix)
+}
+
+/// The versions in a page, ordered by key and timestamp.
+pub(super) fn versions(page: &Changes, after: Timestamp) -> Vec<Event> {
     let with_events: BTreeSet<&Bytes> = page.events.iter().map(|event| &event.key).collect();
     let unchanged = |key: &Bytes, value: Option<&Bytes>| {
         let state = || Event { key: key.clone(), ts: Timestamp::ZERO, value: value.cloned() };
@@ -32,7 +37,16 @@ pub(super) fn add_history(
     let events = page.events.iter().filter(|event| page.whole || event.ts > after).cloned();
     let mut states: Vec<Event> = rows.chain(deleted).chain(events).collect();
     states.sort_by(|a, b| (&a.key, a.ts).cmp(&(&b.key, b.ts)));
-    for Event { key, ts, value } in states {
+    states
+}
+
+/// Adds ordered versions to a file, without the first `prefix` bytes of their keys.
+pub(super) fn push_versions(
+    out: &mut Rows,
+    versions: Vec<Event>,
+    prefix: usize,
+) -> Result<(), SqlError> {
+    for Event { key, ts, value } in versions {
         let state = match &value {
             Some(value) => [&[PRESENT], &value[..]].concat(),
             None => GONE.to_vec(),
@@ -42,9 +56,12 @@ pub(super) fn add_history(
     Ok(())
 }
 
-/// The timestamp of the last catalog change that `txn` sees, ignoring temporary objects; at least
-/// `after`.
-pub(super) async fn unchanged_since(txn: &Txn, after: Timestamp) -> Result<Timestamp, SqlError> {
+/// The timestamp from which the catalog is known to be as `txn` sees it, ignoring temporary
+/// objects; at least `after`. Also returns whether it was changed then.
+pub(super) async fn unchanged_since(
+    txn: &Txn,
+    after: Timestamp,
+) -> Result<(Timestamp, bool), SqlError> {
     let past = Past { changes_after: after, history_after: after };
     let (mut since, mut left, mut events) = (after, Some(catalog_span()), Vec::new());
     while let Some(span) = left {
@@ -65,7 +82,8 @@ pub(super) async fn unchanged_since(txn: &Txn, after: Timestamp) -> Result<Times
         let id = codec::object_in(&event.key).or_else(|| codec::rights_in(&event.key));
         event.key != version_key() && id.is_none_or(|id| !passing.contains(&id))
     };
-    Ok(events.iter().filter(stays).map(|event| event.ts).fold(since, Timestamp::max))
+    let last = events.iter().filter(stays).map(|event| event.ts).fold(since, Timestamp::max);
+    Ok((last, last > since))
 }
 
 /// Whether a write defines a temporary object.

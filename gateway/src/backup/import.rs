@@ -12,16 +12,19 @@ use quorate_planner::catalog::formats::RESOLVED_FORMAT;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, sharding};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::parse::Restored;
 use quorate_planner::plan::Planner;
 use quorate_proto::Timestamp;
 
 use super::chain::Chain;
+use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
 use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
 use super::publish::check_names;
 use super::schedules::Schedules;
+use super::selection::select;
 use super::store::{self, Store};
 use super::{PARALLEL, Summary, is_retryable};
 use crate::cluster::Cluster;
@@ -88,7 +91,7 @@ impl Restores {
         })
     }
 
-    /// Restores the named tables, or all, as of `upto` if a backup at the URL covers that
+    /// Restores tables, a database, or all, as of `upto` if a backup at the URL covers that
     /// timestamp, and otherwise from the newest backup before it. Also returns warnings for the
     /// client.
     ///
@@ -97,25 +100,26 @@ impl Restores {
     /// that is taken, `XX001` if a file is damaged. After an error nothing restored is visible.
     pub async fn restore(
         self: &Arc<Self>,
-        names: &[String],
+        wanted: &Restored,
         url: &str,
         upto: Option<Timestamp>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
-        self.restore_from(store::open(url)?, names, url, upto).await
+        self.restore_from(store::open(url)?, wanted, url, upto).await
     }
 
     /// Like [`Self::restore`], for a store that is already open.
     pub(super) async fn restore_from(
         self: &Arc<Self>,
         store: Arc<dyn Store>,
-        names: &[String],
+        wanted: &Restored,
         url: &str,
         upto: Option<Timestamp>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
         manifest.check_cluster(self.cluster.report().await?.format)?;
-        choose(&mut manifest, names)?;
+        rewind(&mut manifest, (&*store, &folder), timestamp).await?;
+        select(&mut manifest, wanted, &*self.catalog.refresh().await?)?;
         let mut summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
         warnings.extend(check_origin(&*store, &chain)?);
@@ -202,26 +206,6 @@ impl Restores {
         }
         Ok(())
     }
-}
-
-/// Keeps only the named tables, unless `names` is empty.
-fn choose(manifest: &mut Manifest, names: &[String]) -> Result<(), SqlError> {
-    if names.is_empty() {
-        return Ok(());
-    }
-    let has = |name: &&String| manifest.tables.iter().any(|t| t.definition.name == **name);
-    if let Some(missing) = names.iter().find(|name| !has(name)) {
-        let message = format!("relation \"{missing}\" does not exist in the backup");
-        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
-    }
-    let all: Vec<&TableDef> = manifest.tables.iter().map(|table| &table.definition).collect();
-    let names = crate::schema::definitions::with_partitions(&all, names);
-    manifest.tables.retain(|table| names.contains(&table.definition.name));
-    let left: Vec<&TableDef> = manifest.tables.iter().map(|table| &table.definition).collect();
-    manifest.definitions.only_for(&left);
-    manifest.tokens.clear();
-    manifest.schedules.clear();
-    Ok(())
 }
 
 impl Import {

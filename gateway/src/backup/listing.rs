@@ -52,7 +52,9 @@ pub async fn find(
     if let Some(upto) = upto {
         for name in after {
             match Manifest::read(store, name).await {
-                Ok(Some(manifest)) if manifest.since.is_some_and(|since| since <= upto) => {
+                Ok(Some(manifest))
+                    if manifest.since.is_some() && manifest.summary().since <= upto =>
+                {
                     return Ok((name.clone(), manifest, upto));
                 }
                 Ok(Some(_)) => break,

@@ -73,13 +73,27 @@ pub struct Manifest {
     /// The backup schedules, if the backup covers the whole cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<Schedule>,
-    /// The earliest timestamp that can be restored.
+    /// The earliest timestamp that can be restored with these tables and definitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
+    /// What earlier timestamps need. Releases that do not know it restore from `since` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<Earlier>,
     /// The manifest was unencrypted although the node has a key, so its origin is not proven. An
     /// encrypted manifest also authenticates its files, by their checksums.
     #[serde(skip)]
     pub unauthenticated: bool,
+}
+
+/// The part of a backup with history that lies before its last schema change.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Earlier {
+    /// The earliest timestamp that can be restored.
+    pub since: Timestamp,
+    /// The versions of the catalog's rows and of the sequences' positions.
+    pub catalog: FileInfo,
+    /// The storage that was dropped or replaced, each with one of the definitions that it had.
+    pub tables: Vec<TableBackup>,
 }
 
 /// A table in a backup.
@@ -132,14 +146,14 @@ impl Manifest {
     /// Summarizes the backup.
     pub fn summary(&self) -> Summary {
         let files = || self.tables.iter().flat_map(|table| &table.files);
-        let tokens: u64 = self.tokens.iter().map(|file| file.bytes).sum();
+        let earliest = self.earlier.as_ref().map(|earlier| earlier.since).or(self.since);
         Summary {
             timestamp: self.timestamp,
-            since: self.since.unwrap_or(self.timestamp),
+            since: earliest.unwrap_or(self.timestamp),
             kind: self.kind,
             tables: self.tables.len(),
             rows: files().map(|file| file.rows).sum(),
-            bytes: files().map(|file| file.bytes).sum::<u64>() + tokens,
+            bytes: self.files().map(|file| file.bytes).sum(),
         }
     }
 
@@ -188,7 +202,9 @@ impl Manifest {
 
     /// All files of the backup.
     pub fn files(&self) -> impl Iterator<Item = &FileInfo> {
-        self.tables.iter().flat_map(|table| &table.files).chain(&self.tokens)
+        let tables = self.tables.iter().chain(self.earlier.iter().flat_map(|it| &it.tables));
+        let catalog = self.earlier.iter().map(|earlier| &earlier.catalog);
+        tables.flat_map(|table| &table.files).chain(&self.tokens).chain(catalog)
     }
 
     async fn read_file(
@@ -269,6 +285,7 @@ mod tests {
             base: None,
             schedules: Vec::new(),
             since: None,
+            earlier: None,
             unauthenticated: false,
         }
     }

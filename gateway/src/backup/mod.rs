@@ -19,8 +19,8 @@
 //! # `WITH revision_history`
 //! Pages also include the earlier versions of their rows, as far as they are still stored. Files
 //! then hold several versions of a key, each with its timestamp, and a restore picks those of the
-//! requested timestamp. Definitions are only stored as of the backup's own timestamp, so only
-//! timestamps after the last schema change can be restored (`history`).
+//! requested timestamp. If definitions have changed meanwhile (`history`), the backup also has
+//! their versions, and the storage that was dropped or replaced (`earlier`).
 //!
 //! # `RESTORE`, step by step (`import`)
 //! 1. A name that is taken is refused. The tables get new ids, and a row of the system keyspace
@@ -43,6 +43,7 @@
 
 mod chain;
 mod crontab;
+mod earlier;
 mod export;
 mod history;
 mod import;
@@ -53,6 +54,7 @@ mod merge;
 mod publish;
 mod scheduler;
 mod schedules;
+mod selection;
 #[cfg(test)]
 mod tests;
 

@@ -27,7 +27,7 @@ pub fn check_names(catalog: &CatalogSnapshot, tables: &[TableDef]) -> Result<(),
             let message = format!("relation \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
                 .with_detail(format!("Table \"{}\" cannot be restored beside it.", table.name))
-                .with_hint("Drop it first, or restore other tables by RESTORE TABLE."));
+                .with_hint("Drop it first, or write RESTORE TABLE … AS another name."));
         }
     }
     Ok(())

@@ -27,6 +27,7 @@ use crate::executor::{Executor, Hello, Outcome, Situation};
 use crate::schema::key_names::CatalogNames;
 
 mod failures;
+mod moments;
 mod objects;
 
 struct Cluster {
@@ -254,7 +255,7 @@ async fn changes_on_top_of_a_backup_make_the_later_moments() {
     assert!(own[0].starts_with("3|"), "{own:?}");
 }
 
-/// Rule Z2: with history, every timestamp after the last schema change can be restored.
+/// Rule Z2: with history, every timestamp between backups can be restored.
 #[tokio::test]
 async fn moments_between_backups_are_restored() {
     let (from, (_folder, url)) = (cluster(), place());
@@ -300,21 +301,8 @@ async fn moments_between_backups_are_restored() {
         assert_eq!(to.ok(&status(*round)).await, ["committed"], "{timestamp}");
         assert_eq!(to.ok(&status(round + 1)).await, ["aborted"], "{timestamp}");
     }
-    // After the table is altered, only the previous backup has its earlier state.
-    from.ok("INSERT INTO t VALUES (7, 7)").await;
-    let lost = now().await;
-    from.ok("ALTER TABLE t ADD COLUMN c int").await;
-    let altered = now().await;
-    from.ok("INSERT INTO t VALUES (8, 8, 8)").await;
-    from.ok(&latest).await;
-    for (timestamp, want) in [(lost, vec!["1|1"]), (altered, vec!["1|1", "7|7"])] {
-        let to = cluster();
-        to.physical.advance(Duration::from_secs(3600));
-        to.ok(&format!("RESTORE FROM {url} AS OF SYSTEM TIME '{timestamp}'")).await;
-        assert_eq!(to.ok(ask).await, want, "{timestamp}");
-    }
     let shown = from.ok(&format!("SHOW BACKUPS FROM {url}")).await;
-    assert_eq!(shown.len(), 4);
+    assert_eq!(shown.len(), 3);
 }
 
 /// One gateway runs a due backup, and history is retained until the next one.

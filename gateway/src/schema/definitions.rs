@@ -21,7 +21,9 @@ use quorate_planner::catalog::{
     TypeKind, codec,
 };
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::{database_of, parts};
+use quorate_planner::full_name::{
+    PUBLIC, database_of, in_database, in_schema, parts, schema_in_database, without_database,
+};
 use quorate_planner::kv::WriteOp;
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +81,17 @@ pub(crate) fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String
         }
     }
     names
+}
+
+/// Changes the database in the full name of an object. Returns `false` if the object is not in the
+/// first of the two.
+pub(crate) fn moved_to(name: &mut String, (from, to): (Option<&str>, Option<&str>)) -> bool {
+    if database_of(parts(name).0) != from {
+        return false;
+    }
+    let bare = without_database(name);
+    *name = to.map_or_else(|| bare.clone(), |database| in_database(database, &bare));
+    true
 }
 
 /// The roles that an object's owner and privileges refer to.
@@ -165,6 +178,29 @@ fn refer_to_new(table: &mut TableDef, types: &Counterparts, ids: &BTreeMap<Objec
 }
 
 impl Definitions {
+    /// The definitions of a catalog, with each sequence at its start.
+    pub fn of(catalog: &CatalogSnapshot) -> Self {
+        let kept = |name: &str| !is_temporary(parts(name).0);
+        let types = catalog.types().map(|def| TypeDef::clone(def)).collect();
+        let unused = |def: &SequenceDef| SequenceBackup {
+            definition: def.clone(),
+            last: def.start,
+            called: false,
+        };
+        let sequences = catalog.sequences().filter(|def| kept(&def.name)).map(unused).collect();
+        let views = catalog.views().filter(|view| kept(&view.name));
+        let views = views.map(|view| ViewDef::clone(view)).collect();
+        let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name));
+        let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
+        let roles = catalog.access().roles().filter(|role| role.id != FIRST);
+        let roles = roles.map(|role| RoleDef::clone(role)).collect();
+        let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
+        let system = catalog.access().system.clone();
+        let routines = catalog.routines().filter(|def| kept(&def.name));
+        let routines = routines.map(|def| RoutineDef::clone(def)).collect();
+        Self { types, sequences, views, schemas, roles, access, system, routines }
+    }
+
     /// Whether there are no definitions.
     pub fn is_empty(&self) -> bool {
         self.types.is_empty()
@@ -210,7 +246,42 @@ impl Definitions {
         let routines = self.routines.iter().map(|def| def.id);
         there.extend(types.chain(sequences).chain(schemas).chain(routines));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
-        // Drop memberships in roles that are not kept.
+        self.keep_named_roles();
+    }
+
+    /// Keeps only the objects of one database, which has these tables, and moves them to another.
+    /// `None` is the first database.
+    pub fn move_database(&mut self, homes: (Option<&str>, Option<&str>), mut kept: Vec<ObjectId>) {
+        let [from, to] =
+            [homes.0, homes.1].map(|it| it.map(|name| schema_in_database(name, PUBLIC)));
+        let public = self.schemas.iter().find(|def| Some(&def.name) == from.as_ref()).cloned();
+        self.schemas.retain(|def| Some(&def.name) != from.as_ref());
+        let mut keep =
+            |id, name: &mut String| moved_to(name, homes).then(|| kept.push(id)).is_some();
+        self.types.retain_mut(|def| keep(def.id, &mut def.name));
+        self.sequences.retain_mut(|it| keep(it.definition.id, &mut it.definition.name));
+        self.views.retain_mut(|def| keep(def.id, &mut def.name));
+        self.routines.retain_mut(|def| keep(def.id, &mut def.name));
+        self.schemas.retain_mut(|def| {
+            let mut member = in_schema(&def.name, "member");
+            let is_kept = keep(def.id, &mut member);
+            def.name = parts(&member).0.to_owned();
+            is_kept
+        });
+        // A database other than the first exists by its schema `public`, whose id it has.
+        let id = public.as_ref().map_or(ObjectId(0), |def| def.id);
+        let has_settings = homes.0.is_some() == homes.1.is_some();
+        let comment = public.and_then(|def| def.comment);
+        self.schemas.extend(to.map(|name| SchemaDef { id, name, comment }));
+        self.access.retain(|def| match def.on {
+            On::Object(object) => kept.contains(&object),
+            On::Database(database) | On::Public(database) => has_settings && database == id,
+        });
+        self.keep_named_roles();
+    }
+
+    /// Keeps only the roles that own an object or have a privilege, and no settings of the cluster.
+    fn keep_named_roles(&mut self) {
         let named: Vec<ObjectId> = self.access.iter().flat_map(roles_in).collect();
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
@@ -618,22 +689,10 @@ pub(crate) async fn read_definitions(
     txn: &Txn,
     catalog: &CatalogSnapshot,
 ) -> Result<Definitions, SqlError> {
-    let kept = |name: &str| !is_temporary(parts(name).0);
-    let types = catalog.types().map(|def| TypeDef::clone(def)).collect();
-    let mut sequences = Vec::new();
-    for definition in catalog.sequences().filter(|def| kept(&def.name)).cloned() {
-        let SequenceState { last, called } = sequence_state(txn, &definition).await?;
-        sequences.push(SequenceBackup { definition, last, called });
+    let mut definitions = Definitions::of(catalog);
+    for sequence in &mut definitions.sequences {
+        SequenceState { last: sequence.last, called: sequence.called } =
+            sequence_state(txn, &sequence.definition).await?;
     }
-    let views = catalog.views().filter(|view| kept(&view.name));
-    let views = views.map(|view| ViewDef::clone(view)).collect();
-    let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name));
-    let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
-    let roles = catalog.access().roles().filter(|role| role.id != FIRST);
-    let roles = roles.map(|role| RoleDef::clone(role)).collect();
-    let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
-    let system = catalog.access().system.clone();
-    let routines = catalog.routines().filter(|def| kept(&def.name));
-    let routines = routines.map(|def| RoutineDef::clone(def)).collect();
-    Ok(Definitions { types, sequences, views, schemas, roles, access, system, routines })
+    Ok(definitions)
 }

@@ -301,7 +301,7 @@ pub(super) fn renamed_in_defaults(
 }
 
 /// Renames a sequence in a table's defaults. Returns whether any of them changed.
-pub(super) fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
+pub fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
     let mut names = false;
     for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
         if let Some(sql) = renamed(&default.sql, from, to) {

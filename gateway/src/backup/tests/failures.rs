@@ -218,7 +218,11 @@ async fn a_first_or_new_key_begins_a_new_chain() {
     };
     let restore = async |digit: &str, only: &str| {
         let to = later_cluster();
-        let done = to.gateway.restores.restore_from(with_key(digit, only), &[], "", None).await;
+        let done = to
+            .gateway
+            .restores
+            .restore_from(with_key(digit, only), &quorate_planner::parse::Restored::All, "", None)
+            .await;
         done.map(|(summary, warnings)| (summary.rows, warnings.len())).map_err(|e| e.sqlstate)
     };
     assert_eq!(backup("").await, Ok((Kind::Full, 0)));
@@ -248,7 +252,7 @@ async fn a_restore_to_an_earlier_time_than_requested_warns() {
     let after_all = from.now().await;
     for (timestamp, rows, warns) in [
         (first.rsplit('|').next().unwrap(), 2, false),
-        (&before_drop, 2, true),
+        (&before_drop, 3, false),
         (&after_drop, 3, false),
         (&after_all, 3, true),
     ] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
-use quorate_planner::parse::{AsOf, BackupCommand};
+use quorate_planner::parse::{AsOf, BackupCommand, Restored};
 use quorate_planner::types::{PgType, style};
 use quorate_proto::Timestamp;
 
@@ -69,13 +69,18 @@ impl Admin<'_> {
                 let (summary, warnings) = self.gateway.backups.backup(&tables, url, wanted).await?;
                 ("BACKUP", (vec![summary], warnings))
             }
-            BackupCommand::Restore { tables, url, as_of } => {
+            BackupCommand::Restore { what, url, as_of } => {
                 self.restrictions.outside_a_block("RESTORE")?;
                 self.restrictions.check_may_write("RESTORE")?;
                 let upto = as_of.as_ref().map(|as_of| self.timestamp_of(as_of)).transpose()?;
-                let tables = self.client.qualify(tables);
+                let mut what = what.clone();
+                if let Restored::Tables(tables) = &mut what {
+                    for (name, _) in tables {
+                        *name = self.client.qualify(std::slice::from_ref(name)).concat();
+                    }
+                }
                 let before = self.txn.catalog();
-                let restore = self.gateway.restores.restore(&tables, url, upto);
+                let restore = self.gateway.restores.restore(&what, url, upto);
                 let (summary, warnings) = self.gateway.jobs.run("RESTORE".into(), restore).await?;
                 self.warn_of_constraints(&before).await;
                 ("RESTORE", (vec![summary], warnings))

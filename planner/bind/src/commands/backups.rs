@@ -1,11 +1,22 @@
 //! `BACKUP`, `RESTORE` and `SHOW BACKUPS`.
 
 use quorate_syntax::asof::AsOf;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
 use super::objects::ReadObjects;
 use super::reader::Reader;
+
+/// What a `RESTORE` takes from a backup. The second of two names is the one after `AS`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Restored {
+    /// Everything.
+    All,
+    /// `TABLE a [AS b], …`
+    Tables(Vec<(String, Option<String>)>),
+    /// `DATABASE a [AS b]`
+    Database(String, Option<String>),
+}
 
 /// A command about backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,10 +32,10 @@ pub enum BackupCommand {
         /// `WITH revision_history`: also the versions before the backup's timestamp.
         history: bool,
     },
-    /// `RESTORE [TABLE a, b] FROM 'url' [AS OF SYSTEM TIME '…']`
+    /// `RESTORE [TABLE … | DATABASE …] FROM 'url' [AS OF SYSTEM TIME '…']`
     Restore {
-        /// The tables; without any, all of the backup.
-        tables: Vec<String>,
+        /// What is restored.
+        what: Restored,
         /// The folder of backups.
         url: String,
         /// The timestamp to restore, or else the newest backup before it; `None`: the newest
@@ -61,12 +72,28 @@ pub(super) fn history(r: &mut Reader<'_>) -> SqlResult<bool> {
 
 /// Parses what follows `RESTORE`.
 pub(super) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
-    let tables = tables(r)?;
+    let new_name = |r: &mut Reader<'_>| r.take("as").then(|| r.name()).transpose();
+    let what = if r.take("database") {
+        Restored::Database(r.name()?, new_name(r)?)
+    } else if r.take("table") {
+        let mut tables = Vec::new();
+        while tables.is_empty() || r.take_token(&Token::Comma) {
+            // The schema may be missing: the restore brings it back.
+            let table = (r.object_if(true)?, new_name(r)?);
+            if tables.iter().any(|it: &(_, _)| it.0 == table.0 && *it != table) {
+                return Err(SqlError::syntax("a table can be restored under only one name"));
+            }
+            tables.push(table);
+        }
+        Restored::Tables(tables)
+    } else {
+        Restored::All
+    };
     if !r.take("from") {
         return Err(r.error());
     }
     let url = url(r)?;
-    Ok(BackupCommand::Restore { tables, url, as_of: r.as_of()? })
+    Ok(BackupCommand::Restore { what, url, as_of: r.as_of()? })
 }
 
 /// Parses what follows `SHOW BACKUPS FROM`.
@@ -132,13 +159,16 @@ mod tests {
         assert_eq!(command("backup into 'file:///b';"), backup(vec![]));
         let named = vec![String::from("a"), String::from("B")];
         let sql = "BACKUP TABLE a, public.\"B\", A INTO 'file:///b'";
-        assert_eq!(command(sql), backup(named.clone()));
-        let restore = |tables, as_of| BackupCommand::Restore { tables, url: url(), as_of };
-        assert_eq!(command("RESTORE FROM 'file:///b'"), Ok(restore(vec![], None)));
+        assert_eq!(command(sql), backup(named));
+        let restore = |what, as_of| BackupCommand::Restore { what, url: url(), as_of };
+        assert_eq!(command("RESTORE FROM 'file:///b'"), Ok(restore(Restored::All, None)));
         let as_of = AsOf::Text { text: String::from("-1h"), interval: false };
         assert_eq!(
-            command("RESTORE TABLE a, \"B\" FROM 'file:///b' AS OF SYSTEM TIME '-1h'"),
-            Ok(restore(named, Some(as_of)))
+            command("RESTORE TABLE a, \"B\" AS c FROM 'file:///b' AS OF SYSTEM TIME '-1h'"),
+            Ok(restore(
+                Restored::Tables(vec![("a".into(), None), ("B".into(), Some("c".into()))]),
+                Some(as_of)
+            ))
         );
         let shown = Ok(BackupCommand::Show { url: url() });
         assert_eq!(command("show backups from 'file:///b'"), shown);
@@ -157,6 +187,8 @@ mod tests {
             "BACKUP INTO 'x' WITH history",
             "BACKUP a INTO 'x'",
             "RESTORE INTO 'x'",
+            "RESTORE DATABASE a AS FROM 'x'",
+            "RESTORE TABLE a AS b, a AS c FROM 'x'",
             "RESTORE FROM 'x' AS OF SYSTEM TIME",
             "SHOW BACKUPS FROM",
         ] {

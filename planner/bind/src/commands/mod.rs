@@ -39,7 +39,7 @@ use crate::StatementKind;
 use reader::Reader;
 
 pub use absent::{EXTENSIONS, LockTable};
-pub use backups::BackupCommand;
+pub use backups::{BackupCommand, Restored};
 
 pub use channels::ChannelCommand;
 pub use cluster::{Checked, ClusterCommand, JobAction};
