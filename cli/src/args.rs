@@ -7,6 +7,9 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use quorate_benches::args::parse_duration;
 
+use crate::logging::LogFormat;
+use crate::sizes::parse_size;
+
 /// A sharded SQL database that speaks the Postgres protocol.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, about, max_term_width = 100)]
@@ -14,9 +17,12 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
-    /// What to log to standard error, for instance `info` or `quorate_shard=debug`
-    #[arg(long, global = true, env = "QUORATE_LOG", default_value = "warn")]
-    pub log: String,
+    /// What to log to standard error, for instance `info` or `quorate_shard=debug` [default: warn]
+    #[arg(long, global = true, env = "QUORATE_LOG")]
+    pub log: Option<String>,
+    /// How log lines look [default: text]
+    #[arg(long, global = true, env = "QUORATE_LOG_FORMAT", value_name = "FORMAT")]
+    pub log_format: Option<LogFormat>,
 }
 
 /// The commands.
@@ -38,6 +44,8 @@ pub enum Command {
     Drill(DrillArgs),
     /// Check isolation guarantees against any Postgres URL, with or without server failures
     Verify(Box<quorate_benches::verify::VerifyArgs>),
+    /// Print the version, and the storage formats that it reads
+    Version,
     /// Print completions for a shell, for instance into /etc/bash_completion.d/quorate
     Completions {
         /// The shell
@@ -128,7 +136,7 @@ pub struct CertArgs {
 }
 
 /// `quorate start`
-#[derive(Debug, Args, Default)]
+#[derive(Debug, Clone, Args, Default)]
 pub struct StartArgs {
     /// TOML file with the settings below, named as the flags with `_` for `-`
     #[arg(long, env = "QUORATE_CONFIG")]
@@ -183,26 +191,26 @@ pub struct StartArgs {
     /// Replicas of each range [default: 3]
     #[arg(long, env = "QUORATE_REPLICAS")]
     pub replicas: Option<u32>,
-    /// Bytes of disk kept free for the log, flushes and deletes [default: the larger of 1 GiB and
-    /// 5 % of the disk]
-    #[arg(long, env = "QUORATE_DISK_RESERVE")]
+    /// Disk space kept free for the log, flushes and deletes. Sizes are bytes, or have a unit as
+    /// in 64MB [default: the larger of 1 GiB and 5 % of the disk]
+    #[arg(long, env = "QUORATE_DISK_RESERVE", value_name = "SIZE", value_parser = parse_size)]
     pub disk_reserve: Option<u64>,
     /// Bytes of memory for cached rows and blocks [default: a sixteenth of the machine's memory,
     /// from 64 MiB to 4 GiB]
-    #[arg(long, env = "QUORATE_CACHE_BYTES")]
+    #[arg(long, env = "QUORATE_CACHE_BYTES", value_name = "SIZE", value_parser = parse_size)]
     pub cache_bytes: Option<u64>,
     /// Bytes of memory that all statements together may use for joins, sorts and groups; beyond it
     /// the largest fails with 53200 [default: a quarter of the machine's memory, at least 256 MiB]
-    #[arg(long, env = "QUORATE_SQL_MEMORY_BYTES")]
+    #[arg(long, env = "QUORATE_SQL_MEMORY_BYTES", value_name = "SIZE", value_parser = parse_size)]
     pub sql_memory_bytes: Option<u64>,
     /// Bytes of that memory that one query may use [default: all of it]
-    #[arg(long, env = "QUORATE_QUERY_MEMORY_BYTES")]
-    pub query_memory_bytes: Option<usize>,
+    #[arg(long, env = "QUORATE_QUERY_MEMORY_BYTES", value_name = "SIZE", value_parser = parse_size)]
+    pub query_memory_bytes: Option<u64>,
     /// Seconds for which old versions stay readable [default: 600]
     #[arg(long, env = "QUORATE_GC_WINDOW_S")]
     pub gc_window_s: Option<u64>,
     /// Bytes at which a range is split [default: 268435456, that is 256 MiB]
-    #[arg(long, env = "QUORATE_RANGE_BYTES_MAX")]
+    #[arg(long, env = "QUORATE_RANGE_BYTES_MAX", value_name = "SIZE", value_parser = parse_size)]
     pub range_bytes_max: Option<u64>,
     /// Client requests per second above which a range is split [default: 10000]
     #[arg(long, env = "QUORATE_RANGE_REQUESTS_MAX")]

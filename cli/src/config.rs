@@ -10,6 +10,7 @@ use quorate_txn::config::check_max_clock_offset;
 use serde::Deserialize;
 
 use crate::args::StartArgs;
+use crate::logging::LogFormat;
 use crate::memory;
 
 /// Default address for SQL.
@@ -66,6 +67,8 @@ pub struct StartConfig {
     pub range_requests_max: u64,
     /// The maximum clock offset; `None` uses the cluster's.
     pub max_clock_offset: Option<Duration>,
+    /// The settings file's `log` and `log_format`, which the global flags override.
+    pub log: (Option<String>, Option<LogFormat>),
 }
 
 /// Why the settings are refused.
@@ -122,14 +125,21 @@ struct File {
     locality: Option<String>,
     replace_after: Option<String>,
     replicas: Option<u32>,
+    #[serde(default, deserialize_with = "crate::sizes::in_file")]
     disk_reserve: Option<u64>,
+    #[serde(default, deserialize_with = "crate::sizes::in_file")]
     cache_bytes: Option<u64>,
+    #[serde(default, deserialize_with = "crate::sizes::in_file")]
     sql_memory_bytes: Option<u64>,
-    query_memory_bytes: Option<usize>,
+    #[serde(default, deserialize_with = "crate::sizes::in_file")]
+    query_memory_bytes: Option<u64>,
     gc_window_s: Option<u64>,
+    #[serde(default, deserialize_with = "crate::sizes::in_file")]
     range_bytes_max: Option<u64>,
     range_requests_max: Option<u64>,
     max_clock_offset: Option<String>,
+    log: Option<String>,
+    log_format: Option<LogFormat>,
 }
 
 /// A time written as in the flag of this name.
@@ -198,7 +208,8 @@ impl StartConfig {
             disk_reserve: args.disk_reserve.or(file.disk_reserve),
             cache_bytes: cache_bytes(args.cache_bytes.or(file.cache_bytes)),
             sql_memory_bytes: sql_memory_bytes(args.sql_memory_bytes.or(file.sql_memory_bytes)),
-            query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
+            query_memory_bytes: (args.query_memory_bytes.or(file.query_memory_bytes))
+                .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
             gc_window: Duration::from_secs(
                 args.gc_window_s
                     .or(file.gc_window_s)
@@ -210,6 +221,7 @@ impl StartConfig {
                 .or(file.range_requests_max)
                 .unwrap_or(RANGE_REQUESTS_MAX_DEFAULT),
             max_clock_offset,
+            log: (file.log, file.log_format),
         };
         config.check()?;
         Ok(config)

@@ -8,6 +8,7 @@ mod config;
 mod demo;
 mod drill;
 mod export;
+mod logging;
 mod manual;
 mod memory;
 mod output;
@@ -15,6 +16,7 @@ mod process;
 mod recover;
 mod recycling;
 mod serving;
+mod sizes;
 mod start;
 
 use std::process::ExitCode;
@@ -47,15 +49,16 @@ const STACK_RESERVE_BYTES: usize = 6 << 20;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    let filter = tracing_subscriber::EnvFilter::try_new(&cli.log);
-    match filter {
-        Ok(filter) => {
-            tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init()
-        }
-        Err(e) => {
-            eprintln!("quorate: --log: {e}");
-            return ExitCode::from(USAGE);
-        }
+    // Wrong settings are reported when the node is started.
+    let node = match &cli.command {
+        Command::Start(args) => config::StartConfig::settle((**args).clone()).ok(),
+        _ => None,
+    };
+    let (filter, format) = node.as_ref().map(|node| node.log.clone()).unwrap_or_default();
+    let format = cli.log_format.or(format).unwrap_or_default();
+    if let Err(why) = logging::start(cli.log.or(filter).as_deref(), format) {
+        eprintln!("quorate: {why}");
+        return ExitCode::from(USAGE);
     }
     process::raise_file_limit();
     recursive::set_minimum_stack_size(STACK_RESERVE_BYTES);
@@ -96,6 +99,12 @@ async fn run(command: Command) -> u8 {
         Command::Admin(args) => admin::run(args).await.map_err(|e| (FAILED, e.to_string())),
         Command::Bench(args) => bench(args).await.map_err(|e| (FAILED, e.to_string())),
         Command::Verify(args) => verify(*args).await.map_err(|e| (USAGE, e.to_string())),
+        Command::Version => {
+            let (oldest, newest) = (quorate_proto::OLDEST_FORMAT, quorate_proto::NEWEST_FORMAT);
+            output::say!("quorate {}", env!("CARGO_PKG_VERSION"));
+            output::say!("storage formats: {oldest} to {newest}");
+            Ok(0)
+        }
         Command::Completions { shell } => {
             manual::print_completions(shell);
             Ok(0)

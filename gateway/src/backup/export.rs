@@ -107,6 +107,10 @@ pub struct Backups {
     cluster: Arc<Cluster>,
     jobs: Arc<Jobs>,
     schedules: Arc<Schedules>,
+    /// The timestamp of the newest backup that was made here or by a schedule.
+    pub newest: AtomicU64,
+    /// The number of backups that have failed here.
+    pub failures: AtomicU64,
 }
 
 impl Backups {
@@ -123,6 +127,8 @@ impl Backups {
             cluster: cluster.clone(),
             jobs: jobs.clone(),
             schedules: schedules.clone(),
+            newest: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
         })
     }
 
@@ -145,7 +151,12 @@ impl Backups {
         url: &str,
         wanted: Wanted,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
-        self.backup_into(store::open(url)?, tables, wanted).await
+        let made = async { self.backup_into(store::open(url)?, tables, wanted).await }.await;
+        match &made {
+            Ok((summary, _)) => self.newest.fetch_max(summary.timestamp.0, Ordering::Relaxed),
+            Err(_) => self.failures.fetch_add(1, Ordering::Relaxed),
+        };
+        made
     }
 
     /// Like [`Self::backup`], for a store that is already open.

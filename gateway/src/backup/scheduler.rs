@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -57,6 +58,7 @@ impl Scheduler {
         let now = self.kv.clock().now();
         for schedule in schedules {
             self.hold_history(&schedule);
+            self.backups.newest.fetch_max(schedule.last.unwrap_or_default().0, Ordering::Relaxed);
             if schedule.running.is_some() {
                 let monotonic = self.kv.clock().monotonic();
                 let since = self.orphans.entry(schedule.id).or_insert(monotonic);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::in_database;
-use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::parse::{Statement, StatementKind, reports};
 use quorate_planner::watchdog::{Interrupt, watched};
 use quorate_txn::clock::NodeClock;
 
@@ -118,7 +118,13 @@ impl Client {
                 | Kind::SplitAt(..)
                 | Kind::UnsplitAt(..)
         );
-        if is_audited && error.is_none_or(|e| e.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+        // Only the node itself has sessions without a connection, and it polls these.
+        let is_poll =
+            self.addresses.client.is_none() && reports::columns(&statement.kind).is_some();
+        if is_audited
+            && !is_poll
+            && error.is_none_or(|e| e.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE)
+        {
             self.audit(settings, error);
         }
     }

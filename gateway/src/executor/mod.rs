@@ -24,6 +24,7 @@ mod notices;
 mod outcome;
 mod privileges;
 mod recorder;
+mod reporting;
 mod rows;
 mod settings;
 mod statement;

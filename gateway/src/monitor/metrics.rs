@@ -10,8 +10,9 @@ use prometheus::{
 };
 use quorate_planner::allocator::allocations;
 use quorate_planner::error::SqlState;
-use quorate_proto::{pb, tls};
+use quorate_proto::{Timestamp, pb, tls};
 
+use super::process;
 use crate::Gateway;
 
 /// The upper bounds of the latency buckets, in seconds.
@@ -122,6 +123,14 @@ impl Scrape {
         for (name, value, help) in counters {
             scrape.counter(name, help, value as f64);
         }
+        let failed = count(&gateway.backups.failures) as f64;
+        scrape.counter("backup_failures", "Backups that have failed on this node.", failed);
+        let newest = Timestamp(count(&gateway.backups.newest)).to_duration().as_secs_f64();
+        let help = "The newest backup made here or by a schedule, in seconds since 1970; or 0.";
+        scrape.gauge("backup_timestamp_seconds", help, newest);
+        scrape.counter("process_cpu_seconds", "CPU time of the process.", process::cpu_seconds());
+        let resident = process::resident_bytes() as f64;
+        scrape.gauge("process_resident_bytes", "Memory of the process.", resident);
         scrape.gauge("sessions", "Clients that are connected.", gateway.cancels.len() as f64);
         scrape.add(Ok(gateway.metrics.statements.clone()));
         scrape.add(Ok(gateway.metrics.commits.clone()));
@@ -201,7 +210,6 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use quorate_proto::Timestamp;
     use quorate_txn::clock::NodeClock;
     use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 

@@ -8,6 +8,7 @@ pub mod audit;
 pub mod cancel;
 pub mod http;
 pub mod metrics;
+mod process;
 pub mod samples;
 pub mod sessions;
 pub mod statements;

@@ -112,6 +112,7 @@ fn statement(
             statement.fingerprint = Arc::clone(&statement.text);
         } else {
             statement.as_of = asof::take(&mut tokens, whole)?;
+            commands::reports::as_tables(&mut tokens, whole)?;
             let (tokens, lifted) = fingerprint::lift(tokens, statement.params);
             statement.fingerprint = fingerprint::fingerprint(&tokens, &lifted).into();
             statement.tokens = tokens.into();
@@ -153,6 +154,7 @@ impl Statement {
         let mut tokens = tokens::split(tokens::tokenize(&self.text)?).pop().unwrap_or_default();
         tokens::cut_names(&mut tokens);
         asof::take(&mut tokens, &self.text)?;
+        commands::reports::as_tables(&mut tokens, &self.text)?;
         quorate_syntax::tree::statement(&tokens, &self.text)
     }
 

@@ -39,6 +39,7 @@ use quorate_types::full_name::{self, BETWEEN};
 use quorate_types::keyenc::Datum;
 use quorate_types::{Element, PgType};
 
+use quorate_bind::commands::reports;
 use quorate_bind::tree::{SystemRows, SystemTable};
 use quorate_bind::{Context, SystemTables};
 use quorate_functions::cast::string;
@@ -372,6 +373,9 @@ impl SystemTables for System {
             }
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
             ("pg_catalog", "pg_shard_advice") => live(views::ADVICE),
+            ("pg_catalog", _) if let Some(columns) = reports::columns_of_table(name) => {
+                live(columns)
+            }
             _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
         };
         if table.is_some() {

@@ -81,6 +81,8 @@ pub struct SessionValues {
     pub activity: Option<Arc<dyn activity::ActivityAccess>>,
     /// The node.
     pub node: Option<Arc<dyn node::NodeAccess>>,
+    /// Runs `SHOW` commands.
+    pub reports: Option<Arc<dyn node::ReportAccess>>,
     /// The statistics of tables.
     pub statistics: Option<Arc<Statistics>>,
     /// The ends of the session's connection.
@@ -273,9 +275,7 @@ impl Session for SessionValues {
                 "pg_stat_progress_create_index" => activity::index_builds(session, table),
                 "pg_stat_statements" => activity::statements(session, table),
                 "pg_shard_advice" => activity::advice(session, table),
-                other => {
-                    return Err(SqlError::internal(format!("the session has no rows of {other}")));
-                }
+                command => node::report(session, command).await?,
             })
         })
     }

@@ -29,6 +29,39 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     fn require_format(self: Arc<Self>, format: u32) -> BoxFuture<'static, SqlResult<()>>;
 }
 
+/// Who runs a `SHOW` command, and where.
+#[derive(Debug)]
+pub struct Asker {
+    /// The name of the current role.
+    pub role: String,
+    /// The session's database.
+    pub database: String,
+    /// The value for `search_path`.
+    pub search_path: String,
+}
+
+/// Runs the `SHOW` commands that queries use as tables.
+pub trait ReportAccess: fmt::Debug + Send + Sync {
+    /// The rows of a command.
+    fn report(
+        self: Arc<Self>,
+        asker: Asker,
+        command: String,
+    ) -> BoxFuture<'static, SqlResult<Vec<Vec<Datum<'static>>>>>;
+}
+
+pub(super) async fn report(session: &SessionValues, command: &str) -> SqlResult<super::Rows> {
+    let reports = session.reports.clone().ok_or_else(|| SqlError::unsupported("SHOW here"))?;
+    let (catalog, path) = session.names()?;
+    let schemas = path.iter().map(|schema| format!("\"{}\"", schema.replace('"', "\"\"")));
+    let asker = Asker {
+        role: catalog.access().name_of(session.role).to_owned(),
+        database: session.database.clone(),
+        search_path: schemas.collect::<Vec<_>>().join(", "),
+    };
+    reports.report(asker, command.to_owned()).await
+}
+
 /// The two ends of a connection; `None` for a session without one.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Addresses {

@@ -163,6 +163,12 @@ pub struct EngineMetrics {
     pub changes: u64,
     /// Flushes asked for since the start (a count).
     pub flushes: u64,
+    /// Compactions that run now (a count).
+    pub compactions: u64,
+    /// What compactions must rewrite to bring all levels to their sizes.
+    pub compaction_debt: u64,
+    /// Whether writes are slowed or stopped until compactions catch up.
+    pub is_stalled: bool,
 }
 
 /// A consistent view of all column families at one point in time, hence at one applied index (rule

@@ -590,6 +590,11 @@ impl Engine for RocksEngine {
             reads: self.reads.load(Ordering::Relaxed),
             changes: self.changes.load(Ordering::Relaxed),
             flushes: self.flushes.load(Ordering::Relaxed),
+            compactions: self.int_property(Cf::Latest, properties::NUM_RUNNING_COMPACTIONS),
+            compaction_debt: sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
+            is_stalled: sum(properties::ACTUAL_DELAYED_WRITE_RATE)
+                + sum(properties::IS_WRITE_STOPPED)
+                > 0,
         }
     }
 }

@@ -108,6 +108,10 @@ pub const COMPACT_ENTRIES_MIN: u64 = 256;
 /// Groups named by a purge that are looked after in one go (rule S6).
 pub const PURGE_GROUPS_MAX: usize = 16;
 
+/// A sync of the log that takes this long is counted as slow.
+pub const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// A follower that lacks more than this many entries is counted as lagging.
+pub const LAGGING_ENTRIES: u64 = 1_000;
 /// Learners that lack more than this many entries are not promoted yet.
 pub const PROMOTE_LAG_MAX: u64 = 1_000;
 /// A transfer that has not happened after this many ticks ends with a new term of the old leader.

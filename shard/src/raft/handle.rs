@@ -209,6 +209,8 @@ pub(crate) struct NodeShared {
     pub snapshots_sending: Mutex<usize>,
     pub last_flush: Mutex<Duration>,
     pub flushing: AtomicBool,
+    /// For each worker, the lagging followers of the ranges that it leads.
+    pub lagging: Mutex<BTreeMap<usize, usize>>,
     /// This node's disk, if it is watched (rule S5).
     pub disk: OnceLock<Arc<DiskGuard>>,
     pub disks: RwLock<Arc<DiskView>>,
@@ -238,6 +240,7 @@ impl NodeShared {
             snapshots_sending: Mutex::new(0),
             last_flush: Mutex::default(),
             flushing: AtomicBool::new(false),
+            lagging: Mutex::default(),
             disk: OnceLock::new(),
             disks: RwLock::default(),
             timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
@@ -522,6 +525,11 @@ impl RaftHandle {
     /// Reports that a node is unreachable: leaders probe it instead of streaming entries.
     pub fn unreachable(&self, node: NodeId) {
         self.shared.post_to_all(|| Input::Unreachable { node });
+    }
+
+    /// The followers that are far behind, in the ranges led here.
+    pub fn lagging(&self) -> u64 {
+        self.shared.lagging.lock().values().sum::<usize>() as u64
     }
 
     /// Counters since the start.

@@ -34,6 +34,14 @@ impl Worker {
             urgent |= behind > UNFLUSHED_ENTRIES_MAX || (group.pinned && behind > 0);
             group.pinned &= behind > 0;
         }
+        let led = self.groups.values().filter(|group| group.leading());
+        let lags = led.flat_map(|group| {
+            group.raw.raft.prs().iter().map(|(_, it)| group.last_index().saturating_sub(it.matched))
+        });
+        self.node
+            .lagging
+            .lock()
+            .insert(self.number, lags.filter(|lag| *lag > LAGGING_ENTRIES).count());
         let due = now >= *self.node.last_flush.lock() + FLUSH_EVERY;
         if urgent || (unflushed && due) {
             flush_beside(&self.node, now);

@@ -112,6 +112,10 @@ counters! {
         ready_groups,
         /// Synced appends to the Raft log.
         log_syncs,
+        /// Microseconds spent in the synced appends of entries and votes.
+        log_sync_us,
+        /// Those appends that took 100 ms or more.
+        log_syncs_slow,
         /// Appends to the Raft log without a sync.
         log_writes_unsynced,
         /// Entries appended to the Raft log.

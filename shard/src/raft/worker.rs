@@ -334,7 +334,11 @@ impl Worker {
             let incarnations = self.node.deps.incarnations.as_deref();
             let number =
                 incarnations.map(|incarnations| incarnations.number(&mut batch, self.number));
+            let began = self.now();
             self.node.deps.log.append(&mut batch).map_err(|e| e.to_string())?;
+            let took = self.now().saturating_sub(began);
+            RaftMetrics::add(&self.node.metrics.log_sync_us, took.as_micros() as u64);
+            RaftMetrics::add(&self.node.metrics.log_syncs_slow, u64::from(took >= SLOW_SYNC));
             if let (Some(incarnations), Some(number)) = (incarnations, number) {
                 incarnations.synced(number);
             }

@@ -21,14 +21,6 @@ const DONE: [(&str, PgType); 4] = [
     ("bytes", PgType::Int8),
     ("timestamp", PgType::TimestampTz),
 ];
-const LISTED: [(&str, PgType); 6] = [
-    ("timestamp", PgType::TimestampTz),
-    ("kind", PgType::Text),
-    ("tables", PgType::Int8),
-    ("rows", PgType::Int8),
-    ("bytes", PgType::Int8),
-    ("restorable_since", PgType::TimestampTz),
-];
 
 /// The columns of the command's rows.
 pub(crate) fn columns(command: &BackupCommand) -> Arc<[OutColumn]> {
@@ -38,7 +30,7 @@ pub(crate) fn columns(command: &BackupCommand) -> Arc<[OutColumn]> {
 fn shape(command: &BackupCommand) -> &'static [(&'static str, PgType)] {
     match command {
         BackupCommand::Backup { .. } | BackupCommand::Restore { .. } => &DONE,
-        BackupCommand::Show { .. } => &LISTED,
+        BackupCommand::Show { .. } => quorate_planner::parse::reports::BACKUPS,
     }
 }
 

@@ -8,6 +8,7 @@ use quorate_kvclient::runtime;
 use quorate_planner::catalog::{CatalogSnapshot, describe::describe_bucket, describe_bound};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::parse::reports::{MOVES, columns_of_cluster};
 use quorate_planner::parse::{ClusterCommand, SplitTarget, key_span};
 use quorate_planner::types::PgType;
 use quorate_proto::Timestamp;
@@ -17,43 +18,12 @@ use quorate_proto::pb::{self, range_request::Body};
 use quorate_txn::keys::Pretty;
 
 use super::Admin;
-use super::jobs::JOBS;
 use crate::cluster::placement::PlacedRange;
 use crate::config::{MAJORITY_TIMEOUT, NODE_SILENT_AFTER};
 use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
 
-const NODES: [(&str, PgType); 8] = [
-    ("node", PgType::Int8),
-    ("sql", PgType::Text),
-    ("rpc", PgType::Text),
-    ("state", PgType::Text),
-    ("locality", PgType::Text),
-    ("replicas", PgType::Int8),
-    ("leads", PgType::Int8),
-    ("bytes", PgType::Int8),
-];
-const RANGES: [(&str, PgType); 7] = [
-    ("range", PgType::Int8),
-    ("start", PgType::Text),
-    ("end", PgType::Text),
-    ("leader", PgType::Int8),
-    ("replicas", PgType::Text),
-    ("bytes", PgType::Int8),
-    ("requests", PgType::Int8),
-];
-const MOVES: [(&str, PgType); 9] = [
-    ("range", PgType::Int8),
-    ("from", PgType::Int8),
-    ("to", PgType::Int8),
-    ("bytes", PgType::Int8),
-    ("reason", PgType::Text),
-    ("state", PgType::Text),
-    ("began", PgType::TimestampTz),
-    ("took_ms", PgType::Int8),
-    ("error", PgType::Text),
-];
 /// The number of columns shown for planned moves.
 const PLANNED: usize = 5;
 
@@ -64,25 +34,9 @@ pub(crate) fn columns(command: &ClusterCommand) -> Option<Arc<[OutColumn]>> {
 
 fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> {
     Some(match command {
-        ClusterCommand::ShowNodes => &NODES,
-        ClusterCommand::ShowRanges(_) => &RANGES,
-        ClusterCommand::ShowLeader(..) => &super::shards::LEADER,
-        ClusterCommand::ShowHotRanges => &super::hot_ranges::COLUMNS,
-        ClusterCommand::ShowMoves => &MOVES,
         ClusterCommand::Check(_) => &super::checks::COLUMNS,
-        ClusterCommand::ShowJobs => &JOBS,
-        ClusterCommand::ShowSystem => &[("name", PgType::Text), ("setting", PgType::Text)],
         ClusterCommand::ExplainRebalance | ClusterCommand::Decommission { .. } => &MOVES[..PLANNED],
-        ClusterCommand::Rebalance(_)
-        | ClusterCommand::Job(..)
-        | ClusterCommand::SplitInto(..)
-        | ClusterCommand::Isolate { .. }
-        | ClusterCommand::PauseMoves(_)
-        | ClusterCommand::Relocate { .. }
-        | ClusterCommand::ReplaceReplica { .. }
-        | ClusterCommand::TransferLeader { .. }
-        | ClusterCommand::Drain(_)
-        | ClusterCommand::Recommission(_) => return None,
+        other => return columns_of_cluster(other),
     })
 }
 

@@ -5,21 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
-use quorate_planner::types::PgType;
 
 use super::Admin;
 use super::cluster::{bound, id};
 use crate::executor::rows::int8;
 
-pub(super) const COLUMNS: [(&str, PgType); 7] = [
-    ("range", PgType::Int8),
-    ("start", PgType::Text),
-    ("end", PgType::Text),
-    ("leader", PgType::Int8),
-    ("requests", PgType::Int8),
-    ("percent", PgType::Int8),
-    ("statement", PgType::Text),
-];
 /// The most ranges that are shown.
 const RANGES_MAX: usize = 10;
 /// The most statements for each of them.

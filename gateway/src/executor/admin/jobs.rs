@@ -3,25 +3,12 @@
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::JobAction;
-use quorate_planner::types::PgType;
 use quorate_proto::pb::job::State;
 use quorate_proto::{Timestamp, pb};
 
 use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{int8, timestamptz};
-
-/// The columns of `SHOW JOBS`.
-pub(crate) const JOBS: [(&str, PgType); 8] = [
-    ("job", PgType::Int8),
-    ("node", PgType::Int8),
-    ("description", PgType::Text),
-    ("state", PgType::Text),
-    ("rows", PgType::Int8),
-    ("began", PgType::TimestampTz),
-    ("error", PgType::Text),
-    ("phase", PgType::Text),
-];
 
 /// The id of the cluster-wide job that moves replicas, listed while it has work or is paused.
 const MOVES_JOB: u64 = 1;

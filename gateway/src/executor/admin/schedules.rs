@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::parse::reports::SCHEDULES;
 use quorate_planner::parse::{BackupCommand, ScheduleCommand};
-use quorate_planner::types::PgType;
 use quorate_proto::Timestamp;
 
 use super::Admin;
@@ -14,20 +14,9 @@ use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, timestamptz, typed_columns};
 
-const SHOWN: [(&str, PgType); 8] = [
-    ("name", PgType::Text),
-    ("backup", PgType::Text),
-    ("recurring", PgType::Text),
-    ("full_backup", PgType::Text),
-    ("state", PgType::Text),
-    ("next", PgType::TimestampTz),
-    ("last_backup", PgType::TimestampTz),
-    ("error", PgType::Text),
-];
-
 /// The columns of the command's rows; `None` if it has none.
 pub(crate) fn columns(command: &ScheduleCommand) -> Option<Arc<[OutColumn]>> {
-    (*command == ScheduleCommand::Show).then(|| typed_columns(&SHOWN))
+    (*command == ScheduleCommand::Show).then(|| typed_columns(SCHEDULES))
 }
 
 fn shown(schedule: &Schedule) -> Vec<Datum<'static>> {
@@ -70,7 +59,7 @@ impl Admin<'_> {
         match command {
             ScheduleCommand::Show => {
                 let rows: Vec<_> = self.gateway.schedules.list().await?.iter().map(shown).collect();
-                let rows = RowSource::of_values(&SHOWN, rows);
+                let rows = RowSource::of_values(SCHEDULES, rows);
                 Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
             }
             ScheduleCommand::Create { name, if_not_exists, backup, recurring, full } => {

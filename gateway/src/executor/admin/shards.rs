@@ -3,15 +3,12 @@
 use bytes::Bytes;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::parse::reports::LEADER;
 use quorate_planner::parse::{SplitTarget, bucket_of, group_of, split_keys};
-use quorate_planner::types::PgType;
 
 use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, int8};
-
-pub(super) const LEADER: [(&str, PgType); 3] =
-    [("range", PgType::Int8), ("node", PgType::Int8), ("sql", PgType::Text)];
 
 impl Admin<'_> {
     /// Cuts the group of a table into ranges with equally many buckets.
@@ -73,7 +70,7 @@ impl Admin<'_> {
                 leader.map_or(Datum::Null, |node| node.sql_addr.clone().into()),
             ]
         });
-        let rows = Some(RowSource::of_values(&LEADER, rows.collect()));
+        let rows = Some(RowSource::of_values(LEADER, rows.collect()));
         Ok(Outcome::Command { tag: String::from("SHOW"), rows })
     }
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use quorate_kvclient::deadlocks::id_of;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::TableMode;
+use quorate_planner::parse::reports;
 use quorate_proto::pb;
 
 use super::Admin;
 use crate::executor::outcome::Outcome;
-use crate::executor::rows::{RowSource, text_columns};
+use crate::executor::rows::{RowSource, text_columns, typed_columns};
 use crate::executor::settings::spelled;
 use crate::executor::{OutColumn, timeline};
 
@@ -18,32 +19,11 @@ const LOCKS: &str = "locks";
 /// The name of `SHOW LAST TRANSACTION`.
 const LAST_TRANSACTION: &str = "last transaction";
 
-const LOCK_COLUMNS: &[&str] = &[
-    "table",
-    "key",
-    "mode",
-    "state",
-    "age_ms",
-    "application",
-    "statement",
-    "node",
-    "transaction",
-    "blocked_by",
-];
-
-/// The columns of a report; `None` if there is none of this name.
-fn report_columns(name: &str) -> Option<&'static [&'static str]> {
-    match name {
-        LOCKS => Some(LOCK_COLUMNS),
-        LAST_TRANSACTION => Some(timeline::COLUMNS),
-        _ => None,
-    }
-}
-
 /// Columns of `SHOW`.
 pub(crate) fn columns(name: Option<&str>) -> Result<Arc<[OutColumn]>, SqlError> {
     Ok(match name {
-        Some(name) if let Some(columns) = report_columns(name) => text_columns(columns),
+        Some(LOCKS) => typed_columns(reports::LOCKS),
+        Some(LAST_TRANSACTION) => text_columns(timeline::COLUMNS),
         Some(name) => text_columns(&[&spelled(name)?]),
         None => text_columns(&["name", "setting", "description"]),
     })
@@ -91,8 +71,8 @@ impl Admin<'_> {
                 locks.sort_by(|a, b| {
                     (&a.key, !a.granted, b.age_ms).cmp(&(&b.key, !b.granted, a.age_ms))
                 });
-                let rows = locks.iter().map(|lock| self.lock_row(lock)).collect();
-                Some(RowSource::of_texts(LOCK_COLUMNS, rows))
+                let row = |lock| self.lock_row(lock).into_iter().map(Into::into).collect();
+                Some(RowSource::of_values(reports::LOCKS, locks.iter().map(row).collect()))
             }
             LAST_TRANSACTION => {
                 let last = self.recorder.last_transaction(self.txn.is_idle());

@@ -290,6 +290,7 @@ impl Executor {
             channels: self.channels.names(),
             activity: Some(self.gateway.sessions.clone()),
             node: Some(self.gateway.cluster.clone()),
+            reports: Some(self.gateway.clone()),
             statistics: Some(self.gateway.planner().statistics().clone()),
             addresses: self.client.addresses,
             advisory: Some(self.advisory.clone()),

@@ -16,6 +16,7 @@ mod maintenance;
 mod objects;
 pub(crate) mod reader;
 mod reindex;
+pub mod reports;
 mod roles;
 mod routines;
 mod schedules;

@@ -1,0 +1,74 @@
+# Alert rules for Prometheus. "Monitoring" in ../operating.md says what to do about each.
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateRangesUnavailable
+        expr: quorate_shard_ranges_without_leader > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Ranges have no leader."}
+      - alert: QuorateRangesUnderReplicated
+        expr: quorate_shard_ranges_short > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Ranges have too few replicas that answer."}
+      - alert: QuorateConstraintsUnmet
+        expr: quorate_shard_ranges_misplaced > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Too few nodes meet the constraints of a table."}
+      - alert: QuorateReplicasLagging
+        expr: quorate_shard_replicas_lagging > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Replicas are far behind their leader."}
+      - alert: QuorateDiskAlmostFull
+        expr: quorate_shard_disk_free_bytes < quorate_shard_disk_used_bytes / 4
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The disk has little free space."}
+      - alert: QuorateDiskFull
+        expr: quorate_shard_disk_below_reserve == 1
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "Free space is below the reserve."}
+      - alert: QuorateSlowSyncs
+        expr: rate(quorate_shard_log_sync_us[5m]) / rate(quorate_shard_log_syncs[5m]) > 50000
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A sync of the Raft log takes more than 50 ms on average."}
+      - alert: QuorateWritesStalled
+        expr: quorate_shard_engine_stalled == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Compactions cannot keep up, and writes are slowed."}
+      - alert: QuorateClockOff
+        expr: quorate_shard_clock_off == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The clock is too far from the other nodes' clocks."}
+      - alert: QuorateInconsistency
+        expr: increase(quorate_inconsistencies[1h]) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "A check has found wrong data."}
+      - alert: QuorateClientsCannotReachData
+        expr: sum by (instance) (rate(quorate_errors{sqlstate=~"57P03|40003"}[5m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Statements fail because ranges do not answer."}
+      - alert: QuorateBackupOld
+        expr: time() - max(quorate_backup_timestamp_seconds) > 26 * 3600
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "No node knows of a backup from the last 26 hours."}
+      - alert: QuorateBackupFailed
+        expr: increase(quorate_backup_failures[1h]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "A backup has failed."}
+      - alert: QuorateCertificateExpires
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "A certificate expires within two weeks."}

@@ -1,0 +1,45 @@
+//! Runs the `SHOW` commands that a query uses as tables.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use quorate_planner::error::SqlError;
+use quorate_planner::keyenc::Datum;
+use quorate_planner::parse::reports;
+use quorate_planner::session::node::{Asker, ReportAccess};
+
+use super::{Executor, Hello, Outcome, Situation};
+use crate::Gateway;
+
+impl ReportAccess for Gateway {
+    /// The query's own session is busy, so another one with its role runs the command.
+    fn report(
+        self: Arc<Self>,
+        Asker { role, database, search_path }: Asker,
+        command: String,
+    ) -> BoxFuture<'static, Result<Vec<Vec<Datum<'static>>>, SqlError>> {
+        Box::pin(async move {
+            let settings = vec![(String::from("search_path"), search_path)];
+            let mut session = Executor::open(self, Hello { user: role, database, settings })?;
+            let statement = session.split(&command)?.pop();
+            let statement = statement.filter(|it| reports::columns(&it.kind).is_some());
+            let statement = statement.ok_or_else(|| SqlError::internal("no SHOW command"))?;
+            let prepared = session.prepare(statement, &[]).await?;
+            let mut all = Vec::new();
+            if let Outcome::Command { rows: Some(mut rows), .. } =
+                session.run(&prepared, Vec::new(), Situation::default()).await?
+            {
+                while rows.next().await? {
+                    all.push(rows.values().cloned().collect());
+                }
+            }
+            Ok(all)
+        })
+    }
+}
+
+impl std::fmt::Debug for Gateway {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Gateway")
+    }
+}
