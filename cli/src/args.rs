@@ -178,6 +178,13 @@ pub struct StartArgs {
     /// Append a JSON line to this file for each login, schema change and denied statement
     #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
     pub audit_log: Option<PathBuf>,
+    /// Send traces to this OpenTelemetry collector by OTLP over gRPC, for instance
+    /// `http://localhost:4317` [default: no tracing]
+    #[arg(long, env = "QUORATE_OTLP_ENDPOINT", value_name = "URL")]
+    pub otlp_endpoint: Option<String>,
+    /// Share of the transactions without a traceparent that are traced, from 0 to 1 [default: 1]
+    #[arg(long, env = "QUORATE_TRACE_SAMPLE", value_name = "SHARE")]
+    pub trace_sample: Option<f64>,
     /// Join the cluster of these nodes: their rpc addresses, separated by commas
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',')]
     pub join: Vec<String>,

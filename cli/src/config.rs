@@ -12,6 +12,7 @@ use serde::Deserialize;
 use crate::args::StartArgs;
 use crate::logging::LogFormat;
 use crate::memory;
+use crate::traces::TraceConfig;
 
 /// Default address for SQL.
 pub const SQL_ADDR_DEFAULT: &str = "127.0.0.1:26257";
@@ -19,7 +20,7 @@ pub const SQL_ADDR_DEFAULT: &str = "127.0.0.1:26257";
 pub const RPC_ADDR_DEFAULT: &str = "127.0.0.1:26258";
 
 /// The settings of `quorate start`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct StartConfig {
     /// Folder of the data.
     pub data_dir: PathBuf,
@@ -43,6 +44,8 @@ pub struct StartConfig {
     pub password_file: Option<PathBuf>,
     /// The file that records logins, schema changes and denials.
     pub audit_log: Option<PathBuf>,
+    /// Where traces are sent.
+    pub traces: Option<TraceConfig>,
     /// Nodes to join.
     pub join: Vec<String>,
     /// The node's location.
@@ -120,6 +123,8 @@ struct File {
     still_open: bool,
     password_file: Option<PathBuf>,
     audit_log: Option<PathBuf>,
+    otlp_endpoint: Option<String>,
+    trace_sample: Option<f64>,
     #[serde(default)]
     join: Vec<String>,
     locality: Option<String>,
@@ -198,6 +203,10 @@ impl StartConfig {
             still_open: args.still_open || file.still_open,
             password_file: args.password_file.or(file.password_file),
             audit_log: args.audit_log.or(file.audit_log),
+            traces: traces(
+                args.otlp_endpoint.or(file.otlp_endpoint),
+                args.trace_sample.or(file.trace_sample).unwrap_or(1.0),
+            )?,
             join,
             locality: locality.map_err(|why: NoLocality| ConfigError::Invalid {
                 name: "locality",
@@ -278,6 +287,20 @@ impl StartConfig {
 fn check_clock_offset(given: Option<Duration>) -> Result<(), ConfigError> {
     let checked = given.map_or(Ok(()), check_max_clock_offset);
     checked.map_err(|why| ConfigError::Invalid { name: MAX_CLOCK_OFFSET, why })
+}
+
+fn traces(endpoint: Option<String>, sample: f64) -> Result<Option<TraceConfig>, ConfigError> {
+    let invalid = |name, why: &str| Err(ConfigError::Invalid { name, why: why.to_string() });
+    if !(0.0..=1.0).contains(&sample) {
+        return invalid("trace-sample", "from 0 to 1");
+    }
+    if endpoint.as_ref().is_some_and(|url| !url.starts_with("http://")) {
+        return invalid(
+            "otlp-endpoint",
+            "http://host:port; for TLS, use a collector on this machine",
+        );
+    }
+    Ok(endpoint.map(|endpoint| TraceConfig { endpoint, sample }))
 }
 
 fn cache_bytes(given: Option<u64>) -> usize {

@@ -18,6 +18,7 @@ mod recycling;
 mod serving;
 mod sizes;
 mod start;
+mod traces;
 
 use std::process::ExitCode;
 
@@ -56,10 +57,6 @@ fn main() -> ExitCode {
     };
     let (filter, format) = node.as_ref().map(|node| node.log.clone()).unwrap_or_default();
     let format = cli.log_format.or(format).unwrap_or_default();
-    if let Err(why) = logging::start(cli.log.or(filter).as_deref(), format) {
-        eprintln!("quorate: {why}");
-        return ExitCode::from(USAGE);
-    }
     process::raise_file_limit();
     recursive::set_minimum_stack_size(STACK_RESERVE_BYTES);
     recursive::set_stack_allocation_size(STACK_BYTES);
@@ -71,7 +68,15 @@ fn main() -> ExitCode {
             return ExitCode::from(FAILED);
         }
     };
+    let (filter, traces) = (cli.log.or(filter), node.and_then(|node| node.traces));
+    if let Err(why) =
+        runtime.block_on(async { logging::start(filter.as_deref(), format, traces.as_ref()) })
+    {
+        eprintln!("quorate: {why}");
+        return ExitCode::from(USAGE);
+    }
     let code = runtime.block_on(run(cli.command));
+    traces::flush();
     runtime.shutdown_background();
     if let Some(error) = output::failure() {
         eprintln!("quorate: cannot write to standard output: {error}");

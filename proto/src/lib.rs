@@ -7,6 +7,7 @@
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
 //! * [`tls`]: certificates, and encrypted connections. [`saslprep`]: how passwords are normalized.
+//! * [`trace`]: spans that continue across nodes.
 //! * [`error`]: what can go wrong on the way, sorted by what the caller must do.
 
 pub mod client;
@@ -17,6 +18,7 @@ mod one_task;
 pub mod saslprep;
 pub mod service;
 pub mod tls;
+pub mod trace;
 
 /// Messages and tonic code generated from `proto/*.proto`.
 #[allow(missing_docs, clippy::all, clippy::disallowed_methods)]

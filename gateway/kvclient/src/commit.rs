@@ -304,7 +304,7 @@ impl<M: Machine> Driver<M> {
     fn leave(self) {
         if !self.has_ended() {
             let left_over = self.kv.left_over.clone();
-            runtime::spawn(left_over.track_future(self.finish()));
+            runtime::spawn_in_trace(left_over.track_future(self.finish()));
         }
     }
 

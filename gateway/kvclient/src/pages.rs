@@ -96,7 +96,7 @@ impl Txn {
     ) -> Vec<Result<ScanPage, SqlError>> {
         let tasks = scans.into_iter().map(|scan| {
             let txn = Arc::clone(&self);
-            AbortOnDropHandle::new(runtime::spawn(async move {
+            AbortOnDropHandle::new(runtime::spawn_in_trace(async move {
                 // Let the runtime poll sockets before all threads are busy.
                 tokio::task::yield_now().await;
                 txn.scan(scan).await

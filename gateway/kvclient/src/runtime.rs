@@ -9,6 +9,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use quorate_proto::trace::{self, Instrument as _};
 use rand::Rng;
 
 /// Spawns a task.
@@ -18,6 +19,15 @@ where
     F::Output: Send + 'static,
 {
     tokio::spawn(task)
+}
+
+/// Spawns a task that continues the work of the caller, and so its trace.
+pub fn spawn_in_trace<F>(task: F) -> tokio::task::JoinHandle<F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    tokio::spawn(task.instrument(trace::current()))
 }
 
 /// Spawns a task unless the runtime has shut down, for clean-up when a value is dropped.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response, range_request, range_response};
-use quorate_proto::{CallError, Connector, NodeId, RetryClass};
+use quorate_proto::{CallError, Connector, NodeId, RetryClass, child_span, trace};
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
@@ -146,10 +146,11 @@ impl Sender {
             direct: false,
             from_node: self.connector.own().map_or(0, |node| node.0),
             relay: false,
+            traceparent: String::new(),
         }
     }
 
-    async fn try_send(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
+    async fn try_send(&self, node: NodeId, mut call: pb::Call) -> Result<pb::Reply, CallError> {
         let service = self.connector.node(node).ok_or_else(|| CallError::Unreachable {
             node: node.to_string(),
             why: String::from("its address is not known"),
@@ -158,7 +159,17 @@ impl Sender {
         if self.connector().own() != Some(node) {
             self.metrics.remote_calls.fetch_add(1, Ordering::Relaxed);
         }
+        let span = child_span!(
+            &trace::traceparent(&trace::current()),
+            "call",
+            otel.kind = "client",
+            node = call.from_node,
+            to = node.0,
+            ranges = call.requests.len(),
+        );
+        call.traceparent = trace::traceparent(&span);
         let reply = service.call(call).await?;
+        drop(span);
         self.health.answered(node);
         self.compare(node, reply)
     }

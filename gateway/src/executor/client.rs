@@ -33,11 +33,11 @@ pub struct Hello {
 pub(crate) struct Client {
     clock: Arc<NodeClock>,
     /// The name the client logged in with.
-    pub(super) user: String,
+    pub(crate) user: String,
     /// The role of that name at the time, if there was one.
     pub(super) role: Option<ObjectId>,
     pub(super) addresses: Addresses,
-    pub(super) database: String,
+    pub(crate) database: String,
     /// The database as the catalog names it.
     pub(super) home: DatabaseName,
     pub(super) backend_pid: i32,

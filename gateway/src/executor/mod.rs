@@ -105,7 +105,7 @@ pub struct Situation {
 /// * Outside a block, nothing is written that `finish_implicit` has not committed.
 /// * After an error in a block, only statements that end it or roll it back run.
 pub struct Executor {
-    gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<Gateway>,
     pub(crate) client: Client,
     pub(crate) txn: Transaction,
     pub(crate) settings: SessionSettings,

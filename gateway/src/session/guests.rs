@@ -64,7 +64,10 @@ impl Guests {
             return pb::StatementResponse::default();
         }
         let guests = self.clone();
-        let task = runtime::spawn(async move { guests.serve(&request).await.unwrap_or_default() });
+        let task =
+            runtime::spawn_in_trace(
+                async move { guests.serve(&request).await.unwrap_or_default() },
+            );
         task.await.unwrap_or_else(|_| pb::StatementResponse::unknown())
     }
 

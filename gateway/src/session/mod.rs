@@ -22,6 +22,7 @@ mod pipeline;
 pub mod portals;
 pub mod retry;
 mod simple;
+mod spans;
 mod statement_retry;
 mod transaction_retry;
 
@@ -37,6 +38,7 @@ use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::{Format, style};
+use quorate_proto::trace::{self, Instrument as _};
 use tokio::sync::Notify;
 
 use crate::Gateway;
@@ -120,6 +122,7 @@ pub struct Session {
     is_tentative: bool,
     /// The message after the present one is a `Sync`.
     pub(crate) is_before_sync: bool,
+    trace: Option<Box<spans::Trace>>,
 }
 
 impl Session {
@@ -144,6 +147,7 @@ impl Session {
             keeps_deadline: false,
             is_tentative: false,
             is_before_sync: false,
+            trace: None,
         })
     }
 
@@ -211,6 +215,34 @@ impl Session {
         request: Request<'_>,
         out: &mut O,
     ) -> Result<(), Failure> {
+        match trace::is_on() {
+            true => Box::pin(self.answer_in_span(request, out)).await,
+            false => self.answer(request, out).await,
+        }
+    }
+
+    async fn answer_in_span<O: Output>(
+        &mut self,
+        request: Request<'_>,
+        out: &mut O,
+    ) -> Result<(), Failure> {
+        let span = self.span_of(&request);
+        let is_last = matches!(request, Request::Text(_) | Request::Sync);
+        let done = self.answer(request, out).instrument(span.clone()).await;
+        if let Err(Failure::Sql(error)) = &done {
+            self.mark_failed(&span, error.sqlstate);
+        }
+        if is_last && !self.has_transaction() {
+            self.trace = None;
+        }
+        done
+    }
+
+    async fn answer<O: Output>(
+        &mut self,
+        request: Request<'_>,
+        out: &mut O,
+    ) -> Result<(), Failure> {
         match request {
             Request::Text(text) => {
                 self.forget_last()?;
@@ -268,6 +300,7 @@ impl Session {
     /// The output is closed.
     pub fn report(&mut self, error: &SqlError, out: &mut impl Output) -> io::Result<()> {
         self.executor.statement_failed(error);
+        self.mark_failed(&trace::current(), error.sqlstate);
         let redacted = self.executor.advised(self.executor.redact(error));
         self.put_notices(out)?;
         self.executor.fail();

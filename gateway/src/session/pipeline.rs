@@ -8,6 +8,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use quorate_planner::error::SqlState;
+use quorate_proto::trace::{self, Instrument as _, Span};
 
 use super::output::Output;
 use super::portals::Failure;
@@ -69,7 +70,8 @@ impl Session {
             (out.mark(), self.held, self.block.as_ref().map(|it| it.mark()));
         let begun = self.executor.begin_tentative(writes.rows)?;
         (self.replay, self.is_tentative) = (None, true);
-        let ran = self.run_tentatively(requests, out).await;
+        let span = if trace::is_on() { self.span_named("pipeline", "") } else { Span::none() };
+        let ran = self.run_tentatively(requests, out).instrument(span).await;
         self.is_tentative = false;
         let keeps = matches!(ran, Ok(true));
         if !keeps {

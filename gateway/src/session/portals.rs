@@ -112,7 +112,7 @@ impl Bound {
 }
 
 impl Portals {
-    fn portal(&self, name: &str) -> Option<&Portal> {
+    pub(super) fn portal(&self, name: &str) -> Option<&Portal> {
         if name.is_empty() { self.unnamed.as_ref() } else { self.portals.get(name) }
     }
 

@@ -139,6 +139,11 @@ fn ddl(tokens: &[TokenWithSpan], whole: &str, names: Names<'_>) -> SqlResult<Opt
 }
 
 impl Statement {
+    /// The text that the statement is a part of, with the comments around it.
+    pub fn source(&self) -> &str {
+        &self.whole
+    }
+
     /// The types of the lifted literals, which follow the client's parameters.
     pub fn lifted_types(&self) -> impl Iterator<Item = Option<PgType>> + '_ {
         self.lifted.iter().map(|literal| literal.ty)

@@ -29,7 +29,7 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     fn require_format(self: Arc<Self>, format: u32) -> BoxFuture<'static, SqlResult<()>>;
 }
 
-/// Who runs a `SHOW` command, and where.
+/// The role and the place in which a `SHOW` command runs.
 #[derive(Debug)]
 pub struct Asker {
     /// The name of the current role.

@@ -12,7 +12,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::Numeric;
 use quorate_types::text::from_text;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
 use crate::print;
 use crate::tokens::{position, word};
@@ -58,6 +58,30 @@ pub fn highest_parameter(tokens: &[TokenWithSpan]) -> usize {
 
 /// A statement with parameters in the places of all its values.
 pub fn without_values(text: &str) -> String {
+    redacted(text, true)
+}
+
+/// Like [`without_values`], for a text that leaves the cluster: comments may hold values too.
+pub fn without_values_or_comments(text: &str) -> String {
+    redacted(text, false).trim().to_owned()
+}
+
+/// The comments of a text.
+pub fn comments(text: &str) -> Vec<String> {
+    let tokens = crate::operators::tokenize(text).unwrap_or_default();
+    tokens.iter().filter_map(|token| comment_of(&token.token).map(str::to_owned)).collect()
+}
+
+fn comment_of(token: &Token) -> Option<&str> {
+    match token {
+        Token::Whitespace(
+            Whitespace::SingleLineComment { comment, .. } | Whitespace::MultiLineComment(comment),
+        ) => Some(comment),
+        _ => None,
+    }
+}
+
+fn redacted(text: &str, keeps_comments: bool) -> String {
     let Ok(tokens) = crate::operators::tokenize(text) else { return String::from("?") };
     let mut last = highest_parameter(&tokens);
     let mut out = String::with_capacity(text.len().min(1024));
@@ -75,6 +99,7 @@ pub fn without_values(text: &str) -> String {
                 // Writing to a string cannot fail.
                 let _ = write!(out, "${last}");
             }
+            other if !keeps_comments && comment_of(other).is_some() => out.push(' '),
             other => out.push_str(&print::token(other)),
         }
     }

@@ -10,7 +10,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::{Connector as _, NodeId, Timestamp, pb};
+use quorate_proto::{Connector as _, NodeId, Timestamp, pb, trace};
 use tokio::time::Instant;
 
 use super::config::{META_RETRY, RANGES_AT_ONCE, STEP_TIMEOUT};
@@ -188,6 +188,7 @@ impl Node {
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1),
             node: request.map(|body| pb::NodeRequest { body: Some(body) }),
             direct: true,
+            traceparent: trace::traceparent(&trace::current()),
             ..pb::Call::default()
         }
     }

@@ -12,7 +12,10 @@ use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
-use quorate_proto::{CallError, KeyRead, Locality, NodeId, NodeService, Timestamp, TxnId, pb};
+use quorate_proto::trace::Instrument as _;
+use quorate_proto::{
+    CallError, KeyRead, Locality, NodeId, NodeService, Timestamp, TxnId, child_span, pb,
+};
 use tokio::time::Instant;
 
 use super::config::{
@@ -81,6 +84,8 @@ impl NodeService for Node {
             return Ok(reply);
         }
         self.ranges.metrics.calls.fetch_add(1, Ordering::Relaxed);
+        let span =
+            child_span!(&call.traceparent, "serve", otel.kind = "server", node = self.id().0);
         let deadline = deadline_of(&call);
         let direct = call.direct;
         let mut requests = call.requests;
@@ -108,7 +113,8 @@ impl NodeService for Node {
                 _ => join_all(requests.into_iter().map(|r| self.ranges.serve(r, deadline))).await,
             }
         };
-        (reply.responses, reply.node) = futures::join!(responses, node);
+        (reply.responses, reply.node) =
+            futures::join!(responses.instrument(span.clone()), node.instrument(span));
         reply.clock = self.ranges.clock.now().0;
         Ok(reply)
     }

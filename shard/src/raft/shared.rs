@@ -114,7 +114,7 @@ counters! {
         log_syncs,
         /// Microseconds spent in the synced appends of entries and votes.
         log_sync_us,
-        /// Those appends that took 100 ms or more.
+        /// The appends that took 100 ms or more.
         log_syncs_slow,
         /// Appends to the Raft log without a sync.
         log_writes_unsynced,

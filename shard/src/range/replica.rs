@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use quorate_proto::pb::range_response::Body;
-use quorate_proto::{NodeId, OLDEST_FORMAT, PeerId, RangeId, Timestamp, pb};
+use quorate_proto::{NodeId, OLDEST_FORMAT, PeerId, RangeId, Timestamp, child_span, pb, trace};
 use quorate_txn::apply::{Floors, Mutation};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::injected_bugs::Bug;
@@ -34,6 +34,8 @@ pub(crate) struct Waiter {
     /// The entry is a split or a freeze: reads of the keys that leave wait for its end (rule L5).
     pub split: bool,
     pub answer: oneshot::Sender<Body>,
+    /// Lasts from the proposal until the answer.
+    pub _span: trace::Span,
 }
 
 /// The part of a replica behind its mutex.
@@ -427,7 +429,10 @@ impl Replica {
         command.epoch_version = core.version();
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let (answer, outcome) = oneshot::channel();
-        core.waiters.insert(token, Waiter { ticket, split, answer });
+        let parent = trace::traceparent(&trace::current());
+        let span = child_span!(&parent, "raft", node = self.node.id().0, range = self.range.0);
+        command.traceparent = trace::traceparent(&span);
+        core.waiters.insert(token, Waiter { ticket, split, answer, _span: span });
         let proposed = match self.node.raft() {
             Some(raft) => raft.propose(self.range, term, token, command.encode_to_vec(), urgency),
             None => Err(ProposeError::Stopped),

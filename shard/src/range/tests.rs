@@ -587,7 +587,7 @@ impl Alone {
         use prost::Message as _;
         self.index += 1;
         let (answer, receiver) = tokio::sync::oneshot::channel();
-        let waiter = Waiter { ticket, split: false, answer };
+        let waiter = Waiter { ticket, split: false, answer, _span: tracing::Span::none() };
         self.replica.core.lock().waiters.insert(self.index, waiter);
         self.machine.proposed(self.index, self.index, term);
         let data = command.encode_to_vec();
@@ -602,8 +602,7 @@ impl Alone {
     }
 
     fn run(&mut self, term: u64, version: u64, body: Command) -> Answer {
-        let command =
-            pb::Command { term: 5, epoch_version: version, body: Some(body), checksum: None };
+        let command = command_at(version, body);
         let mut batch = Batch::new();
         let mut answer = self.apply(term, &command, None, &mut batch);
         self.make_visible(&batch);
@@ -625,6 +624,10 @@ fn commit_command(id: u128, name: &str) -> Command {
         commit_ts: 20,
         local_ts: 20,
     })
+}
+
+fn command_at(epoch_version: u64, body: pb::command::Body) -> pb::Command {
+    pb::Command { term: 5, epoch_version, body: Some(body), ..pb::Command::default() }
 }
 
 fn prepare_command(id: u128, anchor: &str, name: &str) -> Command {
@@ -703,7 +706,7 @@ fn keys_stay_in_the_lock_table_until_the_batch_is_visible() {
         panic!("it is proposed")
     };
     alone.replica.core.lock().leader = Some(leader);
-    let command = pb::Command { term: 5, epoch_version: 1, body: Some(body), checksum: None };
+    let command = command_at(1, body);
     let mut batch = Batch::new();
     let answer = alone.apply(5, &command, Some(ticket), &mut batch);
     let start = |alone: &Alone| {
@@ -724,17 +727,12 @@ fn an_entry_that_reads_what_is_not_written_yet_waits_for_it() {
     use prost::Message as _;
     let mut alone = Alone::new();
     let waits = |alone: &mut Alone, body: Command| {
-        let command = pb::Command { term: 5, epoch_version: 1, body: Some(body), checksum: None };
+        let command = command_at(1, body);
         let data = command.encode_to_vec();
         let index = alone.index + 1;
         alone.machine.needs_written(LogEntry { index, term: 5, data: &data })
     };
-    let command = pb::Command {
-        term: 5,
-        epoch_version: 1,
-        body: Some(prepare_command(1, "a", "m")),
-        checksum: None,
-    };
+    let command = command_at(1, prepare_command(1, "a", "m"));
     let mut batch = Batch::new();
     let answer = alone.apply(5, &command, None, &mut batch);
     let close = |record| {

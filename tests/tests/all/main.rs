@@ -45,4 +45,5 @@ mod startup;
 mod texts;
 mod tls;
 mod tpcc;
+mod traces;
 mod verify;

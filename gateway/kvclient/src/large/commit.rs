@@ -87,7 +87,7 @@ impl KvClient {
         intent.counters.consensus_rounds.fetch_add(4, Ordering::Relaxed);
         intent.counters.rpc_rounds.fetch_add(4, Ordering::Relaxed);
         let (client, outcome) = oneshot::channel();
-        runtime::spawn(self.left_over.track_future(coordinator.run(first, parts, client)));
+        runtime::spawn_in_trace(self.left_over.track_future(coordinator.run(first, parts, client)));
         outcome.await.unwrap_or(Ok(Outcome::Unknown))
     }
 }

@@ -63,6 +63,8 @@ impl Machine {
             Some((index, command)) if index == entry.index => command,
             _ => command_of(entry).map_err(|e| e.to_string())?,
         };
+        let (node, range) = (self.node().id().0, self.replica.range.0);
+        let _span = quorate_proto::child_span!(&command.traceparent, "apply", node, range);
         let Some(body) = &command.body else {
             return Err(String::from("a command this release does not know"));
         };

@@ -415,7 +415,7 @@ impl RangeMachine for Machine {
             term,
             epoch_version: state.descriptor.as_ref().map_or(0, version_of),
             body: Some(Command::LeaseHandover(handover)),
-            checksum: None,
+            ..pb::Command::default()
         }
         .encode_to_vec()
     }

@@ -62,7 +62,8 @@ fn locks_go_to_the_next_leader_unless_their_commit_is_in_the_log() {
         core.leader = Some(leader);
         for (token, ticket) in (100..).zip(tickets) {
             let (answer, _) = tokio::sync::oneshot::channel();
-            let waiter = Waiter { ticket: Some(ticket), split: false, answer };
+            let waiter =
+                Waiter { ticket: Some(ticket), split: false, answer, _span: tracing::Span::none() };
             core.waiters.insert(token, waiter);
         }
     }
