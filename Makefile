@@ -26,7 +26,7 @@ SHELL := bash
 .DEFAULT_GOAL := test
 .PHONY: demo test verify fix setup setup-lint setup-postgres fmt-check clippy doc tidy build tests
 .PHONY: check t sql bench-build reference
-.PHONY: simulate simulation compare prune package clients setup-python
+.PHONY: simulate simulation compare prune package clients setup-python setup-browser
 MAKEFLAGS += --no-print-directory
 
 # In continuous integration the build outlives the checkout. The dependencies do; the workspace's own
@@ -117,6 +117,9 @@ setup-postgres:
 setup-python:
 	@scripts/setup python
 
+setup-browser:
+	@scripts/setup browser
+
 fmt-check: setup setup-lint
 	$(STEP) "rustfmt" $(CARGO) fmt --all --check
 
@@ -148,5 +151,5 @@ simulation: build
 	$(STEP) "simulation" $(TARGET_DIR)/debug/simulate --from 1 --count 10 --fresh 10 --jobs 2 --seconds 15
 
 # What `cargo test --workspace` runs, side by side; leaves the time of each test in test-logs.
-tests: build setup-postgres setup-python
+tests: build setup-postgres setup-python setup-browser
 	$(STEP) "tests" env QUORATE_BIN=$(abspath $(TARGET_DIR))/debug/quorate scripts/tests

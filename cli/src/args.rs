@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use quorate_benches::args::parse_duration;
 
+use crate::config::ConsoleAudience;
 use crate::logging::LogFormat;
 use crate::sizes::parse_size;
 
@@ -71,6 +72,9 @@ pub struct DemoArgs {
     /// choose
     #[arg(long, default_value_t = 0)]
     pub sql_port: u16,
+    /// Port of the console on 127.0.0.1. 0 lets the system choose
+    #[arg(long, default_value_t = 0)]
+    pub http_port: u16,
     /// Maximum offset between the nodes' clocks, from 1ms to 500ms; fixed when the cluster is
     /// created [default: 250ms, or the cluster's value]
     #[arg(long, env = "QUORATE_MAX_CLOCK_OFFSET", value_name = "TIME",
@@ -150,9 +154,13 @@ pub struct StartArgs {
     /// Where to serve the other nodes, host:port [default: 127.0.0.1:26258]
     #[arg(long, env = "QUORATE_RPC_ADDR")]
     pub rpc_addr: Option<String>,
-    /// Where to serve health and metrics over HTTP, host:port [default: not served]
+    /// Where to serve health, metrics and the console over HTTP, host:port [default: not served]
     #[arg(long, env = "QUORATE_HTTP_ADDR")]
     pub http_addr: Option<String>,
+    /// The machines that may open the console at --http-addr [default: all if the cluster asks for
+    /// a login, otherwise local]
+    #[arg(long, env = "QUORATE_CONSOLE", value_name = "WHO")]
+    pub console: Option<ConsoleAudience>,
     /// SQL address to advertise to clients [default: the address it is served on]
     #[arg(long, env = "QUORATE_ADVERTISE_SQL_ADDR")]
     pub advertise_sql_addr: Option<String>,

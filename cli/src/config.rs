@@ -19,6 +19,18 @@ pub const SQL_ADDR_DEFAULT: &str = "127.0.0.1:26257";
 /// Default address for the other nodes.
 pub const RPC_ADDR_DEFAULT: &str = "127.0.0.1:26258";
 
+/// The machines that may open the console.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum ConsoleAudience {
+    /// Every machine
+    All,
+    /// Only the node's own machine
+    Local,
+    /// The node serves no console
+    None,
+}
+
 /// The settings of `quorate start`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StartConfig {
@@ -30,6 +42,8 @@ pub struct StartConfig {
     pub rpc_addr: String,
     /// Where HTTP is served.
     pub http_addr: Option<String>,
+    /// The machines that may open the console.
+    pub console: Option<ConsoleAudience>,
     /// The SQL address advertised to clients.
     pub advertise_sql_addr: Option<String>,
     /// The RPC address advertised to other nodes.
@@ -114,6 +128,7 @@ struct File {
     sql_addr: Option<String>,
     rpc_addr: Option<String>,
     http_addr: Option<String>,
+    console: Option<ConsoleAudience>,
     advertise_sql_addr: Option<String>,
     advertise_rpc_addr: Option<String>,
     #[serde(default)]
@@ -196,6 +211,7 @@ impl StartConfig {
             rpc_addr: or(args.rpc_addr, file.rpc_addr)
                 .unwrap_or_else(|| RPC_ADDR_DEFAULT.to_string()),
             http_addr: or(args.http_addr, file.http_addr),
+            console: args.console.or(file.console),
             advertise_sql_addr: or(args.advertise_sql_addr, file.advertise_sql_addr),
             advertise_rpc_addr: or(args.advertise_rpc_addr, file.advertise_rpc_addr),
             bootstrap: args.bootstrap || (file.bootstrap && join.is_empty()),
@@ -234,6 +250,19 @@ impl StartConfig {
         };
         config.check()?;
         Ok(config)
+    }
+
+    /// The settings of the console, unless it is turned off.
+    pub fn console(&self) -> Option<quorate_console::Config> {
+        let audience = match self.console {
+            Some(ConsoleAudience::None) => return None,
+            Some(ConsoleAudience::Local) => Some(quorate_console::Audience::Local),
+            Some(ConsoleAudience::All) => Some(quorate_console::Audience::All),
+            None => None,
+        };
+        let given = [&self.http_addr, &self.advertise_sql_addr, &self.advertise_rpc_addr];
+        let addresses = given.into_iter().flatten().chain([&self.sql_addr, &self.rpc_addr]);
+        Some(quorate_console::Config { audience, addresses: addresses.cloned().collect() })
     }
 
     fn check(&self) -> Result<(), ConfigError> {

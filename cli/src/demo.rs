@@ -35,6 +35,8 @@ const REPLICATION_POLL: Duration = Duration::from_millis(20);
 pub struct Cluster {
     folder: PathBuf,
     nodes: Vec<Serving>,
+    /// The URL of the first node's console, if it has one.
+    console: Option<String>,
     /// Whether the folder had no data at the start.
     is_new: bool,
     _removed_at_the_end: Option<TempDir>,
@@ -45,9 +47,9 @@ pub struct Cluster {
 /// # Errors
 /// [`ServeError`]
 pub async fn run(args: DemoArgs) -> Result<u8, ServeError> {
-    let cluster = Cluster::start(&args).await?;
+    let cluster = Cluster::start(&args, true).await?;
     cluster.wait_for_replicas().await;
-    let code = serve(&args, &cluster.folder, &cluster.nodes).await;
+    let code = serve(&args, &cluster).await;
     cluster.end().await;
     code
 }
@@ -62,7 +64,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ServeError`]
-    pub async fn start(args: &DemoArgs) -> Result<Self, ServeError> {
+    pub async fn start(args: &DemoArgs, has_console: bool) -> Result<Self, ServeError> {
         if let Some(offset) = args.max_clock_offset {
             check_max_clock_offset(offset).map_err(OpenError::ClockOffset)?;
         }
@@ -78,7 +80,12 @@ impl Cluster {
         let is_new = !folder.join("node1").exists();
         let network = LocalNetwork::new();
         let cache = BlockCache::new(CACHE_BYTES);
-        let mut nodes = Vec::new();
+        let (mut nodes, mut http, mut console) = (Vec::new(), None, None);
+        if has_console {
+            let listener = listen("HTTP", &format!("127.0.0.1:{}", args.http_port)).await?;
+            console = Some(format!("http://{}/", listener.local_addr()?));
+            http = Some(listener);
+        }
         for number in 1..=args.nodes {
             let port = if number == 1 { args.sql_port } else { 0 };
             let sql = listen("SQL", &format!("127.0.0.1:{port}")).await?;
@@ -87,9 +94,11 @@ impl Cluster {
             config.cache = Some(cache.clone());
             config.sql_addr = sql.local_addr()?.to_string();
             config.replication_factor = replication_factor(args.nodes as usize);
-            nodes.push(Serving::start(config, Listeners { sql, rpc: None, http: None }).await?);
+            let console = Some(quorate_console::Config::default());
+            let listeners = Listeners { sql, rpc: None, http: http.take(), console };
+            nodes.push(Serving::start(config, listeners).await?);
         }
-        Ok(Self { folder, nodes, is_new, _removed_at_the_end: temporary })
+        Ok(Self { folder, nodes, console, is_new, _removed_at_the_end: temporary })
     }
 
     /// Waits until every range has a leader and all its replicas. A new cluster begins with one
@@ -170,13 +179,15 @@ fn node_config(
     Ok(config)
 }
 
-async fn serve(args: &DemoArgs, folder: &Path, nodes: &[Serving]) -> Result<u8, ServeError> {
+async fn serve(args: &DemoArgs, cluster: &Cluster) -> Result<u8, ServeError> {
+    let Cluster { folder, nodes, console, .. } = cluster;
     let first = &nodes[0];
     say!("Quorate {}: {} nodes in this process", env!("CARGO_PKG_VERSION"), nodes.len());
     match &args.data_dir {
         Some(_) => say!("data: {}", folder.display()),
         None => say!("data: {} (removed at the end)", folder.display()),
     }
+    console.iter().for_each(|url| say!("console: {url}"));
     for (number, node) in nodes.iter().enumerate().skip(1) {
         say!("node {}: {}", number + 1, node.url());
     }

@@ -167,10 +167,11 @@ pub async fn run(args: DrillArgs) -> Result<u8, DrillError> {
         nodes: args.nodes,
         data_dir: None,
         sql_port: 0,
+        http_port: 0,
         max_clock_offset: None,
         no_shell: true,
     };
-    let cluster = Cluster::start(&scratch).await?;
+    let cluster = Cluster::start(&scratch, false).await?;
     let result = restore_and_compare(&args, &cluster, source.as_ref()).await;
     cluster.end().await;
     result.map(|is_equal| u8::from(!is_equal))

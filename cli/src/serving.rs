@@ -82,8 +82,10 @@ pub struct Listeners {
     pub sql: TcpListener,
     /// For other nodes; none in a cluster within one process.
     pub rpc: Option<TcpListener>,
-    /// For health and metrics.
+    /// For health, metrics and the console.
     pub http: Option<TcpListener>,
+    /// The settings of the console, if there is one.
+    pub console: Option<quorate_console::Config>,
 }
 
 /// Where in the data folder queries and transactions put what does not fit into memory.
@@ -235,9 +237,12 @@ impl Serving {
             process::spawn(gateway.schema.barrier().clone().fence_silent_nodes()),
             process::spawn(gateway.schema.clone().keep_copies()),
             process::spawn(gateway.analyzer.clone().keep_fresh()),
+            process::spawn(quorate_gateway::monitor::rates::sample(gateway.clone())),
         ];
         if let Some(listener) = listeners.http {
-            let http = quorate_gateway::http::serve(listener, gateway.clone(), node.clone());
+            let console = listeners.console.map(|it| quorate_console::routes(gateway.clone(), it));
+            let http =
+                quorate_gateway::http::serve(listener, gateway.clone(), node.clone(), console);
             others.push(process::spawn(http));
         }
         Ok(Self { node, sql_addr, sessions, gateway, rpc, others })

@@ -61,6 +61,7 @@ async fn first_password(serving: &Serving, file: Option<&Path>) -> Result<(), Se
 /// [`ServeError`], also if the node stops by itself.
 pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     survive_hangups()?;
+    let console = config.console();
     keep_addresses(&mut config);
     if let Some(dir) = &config.certs_dir {
         let certs = Arc::new(Certs::of_node(dir)?.open_to_others(config.still_open));
@@ -108,7 +109,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }
-    let serving = Serving::start(node, Listeners { sql, rpc: Some(rpc), http }).await?;
+    let serving = Serving::start(node, Listeners { sql, rpc: Some(rpc), http, console }).await?;
     if config.bootstrap && config.certs_dir.is_some() {
         first_password(&serving, config.password_file.as_deref()).await?;
     }

@@ -166,6 +166,7 @@ impl Gateway {
                 &cancels,
                 &jobs,
                 planner.statistics().usage(),
+                &cluster,
             ),
             cancels,
             attempts: pg::login::Attempts::default(),

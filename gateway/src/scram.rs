@@ -108,6 +108,12 @@ pub fn proof_of(password: &str) -> Result<String, SqlError> {
     Ok(format!("SCRAM-SHA-256${iterations}:{salt}${stored_key}:{server_key}"))
 }
 
+/// Whether a password matches a verifier. Without one, the check fails after the usual time.
+pub fn verifies(kept: Option<&str>, password: &str) -> bool {
+    let kept = kept.and_then(Proof::parse).unwrap_or_else(|| Proof::of_nobody("", ""));
+    same(&Proof::derive(password, kept.salt, kept.iterations).stored_key, &kept.stored_key)
+}
+
 /// Whether a password is empty, or is the verifier of the empty password, which psql's `\password`
 /// sends.
 pub fn is_empty(password: &str) -> bool {

@@ -1,5 +1,6 @@
 //! Requests to the cluster about its nodes and ranges.
 
+mod events;
 pub(crate) mod hearsay;
 pub(crate) mod placement;
 mod sizes;
@@ -24,11 +25,14 @@ use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, FORMAT_POLL_INTERVAL
 pub struct Cluster {
     kv: Arc<KvClient>,
     has_short_keys: AtomicBool,
+    pub(crate) events: events::Events,
 }
 
 impl Cluster {
     pub(crate) fn new(kv: &Arc<KvClient>) -> Arc<Self> {
-        Arc::new(Self { kv: kv.clone(), has_short_keys: AtomicBool::new(false) })
+        let events = events::Events::default();
+        events.add(kv.clock().physical(), "", "the node has started");
+        Arc::new(Self { kv: kv.clone(), has_short_keys: AtomicBool::new(false), events })
     }
 
     pub(crate) fn connector(&self) -> &Arc<dyn Connector> {
@@ -86,6 +90,7 @@ impl Cluster {
         match self.ask_any_node(body).await? {
             node_response::Body::Report(report) => {
                 self.kv.large.note_format(report.format);
+                self.events.observe(self.kv.clock().physical(), self.connector().own(), &report);
                 Ok(report)
             }
             _ => Err(SqlError::internal("a report was answered with something else")),

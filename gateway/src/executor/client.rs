@@ -7,7 +7,8 @@ use std::sync::Arc;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::in_database;
-use quorate_planner::parse::{Statement, StatementKind, reports};
+use quorate_planner::parse::{ClusterCommand, Statement, StatementKind, reports};
+use quorate_planner::syntax::fingerprint::without_values_or_comments;
 use quorate_planner::watchdog::{Interrupt, watched};
 use quorate_txn::clock::NodeClock;
 
@@ -15,6 +16,7 @@ use super::interrupt::Interrupts;
 use super::settings::SessionSettings;
 use super::transaction::Status;
 use crate::Gateway;
+use crate::cluster::Cluster;
 use crate::monitor::activity::Activity;
 use crate::monitor::audit::Event;
 use crate::monitor::cancel::Registration;
@@ -41,6 +43,9 @@ pub(crate) struct Client {
     /// The database as the catalog names it.
     pub(super) home: DatabaseName,
     pub(super) backend_pid: i32,
+    /// The node itself runs the statements, so they are not measured.
+    pub(crate) is_internal: bool,
+    cluster: Arc<Cluster>,
     /// The session's row of `pg_stat_activity`.
     pub(crate) activity: Arc<Activity>,
     /// The statement timeout and cancel requests.
@@ -62,6 +67,8 @@ impl Client {
             database: home.as_deref().unwrap_or(gateway.database()).to_owned(),
             home,
             backend_pid: 0,
+            is_internal: false,
+            cluster: gateway.cluster.clone(),
             activity: Arc::default(),
             interrupts: interrupts(gateway, &Arc::default()),
         }
@@ -118,14 +125,31 @@ impl Client {
                 | Kind::SplitAt(..)
                 | Kind::UnsplitAt(..)
         );
-        // Only the node itself has sessions without a connection, and it polls these.
-        let is_poll =
-            self.addresses.client.is_none() && reports::columns(&statement.kind).is_some();
-        if is_audited
-            && !is_poll
-            && error.is_none_or(|e| e.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE)
-        {
+        let is_report = reports::columns(&statement.kind).is_some();
+        // The console polls the reports.
+        if !is_audited || is_report && self.is_internal {
+            return;
+        }
+        if error.is_none_or(|e| e.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
             self.audit(settings, error);
+        }
+        let is_preview = matches!(
+            statement.kind,
+            Kind::Cluster(
+                ClusterCommand::ExplainRebalance
+                    | ClusterCommand::ExplainStatement(_)
+                    | ClusterCommand::Decommission { dry_run: true, .. }
+            )
+        );
+        if error.is_none() && !is_report && !is_preview {
+            // The numbers of nodes and ranges are no values of rows.
+            let text = match &statement.kind {
+                Kind::Cluster(_) if !statement.text.contains(['(', '-', '/']) => {
+                    statement.text.to_string()
+                }
+                _ => without_values_or_comments(&statement.text),
+            };
+            self.cluster.events.add(self.clock.physical(), self.role_name(settings), &text);
         }
     }
 

@@ -110,11 +110,15 @@ impl Recorder {
         (took, rows): (Duration, usize),
         (txn, keys): (&Txn, &[Bytes]),
     ) {
+        if client.is_internal {
+            return;
+        }
         self.gateway.metrics.statements.observe(took.as_secs_f64());
         let Some((text, fingerprint)) = self.running.take() else { return };
         let (user, database) = (client.user.as_str(), client.database.as_str());
         let statements = &self.gateway.cancels.statements;
-        let id = statements.note((user, database), (&text, &fingerprint), took, rows);
+        let search_path = || settings.builtin("search_path").into_owned();
+        let id = statements.note((user, database), (&text, &fingerprint), search_path, took, rows);
         if self.is_sampled && !keys.is_empty() {
             statements.samples.add(self.now(), id, keys);
         }

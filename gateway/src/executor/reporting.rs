@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
-use quorate_planner::parse::reports;
+use quorate_planner::parse::{Statement, reports};
 use quorate_planner::session::node::{Asker, ReportAccess};
 
 use super::{Executor, Hello, Outcome, Situation};
@@ -24,18 +24,29 @@ impl ReportAccess for Gateway {
             let statement = session.split(&command)?.pop();
             let statement = statement.filter(|it| reports::columns(&it.kind).is_some());
             let statement = statement.ok_or_else(|| SqlError::internal("no SHOW command"))?;
-            let prepared = session.prepare(statement, &[]).await?;
-            let mut all = Vec::new();
-            if let Outcome::Command { rows: Some(mut rows), .. } =
-                session.run(&prepared, Vec::new(), Situation::default()).await?
-            {
-                while rows.next().await? {
-                    all.push(rows.values().cloned().collect());
-                }
-            }
-            Ok(all)
+            rows_of(session, statement).await
         })
     }
+}
+
+/// Runs a statement in a session that serves only this purpose, and returns all rows.
+pub(super) fn rows_of(
+    mut session: Executor,
+    statement: Statement,
+) -> BoxFuture<'static, Result<Vec<Vec<Datum<'static>>>, SqlError>> {
+    Box::pin(async move {
+        session.client.is_internal = true;
+        let (prepared, mut all) = (session.prepare(statement, &[]).await?, Vec::new());
+        let running = session.run(&prepared, Vec::new(), Situation::default());
+        if let Outcome::Command { rows: Some(mut rows), .. } | Outcome::Rows(mut rows) =
+            running.await?
+        {
+            while rows.next().await? {
+                all.push(rows.values().cloned().collect());
+            }
+        }
+        Ok(all)
+    })
 }
 
 impl std::fmt::Debug for Gateway {

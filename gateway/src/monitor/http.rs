@@ -1,5 +1,6 @@
 //! Health and metrics over HTTP: `/health` for load balancers, `/metrics` for Prometheus.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -28,48 +29,62 @@ struct Shared {
 /// The file with the [`token`], in the folder of certificates.
 const TOKEN_FILE: &str = "metrics.token";
 
-/// The identity in the requester's cluster certificate.
+/// The client of a request.
 #[derive(Debug, Clone)]
-struct Asking(Option<Identity>);
+pub struct Peer {
+    /// The client's address.
+    pub address: SocketAddr,
+    /// The identity in its cluster certificate.
+    pub identity: Option<Identity>,
+}
 
 /// A listener of TLS connections for the HTTP server.
 struct Encrypted(Incoming);
 
 impl Listener for Encrypted {
     type Io = Link;
-    type Addr = Asking;
+    type Addr = Peer;
 
-    async fn accept(&mut self) -> (Link, Asking) {
-        let (link, _) = self.0.next().await;
-        let peer = link.peer();
-        (link, Asking(peer))
+    async fn accept(&mut self) -> (Link, Peer) {
+        let (link, address) = self.0.next().await;
+        let identity = link.peer();
+        (link, Peer { address, identity })
     }
 
-    fn local_addr(&self) -> std::io::Result<Asking> {
-        Ok(Asking(None))
+    fn local_addr(&self) -> std::io::Result<Peer> {
+        Ok(Peer { address: self.0.addr(), identity: None })
     }
 }
 
-impl Connected<IncomingStream<'_, Encrypted>> for Asking {
+impl Connected<IncomingStream<'_, Encrypted>> for Peer {
     fn connect_info(stream: IncomingStream<'_, Encrypted>) -> Self {
         stream.remote_addr().clone()
     }
 }
 
-/// Serves until dropped. In a closed cluster only `/health` is public.
-pub async fn serve(listener: TcpListener, gateway: Arc<Gateway>, node: Arc<dyn NodeService>) {
-    let shared = Shared { gateway, node };
-    let app = Router::new().route("/health", get(health));
+impl Connected<IncomingStream<'_, TcpListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
+        Self { address: *stream.remote_addr(), identity: None }
+    }
+}
+
+/// Serves until dropped, with the routes of the console. In a closed cluster only `/health` is
+/// public.
+pub async fn serve(
+    listener: TcpListener,
+    gateway: Arc<Gateway>,
+    node: Arc<dyn NodeService>,
+    console: Option<Router>,
+) {
+    let app = Router::new().route("/health", get(health)).route("/metrics", get(guarded_metrics));
+    let app = app.with_state(Shared { gateway, node }).merge(console.unwrap_or_default());
+    let service = app.into_make_service_with_connect_info::<Peer>();
     let ended = match tls::own() {
-        None => axum::serve(listener, app.route("/metrics", get(metrics)).with_state(shared)).await,
-        Some(certs) => {
-            let app = app.route("/metrics", get(guarded_metrics)).with_state(shared);
-            let service = app.into_make_service_with_connect_info::<Asking>();
-            match Incoming::new(listener, certs.clone(), Guests::All) {
-                Ok(incoming) => axum::serve(Encrypted(incoming), service).await,
-                Err(error) => Err(error),
-            }
-        }
+        None => axum::serve(listener, service).await,
+        Some(certs) => match Incoming::new(listener, certs.clone(), Guests::All) {
+            Ok(incoming) => axum::serve(Encrypted(incoming), service).await,
+            Err(error) => Err(error),
+        },
     };
     if let Err(e) = ended {
         tracing::error!(error = %e, "the HTTP server ended");
@@ -83,7 +98,7 @@ fn token() -> Option<String> {
 }
 
 async fn guarded_metrics(
-    ConnectInfo(asking): ConnectInfo<Asking>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
     state: State<Shared>,
 ) -> Result<String, (StatusCode, &'static str)> {
@@ -91,7 +106,7 @@ async fn guarded_metrics(
     let sent = sent.and_then(|value| value.strip_prefix("Bearer "));
     let by_token =
         sent.zip(token()).is_some_and(|(sent, token)| same(sent.as_bytes(), token.as_bytes()));
-    if state.gateway.is_open() || asking.0.is_some() || by_token {
+    if state.gateway.is_open() || peer.identity.is_some() || by_token {
         return Ok(metrics(state).await);
     }
     let why = "a certificate of the cluster or the token of its metrics is needed\n";

@@ -76,6 +76,13 @@ impl SessionMetrics {
         std::future::poll_fn(step).await
     }
 
+    /// The number of errors of all kinds.
+    pub(super) fn error_count(&self) -> f64 {
+        let families = self.errors.collect();
+        let counters = families.iter().flat_map(|family| family.get_metric());
+        counters.map(|metric| metric.get_counter().get_value()).sum()
+    }
+
     /// Counts an error that is sent to a client.
     pub fn failed(&self, state: SqlState) {
         self.errors.with_label_values(&[state.code()]).inc();

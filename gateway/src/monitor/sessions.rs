@@ -22,6 +22,8 @@ use quorate_proto::pb::{self, LockMode, node_request, node_response};
 use quorate_txn::keys::{advisory_lock, table_and_index};
 
 use super::cancel::{CancelRegistry, is_pid_of};
+use super::rates::Rates;
+use crate::cluster::Cluster;
 use crate::config::SESSION_LIST_TIMEOUT;
 use crate::jobs::Jobs;
 use crate::schema::catalog::CatalogStore;
@@ -105,6 +107,8 @@ pub struct ClusterSessions {
     registry: Arc<CancelRegistry>,
     jobs: Arc<Jobs>,
     usage: Arc<Usage>,
+    cluster: Arc<Cluster>,
+    pub(super) rates: Rates,
 }
 
 impl fmt::Debug for ClusterSessions {
@@ -120,6 +124,7 @@ impl ClusterSessions {
         registry: &Arc<CancelRegistry>,
         jobs: &Arc<Jobs>,
         usage: &Arc<Usage>,
+        cluster: &Arc<Cluster>,
     ) -> Arc<Self> {
         Arc::new(Self {
             kv: kv.clone(),
@@ -127,6 +132,8 @@ impl ClusterSessions {
             registry: registry.clone(),
             jobs: jobs.clone(),
             usage: usage.clone(),
+            cluster: cluster.clone(),
+            rates: Rates::default(),
         })
     }
 
@@ -134,11 +141,31 @@ impl ClusterSessions {
     pub fn answer(&self, request: &pb::SessionsRequest) -> pb::SessionsResponse {
         let tables = if request.table_usage { self.usage.all() } else { Vec::new() };
         let table = |(id, figures): (ObjectId, _)| pb::TableUsage { table_id: id.0, figures };
-        pb::SessionsResponse {
-            sessions: self.ask_here(request).into_iter().map(to_pb).collect(),
+        let mut answer = pb::SessionsResponse {
+            node_id: self.cluster.connector().own().map_or(0, |node| node.0),
             tables: tables.into_iter().map(table).collect(),
             samples: if request.samples { self.samples_here() } else { Vec::new() },
+            ..Default::default()
+        };
+        match *request {
+            pb::SessionsRequest { statements: true, .. } => {
+                answer.statements = self.registry.statements.costliest()
+            }
+            pb::SessionsRequest { example_of: id @ 1.., .. } => {
+                answer.statements = self.registry.statements.examples(id)
+            }
+            pb::SessionsRequest { rates: true, .. } => answer.rates = self.rates.all(),
+            pb::SessionsRequest { events: true, .. } => answer.events = self.cluster.events.all(),
+            _ => answer.sessions = self.ask_here(request).into_iter().map(to_pb).collect(),
         }
+        answer
+    }
+
+    /// The answers of all nodes that answer in time.
+    pub(crate) async fn ask_all(&self, request: pb::SessionsRequest) -> Vec<pb::SessionsResponse> {
+        let mut answers = self.ask_others(request).await;
+        answers.push(self.answer(&request));
+        answers
     }
 
     fn samples_here(&self) -> Vec<pb::StatementSample> {
@@ -269,8 +296,7 @@ impl ActivityAccess for ClusterSessions {
     fn table_usage(&self) -> BoxFuture<'_, Usage> {
         Box::pin(async move {
             let request = pb::SessionsRequest { table_usage: true, ..Default::default() };
-            let (mut answers, sums) = (self.ask_others(request).await, Usage::default());
-            answers.push(self.answer(&request));
+            let (answers, sums) = (self.ask_all(request).await, Usage::default());
             for table in answers.into_iter().flat_map(|answer| answer.tables) {
                 sums.absorb(ObjectId(table.table_id), &table.figures);
             }

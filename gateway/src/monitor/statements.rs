@@ -8,7 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_planner::catalog::sharding::advice::Advice;
 use quorate_planner::session::activity::StatementRow;
-use quorate_planner::syntax::fingerprint::without_values;
+use quorate_planner::syntax::fingerprint::{without_values, without_values_or_comments};
+use quorate_proto::pb;
 
 use super::samples::Samples;
 
@@ -17,6 +18,8 @@ const KINDS_MAX: usize = 5_000;
 /// The longest text whose values are normalized. A longer text is identified by the part before its
 /// first value.
 const TEXT_MAX: usize = 8_000;
+/// A node reports so many statements by their total time, and as many by their longest.
+const REPORTED_MAX: usize = 250;
 /// The first commits of a statement in several ranges, which are all examined for advice.
 const ADVISED_FIRST: i64 = 8;
 /// After those, one in so many is.
@@ -39,6 +42,10 @@ struct Measured {
     squares: f64,
     /// The lead of the row's advice over other advice (Boyer and Moore's majority vote).
     votes: u32,
+    /// The id in `SHOW STATEMENTS`, which is the same on all nodes.
+    shared_id: u64,
+    /// The text of the slowest execution, unless it is long, and the `search_path` of the first.
+    example: (Option<Arc<str>>, String),
 }
 
 fn hashed(value: impl Hash) -> u64 {
@@ -59,7 +66,30 @@ fn beginning(text: &str) -> &str {
     &text[..end]
 }
 
+/// A text without values, in the form that `SHOW STATEMENTS` shows.
+fn without_comments(text: &str) -> String {
+    match text.contains("/*") || text.contains("--") {
+        true => without_values_or_comments(text),
+        false => text.to_owned(),
+    }
+}
+
 impl Measured {
+    fn totals(&self) -> pb::StatementTotals {
+        let row = &self.row;
+        pb::StatementTotals {
+            id: self.shared_id,
+            user: row.user.clone(),
+            database: row.database.clone(),
+            text: without_comments(&row.text),
+            calls: row.calls,
+            rows: row.rows,
+            total_ms: row.total,
+            max_ms: row.most,
+            ..Default::default()
+        }
+    }
+
     #[expect(clippy::cast_precision_loss, reason = "figures for people: 53 bits will do")]
     fn note(&mut self, took: Duration, rows: usize) {
         let (row, millis) = (&mut self.row, took.as_secs_f64() * 1e3);
@@ -80,7 +110,8 @@ impl Statements {
     pub fn note(
         &self,
         (user, database): (&str, &str),
-        (text, fingerprint): (&str, &str),
+        (text, fingerprint): (&Arc<str>, &str),
+        search_path: impl FnOnce() -> String,
         took: Duration,
         rows: usize,
     ) -> u64 {
@@ -88,6 +119,9 @@ impl Statements {
         let key = hashed((user, database, long.unwrap_or(fingerprint)));
         let mut all = self.all.lock();
         if let Some(known) = all.get_mut(&key) {
+            if long.is_none() && took.as_secs_f64() * 1e3 > known.row.most {
+                known.example.0 = Some(text.clone());
+            }
             known.note(took, rows);
             return key;
         }
@@ -97,7 +131,9 @@ impl Statements {
             let rare = *rare;
             all.retain(|_, own| own.row.calls > rare);
         }
+        let example = (long.is_none().then(|| text.clone()), search_path());
         let text = long.map_or_else(|| without_values(text), |text| format!("{text}…"));
+        let shared_id = (hashed((user, database, without_comments(&text))) >> 1).max(1);
         let row = StatementRow {
             user: user.to_owned(),
             database: database.to_owned(),
@@ -105,7 +141,8 @@ impl Statements {
             text: Arc::from(text),
             ..StatementRow::default()
         };
-        all.entry(key).or_insert(Measured { row, squares: 0.0, votes: 0 }).note(took, rows);
+        let measured = Measured { row, squares: 0.0, votes: 0, shared_id, example };
+        all.entry(key).or_insert(measured).note(took, rows);
         key
     }
 
@@ -142,6 +179,28 @@ impl Statements {
         self.all.lock().values().map(|own| own.row.clone()).collect()
     }
 
+    /// The statements that took longest in all, or once.
+    pub fn costliest(&self) -> Vec<pb::StatementTotals> {
+        let all = self.all.lock();
+        let mut sorted = Vec::from_iter(all.values());
+        sorted.sort_unstable_by(|a, b| b.row.total.total_cmp(&a.row.total));
+        let rest = sorted.get_mut(REPORTED_MAX..).unwrap_or_default();
+        rest.sort_unstable_by(|a, b| b.row.most.total_cmp(&a.row.most));
+        sorted.into_iter().take(2 * REPORTED_MAX).map(Measured::totals).collect()
+    }
+
+    /// The slowest statement with an id of `SHOW STATEMENTS`, with its example.
+    pub fn examples(&self, id: u64) -> Vec<pb::StatementTotals> {
+        let all = self.all.lock();
+        let found = all.values().filter(|known| known.shared_id == id);
+        let slowest = found.max_by(|a, b| a.row.most.total_cmp(&b.row.most));
+        Vec::from_iter(slowest.map(|known| pb::StatementTotals {
+            example: known.example.0.as_deref().unwrap_or_default().to_owned(),
+            search_path: known.example.1.clone(),
+            ..known.totals()
+        }))
+    }
+
     /// Discards all statistics.
     pub fn clear(&self) {
         self.all.lock().clear();
@@ -158,9 +217,15 @@ mod tests {
         for (millis, value) in [(2, "1"), (4, "20"), (6, "'x'")] {
             let text = format!("SELECT a FROM t WHERE b = {value} -- mine");
             let took = Duration::from_millis(millis);
-            all.note(("ann", "shop"), (&text, "the same"), took, 2);
+            all.note(("ann", "shop"), (&text.into(), "the same"), String::new, took, 2);
         }
-        all.note(("bob", "shop"), ("SELECT $1, 5", "another"), Duration::ZERO, 1);
+        all.note(
+            ("bob", "shop"),
+            (&"SELECT $1, 5".into(), "another"),
+            String::new,
+            Duration::ZERO,
+            1,
+        );
         let mut rows = all.rows();
         rows.sort_by_key(|row| -row.calls);
         let row = &rows[0];
@@ -168,16 +233,31 @@ mod tests {
         assert_eq!(&*row.text, "SELECT a FROM t WHERE b = $1 -- mine");
         assert_eq!((row.least, row.most, row.mean, row.total), (2.0, 6.0, 4.0, 12.0));
         assert!((row.deviation - 1.633).abs() < 0.001);
+        let totals = &all.costliest()[0];
+        assert_eq!(totals.text, "SELECT a FROM t WHERE b = $1");
+        assert_eq!(all.examples(totals.id)[0].example, "SELECT a FROM t WHERE b = 'x' -- mine");
         assert_eq!(&*rows[1].text, "SELECT $1, $2");
         for value in [1, 2] {
             let text = format!("INSERT INTO t2 VALUES ({value}{})", ", 5".repeat(TEXT_MAX));
-            all.note(("eve", "shop"), (&text, &text), Duration::ZERO, 1);
+            all.note(
+                ("eve", "shop"),
+                (&text.as_str().into(), &text),
+                String::new,
+                Duration::ZERO,
+                1,
+            );
         }
         let rows = all.rows();
         let long = rows.iter().find(|row| row.user == "eve").expect("counted");
         assert_eq!((&*long.text, long.calls), ("INSERT INTO t2 VALUES (…", 2));
         for i in 0..2 * KINDS_MAX {
-            all.note(("ann", "shop"), ("SELECT 1", &i.to_string()), Duration::ZERO, 1);
+            all.note(
+                ("ann", "shop"),
+                (&"SELECT 1".into(), &i.to_string()),
+                String::new,
+                Duration::ZERO,
+                1,
+            );
         }
         assert!(all.rows().len() <= KINDS_MAX);
         assert!(all.rows().iter().any(|row| row.calls == 3), "what is frequent stays");

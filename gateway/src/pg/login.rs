@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,8 +11,9 @@ use parking_lot::Mutex;
 use pgwire::messages::startup::Authentication;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use quorate_kvclient::runtime;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::hba::{Client, HBA, Method, Rules};
-use quorate_planner::catalog::roles::{Access, FIRST, FIRST_NAME, RoleDef};
+use quorate_planner::catalog::roles::{FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::{Identity, NODE};
 
@@ -19,7 +21,10 @@ use super::wire::{Phase, Wire, WireError};
 use crate::Gateway;
 use crate::config::{LOGIN_CATALOG_TIMEOUT, LOGIN_FAILURE_TTL, LOGIN_PAUSE_MAX, LOGIN_PAUSE_MIN};
 use crate::executor::Hello;
+use crate::monitor::audit::Event;
+use crate::monitor::http::Peer;
 use crate::scram::{self, Binding, Exchange};
+use crate::session::Session;
 use crate::session::portals::violation;
 
 /// The most addresses and roles whose failures are counted; beyond it old entries are evicted.
@@ -129,33 +134,14 @@ pub async fn check(
     gateway.ready().await?;
     let catalog = gateway.catalog().current();
     let role = catalog.access().role_named(user).cloned();
-    let by_certificate = match wire.peer() {
-        Some(Identity::Node) => user == FIRST_NAME || user == NODE,
-        Some(Identity::User(name)) => name == user,
-        None => false,
-    };
-    // `postgres` is another name of the first database.
-    let database = if hello.database == "postgres" { gateway.database() } else { &hello.database };
-    let client = Client { database, user, address: from };
-    if needs_password(catalog.access(), client, by_certificate && role.is_some())? {
+    if needs_password(gateway, (user, &hello.database), from, wire.peer())? {
         let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
         let kept = valid.and_then(|role| role.password.as_deref());
         // A secret that is the same on all nodes and unknown to clients.
         let first = catalog.access().role(FIRST).and_then(|first| first.password.as_deref());
         let (exchange, proof) =
             ask_for_proof(wire, (user, kept, first.unwrap_or_default())).await?;
-        let clock = gateway.kv().clock();
-        let waited = gateway.attempts.pause_left(from, user, clock.monotonic());
-        if !waited.is_zero() {
-            runtime::pause(waited).await;
-        }
-        let Some(signature) = exchange.finish(&proof)? else {
-            tracing::warn!(user, from = ?from, "a login failed");
-            let pause = gateway.attempts.failed(from, user, clock.monotonic());
-            runtime::pause(pause.saturating_sub(waited)).await;
-            let message = format!("password authentication failed for user \"{user}\"");
-            return Err(SqlError::new(SqlState::INVALID_PASSWORD, message).into());
-        };
+        let signature = attempt(gateway, from, user, async { exchange.finish(&proof) }).await?;
         let last = Authentication::SASLFinal(signature.into_bytes().into());
         wire.put(&PgWireBackendMessage::Authentication(last))?;
     }
@@ -165,9 +151,109 @@ pub async fn check(
     }
 }
 
+/// Checks a password, with the pauses that follow failures. `check` returns `None` for a wrong one.
+async fn attempt<T>(
+    gateway: &Gateway,
+    from: Option<IpAddr>,
+    user: &str,
+    check: impl Future<Output = Result<Option<T>, SqlError>>,
+) -> Result<T, SqlError> {
+    let clock = gateway.kv().clock();
+    let waited = gateway.attempts.pause_left(from, user, clock.monotonic());
+    if !waited.is_zero() {
+        runtime::pause(waited).await;
+    }
+    if let Some(proven) = check.await? {
+        return Ok(proven);
+    }
+    tracing::warn!(user, from = ?from, "a login failed");
+    let pause = gateway.attempts.failed(from, user, clock.monotonic());
+    runtime::pause(pause.saturating_sub(waited)).await;
+    let message = format!("password authentication failed for user \"{user}\"");
+    Err(SqlError::new(SqlState::INVALID_PASSWORD, message))
+}
+
+/// A login over HTTP, which outlasts its connection.
+#[derive(Clone)]
+pub struct Login {
+    /// The role's name.
+    pub user: String,
+    /// The database of its sessions.
+    pub database: String,
+    /// The role's id and verifier at the login.
+    role: (ObjectId, Option<String>),
+    has_password: bool,
+}
+
+impl Login {
+    /// Authenticates a client by the rules of SQL clients, and audits that.
+    ///
+    /// # Errors
+    /// As [`check`].
+    pub async fn by_password(
+        gateway: &Arc<Gateway>,
+        peer: &Peer,
+        (user, database): (String, String),
+        password: String,
+    ) -> Result<Self, SqlError> {
+        let from = Some(peer.address.ip());
+        let checking = async {
+            gateway.ready().await?;
+            let role = gateway.catalog().current().access().role_named(&user).cloned();
+            let has_password =
+                needs_password(gateway, (&user, &database), from, peer.identity.clone())?;
+            if has_password {
+                let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
+                let kept = valid.and_then(|role| role.password.clone());
+                let verifies = move || scram::verifies(kept.as_deref(), &password).then_some(());
+                let check = async { Ok(runtime::compute(verifies).await.ok().flatten()) };
+                attempt(gateway, from, &user, check).await?;
+            }
+            let role = role.ok_or_else(|| refused(format!("role \"{user}\" does not exist")))?;
+            may_log_in(&role)?;
+            let (user, database) = (user.clone(), database.clone());
+            let hello = Hello { user: user.clone(), database: database.clone(), settings: vec![] };
+            Session::open(gateway.clone(), hello)?;
+            Ok(Self { user, database, role: (role.id, role.password.clone()), has_password })
+        };
+        let (login, from) = (checking.await, Some(peer.address));
+        let (user, database, error) = (&user, &database, login.as_ref().err());
+        Event { user, role: user, database, from, statement: None, error }
+            .record(gateway.kv().clock().physical());
+        login
+    }
+
+    /// Whether the same credentials would admit this client now.
+    pub fn is_valid(&self, gateway: &Gateway, peer: &Peer) -> bool {
+        let (names, from) = ((&*self.user, &*self.database), Some(peer.address.ip()));
+        let needs_password = needs_password(gateway, names, from, peer.identity.clone());
+        gateway.catalog().current().access().role_named(&self.user).is_some_and(|role| {
+            let has_password = self.has_password && !has_expired(gateway, role);
+            (role.id, &role.password) == (self.role.0, &self.role.1)
+                && role.can.login
+                && needs_password.is_ok_and(|needs| has_password || !needs)
+        })
+    }
+}
+
 /// Whether the rules require a password from a client; an error if they reject it.
-fn needs_password(access: &Access, client: Client<'_>, certified: bool) -> Result<bool, SqlError> {
-    let Client { database, user, address } = client;
+fn needs_password(
+    gateway: &Gateway,
+    (user, database): (&str, &str),
+    address: Option<IpAddr>,
+    certificate: Option<Identity>,
+) -> Result<bool, SqlError> {
+    let catalog = gateway.catalog().current();
+    let access = catalog.access();
+    let certified = access.role_named(user).is_some()
+        && match certificate {
+            Some(Identity::Node) => user == FIRST_NAME || user == NODE,
+            Some(Identity::User(name)) => name == user,
+            None => false,
+        };
+    // `postgres` is another name of the first database.
+    let database = if database == "postgres" { gateway.database() } else { database };
+    let client = Client { database, user, address };
     let method = match access.system.0.get(HBA) {
         // No rule locks out the role that can repair the rules.
         Some(_) if certified && user == FIRST_NAME => Method::Certificate,

@@ -1,5 +1,6 @@
 //! A session for callers within the process, which take results as text.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use quorate_planner::error::SqlError;
@@ -30,7 +31,15 @@ impl LocalSession {
     /// # Errors
     /// As [`Session::open`].
     pub fn open(gateway: &Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
-        Session::open(gateway.clone(), hello).map(Self)
+        let mut session = Session::open(gateway.clone(), hello)?;
+        session.executor.client.is_internal = true;
+        Ok(Self(session))
+    }
+
+    /// Names the client for which the session runs, for the audit log.
+    pub fn set_client(&mut self, address: SocketAddr) {
+        let client = &self.0.executor.client;
+        client.activity.start(Some(address), &client.user, &client.database, 0);
     }
 
     /// Opens a session of the first user, whose statements have no time limit.

@@ -215,7 +215,7 @@ impl Session {
         request: Request<'_>,
         out: &mut O,
     ) -> Result<(), Failure> {
-        match trace::is_on() {
+        match trace::is_on() && !self.executor.client.is_internal {
             true => Box::pin(self.answer_in_span(request, out)).await,
             false => self.answer(request, out).await,
         }

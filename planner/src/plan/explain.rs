@@ -10,7 +10,7 @@ use sqlparser::ast;
 use super::OutColumn;
 
 /// PostgreSQL's options that have nothing to show here.
-const WITHOUT_EFFECT: [&str; 5] = ["buffers", "generic_plan", "memory", "settings", "wal"];
+const WITHOUT_EFFECT: [&str; 4] = ["buffers", "memory", "settings", "wal"];
 
 fn format_named(name: &str) -> SqlResult<Format> {
     match name.to_lowercase().as_str() {
@@ -42,8 +42,15 @@ pub(super) fn options_of(
         None => Format::Text,
     };
     let (analyze, verbose, mut summary) = (*analyze, *verbose, None);
-    let mut options =
-        Options { analyze, verbose, costs: true, timing: true, summary: false, format };
+    let mut options = Options {
+        analyze,
+        verbose,
+        costs: true,
+        timing: true,
+        summary: false,
+        generic: false,
+        format,
+    };
     for ast::UtilityOption { name, arg } in listed.iter().flatten() {
         let name = name.value.to_lowercase();
         let text = arg.as_ref().map_or_else(|| String::from("on"), ToString::to_string);
@@ -57,6 +64,7 @@ pub(super) fn options_of(
             "verbose" => options.verbose = flag()?,
             "costs" => options.costs = flag()?,
             "timing" => options.timing = flag()?,
+            "generic_plan" => options.generic = flag()?,
             "summary" => summary = Some(flag()?),
             "format" => options.format = format_named(text)?,
             "serialize" => {}

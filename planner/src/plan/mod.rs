@@ -160,7 +160,8 @@ impl Prepared {
         lifted: &[Literal],
     ) -> SqlResult<Execution> {
         let (mut params, own) = (std::mem::take(&mut context.params), self.param_types.len());
-        if params.len() < own {
+        let is_generic = self.explain.is_some_and(|explain| explain.generic && !explain.analyze);
+        if params.len() < own && !is_generic {
             let message = format!(
                 "bind message supplies {} parameters, but prepared statement requires {own}",
                 params.len()

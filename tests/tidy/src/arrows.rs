@@ -111,6 +111,11 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion", "pgwire"],
     },
     Arrow {
+        crate_folder: "gateway/console",
+        may_use: &["gateway", "planner"],
+        knows_nothing_of: WITHOUT_IO,
+    },
+    Arrow {
         crate_folder: "gateway",
         may_use: &["backup-store", "kvclient", "planner", "txn", "proto"],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion"],

@@ -34,6 +34,7 @@ pub(crate) fn columns(command: &ClusterCommand) -> Option<Arc<[OutColumn]>> {
 
 fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> {
     Some(match command {
+        ClusterCommand::ExplainStatement(_) => &[("QUERY PLAN", PgType::Text)],
         ClusterCommand::Check(_) => &super::checks::COLUMNS,
         ClusterCommand::ExplainRebalance | ClusterCommand::Decommission { .. } => &MOVES[..PLANNED],
         other => return columns_of_cluster(other),
@@ -144,9 +145,7 @@ impl Admin<'_> {
         &mut self,
         command: &ClusterCommand,
     ) -> Result<Outcome, SqlError> {
-        if !matches!(command, ClusterCommand::ShowLeader(..)) {
-            self.privileges().check_superuser("look at nodes and ranges, and change them")?;
-        }
+        self.may_run(command)?;
         self.gateway.check_clock()?;
         let gateway = self.gateway;
         let (done, rows) = match command {
@@ -164,6 +163,10 @@ impl Admin<'_> {
                 ("EXPLAIN", planned.map(|moved| move_row(moved, PLANNED)).collect())
             }
             ClusterCommand::Rebalance(table) => return self.rebalance(table.as_ref()).await,
+            ClusterCommand::ShowStatements => ("SHOW", self.statement_rows().await),
+            ClusterCommand::ExplainStatement(id) => ("EXPLAIN", self.statement_plan(*id).await?),
+            ClusterCommand::ShowRates => ("SHOW", self.rate_rows().await),
+            ClusterCommand::ShowEvents => ("SHOW", self.event_rows().await),
             ClusterCommand::ShowJobs => ("SHOW", self.job_rows().await?),
             ClusterCommand::Job(action, job) => return self.control_job(*action, *job).await,
             ClusterCommand::ShowSystem => {
@@ -188,16 +191,8 @@ impl Admin<'_> {
             ClusterCommand::ReplaceReplica { range, node } => {
                 return self.replace_replica(*range, *node).await;
             }
-            ClusterCommand::Drain(node) => {
-                self.may_change_the_cluster("DRAIN")?;
-                gateway.cluster.change_standing(*node, pb::NodeStanding::Drained, false).await?;
-                return Ok(tag("DRAIN"));
-            }
-            ClusterCommand::Recommission(node) => {
-                self.may_change_the_cluster("RECOMMISSION")?;
-                gateway.cluster.change_standing(*node, pb::NodeStanding::Member, false).await?;
-                return Ok(tag("RECOMMISSION"));
-            }
+            ClusterCommand::Drain(node) => return self.drain(*node, true).await,
+            ClusterCommand::Recommission(node) => return self.drain(*node, false).await,
             ClusterCommand::Decommission { node, dry_run } => {
                 ("DECOMMISSION", self.decommission(*node, *dry_run).await?)
             }
@@ -205,6 +200,30 @@ impl Admin<'_> {
         let shape = shape(command).unwrap_or_default();
         let rows = Some(RowSource::of_values(shape, rows));
         Ok(Outcome::Command { tag: String::from(done), rows })
+    }
+
+    fn may_run(&self, command: &ClusterCommand) -> Result<(), SqlError> {
+        match command {
+            ClusterCommand::ShowLeader(..)
+            | ClusterCommand::ShowStatements
+            | ClusterCommand::ExplainStatement(_) => Ok(()),
+            ClusterCommand::ShowNodes | ClusterCommand::ShowMoves | ClusterCommand::ShowRates
+                if self.reads_all_stats() =>
+            {
+                Ok(())
+            }
+            _ => self.privileges().check_superuser("look at nodes and ranges, and change them"),
+        }
+    }
+
+    async fn drain(&self, node: u64, drains: bool) -> Result<Outcome, SqlError> {
+        let (verb, standing) = match drains {
+            true => ("DRAIN", pb::NodeStanding::Drained),
+            false => ("RECOMMISSION", pb::NodeStanding::Member),
+        };
+        self.may_change_the_cluster(verb)?;
+        self.gateway.cluster.change_standing(node, standing, false).await?;
+        Ok(tag(verb))
     }
 
     async fn decommission(

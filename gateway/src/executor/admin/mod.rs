@@ -7,6 +7,7 @@ pub(super) mod cluster;
 mod hot_ranges;
 mod jobs;
 mod maintenance;
+mod monitoring;
 pub(super) mod schedules;
 mod shards;
 pub(super) mod show;
@@ -22,7 +23,7 @@ use crate::Gateway;
 
 /// Runs the administrative statements of a session.
 pub(crate) struct Admin<'a> {
-    pub gateway: &'a Gateway,
+    pub gateway: &'a std::sync::Arc<Gateway>,
     pub client: &'a Client,
     pub settings: &'a SessionSettings,
     pub txn: &'a Transaction,

@@ -58,6 +58,14 @@ pub enum ClusterCommand {
     ExplainRebalance,
     /// `REBALANCE [TABLE t]`
     Rebalance(Option<SplitTarget>),
+    /// `SHOW STATEMENTS`: the costs of statements on all nodes.
+    ShowStatements,
+    /// `EXPLAIN STATEMENT id`: the plan of one of these.
+    ExplainStatement(u64),
+    /// `SHOW RATES`
+    ShowRates,
+    /// `SHOW EVENTS`
+    ShowEvents,
     /// `SHOW JOBS`
     ShowJobs,
     /// `PAUSE JOB n`, `RESUME JOB n`, `CANCEL JOB n`
@@ -123,8 +131,16 @@ pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if r.take("jobs") {
         return Ok(Some(ClusterCommand::ShowJobs));
     }
-    if r.tokens.len() == r.at + 1 && r.take("system") {
-        return Ok(Some(ClusterCommand::ShowSystem));
+    // Each of these words may also begin the name of a setting.
+    for (word, command) in [
+        ("system", ClusterCommand::ShowSystem),
+        ("statements", ClusterCommand::ShowStatements),
+        ("rates", ClusterCommand::ShowRates),
+        ("events", ClusterCommand::ShowEvents),
+    ] {
+        if r.tokens.len() == r.at + 1 && r.take(word) {
+            return Ok(Some(command));
+        }
     }
     if !r.take("ranges") {
         return Ok(None);
@@ -201,6 +217,9 @@ pub(super) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<Cluste
             return Ok(Some(ClusterCommand::PauseMoves(verb == "pause")));
         }
         "explain" if r.take("rebalance") => return Ok(Some(ClusterCommand::ExplainRebalance)),
+        "explain" if r.take("statement") => {
+            return Ok(Some(ClusterCommand::ExplainStatement(number(r)?)));
+        }
         "drain" | "decommission" | "recommission" if r.take("node") => {}
         "drain" | "decommission" | "recommission" => return Err(r.error()),
         _ => return Ok(None),
@@ -251,6 +270,8 @@ mod tests {
             ("CHECK CLUSTER", ClusterCommand::Check(Checked::Cluster)),
             ("check table t", ClusterCommand::Check(Checked::Table("t".into()))),
             ("SHOW JOBS", ClusterCommand::ShowJobs),
+            ("SHOW RATES", ClusterCommand::ShowRates),
+            ("EXPLAIN STATEMENT 7", ClusterCommand::ExplainStatement(7)),
             ("CANCEL JOB 7", ClusterCommand::Job(JobAction::Cancel, 7)),
             ("PAUSE MOVES", ClusterCommand::PauseMoves(true)),
             ("resume moves", ClusterCommand::PauseMoves(false)),

@@ -3,7 +3,7 @@
 
 use quorate_catalog::named::Names;
 use quorate_syntax::tokens::{is_word, text_of};
-use quorate_types::PgType::{self, Int8, Text, TimestampTz};
+use quorate_types::PgType::{self, Float8, Int8, Text, TimestampTz};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -69,6 +69,33 @@ pub const JOBS: Columns = &[
     ("error", Text),
     ("phase", Text),
 ];
+/// The columns of `SHOW STATEMENTS`.
+const STATEMENTS: Columns = &[
+    ("id", Int8),
+    ("role", Text),
+    ("database", Text),
+    ("statement", Text),
+    ("calls", Int8),
+    ("rows", Int8),
+    ("total_ms", Float8),
+    ("mean_ms", Float8),
+    ("max_ms", Float8),
+];
+/// The columns of `SHOW RATES`.
+const RATES: Columns = &[
+    ("time", TimestampTz),
+    ("node", Int8),
+    ("statements", Float8),
+    ("commits", Float8),
+    ("errors", Float8),
+    ("p50_ms", Float8),
+    ("p99_ms", Float8),
+    ("commit_p99_ms", Float8),
+    ("cores", Float8),
+    ("memory_bytes", Int8),
+];
+/// The columns of `SHOW EVENTS`.
+const EVENTS: Columns = &[("time", TimestampTz), ("node", Int8), ("role", Text), ("event", Text)];
 /// The columns of `SHOW LOCKS`.
 pub const LOCKS: Columns = &[
     ("table", Text),
@@ -112,6 +139,9 @@ pub fn columns_of_cluster(command: &ClusterCommand) -> Option<Columns> {
         ClusterCommand::ShowLeader(..) => LEADER,
         ClusterCommand::ShowMoves => MOVES,
         ClusterCommand::ShowJobs => JOBS,
+        ClusterCommand::ShowStatements => STATEMENTS,
+        ClusterCommand::ShowRates => RATES,
+        ClusterCommand::ShowEvents => EVENTS,
         ClusterCommand::ShowSystem => &[("name", Text), ("setting", Text)],
         _ => return None,
     })

@@ -43,6 +43,8 @@ pub struct Options {
     pub timing: bool,
     /// Whether the totals of the statement are shown.
     pub summary: bool,
+    /// Whether parameters need no values.
+    pub generic: bool,
     /// The format.
     pub format: Format,
 }

@@ -1,0 +1,75 @@
+// The page: the login, the choice of a view, and the loop that keeps it current.
+
+import * as api from "./api.js";
+import { overview, ranges } from "./cluster.js";
+import { button, failure, field, form, html, patch, remark } from "./dom.js";
+import { events, jobs, sessions, statements } from "./work.js";
+
+const VIEWS = { overview, ranges, statements, sessions, jobs, events };
+const PAUSE_MS = 1500;
+const PAUSE_MAX_MS = 10_000;
+
+const [header, main] = ["header", "main"].map((tag) => document.querySelector(tag));
+const options = { width: "bytes", minutes: "10", order: "total_ms" };
+let [round, timer, redraw] = [0, undefined, () => {}];
+
+function drawHeader(identity, current) {
+  const link = ([name, view]) =>
+    html("a", { href: `#${name}`, "aria-current": view === current && "page" }, view.title);
+  const who = identity && [
+    html("nav", {}, Object.entries(VIEWS).map(link)),
+    html("span", {}, `node ${identity.node} · ${identity.open ? "no login needed" : identity.user}`),
+    !identity.open && button("Log out", () => api.logOut().then(refresh)),
+  ];
+  patch(header, html("div", {}, html("img", { src: "console/icon.svg", alt: "" }), html("h1", {}, "Quorate"), who));
+}
+
+function drawLogin(error) {
+  const submit = async (credentials) => {
+    const answer = await api.logIn(credentials);
+    if (answer.error) drawLogin(answer.error);
+    else refresh();
+  };
+  document.querySelector("dialog").close();
+  drawHeader();
+  patch(main, html("div", {}, html("section", { id: "login" }, html("h2", {}, "Log in"), form(submit,
+    field("Role", { name: "user", required: "", autocomplete: "username", autofocus: "" }),
+    field("Password", { name: "password", type: "password", autocomplete: "current-password" }),
+    field("Database", { name: "database", required: "", value: "quorate" }),
+    html("button", { class: "primary" }, "Log in")), error && failure(error))));
+}
+
+function set(changes) {
+  Object.assign(options, changes);
+  redraw();
+  refresh();
+}
+
+async function refresh() {
+  const [thisRound, began, name] = [++round, performance.now(), location.hash.slice(1)];
+  const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : overview;
+  clearTimeout(timer);
+  const identity = await api.identity();
+  if (thisRound !== round) return;
+  if (identity.needsLogin) return drawLogin();
+  let content = () => [failure(identity.error), remark("The page tries again by itself.")];
+  if (!identity.error) {
+    drawHeader(identity, view);
+    if (main.dataset.view !== view.title) main.replaceChildren(remark("Loading…"));
+    const load = async ([name, parameters]) => [name, await api.run(name, parameters)];
+    const reports = Object.fromEntries(await Promise.all(Object.entries(view.reports(options)).map(load)));
+    if (thisRound !== round) return;
+    content = () => view.draw(reports, options, set);
+  }
+  // The page asks less often if the answers take long, and not at all while it is hidden.
+  const pause = Math.min(PAUSE_MS + 2 * (performance.now() - began), PAUSE_MAX_MS);
+  timer = setTimeout(() => document.hidden || refresh(), pause);
+  main.dataset.view = view.title;
+  redraw = () => patch(main, html("div", {}, content()));
+  redraw();
+}
+
+addEventListener("hashchange", refresh);
+document.addEventListener("visibilitychange", () => document.hidden || refresh());
+document.querySelector("dialog").addEventListener("close", refresh);
+refresh();

@@ -1,0 +1,155 @@
+// The views of what runs in the cluster: statements, sessions, jobs, backups and events.
+
+import { confirm, show } from "./actions.js";
+import { run } from "./api.js";
+import { nodeName, state } from "./cluster.js";
+import { badge, button, choice, failure, field, form, html, panel, remark, table } from "./dom.js";
+import { bytes, count, millis, time } from "./format.js";
+
+const code = (text) => html("pre", {}, text);
+const clipped = (text) => html("div", { class: "clipped", title: text }, text);
+
+async function showPlan({ id, statement }) {
+  const plan = await run("plan", { id });
+  const lines = plan.error ? failure(plan.error) : code(plan.rows.map(Object.values).join("\n"));
+  show("Plan", [code(statement), remark("The slowest execution, as it would be planned now:"), lines]);
+}
+
+const statementTable = (rows, order) => table(rows.toSorted((a, b) => b[order] - a[order]), [
+  ["Statement", (row) => clipped(row.statement), "code wide"],
+  ["Role", (row) => row.role],
+  ["Database", (row) => row.database],
+  ["Calls", (row) => count(row.calls), "number"],
+  ["Rows", (row) => count(row.rows), "number"],
+  ["Total", (row) => millis(row.total_ms), "number"],
+  ["Mean", (row) => millis(row.mean_ms), "number"],
+  ["Slowest", (row) => millis(row.max_ms), "number"],
+  ["", (row) => button("Plan", () => showPlan(row)), "controls"],
+], "No statement has run yet.");
+
+const ORDERS = { total_ms: "by total", mean_ms: "by mean", max_ms: "by slowest", calls: "by calls" };
+
+export const statements = {
+  title: "Statements",
+  reports: () => ({ statements: {} }),
+  draw: (reports, { order }, set) =>
+    panel("Statements of all nodes", reports.statements, (rows) => statementTable(rows, order),
+      choice(ORDERS, order, (order) => set({ order }))),
+};
+
+function signal({ pid, node, user, statement }, name, label, effect) {
+  const content = [html("p", {}, `Session ${pid} of ${user} on node ${node}: ${effect}`), code(statement)];
+  return button(label, () => confirm(label, content, label, name, { pid: +pid }));
+}
+
+const SESSION_COLUMNS = [
+  ["Node", (session) => nodeName(session.node)],
+  ["Role", (session) => session.user],
+  ["Application", (session) => session.application],
+  ["State", (session) => (session.blocked_by ? badge("waits for a lock", "warn") : session.state), "time"],
+  ["Transaction", (session) => millis(session.transaction_ms), "number"],
+  ["Last statement", (session) => clipped(session.statement), "code wide"],
+  ["", (session) => [
+    session.state === "active" && signal(session, "cancel", "Cancel", "its statement fails."),
+    signal(session, "terminate", "End session", "it is closed, and its transaction is rolled back."),
+  ], "controls"],
+];
+
+// Each session that blocks others, followed by those that wait for it.
+function chains(sessions) {
+  const blockers = (session) => (session.blocked_by ?? "").split(" ").filter(Boolean);
+  const waitersOf = ({ pid }) => sessions.filter((session) => blockers(session).includes(pid));
+  const [rows, seen] = [[], new Set()];
+  const visit = (session, depth) => {
+    if (seen.has(session)) return;
+    seen.add(session);
+    rows.push({ ...session, depth });
+    waitersOf(session).forEach((waiter) => visit(waiter, depth + 1));
+  };
+  const blocking = new Set(sessions.flatMap(blockers));
+  sessions.filter((it) => blocking.has(it.pid) && !it.blocked_by).forEach((it) => visit(it, 0));
+  // These wait in a cycle, or for a session that is not listed.
+  sessions.filter((it) => it.blocked_by).forEach((it) => visit(it, 1));
+  return rows;
+}
+
+const place = ({ pid, depth, blocked_by }) =>
+  depth === 0
+    ? [pid, " ", badge("blocks", "bad")]
+    : `${"\u2003".repeat(Math.min(depth, 4) - 1)}└ ${pid} waits for ${blocked_by.replaceAll(" ", ", ")}`;
+
+export const sessions = {
+  title: "Sessions",
+  reports: () => ({ sessions: {} }),
+  draw: ({ sessions }) => [
+    panel("Who blocks whom", sessions, (rows) =>
+      table(chains(rows), [["Session", place, "time"], ...SESSION_COLUMNS], "No session waits for a lock.")),
+    panel("Sessions of all nodes", sessions, (rows) =>
+      table(rows, [["Session", (it) => it.pid], ...SESSION_COLUMNS], "No client is connected.")),
+  ],
+};
+
+function jobControls({ job, state, description }) {
+  const control = (label, name) =>
+    button(label, () => confirm(`${label} job ${job}`, code(description), `${label} job`, name, { job }));
+  return [
+    state === "running" && control("Pause", "pause_job"),
+    state === "paused" && control("Resume", "resume_job"),
+    ["running", "paused"].includes(state) && control("Cancel", "cancel_job"),
+  ];
+}
+
+const jobTable = (rows) => table(rows, [
+  ["Began", (job) => time(job.began), "time"],
+  ["Node", (job) => nodeName(job.node)],
+  ["Job", (job) => clipped(job.description), "code wide"],
+  ["State", state],
+  ["Phase", (job) => job.phase],
+  ["Rows", (job) => count(job.rows), "number"],
+  ["Error", (job) => job.error],
+  ["", jobControls, "controls"],
+], "No index build, backup, restore or check has run recently.");
+
+const scheduleTable = (rows) => table(rows, [
+  ["Schedule", (schedule) => schedule.name],
+  ["Backup", (schedule) => clipped(schedule.backup), "code wide"],
+  ["Recurring", (schedule) => schedule.recurring, "time"],
+  ["State", state],
+  ["Last backup", (schedule) => time(schedule.last_backup), "time"],
+  ["Next", (schedule) => time(schedule.next), "time"],
+  ["Error", (schedule) => schedule.error],
+], "No backup is scheduled. CREATE SCHEDULE adds one.");
+
+async function showBackups({ url }) {
+  const backups = await run("backups", { url });
+  show("Backups", backups.error ? failure(backups.error) : table(backups.rows.toReversed(), [
+    ["Time", (backup) => time(backup.timestamp), "time"],
+    ["Kind", (backup) => backup.kind],
+    ["Tables", (backup) => count(backup.tables), "number"],
+    ["Rows", (backup) => count(backup.rows), "number"],
+    ["Size", (backup) => bytes(backup.bytes), "number"],
+    ["Restorable since", (backup) => time(backup.restorable_since), "time"],
+  ], "There is no backup."));
+}
+
+export const jobs = {
+  title: "Jobs and backups",
+  reports: () => ({ jobs: {}, schedules: {} }),
+  draw: (reports) => [
+    panel("Jobs", reports.jobs, jobTable),
+    panel("Backups", reports.schedules, scheduleTable, form(showBackups,
+      field("Location", { name: "url", required: "", size: 36, placeholder: "file:///backups" }),
+      html("button", {}, "List backups"))),
+  ],
+};
+
+export const events = {
+  title: "Events",
+  reports: () => ({ events: {} }),
+  draw: ({ events }) => panel("Recent events", events, (rows) => table(rows, [
+    ["Time", (event) => time(event.time), "time"],
+    ["Recorded by", (event) => nodeName(event.node), "time"],
+    ["Role", (event) => event.role],
+    ["Event", (event) => (event.role ? html("code", {}, event.event) : event.event), "wide"],
+  ], "Nothing has happened.")),
+};

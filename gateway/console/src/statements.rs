@@ -1,0 +1,97 @@
+//! The statements that the page can ask for.
+
+use quorate_planner::print::literal;
+use serde::Deserialize;
+
+/// A request of the page.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "name", rename_all = "snake_case")]
+pub(crate) enum Statement {
+    Nodes,
+    Ranges,
+    Moves,
+    Rates {
+        minutes: u8,
+    },
+    Statements,
+    /// The id is text, because JavaScript has no integers of that size.
+    Plan {
+        id: String,
+    },
+    Sessions,
+    Jobs,
+    Schedules,
+    Backups {
+        url: String,
+    },
+    Events,
+    ExplainRebalance,
+    Rebalance,
+    Drain {
+        node: u64,
+    },
+    Recommission {
+        node: u64,
+    },
+    ExplainDecommission {
+        node: u64,
+    },
+    Decommission {
+        node: u64,
+    },
+    PauseJob {
+        job: String,
+    },
+    ResumeJob {
+        job: String,
+    },
+    CancelJob {
+        job: String,
+    },
+    Cancel {
+        pid: i32,
+    },
+    Terminate {
+        pid: i32,
+    },
+}
+
+const SESSIONS: &str = "SELECT pid, pid >> 18 AS node, usename AS \"user\", datname AS database,
+        application_name AS application, state, query AS statement,
+        1000 * extract(epoch FROM clock_timestamp() - xact_start) AS transaction_ms,
+        CASE WHEN wait_event_type = 'Lock'
+            THEN array_to_string(pg_blocking_pids(pid), ' ') END AS blocked_by
+    FROM pg_stat_activity ORDER BY xact_start, pid LIMIT 1000";
+
+impl Statement {
+    /// The SQL text; `None` if an id is no number.
+    pub fn text(&self) -> Option<String> {
+        let number = |text: &str| text.parse::<u64>().ok();
+        Some(match self {
+            Self::Nodes => String::from("SHOW NODES"),
+            Self::Ranges => String::from("SHOW RANGES"),
+            Self::Moves => String::from("SHOW MOVES"),
+            Self::Rates { minutes } => format!(
+                "SELECT * FROM (SHOW RATES) WHERE time > now() - interval '{minutes} minutes'"
+            ),
+            Self::Statements => String::from("SHOW STATEMENTS"),
+            Self::Plan { id } => format!("EXPLAIN STATEMENT {}", number(id)?),
+            Self::Sessions => String::from(SESSIONS),
+            Self::Jobs => String::from("SHOW JOBS"),
+            Self::Schedules => String::from("SHOW SCHEDULES"),
+            Self::Backups { url } => format!("SHOW BACKUPS FROM {}", literal(url)),
+            Self::Events => String::from("SHOW EVENTS"),
+            Self::ExplainRebalance => String::from("EXPLAIN REBALANCE"),
+            Self::Rebalance => String::from("REBALANCE"),
+            Self::Drain { node } => format!("DRAIN NODE {node}"),
+            Self::Recommission { node } => format!("RECOMMISSION NODE {node}"),
+            Self::ExplainDecommission { node } => format!("DECOMMISSION NODE {node} DRY RUN"),
+            Self::Decommission { node } => format!("DECOMMISSION NODE {node}"),
+            Self::PauseJob { job } => format!("PAUSE JOB {}", number(job)?),
+            Self::ResumeJob { job } => format!("RESUME JOB {}", number(job)?),
+            Self::CancelJob { job } => format!("CANCEL JOB {}", number(job)?),
+            Self::Cancel { pid } => format!("SELECT pg_cancel_backend({pid})"),
+            Self::Terminate { pid } => format!("SELECT pg_terminate_backend({pid})"),
+        })
+    }
+}

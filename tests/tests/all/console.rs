@@ -1,0 +1,206 @@
+//! The web console: an operator's tasks in a browser, and the requests that it refuses.
+
+use quorate_tests::bank::connect;
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
+use tokio_postgres::Client;
+
+use crate::browser::Browser;
+use crate::groups::{PATIENCE, refusal, text};
+use crate::security::{certs, closing, sql};
+
+/// A name that would run a script if the page took it for markup.
+const MARKUP: &str = "<img src=x onerror=document.title=1>";
+
+fn options(nodes: usize, more: &[String]) -> Options {
+    let args = [&[String::from("--http-addr=127.0.0.1:0")], more].concat();
+    Options { args, ..Options::replicated(nodes, nodes) }
+}
+
+fn url_of(cluster: &Cluster) -> String {
+    let said = cluster.said(0);
+    said.lines().rev().find_map(|line| line.strip_prefix("http: ")).expect("it serves").to_owned()
+}
+
+/// The XPath of the rows of a panel that contain a text.
+fn row(panel: &str, text: &str) -> String {
+    format!("//section[@id='{panel}']//tbody/tr[contains(., '{text}')]")
+}
+
+async fn find_the_slowest_statement(browser: &Browser, second: &Client, third: &Client) {
+    let slow = "SELECT pg_sleep($1), note FROM account WHERE id = $2";
+    for client in [second, third] {
+        client.query(slow, &[&3.0_f64, &7_i32]).await.expect("it runs");
+    }
+    browser.click("//nav/a[.='Statements']").await;
+    browser.click("//button[.='by slowest']").await;
+    let slowest = "//tbody/tr[1][contains(., 'pg_sleep') and td[4]='2']";
+    browser.see(&format!("//td[contains(., '{MARKUP}')]")).await;
+    browser.screenshot("statements").await;
+    browser.click(&format!("{slowest}//button[.='Plan']")).await;
+    browser.see("//dialog//pre[contains(., 'Index Cond: (id = $2)')]").await;
+    browser.screenshot("plan").await;
+    browser.click("//dialog//button[.='Close']").await;
+}
+
+async fn end_a_blocker(browser: &Browser, blocker: &Client, waiter: &Client) {
+    text(blocker, "BEGIN; UPDATE account SET note = 'holds' WHERE id = 5").await;
+    let waiting = text(waiter, "UPDATE account SET note = 'waits' WHERE id = 5 RETURNING note");
+    let operating = async {
+        browser.click("//nav/a[.='Sessions']").await;
+        browser.see(&format!("{}[td[2]='2']", row("who-blocks-whom", "waits for"))).await;
+        browser.screenshot("sessions").await;
+        let blocking = row("who-blocks-whom", "blocks");
+        browser.click(&format!("{blocking}[td[2]='3']//button[.='End session']")).await;
+        browser.click("//dialog//button[.='End session']").await;
+        browser.see("//p[.='No session waits for a lock.']").await;
+    };
+    assert_eq!(tokio::join!(waiting, operating).0, "waits");
+    assert!(blocker.simple_query("COMMIT").await.is_err());
+}
+
+async fn watch_a_node_fill_and_drain_it(browser: &Browser, cluster: &mut Cluster) {
+    browser.click("//nav/a[.='Overview']").await;
+    browser.click("//section[@id='nodes']//tr[td[1]='3']//button[.='Decommission']").await;
+    browser.see("//dialog//p[contains(., 'the node cannot leave now')]").await;
+    browser.click("//dialog//button[.='Close']").await;
+    cluster.add_node(&options(3, &[]));
+    let fourth = "//section[@id='nodes']//tr[td[1]='4']";
+    browser.click("//button[.='Rebalance']").await;
+    browser.see("//dialog//button[.='Start']").await;
+    browser.screenshot("rebalance").await;
+    browser.click("//dialog//button[.='Start']").await;
+    browser.see(&format!("{fourth}[td[5] > 2]")).await;
+    browser.see("//*[@class='map']//*[@class='follower node3']").await;
+    browser.see("//*[@aria-label='Statements per second']/*[@class='line node2']").await;
+    browser.screenshot("overview").await;
+    browser.click(&format!("{fourth}//button[.='Drain']")).await;
+    browser.click("//dialog//button[.='Drain']").await;
+    browser.see(&format!("{fourth}[td[2]='drained']")).await;
+    browser.click("//nav/a[.='Ranges']").await;
+    browser.see(&format!("{}[td[4]='4']", row("moves", "done"))).await;
+    browser.see(&row("all-ranges", MARKUP)).await;
+    browser.screenshot("ranges").await;
+}
+
+async fn read_backups_and_events(browser: &Browser, client: &Client) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let url = format!("file://{}", folder.path().display());
+    text(client, &format!("BACKUP INTO '{url}'")).await;
+    text(client, &format!("CREATE SCHEDULE new_year FOR BACKUP INTO '{url}' RECURRING '@yearly'"))
+        .await;
+    browser.click("//nav/a[.='Jobs and backups']").await;
+    browser.see(&row("jobs", "BACKUP")).await;
+    browser.see(&row("backups", "new_year")).await;
+    browser.screenshot("jobs").await;
+    browser.fill("url", &url).await;
+    browser.click("//button[.='List backups']").await;
+    browser.see("//dialog//td[.='full']").await;
+    browser.click("//dialog//button[.='Close']").await;
+    browser.click("//nav/a[.='Events']").await;
+    for event in ["DRAIN NODE 4", "node 4 has joined", MARKUP] {
+        browser.see(&row("recent-events", event)).await;
+    }
+    browser.screenshot("events").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_does_the_daily_tasks_in_the_console() {
+    let _permit = permit::busy().await;
+    let Some(browser) = Browser::start().await else { return };
+    let mut cluster = Cluster::start(options(3, &[])).await;
+    cluster.wait_until_replicated(PATIENCE).await;
+    let second = connect(&cluster.url(1)).await.expect("it answers");
+    let third = connect(&cluster.url(2)).await.expect("it answers");
+    for table in ["account", &format!("\"{MARKUP}\"")] {
+        text(&second, &format!("CREATE TABLE {table} (id int PRIMARY KEY, note text)")).await;
+        for part in 0..6 {
+            text(&second, &format!("ALTER TABLE {table} SPLIT AT VALUES ({part}00)")).await;
+            let rows = format!(
+                "SELECT n, repeat(md5(n::text), 30) FROM generate_series({part}00, {part}99) n"
+            );
+            text(&second, &format!("INSERT INTO {table} {rows}")).await;
+        }
+    }
+    browser.open(&url_of(&cluster)).await;
+    browser.see("//b[.='3 of 3']").await;
+    find_the_slowest_statement(&browser, &second, &third).await;
+    end_a_blocker(&browser, &third, &second).await;
+    watch_a_node_fill_and_drain_it(&browser, &mut cluster).await;
+    read_backups_and_events(&browser, &second).await;
+    assert_eq!(browser.evaluate("document.title").await, "Quorate");
+    assert_eq!(browser.errors().await, [""; 0]);
+    assert!(!text(&second, "SHOW STATEMENTS").await.contains("pg_stat_activity"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_of_a_closed_cluster_needs_a_login_and_obeys_roles() {
+    let _permit = permit::busy().await;
+    let Some(browser) = Browser::start().await else { return };
+    let cluster = Cluster::start(options(1, &closing())).await;
+    let file = |name: &str| certs().join(name).display().to_string();
+    let (cert, key) = (file("client.quorate.crt"), file("client.quorate.key"));
+    let first = format!("{}?sslmode=require&sslcert={cert}&sslkey={key}", cluster.url(0));
+    let run = |statement: &str| sql(&first, statement).expect(statement);
+    run("CREATE ROLE bob LOGIN PASSWORD 'pears'; SELECT 'of the first user' AS private");
+    browser.open(&url_of(&cluster)).await;
+    browser.fill("user", "bob").await;
+    for (password, shown) in [("apples", "authentication failed"), ("pears", "superuser")] {
+        browser.fill("password", password).await;
+        browser.click("//button[.='Log in']").await;
+        browser.see(&format!("//p[@role='alert'][contains(., '{shown}')]")).await;
+        browser.screenshot(&format!("login-{password}")).await;
+    }
+    let call = async |request: &str| {
+        let code = "answer.error?.code ?? JSON.stringify(answer.rows)";
+        let script = format!(
+            "import('./console/api.js').then(api => api.run({request})).then(answer => {code})"
+        );
+        browser.evaluate(&script).await
+    };
+    assert_eq!(call("'drain', {node: 1}").await, "42501");
+    assert_eq!(call("'statements'").await, "[]");
+    run("GRANT pg_monitor TO bob");
+    browser.see("//b[.='1 of 1']").await;
+    assert!(call("'statements'").await.to_string().contains("AS private"));
+    let id = run("SELECT id FROM (SHOW STATEMENTS) WHERE statement LIKE '%AS private'");
+    assert_eq!(call(&format!("'plan', {{id: '{id}'}}")).await, "42501");
+    run("ALTER ROLE bob PASSWORD 'plums'");
+    browser.see("//h2[.='Log in']").await;
+    assert_eq!(call("'sessions'").await, "28000");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_refuses_the_requests_of_other_sites() {
+    let _permit = permit::light().await;
+    let mut cluster = Cluster::start(options(1, &[])).await;
+    let (url, http) =
+        (url_of(&cluster), reqwest::Client::builder().no_proxy().build().expect("built"));
+    let status = async |headers: &[(&str, &str)]| {
+        let request = http.post(format!("{url}console/api/run")).body(r#"{"name": "rebalance"}"#);
+        let request = request.header("content-type", "application/json");
+        let request =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        request.send().await.expect("it answers").status().as_u16()
+    };
+    let (page, client) =
+        (("x-quorate-console", "1"), connect(&cluster.url(0)).await.expect("it answers"));
+    assert_eq!(status(&[]).await, 403);
+    assert_eq!(status(&[page, ("origin", "http://site.example")]).await, 403);
+    assert_eq!(
+        status(&[page, ("host", "site.example"), ("origin", "http://site.example")]).await,
+        403
+    );
+    assert!(!text(&client, "SHOW EVENTS").await.contains("REBALANCE"));
+    assert_eq!(status(&[page, ("origin", url.trim_end_matches('/'))]).await, 200);
+    assert!(text(&client, "SHOW EVENTS").await.contains("REBALANCE"));
+    assert_eq!(refusal(&client, "EXPLAIN STATEMENT 1").await, "42704");
+    cluster.kill(0);
+    cluster.restart_with(0, options(1, &[String::from("--console=none")]).args);
+    let status = async |path| {
+        http.get(url_of(&cluster) + path).send().await.ok().map(|it| it.status().as_u16())
+    };
+    wait_until_async("it is healthy", PATIENCE, async || status("health").await == Some(200)).await;
+    assert_eq!(status("").await, Some(404));
+}
