@@ -1,7 +1,7 @@
 //! `quorate admin`: asks the nodes over their RPC addresses.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,6 +40,9 @@ pub enum AdminError {
     /// An export has failed.
     #[error("{0}")]
     Export(#[from] crate::export::ExportError),
+    /// A file cannot be written.
+    #[error("cannot write {0}: {1}")]
+    Write(PathBuf, std::io::Error),
     /// The node returned an error.
     #[error("the node refused: {0}")]
     Refused(String),
@@ -73,6 +76,10 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
             false => return Ok(0),
         },
         AdminCommand::Export(export) => return Ok(crate::export::run(export).await.map(|()| 0)?),
+        AdminCommand::Debug { file } => {
+            let seen = gather(&args.rpc_addr).await?;
+            return crate::bundle::write(&seen, &file, certs_dir).await.map(|()| 0);
+        }
         AdminCommand::Show(words) => ("SHOW", words),
         AdminCommand::Explain(words) => ("EXPLAIN", words),
         AdminCommand::Alter(words) => ("ALTER", words),
@@ -111,10 +118,11 @@ async fn statement(
 }
 
 /// The status of every node, or the error that asking it returned.
-struct Seen {
+pub struct Seen {
     /// The node that was named: clocks are shown as it sees them.
-    named: u64,
-    nodes: Vec<(pb::NodeInfo, Result<pb::StatusResponse, String>)>,
+    pub named: u64,
+    /// All nodes, by id.
+    pub nodes: Vec<(pb::NodeInfo, Result<pb::StatusResponse, String>)>,
 }
 
 async fn status(addr: &str) -> Result<pb::StatusResponse, AdminError> {
@@ -304,32 +312,36 @@ fn offset_json(offset: &pb::ClockOffset) -> serde_json::Value {
     })
 }
 
-fn to_json(seen: &Seen) -> serde_json::Value {
-    let node = |(info, answer): &(pb::NodeInfo, Result<pb::StatusResponse, String>)| {
-        let mut value = serde_json::json!({
-            "node": info.node_id, "rpc": info.rpc_addr, "sql": info.sql_addr,
-        });
-        match answer {
-            Ok(status) => {
-                value["up"] = true.into();
-                value["disk_used"] = status.disk_used.into();
-                value["disk_free"] = status.disk_free.into();
-                value["uptime_ms"] = status.uptime_ms.into();
-                value["metrics"] = serde_json::json!(status.metrics);
-                let clock = status.clock.unwrap_or_default();
-                value["clock"] = serde_json::json!({
-                    "max_offset_us": clock.max_offset_us, "off": clock.off,
-                    "refuses": clock.refuses, "ahead_us": clock.ahead_us,
-                    "others": status.clock_offsets.iter().map(offset_json).collect::<Vec<_>>(),
-                });
-            }
-            Err(why) => {
-                value["up"] = false.into();
-                value["error"] = why.clone().into();
-            }
+/// The state and the metrics of a node.
+pub fn node_json(
+    (info, answer): &(pb::NodeInfo, Result<pb::StatusResponse, String>),
+) -> serde_json::Value {
+    let mut value = serde_json::json!({
+        "node": info.node_id, "rpc": info.rpc_addr, "sql": info.sql_addr,
+    });
+    match answer {
+        Ok(status) => {
+            value["up"] = true.into();
+            value["disk_used"] = status.disk_used.into();
+            value["disk_free"] = status.disk_free.into();
+            value["uptime_ms"] = status.uptime_ms.into();
+            value["metrics"] = serde_json::json!(status.metrics);
+            let clock = status.clock.unwrap_or_default();
+            value["clock"] = serde_json::json!({
+                "max_offset_us": clock.max_offset_us, "off": clock.off,
+                "refuses": clock.refuses, "ahead_us": clock.ahead_us,
+                "others": status.clock_offsets.iter().map(offset_json).collect::<Vec<_>>(),
+            });
         }
-        value
-    };
+        Err(why) => {
+            value["up"] = false.into();
+            value["error"] = why.clone().into();
+        }
+    }
+    value
+}
+
+fn to_json(seen: &Seen) -> serde_json::Value {
     let range = |range: &&pb::RangeStatus| {
         let descriptor = range.descriptor.clone().unwrap_or_default();
         let replicas: Vec<u64> = descriptor.replicas.iter().map(|r| r.node_id).collect();
@@ -342,7 +354,7 @@ fn to_json(seen: &Seen) -> serde_json::Value {
         })
     };
     serde_json::json!({
-        "nodes": seen.nodes.iter().map(node).collect::<Vec<_>>(),
+        "nodes": seen.nodes.iter().map(node_json).collect::<Vec<_>>(),
         "ranges": seen.ranges().iter().map(range).collect::<Vec<_>>(),
     })
 }

@@ -298,6 +298,12 @@ pub enum AdminCommand {
     },
     /// Write the rows in the data directory of a stopped node as a backup
     Export(ExportArgs),
+    /// Write a file for a bug report, without row values or secrets
+    Debug {
+        /// The new file
+        #[arg(default_value = "quorate-debug.json")]
+        file: PathBuf,
+    },
 }
 
 /// `quorate admin export`

@@ -2,6 +2,7 @@
 
 mod admin;
 mod args;
+mod bundle;
 mod cert;
 mod clock;
 mod config;

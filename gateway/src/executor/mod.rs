@@ -267,7 +267,9 @@ impl Executor {
 
     /// Records an error of the running statement, if there is one.
     pub fn statement_failed(&mut self, error: &SqlError) {
-        self.recorder.fail_statement(error, self.txn.open().map(|open| &*open.txn));
+        if !self.client.is_internal {
+            self.recorder.fail_statement(error, self.txn.open().map(|open| &*open.txn));
+        }
     }
 
     /// Returns an error without the row values that the role may not read. A denial is also written

@@ -68,7 +68,8 @@ fn beginning(text: &str) -> &str {
 
 /// A text without values, in the form that `SHOW STATEMENTS` shows.
 fn without_comments(text: &str) -> String {
-    match text.contains("/*") || text.contains("--") {
+    // The beginning of a long text may still have a value in dollar quotes.
+    match text.contains("/*") || text.contains("--") || text.ends_with('…') {
         true => without_values_or_comments(text),
         false => text.to_owned(),
     }

@@ -7,6 +7,7 @@ mod advisory;
 mod anomalies;
 mod backup;
 mod browser;
+mod bundle;
 mod certificates;
 mod clocks;
 mod compare;
