@@ -54,7 +54,7 @@ function nodeTable(rows) {
 function map({ nodes, ranges, moves }, options, set) {
   const [ids, column] = [(nodes.rows ?? []).map((node) => node.node), options.width];
   const widths = { bytes: "by size", requests: "by load", equal: "equal" };
-  return panel("Keyspace", ranges, (rows) => keyspace(rows, ids, moves.rows ?? [], column),
+  return panel("Keyspace", ranges, (rows) => keyspace(rows, ids, moves.rows, column),
     choice(widths, column, (width) => set({ width })), button("Rebalance", actions.rebalance));
 }
 

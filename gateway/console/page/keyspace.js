@@ -7,6 +7,7 @@ const [WIDTH, LEFT, LABELS, LANE, GAP] = [1200, 64, 20, 22, 4];
 // The share of the width that all ranges get equally, so that empty ones are visible.
 const EQUAL_SHARE = 0.25;
 const CHARACTER_WIDTH = 7;
+const NEW_MOVE_MS = 4000;
 
 // Gives each range its `x` and `width`, by a column of `SHOW RANGES`.
 function place(ranges, column) {
@@ -52,9 +53,21 @@ function legend() {
   return html("div", { class: "legend" }, Object.entries(entries).map(entry));
 }
 
+// When the page first saw each move. Those of its first look count as old.
+let firstSeen;
+
+// The moves that run, and for a moment those that began and ended between two looks.
+function current(moves) {
+  const [now, keyOf] = [performance.now(), (move) => `${move.range} ${move.began}`];
+  const seenAt = (move) => (firstSeen ? firstSeen.get(keyOf(move)) ?? now : -Infinity);
+  firstSeen = new Map(moves.map((move) => [keyOf(move), seenAt(move)]));
+  const isNew = (move) => move.state === "done" && now - seenAt(move) < NEW_MOVE_MS;
+  return moves.filter((move) => move.state === "running" || isNew(move));
+}
+
 export function keyspace(rows, nodes, moves, column) {
   const ranges = place(rows, column);
-  const running = Object.groupBy(moves.filter((move) => move.state === "running"), (move) => move.range);
+  const running = Object.groupBy(moves ? current(moves) : [], (move) => move.range);
   const busiest = most(rows.map((range) => range.requests));
   const top = (lane) => LABELS + lane * (LANE + GAP);
   const draw = (range) => {
@@ -63,7 +76,7 @@ export function keyspace(rows, nodes, moves, column) {
     const cell = (kind, y, height) => svg("rect", { class: kind, x, y, width, height, rx: 2 });
     const replica = (node, lane) => {
       let kind = node === range.leader ? "leader" : holders.includes(node) && "follower";
-      if (kind && ofRange.some((move) => move.from === node)) kind = "leaves";
+      if (ofRange.some((move) => move.from === node)) kind = "leaves";
       if (ofRange.some((move) => move.to === node)) kind = "arrives";
       return kind && cell(`${kind} ${colour(node)}`, top(lane + 1), LANE);
     };

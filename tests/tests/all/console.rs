@@ -65,6 +65,10 @@ async fn watch_a_node_fill_and_drain_it(browser: &Browser, cluster: &mut Cluster
     browser.click("//section[@id='nodes']//tr[td[1]='3']//button[.='Decommission']").await;
     browser.see("//dialog//p[contains(., 'the node cannot leave now')]").await;
     browser.click("//dialog//button[.='Close']").await;
+    let watch = "new MutationObserver(() => document.querySelector('.map .arrives.node3')
+        && (document.body.id = 'arrived')).observe(document.querySelector('main'),
+        { subtree: true, childList: true, attributes: true })";
+    browser.evaluate(watch).await;
     cluster.add_node(&options(3, &[]));
     let fourth = "//section[@id='nodes']//tr[td[1]='4']";
     browser.click("//button[.='Rebalance']").await;
@@ -72,6 +76,7 @@ async fn watch_a_node_fill_and_drain_it(browser: &Browser, cluster: &mut Cluster
     browser.screenshot("rebalance").await;
     browser.click("//dialog//button[.='Start']").await;
     browser.see(&format!("{fourth}[td[5] > 2]")).await;
+    browser.see("//body[@id='arrived']").await;
     browser.see("//*[@class='map']//*[@class='follower node3']").await;
     browser.see("//*[@aria-label='Statements per second']/*[@class='line node2']").await;
     browser.screenshot("overview").await;
