@@ -76,7 +76,7 @@ fn copy_node(from: &Path, to: &Path) -> Result<(NodeId, OpenDisk), ExportError> 
         RaftEngineLog::open(&to.join("raft"), LogConfig::default()).map_err(OpenError::Log)?;
     let identity = Identity::load(&log)?;
     let identity = identity.ok_or_else(|| OpenError::NoNode(from.display().to_string()))?;
-    let renamed = Identity { cluster_id: rand::random::<[u8; 16]>().to_vec(), ..identity };
+    let renamed = Identity { cluster_id: process::random_id(), ..identity };
     renamed.store(&log).map_err(OpenError::Log)?;
     let engine = RocksEngine::open(&to.join("rows"), RocksConfig::default());
     let (engine, dir) = (Arc::new(engine.map_err(OpenError::Engine)?), to.join("snapshots"));

@@ -59,6 +59,11 @@ pub fn restart((name, value): (&str, &str)) -> std::io::Error {
     }
 }
 
+/// A random id for a cluster.
+pub fn random_id() -> Vec<u8> {
+    rand::random::<[u8; 16]>().to_vec()
+}
+
 /// A random password.
 pub fn random_word() -> String {
     const LETTERS: &[u8] = b"abcdefghijkmnpqrstuvwxyz23456789";

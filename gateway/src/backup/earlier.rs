@@ -85,7 +85,7 @@ impl CatalogHistory {
         let (mut catalog, mut before) = (CatalogSnapshot::default(), BTreeMap::new());
         let mut versions = Vec::new();
         for (ts, rows) in moments {
-            catalog = catalog.with_rows(rows.into_iter())?;
+            catalog = catalog.with_rows(rows)?;
             let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
             let is_meant = |table: &&&TableDef| {
                 names.contains(&table.name) || tables.iter().any(|it| it.id == table.id)
