@@ -29,6 +29,8 @@ const FILE: &str = "catalog.zst";
 pub(super) struct CatalogHistory {
     /// The versions are complete from this timestamp on.
     pub since: Timestamp,
+    /// The timestamp of the oldest version of any definition.
+    pub first: Timestamp,
     versions: Vec<Event>,
 }
 
@@ -40,8 +42,9 @@ impl CatalogHistory {
         after: Timestamp,
         (names, tables): (&[String], &[TableDef]),
     ) -> Result<Self, SqlError> {
-        let mut history = Self { since: after, versions: Vec::new() };
+        let mut history = Self { since: after, first: after, versions: Vec::new() };
         history.add(txn, catalog_span(), after).await?;
+        history.first = history.versions.iter().map(|it| it.ts).min().unwrap_or(after);
         if !names.is_empty() {
             history.versions = history.needed_by(names, tables)?;
         }

@@ -83,6 +83,13 @@ struct Part {
     covers_base: bool,
 }
 
+/// The time of the last recovery; zero if there was none.
+async fn last_recovery(txn: &Txn) -> Result<Timestamp, SqlError> {
+    let stored = txn.get(vec![super::recovery_key()]).await?.pop().flatten();
+    let bytes = stored.and_then(|bytes| bytes[..].try_into().ok());
+    Ok(bytes.map_or(Timestamp::ZERO, |bytes| Timestamp(u64::from_be_bytes(bytes))))
+}
+
 impl Part {
     /// All commit tokens.
     fn of_tokens(owner: usize) -> Self {
@@ -172,9 +179,8 @@ impl Backups {
             false => None,
         };
         let txn = self.begin_snapshot().await?;
-        if let Some(made) = base.as_ref().map(|base| base.timestamp.0.to_be_bytes())
-            && let Some(recovered) = txn.get(vec![super::recovery_key()]).await?.pop().flatten()
-            && made[..] <= recovered[..]
+        if let Some(base_time) = base.as_ref().map(|base| base.timestamp)
+            && base_time <= last_recovery(&txn).await?
         {
             let why = "a full backup is made: the cluster was recovered since the last one";
             warnings.push(super::manifest::warning(why.to_owned()));
@@ -243,7 +249,13 @@ impl Backups {
         let written = self.write_tables(&export, stored, base.as_ref(), tables.is_empty());
         (manifest.tables, manifest.tokens) = written.await?;
         let former = manifest.tables.split_off(count);
-        let rows_since = Timestamp(export.history_since.load(Ordering::Relaxed));
+        let mut rows_since = Timestamp(export.history_since.load(Ordering::Relaxed));
+        if history && base.is_none() {
+            // The cluster knows nothing of the time before its first definition or its recovery.
+            let unchanged = if count == 0 { timestamp } else { Timestamp::ZERO };
+            let first = earlier.as_ref().map_or(unchanged, |past| past.first);
+            rows_since = rows_since.max(first).max(last_recovery(&export.txn).await?);
+        }
         manifest.since = history.then_some(rows_since.max(schema_since).min(timestamp));
         if let Some(past) = earlier {
             let since = rows_since.max(past.since).min(timestamp);

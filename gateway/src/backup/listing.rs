@@ -49,7 +49,7 @@ pub async fn find(
     let names = store::backups(store).await?;
     let later = |name: &String| upto.is_some_and(|upto| *name > store::name(upto));
     let (before, after) = names.split_at(names.partition_point(|name| !later(name)));
-    if let Some(upto) = upto {
+    if let Some(upto) = upto.filter(|upto| before.last() != Some(&store::name(*upto))) {
         for name in after {
             match Manifest::read(store, name).await {
                 Ok(Some(manifest))

@@ -87,6 +87,12 @@ fn select_tables(
         others.views.clear();
     }
     others.only_for(&Vec::from_iter(tables.iter().map(|table| &table.definition)));
+    // A sequence that no restored table owns is shared with those that use it already.
+    let is_owned = |owner| tables.iter().any(|table| table.definition.id == owner);
+    others.sequences.retain(|it| {
+        it.definition.owner.is_some_and(|(of, _)| is_owned(of))
+            || target.sequence(&it.definition.name).is_none()
+    });
     if renamed.is_empty() {
         return Ok(());
     }
@@ -110,12 +116,6 @@ fn select_tables(
             rename_in(&mut table.definition, from, to);
         }
     }
-    // A copy shares the other sequences with the table that it stands beside.
-    let is_owned = |owner| tables.iter().any(|table| table.definition.id == owner);
-    others.sequences.retain(|it| {
-        it.definition.owner.is_some_and(|(of, _)| is_owned(of))
-            || target.sequence(&it.definition.name).is_none()
-    });
     check_distinct(manifest)
 }
 

@@ -127,7 +127,8 @@ fn database_settings(
     (new.settings.len() > known).then_some(new)
 }
 
-/// Whether the target has the type of a backup. The texts of a domain from an earlier release
+/// Whether the target has the type of a backup. An enum may have more labels.
+/// The texts of a domain from an earlier release
 /// cannot be compared with resolved ones, so only the names of its checks count.
 fn is_same_type(there: &TypeDef, wanted: &TypeDef) -> bool {
     let without_texts = |def: &TypeDef| {
@@ -135,6 +136,9 @@ fn is_same_type(there: &TypeDef, wanted: &TypeDef) -> bool {
         let checks: Vec<String> = domain.checks.iter().map(|check| check.name.clone()).collect();
         Some((domain.ty, domain.nullable, domain.default.is_some(), checks))
     };
+    if let (TypeKind::Enum(there), TypeKind::Enum(wanted)) = (&there.kind, &wanted.kind) {
+        return wanted.def().labels.iter().all(|label| there.def().labels.contains(label));
+    }
     there == wanted || !wanted.is_resolved() && without_texts(there) == without_texts(wanted)
 }
 

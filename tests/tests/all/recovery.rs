@@ -56,6 +56,7 @@ async fn the_last_of_three_nodes_is_exported_and_recovered() {
         others.iter().all(|there| here.iter().zip(there).all(|(here, there)| here >= there))
     })
     .await;
+    let before_the_loss = text(&client, "SELECT now()").await;
     cluster.kill(1);
     cluster.kill(2);
     futures::future::join_all(writers).await;
@@ -95,6 +96,11 @@ async fn the_last_of_three_nodes_is_exported_and_recovered() {
     text(&client, &backup).await;
     let listed = text(&client, &format!("SHOW BACKUPS FROM 'file://{}'", path(&backups))).await;
     assert_eq!(listed.matches("|full|").count(), 2, "{listed}");
+    // No history reaches across the recovery.
+    let history = format!("'file://{}/history'", path(files.path()));
+    let made = text(&client, &format!("BACKUP INTO {history} WITH revision_history")).await;
+    let listed = text(&client, &format!("SHOW BACKUPS FROM {history}")).await;
+    assert!(listed.rsplit('|').next() > Some(&before_the_loss), "{made} {listed}");
     let members = async || text(&client, "SHOW NODES").await.lines().count() == 3;
     wait_until_async("the lost nodes have left", PATIENCE, members).await;
 

@@ -135,3 +135,28 @@ async fn a_database_is_restored_alone_and_under_another_name() {
     assert_eq!(here.refused(&restore("shop")).await.sqlstate, SqlState::DUPLICATE_DATABASE);
     assert_eq!(here.refused(&restore("none")).await.sqlstate, SqlState::INVALID_CATALOG_NAME);
 }
+
+#[tokio::test]
+async fn a_new_cluster_does_not_hide_the_backups_of_the_old_one() {
+    let (old, new, (_folder, url)) = (cluster(), later(), place());
+    old.ok("CREATE TABLE t AS SELECT 1 AS a").await;
+    old.ok(&format!("BACKUP INTO {url}")).await;
+    let moment = old.moment().await;
+    new.ok(&format!("RESTORE FROM {url}")).await;
+    new.ok(&format!("BACKUP INTO {url} WITH revision_history")).await;
+    new.ok(&format!("RESTORE TABLE t AS u FROM {url} AS OF SYSTEM TIME '{moment}'")).await;
+    assert_eq!(new.ok("SELECT a FROM u").await, ["1"]);
+}
+
+#[tokio::test]
+async fn a_restored_table_uses_the_sequence_and_the_enum_that_are_there() {
+    let (here, (_folder, url)) = (cluster(), place());
+    here.ok("CREATE SEQUENCE s; CREATE TYPE e AS ENUM ('b')").await;
+    here.ok("CREATE TABLE t (id int DEFAULT nextval('s'), e e DEFAULT 'b')").await;
+    here.ok("INSERT INTO t DEFAULT VALUES").await;
+    here.ok(&format!("BACKUP INTO {url}")).await;
+    here.ok("DROP TABLE t; ALTER TYPE e ADD VALUE 'a' BEFORE 'b'").await;
+    here.ok(&format!("RESTORE TABLE t FROM {url}")).await;
+    here.ok("INSERT INTO t (e) VALUES ('a')").await;
+    assert_eq!(here.ok("SELECT id > 1, e FROM t ORDER BY e").await, ["t|a", "f|b"]);
+}
