@@ -73,7 +73,8 @@ const OF_CLUSTER: [(&str, &str); 10] = [
 const DATABASES: &str = "SELECT datname FROM pg_database";
 
 /// The relations of a database with their columns.
-const RELATIONS: &str = "SELECT c.oid, nspname, relname, relkind, reltuples, reloptions,
+const RELATIONS: &str = "SELECT c.oid, nspname, relname, relkind, reltuples,
+        ARRAY(SELECT o FROM unnest(reloptions) o WHERE o NOT LIKE 'shard_bounds=%') AS reloptions,
         i.indrelid, i.indisunique, i.indisvalid,
         (SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY attnum)
             FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_gateway::session::local::LocalSession;
+use quorate_planner::catalog::codec::catalog_span;
 use quorate_planner::error::SqlError;
 use quorate_proto::{NodeId, pb};
 use quorate_recovery::{Dial, Recovery, RecoveryError};
@@ -41,6 +42,9 @@ pub enum ExportError {
     /// The node has only a part of the cluster's rows.
     #[error("the node has no replica of some ranges; --partial exports the others")]
     Partial,
+    /// The node has rows, but not the catalog that describes them.
+    #[error("the node has no replica of the definitions, so its rows cannot be exported")]
+    NoDefinitions,
 }
 
 /// Copies a folder. RocksDB never changes its tables, so they are linked where that is possible.
@@ -108,10 +112,20 @@ pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
     let is_missing = |range: &pb::RecoveredRange| {
         range.source.is_none() && range.descriptor.as_ref().is_some_and(|it| !it.start.is_empty())
     };
-    if preview.ranges.iter().any(is_missing) && !args.partial {
+    let catalog = catalog_span();
+    let has_definitions = |range: &pb::RecoveredRange| {
+        let mut all = range.descriptor.iter();
+        all.any(|it| it.start < catalog.end && (it.end.is_empty() || catalog.start < it.end))
+    };
+    let mut missing = preview.ranges.iter().filter(|range| is_missing(range));
+    let refusal = match missing.clone().any(has_definitions) {
+        true => Some(ExportError::NoDefinitions),
+        false => missing.next().filter(|_| !args.partial).map(|_| ExportError::Partial),
+    };
+    if let Some(refusal) = refusal {
         output::print(format_args!("{}", recover::describe(&preview)));
         node.kill().await;
-        return Err(ExportError::Partial);
+        return Err(refusal);
     }
     let serving = async {
         let node = if preview.ranges.is_empty() { node } else { reopen(node, &config).await? };

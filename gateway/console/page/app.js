@@ -7,6 +7,8 @@ import { events, jobs, sessions, statements } from "./work.js";
 
 const VIEWS = { overview, ranges, statements, sessions, jobs, events };
 const PAUSE_MS = 1500;
+const PATIENCE_MS = 4000;
+const NO_ANSWER = { error: { message: "The cluster has not answered yet." } };
 const PAUSE_MAX_MS = 10_000;
 
 const [header, main] = ["header", "main"].map((tag) => document.querySelector(tag));
@@ -56,14 +58,22 @@ async function refresh() {
   if (!identity.error) {
     drawHeader(identity, view);
     if (main.dataset.view !== view.title) main.replaceChildren(remark("Loading…"));
-    const load = async ([name, parameters]) => [name, await api.run(name, parameters)];
-    const reports = Object.fromEntries(await Promise.all(Object.entries(view.reports(options)).map(load)));
-    if (thisRound !== round) return;
+    const wanted = Object.entries(view.reports(options));
+    const reports = Object.fromEntries(wanted.map(([name]) => [name, NO_ANSWER]));
     content = () => view.draw(reports, options, set);
+    // Without a majority some reports take long, so the others are shown meanwhile.
+    const drawing = setInterval(() => thisRound === round && draw(view, content), PATIENCE_MS);
+    await Promise.all(wanted.map(async ([name, given]) => (reports[name] = await api.run(name, given))));
+    clearInterval(drawing);
+    if (thisRound !== round) return;
   }
   // The page asks less often if the answers take long, and not at all while it is hidden.
   const pause = Math.min(PAUSE_MS + 2 * (performance.now() - began), PAUSE_MAX_MS);
   timer = setTimeout(() => document.hidden || refresh(), pause);
+  draw(view, content);
+}
+
+function draw(view, content) {
   main.dataset.view = view.title;
   redraw = () => patch(main, html("div", {}, content()));
   redraw();

@@ -81,12 +81,43 @@ fn comment_of(token: &Token) -> Option<&str> {
     }
 }
 
+/// The places of values that are written as names: a password in double quotes, and the value of an
+/// application's setting.
+fn secret_words(tokens: &[TokenWithSpan]) -> Vec<usize> {
+    let mut all =
+        tokens.iter().enumerate().filter(|it| !matches!(it.1.token, Token::Whitespace(_)));
+    let first = all.clone().find_map(|(_, token)| word(token));
+    if !matches!(first.as_deref(), Some("set" | "alter" | "create")) {
+        return Vec::new();
+    }
+    let (mut places, mut is_setting, mut is_dotted) = (Vec::new(), false, false);
+    let mut is_role = false;
+    while let Some((_, token)) = all.next() {
+        match (word(token).as_deref(), &token.token) {
+            (Some("role" | "user"), _) => is_role = true,
+            (Some("password"), _) if is_role => {
+                let is_null = |token| word(token).as_deref() == Some("null");
+                places.extend(all.next().filter(|it| !is_null(it.1)).map(|it| it.0));
+            }
+            (Some("set"), _) => is_setting = true,
+            (_, Token::Period) => is_dotted = is_setting,
+            (Some("to"), _) | (_, Token::Eq) if is_dotted => {
+                places.extend(all.next().map(|it| it.0))
+            }
+            _ => {}
+        }
+    }
+    places
+}
+
 fn redacted(text: &str, keeps_comments: bool) -> String {
     let Ok(tokens) = crate::operators::tokenize(text) else { return String::from("?") };
     let mut last = highest_parameter(&tokens);
     let mut out = String::with_capacity(text.len().min(1024));
-    for token in &tokens {
+    let secret = secret_words(&tokens);
+    for (at, token) in tokens.iter().enumerate() {
         match &token.token {
+            Token::Word(_) if secret.contains(&at) => out.push('?'),
             Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::EscapedStringLiteral(_)

@@ -9,13 +9,15 @@ use serde_json::Value;
 use crate::groups::{PATIENCE, refusal, text};
 
 /// Every kind of statement that leaves a value or a secret somewhere. All contain `hidden`.
-const WITH_VALUES: [&str; 12] = [
+const WITH_VALUES: [&str; 14] = [
     "CREATE DATABASE shop",
     "CREATE TYPE mood AS ENUM ('hidden')",
     "CREATE TABLE t (k text PRIMARY KEY, v text DEFAULT 'hidden' CHECK (v <> 'hidden0'), m mood)",
     "CREATE INDEX partial ON t ((v || 'hidden')) WHERE v > 'hidden'",
     "INSERT INTO t (k) VALUES ('hidden1'), ($$hidden2$$) /* hidden */",
     "ALTER TABLE t SPLIT AT VALUES ('hidden2')",
+    "CREATE TABLE b (k text PRIMARY KEY) WITH (shard_key = k, shard_bounds = '{hidden}')",
+    "ALTER ROLE quorate SET app.key = hidden",
     "CREATE VIEW w AS SELECT 'hidden' AS one",
     "COMMENT ON TABLE t IS 'hidden'",
     "CREATE ROLE ann LOGIN PASSWORD 'hidden'",
