@@ -60,6 +60,11 @@ impl<K: Hash + Eq + Clone, V> PlanCache<K, V> {
         }
     }
 
+    /// Whether there is a value for a key. Counts neither as a hit nor as a miss.
+    pub fn contains(&self, key: &K) -> bool {
+        self.entries.lock().map.contains_key(key)
+    }
+
     /// What is kept under a key.
     pub fn get(&self, key: &K) -> Option<Arc<V>> {
         let now = self.clock.fetch_add(1, Ordering::Relaxed);

@@ -37,7 +37,7 @@ pub const OLDEST_FORMAT: u32 = 1;
 
 /// The newest format that this release knows. A cluster upgrades to it when all of its nodes know
 /// it (rule N3 of `docs/protocol.md`); `docs/storage-format.md` lists the formats.
-pub const NEWEST_FORMAT: u32 = 22;
+pub const NEWEST_FORMAT: u32 = 23;
 /// The first format in which one lock holds many writes (rule B2).
 pub const PARTS_FORMAT: u32 = 20;
 /// The first format with short keys for new storage, and with differences in `history`.

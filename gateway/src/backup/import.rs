@@ -125,7 +125,8 @@ impl Restores {
         warnings.extend(check_origin(&*store, &chain)?);
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
         let count = tables.len() as u64;
-        let first = self.cluster.allocate_storage_ids(count.max(1) + others.ids()).await?;
+        let ids = count.max(1) + others.ids(tables.iter().map(|table| &table.definition));
+        let first = self.cluster.allocate_storage_ids(ids).await?;
         let mut definitions =
             Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
         let catalog = self.catalog.refresh().await?;

@@ -102,7 +102,10 @@ fn select_tables(
             continue;
         };
         let rename = |name: &mut String| *name = map_local(name, |it| derived(it, (from, to)));
+        let old_name = local(&table.name).to_owned();
         rename(&mut table.name);
+        let policies = table.rules.policies.iter_mut();
+        policies.for_each(|policy| policy.rename_table(&old_name, local(&table.name)));
         table.indexes.iter_mut().for_each(|index| rename(&mut index.name));
         let all = others.sequences.iter_mut().map(|sequence| &mut sequence.definition);
         for sequence in all.filter(|it| it.owner.is_some_and(|(of, _)| of == table.id)) {
@@ -160,7 +163,7 @@ fn select_database(
         let TableDef { name, indexes, .. } = &mut table.definition;
         moved_to(name, homes) && indexes.iter_mut().all(|index| moved_to(&mut index.name, homes))
     });
-    let tables = Vec::from_iter(manifest.tables.iter().map(|table| table.definition.id));
-    manifest.definitions.move_database(homes, tables);
+    let tables = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
+    manifest.definitions.move_database(homes, &tables);
     Ok(())
 }

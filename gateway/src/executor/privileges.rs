@@ -200,9 +200,14 @@ impl Privileges {
         let mut meant = catalog.tables().filter(is_meant).flat_map(|table| {
             let keys = table.foreign_keys.iter();
             let broken = keys.filter(|key| Some(&key.name) == error.constraint.as_ref());
-            broken.map(|key| key.parent).chain([table.id])
+            let parents = catalog.ancestors(table).filter(|it| it.rules.has_row_security);
+            broken.map(|key| key.parent).chain([table.id]).chain(parents.map(|it| it.id))
         });
-        if !meant.all(|id| access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)) {
+        let may_read = |id| {
+            access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)
+                && catalog.table_by_id(id).is_none_or(|it| !catalog.has_row_security(it, role))
+        };
+        if !meant.all(may_read) {
             redacted.detail = None;
         }
         redacted

@@ -37,7 +37,7 @@ impl SchemaChanger {
         let before: Vec<TableDef> = tables.map(|table| TableDef::clone(table)).collect();
         let others = read_definitions(txn, &catalog).await?;
         let count = before.len() as u64;
-        let storage = self.cluster.allocate_storage_ids(count + others.ids() + 1).await?;
+        let storage = self.cluster.allocate_storage_ids(count + others.ids(&before) + 1).await?;
         let first = ObjectId(storage).unmarked().0;
         let ids: BTreeMap<ObjectId, ObjectId> =
             before.iter().map(|table| table.id).zip((storage..).map(ObjectId)).collect();

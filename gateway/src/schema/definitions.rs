@@ -250,12 +250,13 @@ impl Definitions {
         let routines = self.routines.iter().map(|def| def.id);
         there.extend(types.chain(sequences).chain(schemas).chain(routines));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
-        self.keep_named_roles();
+        self.keep_named_roles(tables);
     }
 
     /// Keeps only the objects of one database, which has these tables, and moves them to another.
     /// `None` is the first database.
-    pub fn move_database(&mut self, homes: (Option<&str>, Option<&str>), mut kept: Vec<ObjectId>) {
+    pub fn move_database(&mut self, homes: (Option<&str>, Option<&str>), tables: &[&TableDef]) {
+        let mut kept = Vec::from_iter(tables.iter().map(|table| table.id));
         let [from, to] =
             [homes.0, homes.1].map(|it| it.map(|name| schema_in_database(name, PUBLIC)));
         let public = self.schemas.iter().find(|def| Some(&def.name) == from.as_ref()).cloned();
@@ -281,12 +282,14 @@ impl Definitions {
             On::Object(object) => kept.contains(&object),
             On::Database(database) | On::Public(database) => has_settings && database == id,
         });
-        self.keep_named_roles();
+        self.keep_named_roles(tables);
     }
 
-    /// Keeps only the roles that own an object or have a privilege, and no settings of the cluster.
-    fn keep_named_roles(&mut self) {
-        let named: Vec<ObjectId> = self.access.iter().flat_map(roles_in).collect();
+    /// Keeps only the roles that own an object or have a privilege or a policy, and no settings of
+    /// the cluster.
+    fn keep_named_roles(&mut self, tables: &[&TableDef]) {
+        let mut named: Vec<ObjectId> = self.access.iter().flat_map(roles_in).collect();
+        named.extend(tables.iter().flat_map(|it| &it.rules.policies).flat_map(|it| &it.roles));
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
@@ -391,10 +394,11 @@ impl Definitions {
         after(catalog, &change)
     }
 
-    /// The number of ids that a restore needs for these definitions.
-    pub fn ids(&self) -> u64 {
+    /// The number of ids that a restore needs for these definitions, and for the policies of tables.
+    pub fn ids<'t>(&self, tables: impl IntoIterator<Item = &'t TableDef>) -> u64 {
+        let policies: usize = tables.into_iter().map(|table| table.rules.policies.len()).sum();
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
-        let others = others + self.roles.len() + self.routines.len();
+        let others = others + self.roles.len() + self.routines.len() + policies;
         (self.types.len() * 2 + others) as u64
     }
 
@@ -442,7 +446,13 @@ impl Definitions {
             let made = || new.schemas.iter().find(|own| own.name == def.name).map(|own| own.id);
             now.extend(there.or_else(made).map(|id| (def.id, id)));
         }
-        self.settle_roles(catalog, &mut ids, &now, &mut new);
+        let roles = self.settle_roles(catalog, &mut ids, &now, &mut new);
+        for policy in tables.iter_mut().flat_map(|table| &mut table.rules.policies) {
+            policy.id = ObjectId(ids.next().unwrap_or(u64::MAX));
+            // A policy without roles would apply to all, so one that is gone keeps its place.
+            let role = |id: &ObjectId| roles.get(id).copied().unwrap_or(ObjectId(u64::MAX));
+            policy.roles = policy.roles.iter().map(role).collect();
+        }
         Ok(new)
     }
 
@@ -549,14 +559,14 @@ impl Definitions {
     }
 
     /// Matches roles by name and creates the missing ones. Privileges on the backup's objects are
-    /// granted to the matched roles.
+    /// granted to the matched roles. Returns the new id of each role.
     fn settle_roles(
         &self,
         catalog: &CatalogSnapshot,
         ids: &mut impl Iterator<Item = u64>,
         objects: &BTreeMap<ObjectId, ObjectId>,
         new: &mut Self,
-    ) {
+    ) -> BTreeMap<ObjectId, ObjectId> {
         if !self.system.is_empty() {
             // The target cluster's own settings take precedence.
             new.system = self.system.clone();
@@ -616,6 +626,7 @@ impl Definitions {
         new.access.extend(
             self.access.iter().filter_map(|def| database_settings(def, catalog, objects, &now)),
         );
+        now
     }
 
     /// The schemas that the target lacks, with new ids.

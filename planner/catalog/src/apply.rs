@@ -141,6 +141,7 @@ impl DdlOp {
             DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Trigger(op) => change_triggers(op, catalog, change)?,
+            DdlOp::Policy(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Database(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Role(op) => op.apply(catalog, ObjectId(ids()).unmarked(), change)?,
             DdlOp::Access(op) => op.apply(catalog, change)?,

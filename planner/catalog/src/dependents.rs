@@ -193,6 +193,11 @@ impl Search<'_> {
             function.is_none()
                 && !trigger.condition.as_ref().is_some_and(|sql| self.depends(sql, what))
         });
+        left.rules.policies.retain(|policy| {
+            !policy
+                .texts()
+                .any(|sql| self.depends(sql, || format!("policy {} on {of}", policy.name)))
+        });
         left.indexes.retain(|index| {
             let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
             let mut texts =
@@ -251,7 +256,7 @@ impl Search<'_> {
 impl DdlOp {
     /// Whether the statement drops the dependents of what it drops; `None` if it drops nothing that
     /// a text can name.
-    fn cascades(&self) -> Option<bool> {
+    pub fn cascades(&self) -> Option<bool> {
         match self {
             Self::DropTable { cascade, .. }
             | Self::DropView { cascade, .. }

@@ -66,12 +66,15 @@ pub const INVERTED_FORMAT: u32 = 15;
 /// concurrently.
 pub const ROUNDED_FORMAT: u32 = 9;
 
-/// The first format with routines, triggers and policies.
+/// The first format with routines and triggers.
 pub const ROUTINE_FORMAT: u32 = 18;
 
 /// The first format with aggregates, transition tables, nested domains, the row types of tables in
 /// columns, and foreign keys that reference partitioned tables.
 pub const AGGREGATE_FORMAT: u32 = 19;
+
+/// The first format whose nodes enforce policies.
+pub const POLICY_FORMAT: u32 = 23;
 
 impl DdlOp {
     /// The types of the columns that the statement creates or changes.
@@ -135,6 +138,7 @@ impl DdlOp {
             Self::CreateTable { options, .. } if !options.sharding.is_empty() => {
                 return GROUP_FORMAT;
             }
+            Self::Policy(op) if op.adds() => return POLICY_FORMAT,
             Self::CreateOf(new) if !new.sharding.is_empty() => return GROUP_FORMAT,
             Self::AlterTable { alterations, .. } if alterations.iter().any(sets_sharding) => {
                 return GROUP_FORMAT;

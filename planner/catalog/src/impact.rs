@@ -62,7 +62,8 @@ pub fn is_written_alike(old: &Arc<TableDef>, new: &Arc<TableDef>) -> bool {
     Arc::ptr_eq(old, new) || for_writers(old) == TableDef { held: old.held, ..for_writers(new) }
 }
 
-/// Whether the rows and entries that one definition reads are still maintained under another.
+/// Whether the rows and entries that one definition reads are still maintained under another,
+/// and open to the same roles.
 fn stays_readable(old: &Arc<TableDef>, new: &Arc<TableDef>) -> bool {
     if Arc::ptr_eq(old, new) {
         return true;
@@ -70,6 +71,7 @@ fn stays_readable(old: &Arc<TableDef>, new: &Arc<TableDef>) -> bool {
     let (old, new) = (TableDef::readable(old), TableDef::readable(new));
     let stays = |index: &IndexDef| !is_read(index) || new.index(index.id).is_some_and(is_read);
     old.storage_id == new.storage_id
+        && old.rules.row_security() == new.rules.row_security()
         && (old.partition_of.is_none() || old.partition_of == new.partition_of)
         && old.indexes.iter().all(stays)
 }

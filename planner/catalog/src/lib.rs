@@ -28,7 +28,7 @@
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
 //! * [`routines`]: functions and procedures; [`rules`]: triggers and policies; [`triggers`]: the
-//!   statements on triggers.
+//!   statements on triggers; [`policies`]: row-level security.
 //! * [`schemas`]: schemas; [`named`]: name resolution along the search path.
 //! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
 //!   that change them; [`row_types`], `reshaping`: the columns that follow a composite type or a
@@ -75,6 +75,7 @@ pub mod operations;
 pub mod options;
 pub mod partition_keys;
 pub mod partitions;
+pub mod policies;
 pub mod predefined;
 pub mod privileges;
 pub mod rebuilds;

@@ -35,6 +35,8 @@ pub enum Link {
     Calls(ObjectId),
     /// A stored expression of a table has the word with this hash.
     HasWord(u64),
+    /// A table has policies.
+    Policies,
     /// A table is a materialized view.
     Materialized,
     /// A table has a column or an index expression whose values contain rows.
@@ -98,6 +100,7 @@ fn links_of(table: &TableDef) -> Vec<Link> {
         table.materialized.as_ref().map(|_| Link::Materialized),
         table.columns.iter().chain(&table.computed).any(has_rows).then_some(Link::StoresRows),
         is_placed.then_some(Link::Placed),
+        table.rules.policies.first().map(|_| Link::Policies),
         table.sharding.as_ref().map(|_| Link::Sharded),
         table.reference.map(|_| Link::Reference),
         is_unfinished.then_some(Link::Unfinished),

@@ -406,6 +406,8 @@ pub enum DdlOp {
     Routine(RoutineOp),
     /// A statement on triggers.
     Trigger(crate::triggers::TriggerOp),
+    /// A statement on row-level security.
+    Policy(crate::policies::PolicyOp),
     /// `CREATE DATABASE`, `DROP DATABASE`
     Database(DatabaseOp),
     /// `CREATE ROLE` and related statements
@@ -484,6 +486,7 @@ impl DdlOp {
             DdlOp::Schema(op) => op.tag(),
             DdlOp::Routine(op) => op.tag(),
             DdlOp::Trigger(op) => op.tag(),
+            DdlOp::Policy(op) => op.tag(),
             DdlOp::Database(op) => op.tag(),
             DdlOp::Role(op) => op.tag(),
             DdlOp::Access(op) => op.tag(),
@@ -518,6 +521,7 @@ impl DdlOp {
         let named = match self {
             Self::Role(op) => op.roles(),
             Self::Access(op) => op.roles(),
+            Self::Policy(op) => op.clauses_mut().into_iter().flat_map(|it| &mut it.roles).collect(),
             Self::Schema(SchemaOp::Create { name, owner, .. }) => {
                 std::iter::once(name).chain(owner).collect()
             }

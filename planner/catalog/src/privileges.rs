@@ -606,6 +606,7 @@ impl DdlOp {
             Self::Schema(op) => checked.schema(op),
             Self::Routine(op) => checked.routine(op),
             Self::Trigger(op) => checked.trigger(op),
+            Self::Policy(op) => checked.owns(Sort::Table, &op.table),
             Self::Database(op) => checked.database(op),
             Self::Comment { on, .. } => checked.comment(on),
             Self::Role(op) => checked.role(op),

@@ -412,6 +412,11 @@ fn drop_role(
             uses.push(format!("privileges for {what}"));
         }
     }
+    for table in catalog.linked_tables(crate::Link::Policies) {
+        let named = table.rules.policies.iter().filter(|policy| policy.roles.contains(&role.id));
+        let table = catalog.described(table.id);
+        uses.extend(named.map(|policy| format!("target of policy {} on {table}", policy.name)));
+    }
     for other in access.roles() {
         let named = other.defaults.iter().any(|own| own.grant.to == Some(role.id));
         if named || other.id == role.id && !role.defaults.is_empty() {

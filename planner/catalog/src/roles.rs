@@ -212,7 +212,7 @@ pub struct Attributes {
     pub login: bool,
     /// `REPLICATION`. Stored only for the catalog.
     pub replication: bool,
-    /// `BYPASSRLS`. Stored only for the catalog: there are no policies.
+    /// `BYPASSRLS`
     pub bypass_rls: bool,
 }
 

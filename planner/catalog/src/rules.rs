@@ -10,7 +10,7 @@ use crate::defs::{ColumnId, ObjectId};
 pub struct Rules {
     /// The triggers in the order of their names, in which they fire.
     pub triggers: Vec<TriggerDef>,
-    /// The policies.
+    /// The policies, by name.
     pub policies: Vec<PolicyDef>,
     /// `ENABLE ROW LEVEL SECURITY`
     pub has_row_security: bool,
@@ -22,6 +22,11 @@ impl Rules {
     /// Whether there is nothing to store.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// What decides which rows a role may use.
+    pub(crate) fn row_security(&self) -> impl PartialEq {
+        (&self.policies, self.has_row_security, self.forces_row_security)
     }
 }
 
@@ -167,6 +172,16 @@ impl TriggerEvent {
     /// The command's name.
     pub fn word(self) -> &'static str {
         ["INSERT", "DELETE", "UPDATE", "TRUNCATE"][self as usize]
+    }
+}
+
+impl PolicyCommand {
+    /// All commands.
+    pub const ALL: [Self; 5] = [Self::All, Self::Select, Self::Insert, Self::Update, Self::Delete];
+
+    /// The word in SQL.
+    pub fn word(self) -> &'static str {
+        ["ALL", "SELECT", "INSERT", "UPDATE", "DELETE"][self as usize]
     }
 }
 

@@ -166,6 +166,7 @@ impl TableDef {
         let keys = self.partitioning.iter().flat_map(|by| &by.keys);
         let query = self.materialized.iter().map(|query| &query.sql);
         let conditions = self.rules.triggers.iter().flat_map(|trigger| &trigger.condition);
+        let conditions = conditions.chain(self.rules.policies.iter().flat_map(|it| it.texts()));
         values.chain(checks).chain(keys).chain(conditions).chain(query).map(String::as_str)
     }
 }

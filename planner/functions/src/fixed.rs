@@ -75,7 +75,7 @@ pub(crate) fn define(all: &mut Registry) {
             "recovery is not in progress",
         ))
     });
-    all.constant("pg_jit_available|row_security_active(...) bool", Datum::Bool(false));
+    all.constant("pg_jit_available(...) bool", Datum::Bool(false));
     all.constant(
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",

@@ -145,8 +145,12 @@ pub const OF_ROUTINES: &[&str] = &[
     TRIGGER,
 ];
 
+/// Whether the policies of a table bind the current role.
+pub const ROW_SECURITY: &str = "row_security_active";
+
 /// Functions that report on roles and their privileges.
 pub const OF_RIGHTS: &[&str] = &[
+    ROW_SECURITY,
     USER_BY_ID,
     HAS_ROLE,
     "has_table_privilege",
@@ -228,7 +232,8 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (USER_BY_ID | ESTIMATED_ROWS, 1) => vec![Oid],
         (NOTIFY, 2) => vec![Text, Text],
         (RESET_STATEMENTS | CLIENT_ENCODING, 0) => vec![],
-        ("has_column_privilege", 2) => return None,
+        ("has_column_privilege", 2) | (ROW_SECURITY, 2..) => return None,
+        (ROW_SECURITY, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
         (name, 2 | 3) | (name @ "has_column_privilege", 4) if OF_RIGHTS.contains(&name) => {
             let named = |arg: &Arg| match arg.ty {
                 ty if ty.is_oid() || ty.is_integer() || ty == REGPROC => Oid,
@@ -345,7 +350,7 @@ pub(crate) fn define(all: &mut Registry) {
             "has_database_privilege|has_sequence_privilege|has_type_privilege stable",
             "has_column_privilege|has_any_column_privilege|pg_object_oid stable",
             "has_function_privilege|has_language_privilege|has_parameter_privilege stable",
-            "has_tablespace_privilege|has_server_privilege stable",
+            "has_tablespace_privilege|has_server_privilege|row_security_active stable",
             "has_foreign_data_wrapper_privilege|pg_relation_is_publishable stable",
             "pg_get_expr|pg_object_name|pg_relation_name stable",
             "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",

@@ -113,7 +113,7 @@ impl Activation {
 
     fn expression_plan(&self, query: QueryId, wanted: Option<&Declared>) -> SqlResult<Arc<Plan>> {
         let (program, values) = (&self.compiled.program, &self.values);
-        self.plans.of(query, values, self.host.context().catalog, || {
+        self.plans.of(query, values, &*self.host, || {
             let sql = &program.queries[query];
             let (statement, visible) =
                 (parsed(&sql.text)?, Visible { program, scope: sql.scope, values });

@@ -10,7 +10,6 @@ use quorate_bind::tree::{
 use quorate_bind::{
     Binder, BoundValue, Declared, Precedence, Statement, StatementKind, Variables, parse,
 };
-use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::lookups::Dependencies;
 use quorate_rows::plan::{Variants, simplify};
 use quorate_rows::statistics::Basis;
@@ -273,16 +272,20 @@ impl Plans {
         })
     }
 
-    /// The plan of a query for the current types of its variables.
+    /// The plan of a query for the current role, and the current types of its variables.
     pub fn of(
         &self,
         query: QueryId,
         values: &[Value],
-        catalog: &Arc<CatalogSnapshot>,
+        host: &dyn Host,
         make: impl FnOnce() -> SqlResult<Plan>,
     ) -> SqlResult<Arc<Plan>> {
-        let fits =
-            |(plan, dependencies): &&Kept| plan.fits(values) && dependencies.hold_in(catalog);
+        let catalog = host.context().catalog;
+        let fits = |(plan, dependencies): &&Kept| {
+            plan.fits(values)
+                && plan.demands.viewer.is_none_or(|viewer| host.purpose().viewer == Some(viewer))
+                && dependencies.hold_in(catalog)
+        };
         if let Some((plan, _)) = self.queries[query].read().iter().find(fits) {
             return Ok(Arc::clone(plan));
         }

@@ -49,7 +49,7 @@ impl Activation {
         let (program, values) = (&self.compiled.program, &self.values);
         let sql = &program.queries[query];
         let visible = Visible { program, scope: sql.scope, values };
-        self.plans.of(query, values, self.host.context().catalog, || {
+        self.plans.of(query, values, &*self.host, || {
             Plan::statement(parsed(&sql.text)?, &visible, limit, &*self.host)
                 .map(|plan| plan.in_scope(sql.scope))
         })

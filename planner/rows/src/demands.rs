@@ -3,6 +3,7 @@
 use quorate_bind::tree::{Body, Bound};
 use quorate_catalog::foreign_keys::referring_to_rows;
 use quorate_catalog::kv::{LockStrength, TableMode};
+use quorate_catalog::policies::Viewer;
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -15,6 +16,8 @@ use crate::relations::relations_of;
 pub struct Demands {
     /// The privileges.
     pub needs: Vec<Need>,
+    /// Set if the plan is right for only this role.
+    pub viewer: Option<Viewer>,
     /// The command by which the plan writes, such as `UPDATE`.
     pub command: Option<&'static str>,
     /// The tables that store the rows it writes.
@@ -72,6 +75,6 @@ session"
 
     /// The demands of showing a statement's plan without running it.
     pub fn of_explaining(bound: &Bound) -> Self {
-        Self { needs: bound.needs.clone(), ..Self::default() }
+        Self { needs: bound.needs.clone(), viewer: bound.viewer, ..Self::default() }
     }
 }

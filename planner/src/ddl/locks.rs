@@ -39,6 +39,7 @@ fn subjects(op: &DdlOp, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
         | DdlOp::Refresh { name, .. } => std::slice::from_ref(name),
         DdlOp::CreateIndex(new) => std::slice::from_ref(&new.table),
         DdlOp::Trigger(op) => std::slice::from_ref(&op.table),
+        DdlOp::Policy(op) => std::slice::from_ref(&op.table),
         DdlOp::DropTable { names, .. }
         | DdlOp::DropIndex { names, .. }
         | DdlOp::Truncate { names, .. } => names,

@@ -10,6 +10,7 @@ pub mod backfill;
 mod bounds;
 mod conversion;
 pub mod locks;
+mod policies;
 pub mod reindex;
 mod renames;
 pub(crate) mod routines;
@@ -144,6 +145,7 @@ pub fn apply(
                 let notices = texts::settings_notices(&change.new_texts(catalog));
                 change.notices.extend(notices);
             }
+            policies::protect_columns(op, catalog, &mut change)?;
             renames::follow(catalog, &mut change)?;
         }
     }
@@ -184,6 +186,7 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
         }
         DdlOp::AlterType { name, alteration, .. } => settle_domain(name, alteration, build)?,
         DdlOp::AlterRelation { .. } => {}
+        DdlOp::Policy(new) => return policies::settle(new, build).map(|()| op),
         DdlOp::Trigger(TriggerOp { table, action: TriggerAction::Create(new), .. }) => {
             if let Some((sql, table)) = new.def.condition.as_mut().zip(build.catalog.table(table)) {
                 build.resolve(sql, Some(table), &Role::Trigger)?;

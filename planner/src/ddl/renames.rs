@@ -15,8 +15,8 @@ use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::texts::Role;
 use quorate_catalog::views::reading;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnDef, ObjectId, TableDef, TypeDef, TypeKind, alter_table,
-    ddl,
+    CatalogChange, CatalogSnapshot, ColumnDef, Link, ObjectId, TableDef, TypeDef, TypeKind,
+    alter_table, ddl,
 };
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::local;
@@ -116,7 +116,11 @@ pub(super) fn follow(before: &CatalogSnapshot, change: &mut CatalogChange) -> Sq
             || before.table_by_id(*id).is_some_and(|table| table.materialized.is_some())
     };
     let has_readers = !relations.is_empty() && !reading(before, &relations).is_empty();
-    if affected.words.is_empty() && !has_readers && !relations.iter().any(is_query) {
+    let has_policies = !relations.is_empty()
+        && !affected.only_adds
+        && before.linked(Link::Policies).next().is_some();
+    if affected.words.is_empty() && !has_readers && !has_policies && !relations.iter().any(is_query)
+    {
         return Ok(());
     }
     let (path, database) = (&public_alone(), before.home().as_deref().unwrap_or(MAIN));
@@ -129,7 +133,12 @@ pub(super) fn follow(before: &CatalogSnapshot, change: &mut CatalogChange) -> Sq
         if change.writes.len() > known {
             following.renamed = Arc::new(after(before, change)?);
         }
-        following.queries(change)
+        following.queries(change)?;
+        if !following.affected.only_adds && before.linked(Link::Policies).next().is_some() {
+            following.renamed = Arc::new(after(before, change)?);
+            following.policies(change)?;
+        }
+        Ok(())
     })
 }
 
@@ -216,6 +225,27 @@ impl Following<'_> {
         }
     }
 
+    fn policies(&self, change: &mut CatalogChange) -> SqlResult<()> {
+        let (before, relations) = (self.build.catalog, &self.affected.relations);
+        let names = Vec::from_iter(relations.iter().filter_map(|id| before.name_by_id(*id)));
+        for table in self.renamed.linked_tables(Link::Policies) {
+            let Some(old) = before.table_by_id(table.id) else { continue };
+            let is_affected = |sql: &&mut String| {
+                relations.contains(&table.id)
+                    || self.affected.may_be_named_in(sql)
+                    || names.iter().any(|name| may_contain(sql, local(name)))
+            };
+            let mut new = TableDef::clone(table);
+            for sql in
+                new.rules.policies.iter_mut().flat_map(|it| it.texts_mut()).filter(is_affected)
+            {
+                self.resolver().policy(sql, old).into_iter().for_each(|(new, _)| *sql = new);
+            }
+            self.write(new, table, change)?;
+        }
+        Ok(())
+    }
+
     /// A query with the new names; `None` if it stays as it is, or no longer has a meaning.
     fn query(&self, id: ObjectId, sql: &str, reads: &Reads) -> Option<ResolvedQuery> {
         let columns = self.renamed.columns_by_id(id);
@@ -248,7 +278,7 @@ impl Following<'_> {
                 Arc::make_mut(&mut self.renamed).replace_view(new);
             }
         }
-        for table in self.renamed.linked_tables(quorate_catalog::Link::Materialized) {
+        for table in self.renamed.linked_tables(Link::Materialized) {
             let Some(stored) = &table.materialized else { continue };
             let Some(query) = self.query(table.id, &stored.sql, &stored.reads) else { continue };
             let mut new = TableDef::clone(table);

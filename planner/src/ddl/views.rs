@@ -17,7 +17,7 @@ use sqlparser::ast::Statement;
 use super::Build;
 
 /// Binds a query that the catalog keeps. It sees the relations as `known` describes them.
-fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
+pub(super) fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
     let query = Statement::Query(quorate_syntax::tree::query(sql)?);
     let bound = build.plain().within_view(known).statement(&query)?;
     if !bound.params.is_empty() {

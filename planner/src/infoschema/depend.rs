@@ -219,6 +219,11 @@ fn dependencies(about: &About<'_>) -> Relation {
         }
         def.condition.iter().for_each(|sql| all.add_named(trigger, sql));
     }
+    for (id, table, def) in super::policies::all(catalog.tables()) {
+        let policy = object("pg_policy", id);
+        all.add(policy, object("pg_class", table.id.oid()), 0, "a");
+        def.texts().for_each(|sql| all.add_named(policy, sql));
+    }
     for def in catalog.routines() {
         let routine = object("pg_proc", def.id.oid());
         all.add_on(

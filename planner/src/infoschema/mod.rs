@@ -12,6 +12,7 @@ mod keywords;
 pub mod layout;
 mod parts;
 mod pg;
+mod policies;
 mod privileges;
 mod queries;
 mod roles;
@@ -321,6 +322,7 @@ fn made(name: &str, about: &About<'_>) -> Option<Relation> {
         .or_else(|| parts::relation(name, about))
         .or_else(|| routines::relation(name, about))
         .or_else(|| triggers::relation(name, about))
+        .or_else(|| policies::relation(name, about))
         .or_else(|| user_types::relation(name, about))
         .or_else(|| depend::relation(name, about))
         .or_else(|| views::relation(name, about))

@@ -83,7 +83,7 @@ fn pg_tables(about: &About<'_>) -> Relation {
             boolean(true),
             boolean(false),
             boolean(!table.rules.triggers.is_empty()),
-            boolean(false),
+            boolean(table.rules.has_row_security),
         ]);
     }
     out
@@ -347,7 +347,8 @@ fn pg_class(about: &About<'_>) -> Relation {
         let owner = on.map_or_else(|| oid(OWNER_OID), |on| roles::owner(about, on));
         let named = || about.catalog.table(name).and_then(|table| table.materialized.as_ref());
         let of = about.catalog.table(name).filter(|_| matches!(kind, "r" | "p"));
-        let of = of.and_then(|table| table.partition_of.as_ref());
+        let (rules, of) =
+            (of.map(|table| &table.rules), of.and_then(|it| it.partition_of.as_ref()));
         let is_attached =
             |(table, index): (&Arc<TableDef>, _)| parent_index(about, table, index).is_some();
         let unfilled = kind == "m" && named().is_some_and(|own| !own.populated);
@@ -374,8 +375,8 @@ fn pg_class(about: &About<'_>) -> Relation {
             boolean(kind == "v"),
             boolean(refers),
             boolean(false),
-            boolean(false),
-            boolean(false),
+            boolean(rules.is_some_and(|it| it.has_row_security)),
+            boolean(rules.is_some_and(|it| it.forces_row_security)),
             boolean(!unfilled),
             text(if matches!(kind, "i" | "I") { "n" } else { "d" }),
             on.map_or(Datum::Null, |on| roles::rights(about, on)),

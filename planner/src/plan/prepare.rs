@@ -10,6 +10,7 @@ use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::foreign_keys::truncated;
 use quorate_catalog::lookups::Dependencies;
 use quorate_catalog::named::{Path, public_alone};
+use quorate_catalog::policies::Viewer;
 use quorate_catalog::{CatalogSnapshot, DdlOp, TableDef};
 use quorate_rows::explain::Options;
 use quorate_rows::guard::guarded;
@@ -49,6 +50,8 @@ pub struct Settings {
     pub placement: Placement,
     /// `check_function_bodies`
     pub checks_bodies: bool,
+    /// The role whose policies apply; `None` if all rows are seen.
+    pub viewer: Option<Viewer>,
 }
 
 impl Settings {
@@ -57,7 +60,7 @@ impl Settings {
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
-        Purpose { past: self.past, fills: self.fills, cursor: self.cursor }
+        Purpose { past: self.past, fills: self.fills, cursor: self.cursor, viewer: self.viewer }
     }
 }
 
@@ -72,6 +75,7 @@ impl Default for Settings {
             cursor: false,
             placement: Placement::BySize,
             checks_bodies: true,
+            viewer: None,
         }
     }
 }
@@ -89,7 +93,8 @@ impl Default for PlannerConfig {
     }
 }
 
-/// What a plan depends on, apart from the catalog.
+/// What a plan depends on, apart from the catalog. Roles share the plans that no policy concerns:
+/// the settings of their keys have no viewer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct CacheKey {
     statement: Arc<str>,
@@ -138,7 +143,15 @@ impl Planner {
     }
 
     /// A cached plan, unless its objects have changed or newer statistics may give a better one.
-    fn kept(&self, key: &CacheKey, catalog: &Arc<CatalogSnapshot>) -> Option<Arc<Prepared>> {
+    fn kept(
+        &self,
+        key: &mut CacheKey,
+        viewer: Option<Viewer>,
+        catalog: &Arc<CatalogSnapshot>,
+    ) -> Option<Arc<Prepared>> {
+        if viewer.is_some() && !self.cache.contains(key) {
+            key.settings.viewer = viewer;
+        }
         let found = self.cache.get(key)?;
         if found.plan.is_current() && found.dependencies.hold_in(catalog) {
             return Some(Arc::clone(&found.plan));
@@ -148,7 +161,12 @@ impl Planner {
     }
 
     /// Keeps a plan for others. One that another session has just kept may be for another catalog.
-    fn keep(&self, key: CacheKey, (plan, dependencies): (Prepared, Dependencies)) -> Arc<Prepared> {
+    fn keep(
+        &self,
+        mut key: CacheKey,
+        (plan, dependencies): (Prepared, Dependencies),
+    ) -> Arc<Prepared> {
+        key.settings.viewer = plan.demands.viewer;
         let (text, plan) = (key.statement.len(), Arc::new(plan));
         self.cache.insert(key, Arc::new(Kept { plan: Arc::clone(&plan), dependencies }), text);
         plan
@@ -228,16 +246,16 @@ impl Planner {
             statement: Arc::clone(text),
             literal,
             home: catalog.home().clone(),
-            settings: settings.clone(),
+            settings: Settings { viewer: None, ..settings.clone() },
             params: params.to_vec(),
         };
-        let lifted_key = key(&statement.fingerprint, false);
-        if let Some(found) = self.kept(&lifted_key, catalog) {
+        let mut lifted_key = key(&statement.fingerprint, false);
+        if let Some(found) = self.kept(&mut lifted_key, settings.viewer, catalog) {
             return Ok(found);
         }
-        let literal_key = key(&statement.text, true);
+        let mut literal_key = key(&statement.text, true);
         if !statement.lifted.is_empty()
-            && let Some(found) = self.kept(&literal_key, catalog)
+            && let Some(found) = self.kept(&mut literal_key, settings.viewer, catalog)
         {
             return Ok(found);
         }

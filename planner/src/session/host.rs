@@ -10,6 +10,7 @@ use quorate_bind::{Context, Purpose};
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::lookups::Dependencies;
 use quorate_catalog::named::{Path, is_temporary, public_alone};
+use quorate_catalog::policies::Viewer;
 use quorate_catalog::privileges::check_needs;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::RoutineDef;
@@ -19,6 +20,8 @@ use quorate_rows::plan::Planning;
 use quorate_rows::{Demands, Engine, Nesting, Placement};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{PUBLIC, local, parts};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
 use quorate_types::{FormatSettings, PgType, style};
 
 use super::SessionValues;
@@ -206,7 +209,12 @@ impl Host for SessionValues {
     }
 
     fn purpose(&self) -> Purpose {
-        Purpose { past: self.hosting().0.past, ..Purpose::default() }
+        let (routines, name) = (self.hosting().0, "row_security");
+        let setting = routines.overrides.setting(name).map(str::to_owned);
+        let setting = setting.or_else(|| self.settings.as_ref()?.get(name).ok());
+        let is_off = |value: String| from_text(&value, PgType::Bool) == Ok(Datum::Bool(false));
+        let viewer = Viewer { role: self.role, row_security: !setting.is_some_and(is_off) };
+        Purpose { past: routines.past, viewer: Some(viewer), ..Purpose::default() }
     }
 
     fn planning(&self) -> Planning<'_> {
@@ -308,10 +316,7 @@ impl Host for SessionValues {
     fn checks_asserts(&self) -> bool {
         let setting =
             self.settings.as_ref().and_then(|settings| settings.get("plpgsql.check_asserts").ok());
-        setting.is_none_or(|value| {
-            quorate_types::text::from_text(&value, PgType::Bool).ok()
-                != Some(quorate_types::keyenc::Datum::Bool(false))
-        })
+        setting.is_none_or(|value| from_text(&value, PgType::Bool) != Ok(Datum::Bool(false)))
     }
 
     fn mark(&self) -> Undo {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
-use quorate_functions::session::{HAS_ROLE, USER_BY_ID};
+use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::in_schema;
 
@@ -219,6 +219,13 @@ pub(super) fn call(
             None if oid == DATABASE_OWNER_OID => text("pg_database_owner"),
             None => format!("unknown (OID={oid})").into(),
         });
+    }
+    if name == ROW_SECURITY {
+        let table = match asked.object(name, &named(&args[0]))? {
+            Some((On::Object(id), _)) => catalog.table_by_id(id),
+            _ => None,
+        };
+        return Ok(Datum::Bool(table.is_some_and(|it| catalog.has_row_security(it, session.role))));
     }
     let mut args: Vec<&Datum<'_>> = args.iter().collect();
     let column = (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2)));

@@ -85,10 +85,10 @@ fn may_read(
         || access.column_rights(role, table.id, column.id).has(Rights::SELECT)
 }
 
-/// The rows of `pg_stats`.
+/// The rows of `pg_stats`. They may show values of rows that a policy hides.
 pub(super) fn all(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
     let (catalog, mut all) = (session.names()?.0, Vec::new());
-    for table in catalog.tables() {
+    for table in catalog.tables().filter(|it| !catalog.has_row_security(it, session.role)) {
         let known = session.statistics.as_ref().and_then(|own| own.of(table));
         let Some(known) = known.filter(|own| own.rows > 0.0) else { continue };
         let shown = subjects(table).filter(|(_, own)| may_read(catalog, session.role, table, own));

@@ -20,6 +20,8 @@ pub struct CachedSettings {
     pub forwards_statements: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
+    /// `row_security`
+    pub row_security: bool,
     /// Whether `CREATE FUNCTION` checks the body.
     pub checks_bodies: bool,
     /// Whether `session_replication_role` is `replica`.
@@ -47,6 +49,7 @@ impl CachedSettings {
         let limit = |name| span(&settings.builtin(name)).filter(|limit| !limit.is_zero());
         let role = settings.builtin(ROLE);
         Self {
+            row_security: is_on("row_security"),
             checks_bodies: is_on("check_function_bodies"),
             is_replica: settings.builtin("session_replication_role") == "replica",
             read_only: is_on("transaction_read_only"),

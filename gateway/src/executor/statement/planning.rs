@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::policies::Viewer;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::Statement;
 use quorate_planner::plan::{Prepared, Settings};
@@ -11,6 +12,7 @@ use quorate_planner::types::PgType;
 use super::prepared::{Planned, PreparedStatement};
 use crate::Gateway;
 use crate::executor::client::Client;
+use crate::executor::privileges::Privileges;
 use crate::executor::settings::SessionSettings;
 use crate::executor::temporary::Temporary;
 use crate::executor::transaction::Transaction;
@@ -70,12 +72,15 @@ impl StatementPlanner<'_> {
         }
     }
 
-    /// Resolves the search path in the session's catalog.
+    /// Resolves the search path and the role in the session's catalog.
     pub(crate) fn update_path(&mut self) {
         self.txn.use_newest_catalog();
         let catalog = self.txn.catalog();
         self.options.path =
             self.temporary.in_path(self.settings.path(), &catalog, &self.client.user);
+        let role = Privileges::of(self.gateway, self.client, self.settings, self.txn).role;
+        let row_security = self.settings.cached().row_security;
+        self.options.viewer = Some(Viewer { role, row_security });
     }
 
     /// Plans a statement. Unknown names are looked up again in the newest catalog.

@@ -74,6 +74,8 @@ const DENIED: &str = "SELECT * FROM t
     CREATE TRIGGER n BEFORE UPDATE ON t FOR ROW EXECUTE FUNCTION f()
     ALTER TABLE t DISABLE TRIGGER USER
     DROP TRIGGER IF EXISTS n ON t
+    CREATE POLICY n ON t USING (true)
+    ALTER TABLE t DISABLE ROW LEVEL SECURITY
     CREATE SCHEMA n
     CREATE DATABASE n
     ALTER ROLE nobody SUPERUSER
@@ -84,7 +86,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 36;
+const GUARDED: usize = 37;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -103,7 +105,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::CreateType { .. } => 24, D::AlterType { .. } => 25, D::DropType { .. } => 26,
             D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
             D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
-            D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35,
+            D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Policy(_) => 36,
             D::Comment { .. } => GUARDED,
             // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,

@@ -372,6 +372,11 @@ impl Binder<'_> {
         names: &[String],
         condition: Option<&str>,
     ) -> SqlResult<(Bound, Vec<ColumnDef>)> {
+        if self.secured(table, None, &[])?.is_some() {
+            let message = "COPY FROM not supported with row-level security";
+            let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            return Err(error.with_hint("Use INSERT statements instead."));
+        }
         let listed: Vec<ast::ObjectName> =
             names.iter().map(|name| vec![ast::Ident::with_quote('"', name)].into()).collect();
         let mut targets = Targets::new(table, &listed, Overriding::System)?;

@@ -1,7 +1,8 @@
 //! The binder: from sqlparser's tree to the [bound tree](crate::tree), by PostgreSQL's rules.
 //!
 //! * The fields of sqlparser's nodes: `parts`.
-//! * Names: `items`, `scope`; relations and privileges: `relations`, `access`; joins: `from`.
+//! * Names: `items`, `scope`; relations and privileges: `relations`, `access`, `policies`; joins:
+//!   `from`.
 //! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
 //! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
@@ -28,6 +29,7 @@ mod operators;
 mod overloads;
 mod partitions;
 mod parts;
+mod policies;
 mod qualify;
 mod query;
 mod relations;
@@ -48,6 +50,7 @@ use std::sync::Arc;
 
 use quorate_catalog::defs::{Reads, Uses};
 use quorate_catalog::named::Path;
+use quorate_catalog::policies::Viewer;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
@@ -109,6 +112,8 @@ pub struct Purpose {
     pub fills: bool,
     /// The statement is the query of a cursor.
     pub cursor: bool,
+    /// The role whose policies apply; `None` for definitions and constraints, which see all rows.
+    pub viewer: Option<Viewer>,
 }
 
 /// What the binder knows of a column beyond [`ColumnInfo`].
@@ -140,6 +145,14 @@ pub struct Binder<'a> {
     /// Whose definition is being bound, and so whose names and privileges apply.
     reader: Reader,
     accesses: Vec<Access>,
+    /// The accesses through which writes read their own tables.
+    target_reads: Vec<usize>,
+    /// The tables in the statement whose policies apply, by the columns of their keys.
+    secured_rows: BTreeMap<Col, policies::Secured>,
+    /// The tables whose policies enclose the text.
+    in_policies_of: Vec<ObjectId>,
+    /// Whether the statement uses a table with row-level security.
+    is_for_viewer: bool,
     reads: Reads,
     /// What the text refers to, if it is to be stored.
     notes: Option<Box<Notes>>,
@@ -183,6 +196,10 @@ impl<'a> Binder<'a> {
             levels: Vec::new(),
             reader: Reader::of_statement(context.path),
             accesses: Vec::new(),
+            target_reads: Vec::new(),
+            secured_rows: BTreeMap::new(),
+            in_policies_of: Vec::new(),
+            is_for_viewer: false,
             reads: Vec::new(),
             notes: None,
             ctes: Vec::new(),
@@ -308,6 +325,7 @@ impl<'a> Binder<'a> {
             results,
             keyed_by,
             needs: self.needs(),
+            viewer: self.purpose.viewer.filter(|_| self.is_for_viewer),
             ctes: self.ctes,
             writes: self.writes,
             columns: self.columns,

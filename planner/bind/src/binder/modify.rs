@@ -96,7 +96,8 @@ impl Binder<'_> {
     }
 
     pub(super) fn modify(&mut self, statement: &ast::Statement) -> SqlResult<Writing> {
-        let (modify, outputs) =
+        let first = self.target_reads.len();
+        let (mut modify, outputs) =
             self.in_level(Place::plain("FROM clause of their own query level"), |binder| {
                 match statement {
                     ast::Statement::Insert(insert) => binder.insert(insert),
@@ -114,6 +115,8 @@ impl Binder<'_> {
                     }
                 }
             })?;
+        let is_read = self.target_reads[first..].iter().any(|it| self.accesses[*it].is_needed);
+        self.with_policies(&mut modify, None, is_read)?;
         Ok((self.with_triggers(modify)?, outputs))
     }
 
@@ -171,9 +174,6 @@ impl Binder<'_> {
         table: &Arc<TableDef>,
         old: (Vec<Col>, Col),
     ) -> SqlResult<Modify> {
-        for def in self.context.catalog.with_partitions(table) {
-            super::relations::refuse_row_security(&def)?;
-        }
         let leaves =
             self.leaves(table).iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
         Ok(Modify {
@@ -189,6 +189,7 @@ impl Binder<'_> {
             taken: self.new_column("action", PgType::Text),
             returning: None,
             triggers: Vec::new(),
+            guards: Vec::new(),
         })
     }
 

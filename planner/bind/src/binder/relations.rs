@@ -6,6 +6,7 @@ use quorate_catalog::defs::{SequenceDef, ViewDef};
 use quorate_catalog::named::{TEMPORARY, is_temporary, public_alone};
 use quorate_catalog::privileges::{Need, SECRET_TABLES};
 use quorate_catalog::roles::Rights;
+use quorate_catalog::rules::PolicyCommand;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -58,14 +59,6 @@ pub(super) struct Opened {
     /// A column for each of the table's, hidden ones included.
     pub columns: Vec<Col>,
     pub key: Col,
-}
-
-/// A table that a later release has given row-level security cannot be used without it.
-pub(super) fn refuse_row_security(def: &TableDef) -> SqlResult<()> {
-    match def.rules.has_row_security {
-        true => Err(SqlError::unsupported(format_args!("row-level security on \"{}\"", def.name))),
-        false => Ok(()),
-    }
 }
 
 impl<'a> Binder<'a> {
@@ -247,12 +240,14 @@ impl<'a> Binder<'a> {
         alias: Option<&str>,
         rights: Rights,
     ) -> SqlResult<Opened> {
-        refuse_row_security(def)?;
         let def = TableDef::readable(def);
         let (schema, local) = full_name::parts(&def.name);
         let name = alias.unwrap_or(local);
         let access = self.require(def.id, Rights::SELECT, Some(Vec::new()));
-        self.accesses[access].is_needed = rights == Rights::SELECT;
+        if rights != Rights::SELECT {
+            self.accesses[access].is_needed = false;
+            self.target_reads.push(access);
+        }
         let columns = self.row_columns(&def, name);
         let (key, oid) =
             (self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid));
@@ -260,6 +255,10 @@ impl<'a> Binder<'a> {
             Some(_) => self.partitions(&def, &columns, [key, oid])?,
             None => self.scan(&def, alias, &columns, [key, oid])?,
         };
+        let mut rel = self.behind_barrier(rel, (&def, &columns), [key, oid])?;
+        if rights == Rights::SELECT {
+            self.admit(&mut rel, key, PolicyCommand::Select)?;
+        }
         let size = self.note_read(def.id, def.size_for_reads());
         let next = def.first_unknown_column(size);
         let mut item = self.table_item(&def, &columns, Some(access), next);
@@ -278,6 +277,7 @@ impl<'a> Binder<'a> {
     pub(super) fn unread_access(&mut self, table: ObjectId) -> usize {
         let access = self.require(table, Rights::SELECT, Some(Vec::new()));
         self.accesses[access].is_needed = false;
+        self.target_reads.push(access);
         access
     }
 
@@ -342,7 +342,7 @@ impl<'a> Binder<'a> {
             Arc::make_mut(&mut def).indexes.retain(|index| index.id == IndexId::PRIMARY);
         }
         let parts = self.readable_parts(&mut def, columns);
-        let own = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
+        let own = Expr::oid(def.id);
         let table = Table {
             def,
             alias: alias.map(str::to_owned),
@@ -450,7 +450,7 @@ impl<'a> Binder<'a> {
     fn open_sequence(&mut self, def: &SequenceDef) -> SqlResult<(Rel, Item)> {
         self.require(def.id, Rights::SELECT, None);
         self.note_read(def.id, 3);
-        let oid = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
+        let oid = Expr::oid(def.id);
         let mut place =
             |is_called| self.call(SEQUENCE_PLACE, vec![oid.clone(), Expr::boolean(is_called)]);
         let (last, called) = (place(false)?, place(true)?);

@@ -378,7 +378,7 @@ impl Binder<'_> {
 
     fn locked(
         &mut self,
-        rel: Rel,
+        mut rel: Rel,
         clauses: &[ast::LockClause],
         obstacle: Option<&str>,
     ) -> SqlResult<Rel> {
@@ -405,6 +405,7 @@ impl Binder<'_> {
             }
             for row in items.iter().flat_map(|own| &own.rows) {
                 self.lock_access(row.access);
+                self.admit(&mut rel, row.key, quorate_catalog::rules::PolicyCommand::Update)?;
                 self.locks = self.locks.max(Some(strength));
                 let key = self.column(row.key);
                 match locks.iter_mut().find(|(own, _)| *own == key) {

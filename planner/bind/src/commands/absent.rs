@@ -1,4 +1,4 @@
-//! Kinds of objects that Quorate lacks: operators, rules, policies and so on. Creating one is
+//! Kinds of objects that Quorate lacks: operators, rules, casts and so on. Creating one is
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
 use quorate_syntax::table_modes::TableMode;
@@ -14,7 +14,6 @@ const KINDS: &[(&str, SqlState)] = &[
     ("operator", SqlState::UNDEFINED_FUNCTION),
     ("event trigger", SqlState::UNDEFINED_OBJECT),
     ("rule", SqlState::UNDEFINED_OBJECT),
-    ("policy", SqlState::UNDEFINED_OBJECT),
     ("user mapping", SqlState::UNDEFINED_OBJECT),
     ("database", SqlState::INVALID_CATALOG_NAME),
     ("collation", SqlState::UNDEFINED_OBJECT),
@@ -71,13 +70,7 @@ pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
                 false => Err(SqlError::new(*missing, message)),
             }
         }
-        _ => {
-            let error = SqlError::unsupported(command);
-            Err(match *kind {
-                "policy" => error.with_hint("Grant rights on a view of the rows instead."),
-                _ => error,
-            })
-        }
+        _ => Err(SqlError::unsupported(command)),
     }
 }
 

@@ -3,6 +3,7 @@
 
 use quorate_catalog::ddl_parse::partition_bound;
 use quorate_catalog::operations::{Alteration, NewSequence};
+use quorate_catalog::policies::PolicyOp;
 use quorate_catalog::view_options::ViewOptions;
 use quorate_catalog::{DdlOp, TableOptions};
 use quorate_types::error::{SqlError, SqlResult};
@@ -21,8 +22,6 @@ const WITHOUT_EFFECT: &[(&[&str], bool)] = &[
     (&["set", "without", "oids"], false),
     (&["set", "logged"], false),
     (&["set", "unlogged"], false),
-    (&["disable", "row", "level", "security"], false),
-    (&["no", "force", "row", "level", "security"], false),
 ];
 
 /// What reads a statement that sqlparser knows.
@@ -149,6 +148,8 @@ fn action(
             if_exists,
             action,
         }))
+    } else if let Some(action) = super::policies::enabling(r) {
+        then(DdlOp::Policy(PolicyOp { table: name.to_owned(), if_exists, action }))
     } else if r.take("inherit") || r.take_all(&["no", "inherit"]) || r.take("of") {
         return Err(SqlError::unsupported("inheritance"));
     } else {

@@ -1,5 +1,6 @@
 //! `COMMENT ON`
 
+use quorate_catalog::policies::{PolicyAction, PolicyOp};
 use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::schemas::SchemaOp;
 use quorate_catalog::triggers::{TriggerAction, TriggerOp};
@@ -31,6 +32,12 @@ pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
             if_exists: false,
             action: TriggerAction::Comment(name, text),
         }));
+    }
+    if r.take("policy") {
+        let (name, table) = super::triggers::named(r, false)?;
+        let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
+        let action = PolicyAction::Comment(name, text);
+        return Ok(DdlOp::Policy(PolicyOp { table, if_exists: false, action }));
     }
     let kind = r.name()?;
     let on = match kind.as_str() {

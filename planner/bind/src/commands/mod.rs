@@ -14,6 +14,7 @@ mod databases;
 pub(crate) mod likes;
 mod maintenance;
 mod objects;
+mod policies;
 pub(crate) mod reader;
 mod reindex;
 pub mod reports;
@@ -203,6 +204,7 @@ fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<Statem
                 user_types::statement,
                 routines::statement,
                 triggers::statement,
+                policies::statement,
             ];
             let op = readers.into_iter().find_map(|read| {
                 r.at = 1;
@@ -261,6 +263,10 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     }
     r.at = 1;
     if let Some(op) = triggers::statement("alter", r)? {
+        return Ok(Some(StatementKind::Ddl(op)));
+    }
+    r.at = 1;
+    if let Some(op) = policies::statement("alter", r)? {
         return Ok(Some(StatementKind::Ddl(op)));
     }
     r.at = 1;

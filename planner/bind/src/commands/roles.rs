@@ -200,7 +200,7 @@ pub(super) fn role(r: &mut Reader<'_>) -> SqlResult<String> {
     r.name()
 }
 
-fn roles(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+pub(super) fn roles(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
     let mut names = vec![role(r)?];
     while r.take_token(&Token::Comma) {
         names.push(role(r)?);

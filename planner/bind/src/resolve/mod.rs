@@ -10,6 +10,7 @@ mod casts;
 mod comparing;
 mod constants;
 mod naming;
+mod policies;
 mod rewrite;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use crate::implication::bare;
 use crate::settings::{self, WITH_SETTINGS};
 use crate::tree::{Bound, Expr};
 use comparing::{meaning, normalized};
+pub use policies::policy_query;
 use rewrite::{Detail, Rewriter};
 
 /// A query in its stored form.

@@ -294,6 +294,11 @@ impl Expr {
         Self::constant(Datum::Int(value.into()), PgType::Int4)
     }
 
+    /// The `oid` of an object.
+    pub fn oid(id: quorate_catalog::ObjectId) -> Self {
+        Self::constant(Datum::Int(id.oid().into()), PgType::Oid)
+    }
+
     /// A `text`.
     pub fn text(value: &str) -> Self {
         Self::constant(value.to_owned(), PgType::Text)

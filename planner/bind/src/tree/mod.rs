@@ -22,7 +22,7 @@ pub use rel::{
 };
 pub use statement::{
     Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,
-    Input, Modify, OutColumn, Procedure, Query, RowShape,
+    Guard, Guarded, Input, Modify, OutColumn, Procedure, Query, RowShape, Rule,
 };
 
 pub use triggers::{BoundTrigger, TransitionTable, Trigger, Triggers};

@@ -101,6 +101,8 @@ pub enum Op {
     },
     /// The rows, once the stored rows with these keys are locked.
     Lock(Vec<(Expr, RowLock)>),
+    /// The rows. The rest of the statement must learn nothing of those that the input rejects.
+    Barrier,
 }
 
 /// A stored table in a query.
@@ -412,7 +414,7 @@ macro_rules! visit_expressions {
             let key = |key: &'a $($mutable)? SortKey| &$($mutable)? key.expr;
             let value = |own: &'a $($mutable)? (Col, Expr)| &$($mutable)? own.1;
             match self {
-                Op::Table(_) | Op::System(..) | Op::Input(..) => {}
+                Op::Table(_) | Op::System(..) | Op::Input(..) | Op::Barrier => {}
                 Op::Filter(own) | Op::Join(_, own) | Op::Distinct(own) => all.extend(own),
                 Op::Cte { outer, .. } => all.extend(outer),
                 Op::Values(_, lists)
@@ -504,6 +506,7 @@ impl Op {
             | Op::Distinct(_)
             | Op::Sort(_)
             | Op::Limit { .. }
+            | Op::Barrier
             | Op::Lock(_) => Vec::new(),
         }
     }

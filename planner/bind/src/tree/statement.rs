@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::defs::Reads;
+use quorate_catalog::policies::Viewer;
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{IndexId, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
@@ -27,6 +28,8 @@ pub struct Bound {
     pub params: Vec<PgType>,
     /// The privileges that the statement needs.
     pub needs: Vec<Need>,
+    /// Set if the statement would be bound otherwise for another role.
+    pub viewer: Option<Viewer>,
     /// The relations that the statement names.
     pub reads: Reads,
     /// The strongest locking clause.
@@ -176,6 +179,41 @@ pub struct Modify {
     pub returning: Option<Vec<Expr>>,
     /// The statement triggers that it fires.
     pub triggers: Vec<super::BoundTrigger>,
+    /// The conditions whose violation fails the command, in the order in which they are tested.
+    pub guards: Vec<Guard>,
+}
+
+/// A condition on the columns `old` or `new` of a command.
+#[derive(Debug, Clone)]
+pub struct Guard {
+    /// The row that is tested.
+    pub row: Guarded,
+    /// The condition, which must be true.
+    pub condition: Expr,
+    /// Whose condition it is.
+    pub rule: Rule,
+}
+
+/// A row of a command, at the moment at which it is tested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Guarded {
+    /// The new row of an insert, after its triggers and before its constraints.
+    Proposed,
+    /// The same for an update.
+    Changed,
+    /// The old row that an upsert has found, before the statement reads it.
+    Conflicting,
+    /// The old row that an upsert or a `MERGE` is about to update.
+    ToUpdate,
+    /// The old row that a `MERGE` is about to delete.
+    ToDelete,
+}
+
+/// The origin of a guard.
+#[derive(Debug, Clone)]
+pub enum Rule {
+    /// A restrictive policy by its name, or all permissive ones.
+    Policy(Option<String>),
 }
 
 /// One way to change a row.
@@ -265,6 +303,7 @@ impl Modify {
             all.extend(values.iter_mut().map(|(_, value)| value));
         }
         all.extend(self.returning.iter_mut().flatten());
+        all.extend(self.guards.iter_mut().map(|guard| &mut guard.condition));
         all.extend(self.leaves.iter_mut().flat_map(RowShape::exprs_mut));
         all
     }

@@ -207,6 +207,7 @@ impl<'a> Builder<'a> {
         };
         match op {
             Op::Table(_) => Err(SqlError::internal("a table without an access path")),
+            Op::Barrier => Err(SqlError::internal("a barrier in a plan")),
             Op::System(..) => self.system(op, None),
             Op::Values(columns, rows) => self.values_rows(columns, rows),
             Op::Input(columns, InputRows::Supplied) => Ok(basic::input(columns)),

@@ -2,6 +2,7 @@
 //!
 //! 1. `simplify` folds constants, and `prune` removes the columns and joins that nothing reads.
 //! 2. `pushdown` moves conditions towards the tables, and turns `EXISTS` and `IN` into joins.
+//!    `barriers` keeps them from the rows that a policy hides.
 //! 3. `physical` chooses operators by their `cost`, for the rows that `estimate` expects. `access`
 //!    picks the indexes of each table, and `joins` the order and method of joins.
 //! 4. `finish` plans the subqueries, batches their reads, and marks the subtrees that may go to the
@@ -11,6 +12,7 @@
 //! can tell whether a plan fits other values.
 
 mod access;
+mod barriers;
 mod cost;
 mod estimate;
 mod finish;

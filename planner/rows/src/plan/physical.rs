@@ -9,6 +9,7 @@ use quorate_types::order::Direction;
 use quorate_types::{PgType, watchdog};
 
 use super::access::{Setting, best_scan};
+use super::barriers::{flattened, is_filtered_table, is_harmless};
 use super::cost::{BUILD, Cost, WORK, Want, sorting};
 use super::estimate::{Estimator, UNKNOWN_ROWS};
 use super::pushdown::{push, reads_any, substituted};
@@ -175,6 +176,11 @@ impl<'a> Planner<'a> {
                     rows: want.rows.filter(|_| ordered > 0 || want.order.is_empty()),
                 };
                 Plan { ordered, ..self.plan(rel.inputs.remove(0), &own).sorted(own) }
+            }
+            Op::Barrier if is_filtered_table(&rel) => self.filter(rel, Vec::new(), want),
+            Op::Barrier => {
+                let order = want.order.iter().take_while(|key| is_harmless(&key.expr));
+                self.plan_prefix(rel.inputs.remove(0), order.cloned().collect(), want)
             }
             Op::Limit { .. } => self.limit(rel, want),
             Op::Lock(_) => self.plan(rel.inputs.remove(0), want).then(Node::Op(rel.op), 1.0),
@@ -363,7 +369,10 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn filter(&mut self, input: Rel, mut conditions: Vec<Expr>, want: &Want) -> Plan {
+    fn filter(&mut self, mut input: Rel, mut conditions: Vec<Expr>, want: &Want) -> Plan {
+        if input.op == Op::Barrier && is_filtered_table(&input) {
+            input = flattened(input, &mut conditions);
+        }
         let own = input.defined();
         let gate: Vec<Expr> =
             conditions.extract_if(.., |one| !one.is_volatile() && !reads_any(one, &own)).collect();
@@ -412,7 +421,13 @@ impl<'a> Planner<'a> {
         let Op::Aggregate { keys, calls, sets: None } = &rel.op else { return None };
         let input = &rel.inputs[0];
         let is_plain = |op: &Op| {
-            matches!(op, Op::Table(_) | Op::Filter(_) | Op::SetOperation(SetOperator::Append, ..))
+            matches!(
+                op,
+                Op::Table(_)
+                    | Op::Filter(_)
+                    | Op::Barrier
+                    | Op::SetOperation(SetOperator::Append, ..)
+            )
         };
         if !keys.is_empty()
             || calls.is_empty()

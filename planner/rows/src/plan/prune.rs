@@ -112,7 +112,7 @@ fn is_idle_join(rel: &Rel, needed: &Cols) -> bool {
         return false;
     };
     let mut inner = right;
-    while matches!(inner.op, Op::Compute(_) | Op::Filter(_)) {
+    while matches!(inner.op, Op::Compute(_) | Op::Filter(_) | Op::Barrier) {
         inner = &inner.inputs[0];
     }
     let (Op::Table(table), own) = (&inner.op, right.defined()) else { return false };

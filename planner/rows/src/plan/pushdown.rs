@@ -97,6 +97,9 @@ pub(super) fn push(mut rel: Rel, conditions: Vec<Expr>) -> Rel {
         let all = [std::mem::take(own), conditions].concat();
         return push(rel.inputs.remove(0), all);
     }
+    if rel.op == Op::Barrier {
+        return super::barriers::push_through(rel.inputs.remove(0), conditions);
+    }
     let (defined, mut above) =
         (if conditions.is_empty() { Cols::new() } else { rel.defined() }, Vec::new());
     above.extend(conditions.extract_if(.., |own| !may_move(own) || !reads_any(own, &defined)));
@@ -173,7 +176,7 @@ fn passed(op: &Op, conditions: &mut Vec<Expr>, defined: &Cols) -> Vec<Vec<Expr>>
 }
 
 /// Applies conditions here: the plain ones first, then those that are joins, then the others.
-fn stop(rel: Rel, conditions: Vec<Expr>) -> Rel {
+pub(super) fn stop(rel: Rel, conditions: Vec<Expr>) -> Rel {
     let (costly, plain): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(is_costly);
     let is_constant = |own: &Expr| {
         let is_exists = |part: &Expr| match &part.kind {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_bind::tree::Effect;
+use quorate_bind::tree::{Effect, Guarded};
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::{Addition, KvTxn, RowLock};
 use quorate_catalog::row::{Decoding, RowLayout, primary_key_of_entry};
@@ -177,9 +177,11 @@ impl Writer {
         })?;
         leaf.show(&old, frame, &self.old);
         leaf.show(&proposed.row, frame, &conflict.excluded);
+        self.guards.check(Guarded::Conflicting, frame).await?;
         if !conflict.action.condition.run(frame).await? {
             return Ok(());
         }
+        self.guards.check(Guarded::ToUpdate, frame).await?;
         pending.changed.insert(key.clone());
         let new = conflict
             .action

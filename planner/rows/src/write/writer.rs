@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_bind::tree::{self, Command, Effect};
+use quorate_bind::tree::{self, Command, Effect, Guarded};
 use quorate_catalog::kv::{LockStrength, RowLock};
 use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
@@ -14,6 +14,7 @@ use quorate_types::keyenc::Datum;
 
 use super::conflict::Proposed;
 use super::entries::{entries_before, entries_of};
+use super::guards::Guards;
 use super::shape::{Row, Shape, failing, row_id};
 use super::triggers::{RowTriggers, visible};
 use super::{Pending, Target, strength_of};
@@ -88,6 +89,7 @@ pub(crate) struct Writer {
     actions: Vec<Action>,
     pub(super) conflict: Option<Conflict>,
     pub(super) leaves: Vec<Leaf>,
+    pub(super) guards: Guards,
     /// The leaf of the last row, which the next one most likely has too.
     last_leaf: usize,
     /// The events whose rows are kept for transition tables, each with the sides that are read.
@@ -208,6 +210,7 @@ impl Writer {
                 .map(|action| Action::new(builder, action))
                 .collect::<SqlResult<_>>()?,
             leaves,
+            guards: Guards::new(builder, modify)?,
             last_leaf: 0,
             captured: super::triggers::captured(modify),
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
@@ -221,6 +224,7 @@ impl Writer {
 
     pub fn release(&mut self) {
         self.source.reset(Reset::Release);
+        self.guards.release();
         for action in self
             .actions
             .iter_mut()
@@ -299,6 +303,11 @@ impl Writer {
                         _ => Ok(()),
                     };
                 }
+                let guarded =
+                    if effect == Effect::Update { Guarded::ToUpdate } else { Guarded::ToDelete };
+                if self.guards.has(guarded) {
+                    Box::pin(self.guards.check(guarded, frame)).await?;
+                }
                 let old: Row = self.old.iter().map(|slot| frame[*slot].clone()).collect();
                 let new = if effect == Effect::Update {
                     Some(self.actions[number].applied(old.clone(), frame).await?)
@@ -361,6 +370,11 @@ impl Writer {
                 leaf.shape.generate(&mut stored, frame).await?;
             }
             let holds = leaf.places.is_some() || leaf.shape.holds(&mut stored, frame).await?;
+            let guarded = if was.is_some() { Guarded::Changed } else { Guarded::Proposed };
+            if self.guards.has(guarded) {
+                leaf.show(&stored, frame, &self.new);
+                Box::pin(self.guards.check(guarded, frame)).await?;
+            }
             leaf.shape.check(&mut stored, frame).await?;
             if !holds {
                 let message = format!(
