@@ -90,7 +90,12 @@ impl Client {
 
     /// `current_user`
     pub(super) fn role_name<'a>(&'a self, settings: &'a SessionSettings) -> &'a str {
-        settings.cached().role.as_ref().unwrap_or(&self.user)
+        settings.cached().role.as_deref().unwrap_or(self.session_user(settings))
+    }
+
+    /// `session_user`
+    pub(super) fn session_user<'a>(&'a self, settings: &'a SessionSettings) -> &'a str {
+        settings.cached().session_user.as_ref().unwrap_or(&self.user)
     }
 
     /// Copies `application_name` to `pg_stat_activity`.

@@ -18,7 +18,7 @@ use quorate_planner::full_name::parts;
 use quorate_planner::plan::Prepared;
 
 use super::client::{Client, Hello};
-use super::settings::defs::{NO_ROLE, ROLE};
+use super::settings::defs::{NO_ROLE, ROLE, SESSION_USER};
 use super::settings::{SessionSettings, joined};
 use super::transaction::Transaction;
 use crate::Gateway;
@@ -64,18 +64,22 @@ pub(super) fn begin_session(
     let privileges = Privileges {
         catalog: catalog.clone(),
         newer: None,
+        login: own,
         own,
         role: own,
         is_open: gateway.is_open(),
     };
     let mut left_out = Vec::new();
     let stored = access.settings(catalog.database(), role.map(|role| role.id));
-    for (name, value) in stored.into_iter().filter(|(name, _)| *name != HBA) {
+    for (name, value) in
+        stored.into_iter().filter(|(name, _)| *name != HBA && *name != SESSION_USER)
+    {
         let set =
             privileges.check_role(name, value).and_then(|()| settings.set_at_start(name, value));
         left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
     }
-    for (name, value) in &hello.settings {
+    for (name, value) in hello.settings.iter().filter(|it| !it.0.eq_ignore_ascii_case(SESSION_USER))
+    {
         privileges.check_setting(name, value)?;
         settings.set_at_start(name, value)?;
     }
@@ -94,6 +98,8 @@ pub(crate) struct Privileges {
     /// The node's catalog, if it is newer. A right that it lacks has been revoked.
     pub(super) newer: Option<Arc<CatalogSnapshot>>,
     /// The role that the session logged in as.
+    login: ObjectId,
+    /// `session_user`
     own: ObjectId,
     /// The role that the session acts as.
     pub(super) role: ObjectId,
@@ -112,10 +118,16 @@ impl Privileges {
         let (catalog, is_open) = (txn.catalog(), gateway.is_open());
         // A role that is renamed keeps its sessions.
         let known = client.role.filter(|id| catalog.access().role(*id).is_some());
-        let own = known.unwrap_or_else(|| role_id(&catalog, &client.user, is_open));
+        let login = known.unwrap_or_else(|| role_id(&catalog, &client.user, is_open));
+        let chosen = settings
+            .cached()
+            .session_user
+            .as_ref()
+            .filter(|_| catalog.access().is_superuser(login));
+        let own = chosen.map_or(login, |name| role_id(&catalog, name, false));
         let role =
             settings.cached().role.as_ref().map_or(own, |name| role_id(&catalog, name, false));
-        Self { catalog, newer: txn.newer_catalog(), own, role, is_open }
+        Self { catalog, newer: txn.newer_catalog(), login, own, role, is_open }
     }
 
     /// Whether the current role is a superuser.
@@ -140,9 +152,10 @@ impl Privileges {
         self.check_role(setting, value)
     }
 
-    /// Checks that the session may assume the role that a setting names, if it is `role`.
+    /// Checks that the session may assume the role that a setting names, if it names one.
     fn check_role(&self, setting: &str, value: &str) -> Result<(), SqlError> {
-        if !setting.eq_ignore_ascii_case(ROLE) || value == NO_ROLE {
+        let is_user = setting.eq_ignore_ascii_case(SESSION_USER);
+        if !is_user && !setting.eq_ignore_ascii_case(ROLE) || value == NO_ROLE {
             return Ok(());
         }
         let access = self.catalog.access();
@@ -150,11 +163,15 @@ impl Privileges {
             let message = format!("role \"{value}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         };
-        let may = |catalog: &Arc<CatalogSnapshot>| catalog.access().may_become(self.own, role.id);
+        let may = |catalog: &Arc<CatalogSnapshot>| match is_user {
+            true => role.id == self.login || catalog.access().is_superuser(self.login),
+            false => catalog.access().may_become(self.own, role.id),
+        };
         match may(&self.catalog) && self.newer.as_ref().is_none_or(may) {
             true => Ok(()),
             false => {
-                let message = format!("permission denied to set role \"{value}\"");
+                let what = if is_user { "session authorization" } else { "role" };
+                let message = format!("permission denied to set {what} \"{value}\"");
                 Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_planner::parse::IsolationLevel;
 
 use super::SessionSettings;
-use super::defs::{NO_ROLE, ROLE, millis};
+use super::defs::{NO_ROLE, ROLE, SESSION_USER, millis};
 
 /// The parsed settings of a session, valid until a setting changes.
 #[derive(Debug)]
@@ -40,6 +40,8 @@ pub struct CachedSettings {
     pub application_name: std::sync::Arc<str>,
     /// The role chosen by `SET ROLE`.
     pub role: Option<String>,
+    /// The user chosen by `SET SESSION AUTHORIZATION`, unless that is the login.
+    pub session_user: Option<String>,
 }
 
 impl CachedSettings {
@@ -67,6 +69,11 @@ impl CachedSettings {
             idle: limit("idle_session_timeout"),
             log_after: settings.own_value("log_min_duration_statement").and_then(|own| span(own)),
             application_name: settings.builtin("application_name").into(),
+            session_user: settings
+                .values
+                .get(SESSION_USER)
+                .filter(|it| *it != NO_ROLE && settings.at_start.get(SESSION_USER) != Some(it))
+                .cloned(),
             role: (role != NO_ROLE).then(|| role.into_owned()),
         }
     }

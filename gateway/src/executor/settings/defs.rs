@@ -52,8 +52,6 @@ pub(crate) enum Kind {
     Encoding,
     /// A locale; only C is supported.
     Locale,
-    /// The session user, which cannot be changed.
-    User,
     /// A role name, case-sensitive.
     Role,
     /// Cannot be set.
@@ -279,7 +277,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("server_encoding", Kind::Fixed, "UTF8").reported(),
     setting("server_version", Kind::Fixed, "15.0").reported(),
     setting("server_version_num", Kind::Fixed, "150000"),
-    setting("session_authorization", Kind::User, "").reported(),
+    setting(SESSION_USER, Kind::Role, "").reported(),
     setting("session_replication_role", Kind::OneOf(&["origin", "replica", "local"]), "origin"),
     setting("ssl", Kind::Fixed, "off"),
     setting("standard_conforming_strings", Kind::Only("on"), "on").reported(),
@@ -406,8 +404,6 @@ impl SettingDef {
                 Some(config) => Ok(format!("pg_catalog.{}", config.name())),
                 None => Err(refused(self, value, "english or simple")),
             },
-            Kind::User if value == now || value == self.default => Ok(value.to_owned()),
-            Kind::User => Err(refused(self, value, now)),
             Kind::Role => Ok(value.to_owned()),
         }
     }
@@ -552,6 +548,8 @@ pub(crate) fn counted(def: &SettingDef, shown: &str) -> (String, Option<&'static
 
 /// The setting of `SET ROLE`.
 pub(crate) const ROLE: &str = "role";
+/// The setting of `SET SESSION AUTHORIZATION`.
+pub(crate) const SESSION_USER: &str = "session_authorization";
 
 /// The value of `role` that selects the login role.
 pub(crate) const NO_ROLE: &str = "none";

@@ -175,7 +175,7 @@ impl SessionSettings {
         Self {
             values: Arc::default(),
             at_start: Arc::new(BTreeMap::from([
-                ("session_authorization".into(), user.to_string()),
+                (defs::SESSION_USER.into(), user.to_string()),
                 ("max_clock_offset".into(), max_clock_offset),
             ])),
             undo: Arc::default(),
@@ -346,7 +346,7 @@ impl SessionSettings {
         if local && !in_transaction {
             return Ok(());
         }
-        if name == "session_authorization" {
+        if name == defs::SESSION_USER {
             self.set(defs::ROLE, Some(defs::NO_ROLE), local, in_transaction)?;
         }
         if in_transaction {
@@ -426,8 +426,10 @@ impl SessionSettings {
             self.transaction_ended(true);
         }
         // `RESET ALL` keeps the role, and `DISCARD ALL` does not.
-        let is_kept =
-            |name: &str| PER_TRANSACTION.contains(&name) || in_transaction && name == defs::ROLE;
+        let is_kept = |name: &str| {
+            PER_TRANSACTION.contains(&name)
+                || in_transaction && [defs::ROLE, defs::SESSION_USER].contains(&name)
+        };
         let names: Vec<Name> = self.values.keys().filter(|name| !is_kept(name)).cloned().collect();
         for name in names {
             let before = self.values_mut().remove(&name);

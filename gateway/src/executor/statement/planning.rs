@@ -76,8 +76,11 @@ impl StatementPlanner<'_> {
     pub(crate) fn update_path(&mut self) {
         self.txn.use_newest_catalog();
         let catalog = self.txn.catalog();
-        self.options.path =
-            self.temporary.in_path(self.settings.path(), &catalog, &self.client.user);
+        self.options.path = self.temporary.in_path(
+            self.settings.path(),
+            &catalog,
+            self.client.session_user(self.settings),
+        );
         let role = Privileges::of(self.gateway, self.client, self.settings, self.txn).role;
         let row_security = self.settings.cached().row_security;
         self.options.viewer = Some(Viewer { role, row_security });

@@ -16,7 +16,7 @@ use quorate_planner::session::settings::CursorRow;
 
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::RowSource;
-use crate::executor::settings::defs::ROLE;
+use crate::executor::settings::defs::{ROLE, SESSION_USER};
 use crate::executor::transaction::{Savepoint, State};
 use crate::executor::{Executor, Situation};
 
@@ -235,7 +235,8 @@ impl Executor {
         let role = overrides
             .role
             .map(|role| (ROLE.to_owned(), self.txn.catalog().access().name_of(role).to_owned()));
-        let settings: Vec<_> = overrides.settings.iter().chain(&role).collect();
+        let settings: Vec<_> =
+            overrides.settings.iter().filter(|it| it.0 != SESSION_USER).chain(&role).collect();
         let saved = (!settings.is_empty()).then(|| self.settings.saved());
         let response = match settings
             .iter()

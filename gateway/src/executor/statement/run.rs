@@ -265,7 +265,7 @@ impl Executor {
         let Privileges { role, newer, .. } = self.privileges();
         Ok(SessionValues {
             user: self.client.role_name(&self.settings).to_owned(),
-            session_user: self.client.user.clone(),
+            session_user: self.client.session_user(&self.settings).to_owned(),
             role,
             database: self.client.database.clone(),
             backend_pid: self.client.backend_pid,

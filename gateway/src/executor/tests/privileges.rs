@@ -278,6 +278,26 @@ async fn the_client_is_sent_is_superuser_when_the_role_changes() {
 }
 
 #[tokio::test]
+async fn only_a_superusers_login_changes_the_session_user() {
+    let mut session = superuser().await;
+    run(&mut session, "SET SESSION AUTHORIZATION nobody").await.unwrap();
+    for statement in ["TABLE t", "SET ROLE quorate"] {
+        let denied = run(&mut session, statement).await.unwrap_err();
+        assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{statement}");
+    }
+    run(&mut session, "RESET SESSION AUTHORIZATION").await.unwrap();
+    run(&mut session, "TABLE t").await.unwrap();
+    let mut nobody = session_of(&session, "nobody", "quorate");
+    for statement in [
+        "SET SESSION AUTHORIZATION quorate",
+        "SELECT set_config('session_authorization', 'quorate', false)",
+    ] {
+        let denied = run(&mut nobody, statement).await.unwrap_err();
+        assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{statement}");
+    }
+}
+
+#[tokio::test]
 async fn view_options_without_effect_raise_a_warning() {
     let mut first = superuser().await;
     for (statement, warnings) in [
