@@ -204,7 +204,7 @@ impl Privileges {
     pub fn redact(&self, error: &SqlError) -> SqlError {
         let (catalog, role, mut redacted) = (&self.catalog, self.role, error.clone());
         let access = catalog.access();
-        let quotes_rows = ["23", "40", "55P03", "57014"]
+        let quotes_rows = ["23", "40", "44", "55P03", "57014"]
             .iter()
             .any(|class| error.sqlstate.code().starts_with(class));
         if !quotes_rows || access.is_superuser(role) {

@@ -170,10 +170,7 @@ fn refer_to_new(table: &mut TableDef, types: &Counterparts, ids: &BTreeMap<Objec
     let renumber = |id: &mut ObjectId| ids.get(id).map(|new| *id = *new).is_some();
     table.columns.iter_mut().chain(&mut table.computed).for_each(|column| types.apply(column));
     table.foreign_keys.retain_mut(|key| renumber(&mut key.parent));
-    table.rules.triggers.retain_mut(|trigger| match &mut trigger.function {
-        TriggerFunction::Routine(id) => renumber(id),
-        TriggerFunction::BuiltIn(_) => true,
-    });
+    table.rules.renumber(ids);
     table.partition_of.take_if(|of| !renumber(&mut of.parent));
     if let Some(query) = &mut table.materialized {
         query.reads = moved(&query.reads, ids);
@@ -332,7 +329,8 @@ impl Definitions {
         let is_there = |id| there.contains(&id) || self.types.iter().any(|def| def.id == id);
         let mut left: Vec<_> =
             self.routines.iter().filter(|def| def.defined_types().all(is_there)).collect();
-        let triggers = tables.iter().flat_map(|table| &table.rules.triggers);
+        let rules = tables.iter().map(|it| &it.rules).chain(self.views.iter().map(|it| &it.rules));
+        let triggers = rules.flat_map(|rules| &rules.triggers);
         let fired: Vec<_> = triggers.map(|trigger| &trigger.function).collect();
         let mut texts: Vec<&str> = tables.iter().flat_map(|table| table.texts()).collect();
         texts.extend(self.views.iter().map(|view| view.sql.as_str()));
@@ -440,6 +438,7 @@ impl Definitions {
         }
         new.routines = self.settle_routines(catalog, &mut ids, &mut now)?;
         tables.iter_mut().for_each(|table| refer_to_new(table, &types, &now));
+        new.views.iter_mut().for_each(|view| view.rules.renumber(&now));
         new.check_names(catalog)?;
         for def in &self.schemas {
             let there = catalog.schema(&def.name).map(|def| def.id);

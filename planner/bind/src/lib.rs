@@ -20,7 +20,7 @@ pub mod tree;
 
 pub use binder::{
     Binder, BoundValue, Context, Declared, Definition, Precedence, Purpose, Referring,
-    SystemTables, Variables, Violation,
+    SystemTables, Variables, ViewBase, Violation,
 };
 pub use kind::StatementKind;
 pub use statement::{Statement, parse};

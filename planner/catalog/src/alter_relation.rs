@@ -46,7 +46,7 @@ pub(super) fn alter(
         }
         Alteration::SetViewOptions(options) if let Some(view) = catalog.view(name) => {
             let mut view = ViewDef::clone(view);
-            options.apply(&mut view, change);
+            options.apply(&mut view);
             change.writes.push(codec::put_view(&view)?);
             Ok(())
         }

@@ -211,6 +211,11 @@ fn change_triggers(
         Ok(Some(table)) if table.before.is_some() || table.held => {
             Err(crate::alter_table::under_way(&table.name))
         }
+        Ok(Some(table)) if let Some(view) = catalog.view_by_id(table.id) => {
+            let view = crate::defs::ViewDef { rules: table.rules, ..(**view).clone() };
+            change.writes.push(crate::codec::put_view(&view)?);
+            Ok(())
+        }
         Ok(Some(table)) => crate::ddl::changed(table, change),
         Err(error)
             if op.if_exists

@@ -181,7 +181,28 @@ pub(super) fn new_table(
         }
         defs.push(column_def(catalog, column, ColumnId(defs.len() as u32 + 1))?);
     }
-    let mut table = TableDef {
+    let mut table = bare_table(id, name, defs);
+    match primary_key {
+        Some(key) => {
+            add_constraint(catalog, &mut table, key, ("", "pkey"))?;
+            for part in table.indexes[0].columns.clone() {
+                if let Some(at) = table.position(part.column) {
+                    table.columns[at].nullable = false;
+                }
+            }
+        }
+        None => add_hidden_key(catalog, &mut table),
+    }
+    for key in uniques {
+        let columns = [&key.columns[..], &key.include].concat().join("_");
+        add_constraint(catalog, &mut table, key, (&columns, "key"))?;
+    }
+    Ok(table)
+}
+
+/// A table that has no key yet.
+pub(crate) fn bare_table(id: ObjectId, name: &str, defs: Vec<ColumnDef>) -> TableDef {
+    TableDef {
         id: id.unmarked(),
         name: name.to_owned(),
         version: 1,
@@ -210,23 +231,7 @@ pub(super) fn new_table(
         sharding: None,
         reference: None,
         rules: Default::default(),
-    };
-    match primary_key {
-        Some(key) => {
-            add_constraint(catalog, &mut table, key, ("", "pkey"))?;
-            for part in table.indexes[0].columns.clone() {
-                if let Some(at) = table.position(part.column) {
-                    table.columns[at].nullable = false;
-                }
-            }
-        }
-        None => add_hidden_key(catalog, &mut table),
     }
-    for key in uniques {
-        let columns = [&key.columns[..], &key.include].concat().join("_");
-        add_constraint(catalog, &mut table, key, (&columns, "key"))?;
-    }
-    Ok(table)
 }
 
 /// The definition of a column with its type looked up.

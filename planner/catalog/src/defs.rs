@@ -432,23 +432,15 @@ pub struct ViewDef {
     /// owner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub security_invoker: bool,
+    /// Whether a statement's own conditions must not see the rows that the view leaves out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub security_barrier: bool,
+    /// `WITH CHECK OPTION`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_option: Option<crate::view_options::CheckOption>,
     /// The triggers.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
-}
-
-impl ViewDef {
-    /// A view without a comment or options.
-    pub fn of(
-        id: ObjectId,
-        name: String,
-        columns: Vec<ColumnDef>,
-        sql: String,
-        reads: Reads,
-    ) -> Self {
-        let (uses, comment, security_invoker, rules) = Default::default();
-        Self { id, name, columns, sql, reads, uses, comment, security_invoker, rules }
-    }
 }
 
 /// Which rows of which table a partition has.

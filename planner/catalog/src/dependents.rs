@@ -221,7 +221,25 @@ impl Search<'_> {
         ddl::changed(left, change)
     }
 
+    /// Drops the triggers of views whose functions are dropped.
+    fn view_triggers(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
+        let before = self.before;
+        for view in before.views().filter(|view| !view.rules.triggers.is_empty()) {
+            let (mut left, of) = ((**view).clone(), before.described(view.id));
+            let stays = !self.gone.contains(&view.id);
+            left.rules.triggers.retain(|trigger| {
+                let function = self.dropped_function(trigger).filter(|_| stays);
+                self.found
+                    .extend(function.map(|id| (format!("trigger {} on {of}", trigger.name), id)));
+                function.is_none()
+            });
+            change.writes.extend((left != **view).then(|| codec::put_view(&left)).transpose()?);
+        }
+        Ok(())
+    }
+
     fn expressions(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
+        self.view_triggers(change)?;
         let is_left = |id: &ObjectId| !self.gone.contains(id);
         let names = self.gone.iter().filter_map(|id| self.before.name_by_id(*id));
         let tables = names.flat_map(|name| self.before.tables_naming(local(name)));

@@ -73,7 +73,7 @@ pub const ROUTINE_FORMAT: u32 = 18;
 /// columns, and foreign keys that reference partitioned tables.
 pub const AGGREGATE_FORMAT: u32 = 19;
 
-/// The first format whose nodes enforce policies.
+/// The first format whose nodes enforce policies, check options and security barriers.
 pub const POLICY_FORMAT: u32 = 23;
 
 impl DdlOp {
@@ -120,16 +120,16 @@ impl DdlOp {
         }
     }
 
-    fn sets_security_invoker(&self) -> bool {
-        let options = match self {
-            Self::CreateOf(new) => &new.options,
+    /// The options that the statement gives a view.
+    pub fn view_options(&self) -> Option<&crate::view_options::ViewOptions> {
+        match self {
+            Self::CreateOf(new) => Some(&new.options),
             Self::AlterRelation { alterations, .. } => match alterations.as_slice() {
-                [Alteration::SetViewOptions(options)] => options,
-                _ => return false,
+                [Alteration::SetViewOptions(options)] => Some(options),
+                _ => None,
             },
-            _ => return false,
-        };
-        options.security_invoker == Some(true)
+            _ => None,
+        }
     }
 
     fn own_format(&self) -> u32 {
@@ -139,6 +139,17 @@ impl DdlOp {
                 return GROUP_FORMAT;
             }
             Self::Policy(op) if op.adds() => return POLICY_FORMAT,
+            _ if self
+                .view_options()
+                .is_some_and(|it| it.checks() || it.security_barrier == Some(true)) =>
+            {
+                return POLICY_FORMAT;
+            }
+            Self::Trigger(TriggerOp { action: TriggerAction::Create(new), .. })
+                if new.def.timing == crate::rules::Timing::InsteadOf =>
+            {
+                return POLICY_FORMAT;
+            }
             Self::CreateOf(new) if !new.sharding.is_empty() => return GROUP_FORMAT,
             Self::AlterTable { alterations, .. } if alterations.iter().any(sets_sharding) => {
                 return GROUP_FORMAT;
@@ -162,7 +173,7 @@ impl DdlOp {
         {
             return ROUTINE_FORMAT;
         }
-        if self.sets_security_invoker() {
+        if self.view_options().is_some_and(|it| it.security_invoker == Some(true)) {
             return INVOKER_FORMAT;
         }
         if self.temporary().is_some() {

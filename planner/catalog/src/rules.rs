@@ -24,6 +24,14 @@ impl Rules {
         *self == Self::default()
     }
 
+    /// Points the triggers at the copies of their functions, and drops those without one.
+    pub fn renumber(&mut self, ids: &std::collections::BTreeMap<ObjectId, ObjectId>) {
+        self.triggers.retain_mut(|trigger| match &mut trigger.function {
+            TriggerFunction::Routine(id) => ids.get(id).map(|new| *id = *new).is_some(),
+            TriggerFunction::BuiltIn(_) => true,
+        });
+    }
+
     /// What decides which rows a role may use.
     pub(crate) fn row_security(&self) -> impl PartialEq {
         (&self.policies, self.has_row_security, self.forces_row_security)

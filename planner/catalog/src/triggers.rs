@@ -107,6 +107,24 @@ impl NewTrigger {
         error(SqlState::INVALID_OBJECT_DEFINITION, message)
     }
 
+    /// Whether a view can have a trigger of this kind.
+    fn fits_view(&self) -> SqlResult<bool> {
+        let (def, is_instead) = (&self.def, self.def.timing == Timing::InsteadOf);
+        let message = match def.condition {
+            _ if def.events.contains(&TriggerEvent::Truncate) || def.has_transition_tables() => {
+                return Ok(false);
+            }
+            _ if is_instead && !def.is_for_each_row => "INSTEAD OF triggers must be FOR EACH ROW",
+            _ if is_instead != def.is_for_each_row => return Ok(false),
+            Some(_) => "triggers on views cannot have WHEN conditions",
+            _ if is_instead && !self.columns.is_empty() => {
+                "INSTEAD OF triggers cannot have column lists"
+            }
+            _ => return Ok(true),
+        };
+        error(SqlState::FEATURE_NOT_SUPPORTED, message)
+    }
+
     fn check_transition_tables(&self, table: &TableDef) -> SqlResult<()> {
         let (def, invalid) = (&self.def, SqlState::INVALID_OBJECT_DEFINITION);
         let is_in_tree = table.partitioning.is_some() || table.partition_of.is_some();
@@ -191,25 +209,21 @@ impl TriggerOp {
         }
     }
 
-    fn table<'c>(&self, catalog: &'c CatalogSnapshot) -> SqlResult<&'c Arc<TableDef>> {
-        if catalog.view(&self.table).is_some() {
-            return match &self.action {
-                TriggerAction::Drop(name) => Err(self.missing(name)),
-                _ => Err(SqlError::unsupported("a trigger on a view")),
-            };
-        }
-        let table = catalog.expect_table(&self.table)?;
-        match &self.action {
-            TriggerAction::Create(new)
-                if table.materialized.is_some() || new.def.timing == Timing::InsteadOf =>
-            {
-                error(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("relation \"{}\" cannot have this trigger", local(&self.table)),
-                )
+    fn table(&self, catalog: &CatalogSnapshot) -> SqlResult<Arc<TableDef>> {
+        let table = match catalog.view(&self.table) {
+            Some(view) => Arc::new(view.as_table()),
+            None => Arc::clone(catalog.expect_table(&self.table)?),
+        };
+        let is_allowed = match &self.action {
+            TriggerAction::Create(new) if table.is_view() => new.fits_view()?,
+            TriggerAction::Create(new) => {
+                table.materialized.is_none() && new.def.timing != Timing::InsteadOf
             }
-            _ => Ok(table),
-        }
+            TriggerAction::Enable(..) => !table.is_view(),
+            _ => true,
+        };
+        let message = || format!("relation \"{}\" cannot have this trigger", local(&self.table));
+        if is_allowed { Ok(table) } else { error(SqlState::WRONG_OBJECT_TYPE, message()) }
     }
 
     fn missing(&self, name: &str) -> SqlError {
@@ -221,7 +235,7 @@ impl TriggerOp {
 
     /// The table with its new triggers; `None` if they stay as they are.
     pub(crate) fn changed(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<TableDef>> {
-        let old = self.table(catalog)?;
+        let old = &self.table(catalog)?;
         let mut table = TableDef::clone(old);
         let place = |name: &String| {
             old.rules
@@ -316,6 +330,12 @@ impl TableDef {
 }
 
 impl CatalogSnapshot {
+    /// The views that have triggers, in the form of tables.
+    pub fn views_with_triggers(&self) -> Vec<Arc<TableDef>> {
+        let views = self.views().filter(|view| !view.rules.triggers.is_empty());
+        views.map(|view| Arc::new(view.as_table())).collect()
+    }
+
     /// The row triggers of a table and of its parents in the order in which they fire, each with
     /// the table that defines it.
     pub fn row_triggers<'c>(&'c self, table: &'c TableDef) -> Vec<(&'c TableDef, &'c TriggerDef)> {

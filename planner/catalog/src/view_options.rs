@@ -6,17 +6,40 @@ use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
 use serde::{Deserialize, Serialize};
 
-use crate::change::CatalogChange;
 use crate::defs::ViewDef;
 
 const SECURITY_INVOKER: &str = "security_invoker";
+const SECURITY_BARRIER: &str = "security_barrier";
+const CHECK_OPTION: &str = "check_option";
+
+/// Whose conditions a row must satisfy that is written through a view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum CheckOption {
+    /// Those of the view, and of the views below it that have a check option.
+    Local,
+    /// Those of the view, and of all views below it.
+    Cascaded,
+}
+
+impl CheckOption {
+    /// The value of `check_option`.
+    pub fn word(self) -> &'static str {
+        ["local", "cascaded"][self as usize]
+    }
+}
 
 /// The view options of a statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ViewOptions {
-    /// `None` if the statement leaves it alone.
+    /// `None` if the statement leaves it alone, like the next two.
     pub security_invoker: Option<bool>,
-    /// Options of PostgreSQL that are switched on and have no effect here.
+    /// `security_barrier`
+    #[serde(default)]
+    pub security_barrier: Option<bool>,
+    /// `check_option`, or `WITH CHECK OPTION`
+    #[serde(default)]
+    pub check_option: Option<Option<CheckOption>>,
+    /// Always empty. Earlier releases expect the field.
     ignored: Vec<String>,
 }
 
@@ -43,38 +66,41 @@ impl ViewOptions {
             if given[..at].iter().any(|(earlier, _)| earlier == name) {
                 return Err(invalid(format!("parameter \"{name}\" specified more than once")));
             }
-            let is_ignored = match (name.as_str(), value.as_deref()) {
-                (SECURITY_INVOKER, value) => {
-                    options.security_invoker = Some(is_on(name, value)?);
-                    false
+            match (name.as_str(), value.as_deref()) {
+                (SECURITY_INVOKER, value) => options.security_invoker = Some(is_on(name, value)?),
+                (SECURITY_BARRIER, value) => options.security_barrier = Some(is_on(name, value)?),
+                (CHECK_OPTION, None) => options.check_option = Some(None),
+                (CHECK_OPTION, Some(value)) => {
+                    let mut all = [CheckOption::Local, CheckOption::Cascaded].into_iter();
+                    let message = || format!("invalid value for enum option \"{name}\": {value}");
+                    let found = all.find(|it| it.word().eq_ignore_ascii_case(value));
+                    options.check_option = Some(Some(found.ok_or_else(|| invalid(message()))?));
                 }
-                ("security_barrier", value) => is_on(name, value)?,
-                ("check_option", Some(value)) => match value.to_lowercase().as_str() {
-                    "local" | "cascaded" => true,
-                    _ => {
-                        let message = format!("invalid value for enum option \"{name}\": {value}");
-                        return Err(invalid(message));
-                    }
-                },
-                (_, None) => false,
+                (_, None) => {}
                 _ => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
-            };
-            options.ignored.extend(is_ignored.then(|| name.clone()));
+            }
         }
         Ok(options)
     }
 
-    /// Changes a definition, and warns of the options that have no effect.
-    pub(super) fn apply(&self, view: &mut ViewDef, change: &mut CatalogChange) {
+    /// Whether the statement gives the view a check option.
+    pub fn checks(&self) -> bool {
+        matches!(self.check_option, Some(Some(_)))
+    }
+
+    pub(super) fn apply(&self, view: &mut ViewDef) {
         view.security_invoker = self.security_invoker.unwrap_or(view.security_invoker);
-        for name in &self.ignored {
-            let message = format!("the view option \"{name}\" is not supported and has no effect");
-            change.notices.push(SqlError::new(SqlState::WARNING, message));
-        }
+        view.security_barrier = self.security_barrier.unwrap_or(view.security_barrier);
+        view.check_option = self.check_option.unwrap_or(view.check_option);
     }
 }
 
 /// The options of a view as `pg_class.reloptions` has them.
 pub fn shown(view: &ViewDef) -> Vec<String> {
-    view.security_invoker.then(|| format!("{SECURITY_INVOKER}=true")).into_iter().collect()
+    let all = [
+        (SECURITY_INVOKER, view.security_invoker.then_some("true")),
+        (SECURITY_BARRIER, view.security_barrier.then_some("true")),
+        (CHECK_OPTION, view.check_option.map(CheckOption::word)),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect()
 }

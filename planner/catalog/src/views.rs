@@ -91,6 +91,46 @@ fn wrong_type(name: &str, what: &str, hint: &str) -> SqlError {
         .with_hint(hint)
 }
 
+impl ViewDef {
+    /// A view without a comment or options.
+    pub fn of(
+        id: ObjectId,
+        name: String,
+        columns: Vec<ColumnDef>,
+        sql: String,
+        reads: Reads,
+    ) -> Self {
+        let (uses, comment, security_invoker, security_barrier, check_option, rules) =
+            Default::default();
+        Self {
+            id,
+            name,
+            columns,
+            sql,
+            reads,
+            uses,
+            comment,
+            security_invoker,
+            security_barrier,
+            check_option,
+            rules,
+        }
+    }
+
+    /// The view as a table without indexes, for the commands and the triggers that name it.
+    pub fn as_table(&self) -> TableDef {
+        let table = ddl::bare_table(self.id, &self.name, self.columns.clone());
+        TableDef { rules: self.rules.clone(), ..table }
+    }
+}
+
+impl TableDef {
+    /// Whether the definition comes from [`ViewDef::as_table`].
+    pub fn is_view(&self) -> bool {
+        self.indexes.is_empty()
+    }
+}
+
 impl NewRelation {
     /// The relation's columns, with their final names.
     fn columns(&self) -> SqlResult<Vec<(String, PgType)>> {
@@ -126,7 +166,7 @@ impl NewRelation {
             let columns = view_columns(&columns)?;
             let mut view =
                 ViewDef { uses, ..ViewDef::of(id.unmarked(), name, columns, sql, reads) };
-            self.options.apply(&mut view, change);
+            self.options.apply(&mut view);
             change.writes.push(codec::put_view(&view)?);
             return Ok(());
         }
@@ -167,9 +207,10 @@ impl NewRelation {
             }
         }
         let NewQuery { sql, reads, uses, .. } = self.query.clone();
+        let plain = ViewDef::of(old.id, old.name.clone(), columns, sql, reads);
         let mut view =
-            ViewDef { columns, sql, reads, uses, security_invoker: false, ..old.clone() };
-        self.options.apply(&mut view, change);
+            ViewDef { uses, comment: old.comment.clone(), rules: old.rules.clone(), ..plain };
+        self.options.apply(&mut view);
         change.writes.push(codec::put_view(&view)?);
         Ok(())
     }

@@ -185,7 +185,13 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
             }
         }
         DdlOp::AlterType { name, alteration, .. } => settle_domain(name, alteration, build)?,
-        DdlOp::AlterRelation { .. } => {}
+        DdlOp::AlterRelation { name, alterations, .. } => {
+            if let ([Alteration::SetViewOptions(options)], Some(view)) =
+                (&alterations[..], build.catalog.view(name))
+            {
+                views::check_options(build.catalog, options, (&view.sql, &view.reads))?;
+            }
+        }
         DdlOp::Policy(new) => return policies::settle(new, build).map(|()| op),
         DdlOp::Trigger(TriggerOp { table, action: TriggerAction::Create(new), .. }) => {
             if let Some((sql, table)) = new.def.condition.as_mut().zip(build.catalog.table(table)) {
@@ -203,6 +209,7 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
         }
         DdlOp::CreateOf(new) => {
             views::settle(new, build)?;
+            views::check_options(build.catalog, &new.options, (&new.query.sql, &new.query.reads))?;
             if new.replace {
                 views::refuse_circle(build.catalog, &new.name, &new.query.reads)?;
             }

@@ -120,3 +120,20 @@ pub(super) fn in_the_way(what: &str, view: &ViewDef) -> SqlError {
         .with_detail(format!("view {} depends on it", view.name))
         .with_hint("Drop the view, and make it again afterwards.")
 }
+
+/// Refuses a check option for a view that is not automatically updatable.
+pub(super) fn check_options(
+    catalog: &CatalogSnapshot,
+    options: &quorate_catalog::view_options::ViewOptions,
+    (sql, reads): (&str, &quorate_catalog::defs::Reads),
+) -> SqlResult<()> {
+    let why = match options.checks().then(|| quorate_bind::ViewBase::of(catalog, sql, reads)) {
+        Some(Ok(base)) if base.places.iter().all(Option::is_none) => {
+            "The view has no updatable columns.".into()
+        }
+        Some(Err(why)) => why,
+        _ => return Ok(()),
+    };
+    let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(why))
+}

@@ -211,7 +211,8 @@ fn dependencies(about: &About<'_>) -> Relation {
         all.add_on(ty, parts.map(|part| part.id).chain(catalog.tables_in(def.ty())));
         def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
     }
-    for (id, table, def) in super::triggers::all(catalog.tables()) {
+    let views = catalog.views_with_triggers();
+    for (id, table, def) in super::triggers::all(catalog.tables().chain(&views)) {
         let trigger = object("pg_trigger", id);
         all.add(trigger, object("pg_class", table.id.oid()), 0, "a");
         if let quorate_catalog::rules::TriggerFunction::Routine(function) = def.function {

@@ -38,10 +38,12 @@ fn tables(about: &About<'_>) -> Relation {
         ("is_insertable_into", Text),
     ]);
     let tables = about.tables().filter(|table| table.materialized.is_none());
-    let tables = tables.map(|table| (&table.name, "BASE TABLE"));
-    let views = about.views().map(|view| (&view.name, "VIEW"));
-    for (name, kind) in tables.chain(views) {
-        let insertable = yes(kind == "BASE TABLE");
+    let tables = tables.map(|table| (&table.name, "BASE TABLE", true));
+    let views = about.views().map(|view| {
+        (&view.name, "VIEW", super::views::writable_columns(about, view).contains(&true))
+    });
+    for (name, kind, is_insertable) in tables.chain(views) {
+        let insertable = yes(is_insertable);
         let (database, schema) = (text(about.database), text("public"));
         out.push(vec![database, schema, text(name), text(kind), insertable]);
     }
@@ -141,6 +143,9 @@ fn columns(about: &About<'_>) -> Relation {
     let views = about.views().map(|view| (view.id, &view.name, view.columns.iter().collect()));
     let shown = |sql: &String| text(about.shown().expression(sql));
     for (id, table, columns) in tables.chain(views) {
+        let writable =
+            about.catalog.view_by_id(id).map(|it| super::views::writable_columns(about, it));
+        let mut writable = writable.map(Vec::into_iter);
         for (position, column) in (1..).zip(columns) {
             let default = column.default.as_ref().filter(|_| column.identity.is_none());
             let [.., domain_schema, domain] = names_of(column);
@@ -164,7 +169,7 @@ fn columns(about: &About<'_>) -> Relation {
                 domain,
                 yes(false),
                 yes(column.identity.is_some()),
-                yes(true),
+                yes(writable.as_mut().is_none_or(|all| all.next() == Some(true))),
                 column.identity.map_or(Datum::Null, |always| {
                     text(if always { "ALWAYS" } else { "BY DEFAULT" })
                 }),

@@ -401,7 +401,7 @@ fn pg_class(about: &About<'_>) -> Relation {
         add(def.id.oid(), &def.name, "c", (fields.len(), 0, false), Datum::Null);
     }
     for view in about.views() {
-        let counts = (view.columns.len(), 0, false);
+        let counts = (view.columns.len(), 0, !view.rules.triggers.is_empty());
         add(view.id.oid(), &view.name, "v", counts, options(view_options::shown(view)));
     }
     for def in about.sequences() {

@@ -27,6 +27,15 @@ pub(crate) fn all<'a>(
     })
 }
 
+impl About<'_> {
+    /// The tables and views that have triggers.
+    pub(super) fn with_triggers(&self) -> Vec<Arc<TableDef>> {
+        let tables = self.tables().filter(|it| !it.rules.triggers.is_empty()).cloned();
+        let views = self.views().filter(|it| !it.rules.triggers.is_empty());
+        tables.chain(views.map(|view| Arc::new(view.as_table()))).collect()
+    }
+}
+
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     (name == "pg_trigger").then(|| pg_trigger(about))
 }
@@ -52,7 +61,8 @@ fn pg_trigger(about: &About<'_>) -> Relation {
         ("tgoldtable", Name),
         ("tgnewtable", Name),
     ]);
-    for (id, table, def) in all(about.tables()) {
+    let relations = about.with_triggers();
+    for (id, table, def) in all(relations.iter()) {
         let function = match &def.function {
             TriggerFunction::Routine(id) => id.oid(),
             TriggerFunction::BuiltIn(name) => {
@@ -107,7 +117,8 @@ pub(super) fn information(about: &About<'_>) -> Relation {
         ("created", quorate_types::PgType::TimestampTz),
     ]);
     let shown = Shown { catalog: about.catalog, path: about.path, brackets: Brackets::All };
-    for (_, table, def) in all(about.tables()) {
+    let relations = about.with_triggers();
+    for (_, table, def) in all(relations.iter()) {
         let (schema, name) = parts(&table.name);
         for event in def.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
             let is_earlier = |other: &&TriggerDef| {

@@ -97,7 +97,7 @@ pub(super) fn comments(about: &About<'_>) -> Relation {
     for schema in about.catalog.schemas() {
         add(schema.id.oid(), SCHEMA_TABLE, 0, &schema.comment);
     }
-    for (id, _, def) in super::triggers::all(about.tables()) {
+    for (id, _, def) in super::triggers::all(about.with_triggers().iter()) {
         add(id, super::layout::oid_of("pg_trigger").unwrap_or_default(), 0, &def.comment);
     }
     for (id, _, def) in super::policies::all(about.tables()) {

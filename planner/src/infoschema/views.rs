@@ -1,6 +1,7 @@
 //! Views in `pg_catalog` and `information_schema`.
 
 use quorate_catalog::roles::On;
+use quorate_catalog::rules::TriggerEvent;
 use quorate_types::PgType::{self, Bool, Float8, Int4, Int8, Name, Oid, Text, TimestampTz};
 use quorate_types::Simple;
 use quorate_types::keyenc::Datum;
@@ -205,6 +206,15 @@ fn uncounted(about: &About<'_>, columns: &'static [(&'static str, PgType)]) -> R
     out
 }
 
+/// For each column of an automatically updatable view, whether it is updatable. Empty for others.
+pub(super) fn writable_columns(
+    about: &About<'_>,
+    view: &quorate_catalog::defs::ViewDef,
+) -> Vec<bool> {
+    let base = quorate_bind::ViewBase::of(about.catalog, &view.sql, &view.reads);
+    base.ok().and_then(|base| base.writable(about.catalog)).unwrap_or_default()
+}
+
 /// `information_schema.views`
 pub(super) fn information(about: &About<'_>) -> Relation {
     let mut out = Relation::new(&[
@@ -225,9 +235,16 @@ pub(super) fn information(about: &About<'_>) -> Relation {
             text("public"),
             text(&view.name),
             text(about.shown().query(&view.sql)),
-            text("NONE"),
+            text(view.check_option.map_or("none", |it| it.word()).to_uppercase()),
         ];
-        row.extend((0..5).map(|_| yes(false)));
+        let is_updatable = writable_columns(about, view).contains(&true);
+        row.extend([yes(is_updatable), yes(is_updatable)]);
+        row.extend([TriggerEvent::Update, TriggerEvent::Delete, TriggerEvent::Insert].map(
+            |event| {
+                let mut triggers = view.rules.triggers.iter();
+                yes(triggers.any(|it| it.is_for_each_row && it.events.contains(&event)))
+            },
+        ));
         out.push(row);
     }
     out

@@ -50,7 +50,9 @@ pub(super) fn call(
             };
             let oid = oid_of(&args[0]).unwrap_or(0);
             let tables = owners(catalog, oid).into_iter().filter_map(|id| catalog.table_by_id(id));
-            let found = crate::infoschema::triggers::all(tables).find(|(id, ..)| *id == oid);
+            let views = catalog.views_with_triggers();
+            let found =
+                crate::infoschema::triggers::all(tables.chain(&views)).find(|(id, ..)| *id == oid);
             found.map(|(_, table, def)| Shown { brackets, ..shown }.trigger(table, def))
         }
         (name, _) if TO_REGPROC.contains(&name) => {

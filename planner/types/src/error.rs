@@ -73,6 +73,7 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     FOREIGN_KEY_VIOLATION = "23503", "a reference to a row that is not there";
     UNIQUE_VIOLATION = "23505", "a key that is there already";
     CHECK_VIOLATION = "23514", "a row that a CHECK refuses";
+    WITH_CHECK_OPTION_VIOLATION = "44000", "a row that the view it is written through does not show";
     INVALID_CURSOR_STATE = "24000", "a cursor in the wrong state";
     ACTIVE_SQL_TRANSACTION = "25001", "a transaction is open";
     READ_ONLY_SQL_TRANSACTION = "25006", "a write in a read-only transaction";

@@ -296,18 +296,3 @@ async fn only_a_superusers_login_changes_the_session_user() {
         assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{statement}");
     }
 }
-
-#[tokio::test]
-async fn view_options_without_effect_raise_a_warning() {
-    let mut first = superuser().await;
-    for (statement, warnings) in [
-        ("CREATE VIEW a WITH (security_barrier, check_option = local) AS SELECT * FROM t", 2),
-        ("ALTER VIEW a SET (security_barrier = on)", 1),
-        ("ALTER VIEW a SET (security_barrier = false)", 0),
-    ] {
-        first.take_notices();
-        run(&mut first, statement).await.unwrap();
-        let severities: Vec<_> = first.take_notices().iter().map(|own| own.severity).collect();
-        assert_eq!(severities, vec!["WARNING"; warnings], "{statement}");
-    }
-}

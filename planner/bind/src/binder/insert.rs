@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::roles::Rights;
+use quorate_catalog::rules::TriggerEvent;
 use quorate_catalog::{ColumnDef, IndexDef, IndexId, TableDef};
 use quorate_syntax::inference::Inference;
 use quorate_syntax::spelling::Overriding;
@@ -18,6 +19,7 @@ use super::items::{Attribute, Item, Place};
 use super::modify::{Writing, generated_always, place_of};
 use super::parts::Insert;
 use super::query::Tail;
+use super::views::Target;
 use super::{Binder, error};
 use crate::implication::{bare, is_implied};
 use crate::tree::{
@@ -64,6 +66,11 @@ impl<'t> Targets<'t> {
         Ok(Self { def, places, parts, is_listed: !names.is_empty(), overriding })
     }
 
+    /// Whole columns, by their places.
+    pub fn at(def: &'t TableDef, places: Vec<usize>) -> Self {
+        Self { def, places, parts: Vec::new(), is_listed: true, overriding: Overriding::Nothing }
+    }
+
     /// Keeps as many columns as there are values.
     fn fit(&mut self, width: usize) -> SqlResult<()> {
         let wanted = self.places.len().max(self.parts.len());
@@ -79,14 +86,16 @@ impl<'t> Targets<'t> {
 }
 
 impl Binder<'_> {
-    pub(super) fn insert(&mut self, insert: &ast::Insert) -> SqlResult<Writing> {
+    pub(super) fn insert(&mut self, insert: &ast::Insert) -> SqlResult<(Target, Writing)> {
         let insert = Insert::of(insert)?;
-        let def = self.target(&name_parts(insert.table))?;
+        let (target, _) = self.target(&name_parts(insert.table), TriggerEvent::Insert)?;
+        let def = Arc::clone(&target.def);
         let mut targets = Targets::new(&def, insert.columns, insert.overriding)?;
         let (source, given) = self.insert_source(&mut targets, insert.source)?;
         let actions = vec![self.insert_action(&targets, given)?];
         let old = (self.row_columns(&def, local(&def.name)), self.new_column("key", PgType::Bytea));
-        let mut modify = Modify { source, actions, ..self.new_modify(Command::Insert, &def, old)? };
+        let mut modify =
+            Modify { source, actions, ..self.new_modify(Command::Insert, &target, old)? };
         let access = self.unread_access(def.id);
         let name = known_as(insert.table, insert.alias);
         let schema =
@@ -97,9 +106,10 @@ impl Binder<'_> {
             ..self.table_item(&def, &modify.old, Some(access), u32::MAX)
         };
         self.level().items.push(item);
-        let conflict = insert.conflict.map(|conflict| self.conflict(conflict, &modify, access));
+        let conflict =
+            insert.conflict.map(|conflict| self.conflict(conflict, (&modify, &target), access));
         modify.conflict = conflict.transpose()?;
-        self.returning(modify, insert.returning)
+        Ok((target, self.returning(modify, insert.returning)?))
     }
 
     /// The rows, and their values in the types of the columns.
@@ -247,7 +257,8 @@ impl Binder<'_> {
         );
         let mut values: Vec<(usize, Expr)> = places.iter().copied().zip(given).collect();
         for (place, column) in def.columns.iter().enumerate() {
-            if column.default.is_some() && !places.contains(&place) {
+            // The defaults of a view are those of its base, which adds them.
+            if column.default.is_some() && !def.is_view() && !places.contains(&place) {
                 values.push((place, self.default_of(column)?));
             }
         }
@@ -258,21 +269,26 @@ impl Binder<'_> {
     fn conflict(
         &mut self,
         conflict: &ast::OnConflict,
-        modify: &Modify,
+        (modify, written): (&Modify, &Target),
         access: usize,
     ) -> SqlResult<Conflict> {
         let ast::OnConflict { conflict_target, action } = conflict;
         let (def, target) = (&modify.table, conflict_target.as_ref());
+        if modify.leaves.is_empty() && written.bottom().is_view() && target.is_some() {
+            return Err(no_arbiter());
+        }
         let mut arbiters = Vec::new();
         for leaf in &modify.leaves {
             arbiters.push(match target {
-                Some(target) => self.arbiters(target, leaf, (def, access))?,
+                Some(target) => self.arbiters(target, leaf, (written, access))?,
                 None => leaf.def.indexes.iter().map(|index| index.id).collect(),
             });
         }
         let excluded = self.row_columns(def, "excluded");
         // The statement reveals whether a row with the key exists.
-        for (leaf, indexes) in modify.leaves.iter().zip(&arbiters).filter(|_| target.is_some()) {
+        for (leaf, indexes) in
+            modify.leaves.iter().zip(&arbiters).filter(|_| target.is_some() && !def.is_view())
+        {
             let parts = indexes
                 .iter()
                 .filter_map(|id| leaf.def.index(*id))
@@ -315,14 +331,15 @@ impl Binder<'_> {
         &mut self,
         target: &ast::ConflictTarget,
         leaf: &RowShape,
-        (named, access): (&TableDef, usize),
+        (written, access): (&Target, usize),
     ) -> SqlResult<Vec<IndexId>> {
-        let def = &leaf.def;
-        let (parts, condition) = parts_of(target, named)?;
-        let item = Item {
-            name: self.level().items[0].name.clone(),
-            ..self.table_item(def, &leaf.row, None, u32::MAX)
-        };
+        let (def, named) = (&leaf.def, written.bottom());
+        let (parts, condition, is_written) = parts_of(target, named)?;
+        let mut item = self.table_item(def, &leaf.row, None, u32::MAX);
+        if is_written {
+            item = self.in_view(written, item, access)?;
+        }
+        item.name = self.level().items[0].name.clone();
         let (wanted, given) = self.in_level(Place::stored("index expressions"), |binder| {
             binder.level().items.push(item);
             let given =
@@ -331,6 +348,7 @@ impl Binder<'_> {
         })?;
         let read: Cols = wanted.iter().chain(&given).flat_map(Expr::columns).collect();
         let columns = def.columns.iter().zip(&leaf.row).filter(|(_, col)| read.contains(col));
+        let columns = columns.filter(|_| written.layers.is_empty());
         for column in columns.filter_map(|(column, _)| named.column_named(&column.name)) {
             self.accesses[access].read(column.id);
         }
@@ -358,9 +376,7 @@ impl Binder<'_> {
             return error(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
         }
         if found.is_empty() {
-            let message =
-                "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-            return error(SqlState::INVALID_COLUMN_REFERENCE, message);
+            return Err(no_arbiter());
         }
         Ok(found.iter().map(|index| index.id).collect())
     }
@@ -420,29 +436,40 @@ impl Binder<'_> {
         let modify = Modify {
             source,
             actions: vec![action],
-            ..self.new_modify(Command::Insert, table, old)?
+            ..self.new_modify(Command::Insert, &Target::table(table), old)?
         };
         let modify = self.with_triggers(modify)?;
         Ok((self.finish(Body::Modify(Box::new(modify)), None, None)?, columns))
     }
 }
 
-/// The expressions that a conflict target names, and its condition.
+fn no_arbiter() -> SqlError {
+    let message =
+        "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+}
+
+/// The expressions that a conflict target names, its condition, and whether the statement has
+/// written them itself.
 fn parts_of(
     target: &ast::ConflictTarget,
     def: &TableDef,
-) -> SqlResult<(Vec<ast::Expr>, Option<String>)> {
+) -> SqlResult<(Vec<ast::Expr>, Option<String>, bool)> {
     let constraint = match target {
         ast::ConflictTarget::Columns(names) => {
-            return Ok((names.iter().cloned().map(ast::Expr::Identifier).collect(), None));
+            return Ok((names.iter().cloned().map(ast::Expr::Identifier).collect(), None, true));
         }
         ast::ConflictTarget::OnConstraint(name) => name_parts(name).pop().unwrap_or_default(),
     };
     if let Some(Inference { parts, condition }) = Inference::of_name(&constraint) {
-        return Ok((parts.iter().map(|sql| expression(sql)).collect::<SqlResult<_>>()?, condition));
+        return Ok((
+            parts.iter().map(|sql| expression(sql)).collect::<SqlResult<_>>()?,
+            condition,
+            true,
+        ));
     }
     let name = |own: &ColumnDef| ast::Expr::Identifier(ast::Ident::with_quote('"', &own.name));
-    Ok((constraint_columns(def, &constraint)?.map(name).collect(), None))
+    Ok((constraint_columns(def, &constraint)?.map(name).collect(), None, false))
 }
 
 fn unique_indexes(def: &TableDef) -> impl Iterator<Item = &IndexDef> {

@@ -2,6 +2,7 @@
 
 use quorate_catalog::TableDef;
 use quorate_catalog::roles::Rights;
+use quorate_catalog::rules::TriggerEvent;
 use quorate_syntax::spelling::{NOTHING, Overriding};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
@@ -12,6 +13,8 @@ use super::expr::name_parts;
 use super::insert::Targets;
 use super::items::{Item, Place, check_names};
 use super::modify::Writing;
+use super::relations::Relation;
+use super::views::{Target, refuse_view};
 use crate::tree::{Action, Command, Effect, Expr, JoinKind, Modify};
 
 /// Whether an action is the spelling of `DO NOTHING`.
@@ -27,14 +30,22 @@ fn does_nothing(action: &MergeAction) -> bool {
 }
 
 impl Binder<'_> {
-    pub(super) fn merge(&mut self, merge: &ast::Merge) -> SqlResult<Writing> {
+    pub(super) fn merge(&mut self, merge: &ast::Merge) -> SqlResult<(Target, Writing)> {
         #[rustfmt::skip]
         let ast::Merge {
             table, source, on, clauses, output: None, merge_token: _, optimizer_hints: _, into: _,
         } = merge else {
             return Err(SqlError::unsupported("RETURNING of MERGE"));
         };
-        let (def, target) = self.open_target(table, Rights::UPDATE)?;
+        let name = if let ast::TableFactor::Table { name, .. } = table {
+            name_parts(name)
+        } else {
+            Vec::new()
+        };
+        if let Ok(Relation::View(view)) = self.find_relation(&name) {
+            refuse_view(&view.as_table(), "MERGE")?;
+        }
+        let (written, target) = self.open_target(table, TriggerEvent::Update)?;
         let (source, sources) = self.factor(source)?;
         let targets = vec![target.item];
         check_names(&targets, &sources)?;
@@ -69,7 +80,7 @@ impl Binder<'_> {
             }
             closed.extend(predicate.is_none().then(|| case.clone()));
             self.level().items = items.to_vec();
-            actions.push(self.merge_action(&def, (predicate.as_ref(), action), case)?);
+            actions.push(self.merge_action(&written.def, (predicate.as_ref(), action), case)?);
         }
         let (source, on) = (source.compute(vec![(presence, Expr::boolean(true))]), on.conjuncts());
         let source = match keeps {
@@ -78,8 +89,8 @@ impl Binder<'_> {
             (false, true) => target.rel.join(JoinKind::Left, source, on),
             (true, true) => source.join(JoinKind::Full, target.rel, on),
         };
-        let modify = self.new_modify(Command::Merge, &def, (target.columns, target.key))?;
-        Ok((Modify { source, actions, ..modify }, Vec::new()))
+        let modify = self.new_modify(Command::Merge, &written, (target.columns, target.key))?;
+        Ok((written, (Modify { source, actions, ..modify }, Vec::new())))
     }
 
     fn merge_action(

@@ -39,7 +39,9 @@ mod select;
 mod stored;
 mod table_functions;
 mod triggers;
+mod updatable;
 mod variables;
+mod views;
 mod violations;
 mod walks;
 mod windows;
@@ -70,6 +72,7 @@ pub(crate) use literals::signed_number;
 pub use modify::Referring;
 pub(crate) use notes::{ItemNote, Notes};
 pub use stored::Definition;
+pub use updatable::ViewBase;
 pub use variables::{BoundValue, Declared, Precedence, Variables};
 pub use violations::Violation;
 

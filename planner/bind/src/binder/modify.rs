@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::defs::{Action as Referential, ForeignKeyDef};
 use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::roles::Rights;
+use quorate_catalog::rules::TriggerEvent;
 use quorate_catalog::views::refuse_write;
 use quorate_catalog::{ColumnDef, TableDef};
 use quorate_syntax::names::folded;
@@ -19,6 +20,7 @@ use super::items::{Attribute, Item, Place, check_names};
 use super::parts::{Delete, Factor, TableItem, Update};
 use super::query::{Output, Tail};
 use super::relations::{Opened, Relation};
+use super::views::{Target, refuse_view};
 use super::{Binder, error};
 use crate::tree::{
     Action, Body, Bound, Col, Command, CompareOp, Effect, Expr, JoinKind, Kind, Modify, Op, Query,
@@ -97,7 +99,7 @@ impl Binder<'_> {
 
     pub(super) fn modify(&mut self, statement: &ast::Statement) -> SqlResult<Writing> {
         let first = self.target_reads.len();
-        let (mut modify, outputs) =
+        let (target, (mut modify, outputs)) =
             self.in_level(Place::plain("FROM clause of their own query level"), |binder| {
                 match statement {
                     ast::Statement::Insert(insert) => binder.insert(insert),
@@ -115,13 +117,17 @@ impl Binder<'_> {
                     }
                 }
             })?;
-        let is_read = self.target_reads[first..].iter().any(|it| self.accesses[*it].is_needed);
-        self.with_policies(&mut modify, None, is_read)?;
+        let is_read = self.through_views(&mut modify, &target, first)?;
+        self.with_policies(&mut modify, target.role_of(), is_read)?;
         Ok((self.with_triggers(modify)?, outputs))
     }
 
-    /// The table that a command writes to.
-    pub(super) fn target(&self, name: &[String]) -> SqlResult<Arc<TableDef>> {
+    /// The relation that a command writes to. A view comes with its rows.
+    pub(super) fn target(
+        &mut self,
+        name: &[String],
+        event: TriggerEvent,
+    ) -> SqlResult<(Target, Option<Opened>)> {
         let mut tables = self.visible_variables().into_iter().flat_map(|it| it.transition_tables());
         if let Some(table) = tables.find(|table| matches!(name, [only] if *only == table.name)) {
             let message = format!(
@@ -131,9 +137,16 @@ impl Binder<'_> {
             return error(SqlState::FEATURE_NOT_SUPPORTED, message);
         }
         match self.find_relation(name)? {
-            Relation::Table(def) if self.purpose.fills => Ok(Arc::clone(def)),
-            Relation::Table(def) => refuse_write(def).map(|()| Arc::clone(def)),
-            Relation::View(_) => Err(SqlError::unsupported("writing to a view")),
+            Relation::Table(def) => {
+                if !self.purpose.fills {
+                    refuse_write(def)?;
+                }
+                Ok((Target::table(def), None))
+            }
+            Relation::View(view) => {
+                self.note_read(view.id, view.columns.len() as u32);
+                self.open_view_target(view, event).map(|(target, rows)| (target, Some(rows)))
+            }
             Relation::Sequence(def) => error(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("cannot change sequence \"{}\"", def.name),
@@ -142,15 +155,15 @@ impl Binder<'_> {
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied: \"{}\" is a system catalog", table.name),
             ),
-            Relation::SystemView { .. } => Err(SqlError::unsupported("writing to a view")),
+            Relation::SystemView { .. } => Err(SqlError::unsupported("writing to a system view")),
         }
     }
 
     pub(super) fn open_target(
         &mut self,
         factor: &TableFactor,
-        rights: Rights,
-    ) -> SqlResult<(Arc<TableDef>, Opened)> {
+        event: TriggerEvent,
+    ) -> SqlResult<(Target, Opened)> {
         let (Factor::Table(TableItem { name, is_only, sample: None }), alias) = Factor::of(factor)?
         else {
             return Err(SqlError::syntax("a table is expected"));
@@ -158,24 +171,29 @@ impl Binder<'_> {
         if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
             return Err(SqlError::syntax("syntax error at or near \"(\""));
         }
-        let def = self.target(&name_parts(name))?;
+        let (target, rows) = self.target(&name_parts(name), event)?;
         let alias = alias.map(|alias| folded(alias.name));
-        let mut opened = self.open_table(&def, alias.as_deref(), rights)?;
-        if is_only && def.partitioning.is_some() {
+        let mut opened = match (rows, alias) {
+            (None, alias) => self.open_table(&target.def, alias.as_deref(), Rights::UPDATE)?,
+            (Some(rows), None) => rows,
+            (Some(rows), name) => Opened { item: Item { name, schema: None, ..rows.item }, ..rows },
+        };
+        if is_only && target.def.partitioning.is_some() {
             opened.rel = opened.rel.filter(vec![Expr::boolean(false)]);
         }
-        Ok((def, opened))
+        Ok((target, opened))
     }
 
     /// A command without actions.
     pub(super) fn new_modify(
         &mut self,
         command: Command,
-        table: &Arc<TableDef>,
+        target: &Target,
         old: (Vec<Col>, Col),
     ) -> SqlResult<Modify> {
-        let leaves =
-            self.leaves(table).iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
+        let (table, bottom) = (&target.def, target.bottom());
+        let leaves = if bottom.is_view() { Vec::new() } else { self.leaves(bottom) };
+        let leaves = leaves.iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
         Ok(Modify {
             command,
             table: Arc::clone(table),
@@ -189,6 +207,7 @@ impl Binder<'_> {
             taken: self.new_column("action", PgType::Text),
             returning: None,
             triggers: Vec::new(),
+            instead: None,
             guards: Vec::new(),
         })
     }
@@ -213,6 +232,7 @@ impl Binder<'_> {
                 if let [mark, cursor] = parts.as_slice()
                     && mark.value == CURRENT_OF =>
             {
+                refuse_view(def, "WHERE CURRENT OF")?;
                 self.current_of = Some((folded(cursor), Arc::clone(def)));
                 Expr::test(
                     Kind::Compare(CompareOp::Eq),
@@ -226,23 +246,25 @@ impl Binder<'_> {
         Ok(rel.filter(condition.conjuncts()))
     }
 
-    fn update(&mut self, update: &ast::Update) -> SqlResult<Writing> {
+    fn update(&mut self, update: &ast::Update) -> SqlResult<(Target, Writing)> {
         let update = Update::of(update)?;
-        let (def, mut target) = self.open_target(update.table, Rights::UPDATE)?;
-        let source = self.rows_to_change((&def, &mut target), update.from, update.selection)?;
-        let actions = vec![self.assignments(&def, update.assignments)?];
-        let modify = self.new_modify(Command::Update, &def, (target.columns, target.key))?;
-        self.returning(Modify { source, actions, ..modify }, update.returning)
+        let (target, mut rows) = self.open_target(update.table, TriggerEvent::Update)?;
+        let source =
+            self.rows_to_change((&target.def, &mut rows), update.from, update.selection)?;
+        let actions = vec![self.assignments(&target.def, update.assignments)?];
+        let modify = self.new_modify(Command::Update, &target, (rows.columns, rows.key))?;
+        Ok((target, self.returning(Modify { source, actions, ..modify }, update.returning)?))
     }
 
-    fn delete(&mut self, delete: &ast::Delete) -> SqlResult<Writing> {
+    fn delete(&mut self, delete: &ast::Delete) -> SqlResult<(Target, Writing)> {
         let delete = Delete::of(delete)?;
-        let (def, mut target) = self.open_target(delete.table, Rights::DELETE)?;
-        self.require(def.id, Rights::DELETE, None);
-        let source = self.rows_to_change((&def, &mut target), delete.using, delete.selection)?;
+        let (target, mut rows) = self.open_target(delete.table, TriggerEvent::Delete)?;
+        self.require(target.def.id, Rights::DELETE, None);
+        let source =
+            self.rows_to_change((&target.def, &mut rows), delete.using, delete.selection)?;
         let actions = vec![Action::always(Effect::Delete, Vec::new())];
-        let modify = self.new_modify(Command::Delete, &def, (target.columns, target.key))?;
-        self.returning(Modify { source, actions, ..modify }, delete.returning)
+        let modify = self.new_modify(Command::Delete, &target, (rows.columns, rows.key))?;
+        Ok((target, self.returning(Modify { source, actions, ..modify }, delete.returning)?))
     }
 
     /// The action for the list after `SET`. Records the privilege to update its columns.
@@ -363,7 +385,7 @@ impl Binder<'_> {
         let [old, new] =
             [&modify.old, &modify.new].map(|row| self.table_item(def, row, Some(access), u32::MAX));
         // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
-        let key = def.primary().columns.first().and_then(|part| def.position(part.column));
+        let key = def.indexes.first().and_then(|key| def.position(key.columns.first()?.column));
         let xmax = key.filter(|_| modify.command == Command::Insert).map(|place| {
             // Clients ask whether it is 0, which tells them that an upsert has inserted the row.
             let number = |value| Expr::constant(Datum::Int(value), PgType::Oid);
@@ -446,7 +468,8 @@ impl Binder<'_> {
             }
             _ => (Command::Update, Action::always(Effect::Update, values)),
         };
-        let modify = self.new_modify(command, table, (target.columns, target.key))?;
+        let modify =
+            self.new_modify(command, &Target::table(table), (target.columns, target.key))?;
         let modify = self.with_triggers(Modify { source, actions: vec![own], ..modify })?;
         self.finish(Body::Modify(Box::new(modify)), None, None)
     }

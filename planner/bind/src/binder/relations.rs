@@ -27,7 +27,7 @@ use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable,
 const VIEWS_DEEP_MAX: usize = 100;
 
 /// The type of a row's stored key, which queries read as `ctid`.
-const ROW_KEY: PgType = PgType::Simple(Simple::Tid);
+pub(super) const ROW_KEY: PgType = PgType::Simple(Simple::Tid);
 
 /// A column on which nothing can be granted, so reading it needs `SELECT` on the whole table.
 const WHOLE_TABLE: ColumnId = ColumnId(u32::MAX);
@@ -223,7 +223,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Records a dependency, and returns the size of the relation as the reader knows it.
-    fn note_read(&mut self, id: ObjectId, size: u32) -> u32 {
+    pub(super) fn note_read(&mut self, id: ObjectId, size: u32) -> u32 {
         let size =
             self.reader.known.iter().find(|(own, _)| *own == id).map_or(size, |(_, known)| *known);
         if self.reader.depth == 0 && self.reads.iter().all(|(own, _)| *own != id) {
@@ -419,32 +419,43 @@ impl<'a> Binder<'a> {
     fn open_view(&mut self, view: &ViewDef) -> SqlResult<(Rel, Item)> {
         let access = self.require(view.id, Rights::SELECT, Some(Vec::new()));
         let count = self.note_read(view.id, view.columns.len() as u32) as usize;
+        let (rel, mut item, columns) = self.view_query(view, access)?;
+        let attribute = |(def, col): (&ColumnDef, Col)| Attribute {
+            guard: Some((access, def.id)),
+            ..Attribute::new(&def.name, self.column(col))
+        };
+        item.columns = view.columns.iter().zip(columns).take(count).map(attribute).collect();
+        let (schema, name) = full_name::parts(&view.name);
+        (item.name, item.schema) = (Some(name.to_owned()), Some(schema.to_owned()));
+        Ok((rel, item))
+    }
+
+    /// The rows of a view, the item of its query, and the view's columns.
+    pub(super) fn view_query(
+        &mut self,
+        view: &ViewDef,
+        access: usize,
+    ) -> SqlResult<(Rel, Item, Vec<Col>)> {
         let query = quorate_syntax::tree::query(&view.sql)?;
-        let (rel, mut item) =
+        let (mut rel, mut item) =
             self.as_stored(Some(view), |binder| binder.typed_query(&query))?.into_item();
         for inner in &mut self.accesses[access + 1..] {
             inner.through.get_or_insert(access);
         }
+        if view.security_barrier {
+            rel = rel.then(Op::Barrier);
+        }
         // The view's own columns, so that a client sees them as the view's.
-        let (schema, name) = full_name::parts(&view.name);
         let (inner, mut values) = (std::mem::take(&mut item.columns), Vec::new());
-        for (number, (def, own)) in (1..).zip(view.columns.iter().zip(inner).take(count)) {
-            let value = match def.ty.without_modifier() == own.expr.ty.without_modifier() {
-                true => own.expr,
-                false => self.convert(own.expr, def.ty, false)?,
-            };
-            let col = self.column_for(&format!("{name}.{}", def.name), &value);
+        for (number, (def, attribute)) in (1..).zip(view.columns.iter().zip(inner)) {
+            let value = self.as_view_column(attribute.expr, def)?;
+            let col =
+                self.column_for(&format!("{}.{}", full_name::local(&view.name), def.name), &value);
             self.facts[col.index()].origin = (view.id.oid(), number);
-            item.columns.push(Attribute {
-                name: def.name.clone(),
-                expr: self.column(col),
-                guard: Some((access, def.id)),
-                source: None,
-            });
             values.push((col, value));
         }
-        (item.name, item.schema) = (Some(name.to_owned()), Some(schema.to_owned()));
-        Ok((rel.compute(values), item))
+        let columns = values.iter().map(|(col, _)| *col).collect();
+        Ok((rel.compute(values), item, columns))
     }
 
     fn open_sequence(&mut self, def: &SequenceDef) -> SqlResult<(Rel, Item)> {

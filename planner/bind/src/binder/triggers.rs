@@ -110,6 +110,10 @@ impl Binder<'_> {
         }
         let mut changes = Changes::of(&modify);
         modify.triggers = self.statement_triggers(&modify.table, &changes)?;
+        if modify.table.is_view() {
+            let all = catalog.row_triggers(&modify.table);
+            modify.instead = Some(self.triggers(&modify.table, &all, &changes)?);
+        }
         if modify.table.partitioning.is_some() && changes.events.contains(&TriggerEvent::Update) {
             // A row that moves to another partition is deleted and inserted.
             changes.events.extend([TriggerEvent::Delete, TriggerEvent::Insert]);

@@ -4,11 +4,11 @@
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::named::Names;
 use quorate_catalog::sharding::ShardOptions;
-use quorate_catalog::view_options::ViewOptions;
+use quorate_catalog::view_options::{CheckOption, ViewOptions};
 use quorate_catalog::views::{NewQuery, NewRelation, RelationKind};
 use quorate_catalog::{DdlOp, OnCommit};
 use quorate_syntax::tokens::{is_word, text_of};
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -79,7 +79,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         },
         false => Vec::new(),
     };
-    let (options, sharding) = options(r, kind)?;
+    let (mut options, sharding) = options(r, kind)?;
     let on_commit = on_commit(r)?;
     if r.take("tablespace") {
         r.name()?;
@@ -87,7 +87,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     if !r.take("as") {
         return if is_table { Ok(None) } else { Err(r.error()) };
     }
-    let (tokens, with_data) = query_in(r.rest(), kind)?;
+    let (tokens, with_data) = query_in(r.rest(), kind, &mut options)?;
     if tokens.is_empty() {
         return Err(r.error());
     }
@@ -143,18 +143,29 @@ fn on_commit(r: &mut Reader<'_>) -> SqlResult<Option<OnCommit>> {
     if r.take_all(&["preserve", "rows"]) { Ok(None) } else { Err(r.error()) }
 }
 
-/// The query after `AS`, and whether it is run at once.
-fn query_in(tokens: &[TokenWithSpan], kind: RelationKind) -> SqlResult<(&[TokenWithSpan], bool)> {
+/// The query after `AS`, and whether it is run at once. A check option joins the options.
+fn query_in<'t>(
+    tokens: &'t [TokenWithSpan],
+    kind: RelationKind,
+    options: &mut ViewOptions,
+) -> SqlResult<(&'t [TokenWithSpan], bool)> {
     let ends = |words: &[&str]| {
         let from = tokens.len().checked_sub(words.len())?;
         let mut words = words.iter().enumerate();
         words.all(|(i, word)| is_word(tokens.get(from + i), word)).then_some(from)
     };
     if kind == RelationKind::View {
-        return match ends(&["check", "option"]) {
-            Some(_) => Err(SqlError::unsupported("WITH CHECK OPTION")),
-            None => Ok((tokens, true)),
+        let local = ends(&["with", "local", "check", "option"]).map(|at| (at, CheckOption::Local));
+        let cascaded =
+            ends(&["with", "cascaded", "check", "option"]).or(ends(&["with", "check", "option"]));
+        let Some((from, option)) = local.or(cascaded.map(|at| (at, CheckOption::Cascaded))) else {
+            return Ok((tokens, true));
         };
+        if options.check_option.replace(Some(option)).is_some() {
+            let message = "parameter \"check_option\" specified more than once";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        return Ok((&tokens[..from], true));
     }
     if let Some(from) = ends(&["with", "no", "data"]) {
         return Ok((&tokens[..from], false));

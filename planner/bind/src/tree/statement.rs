@@ -179,6 +179,8 @@ pub struct Modify {
     pub returning: Option<Vec<Expr>>,
     /// The statement triggers that it fires.
     pub triggers: Vec<super::BoundTrigger>,
+    /// The row triggers of a view, which take the place of the writes.
+    pub instead: Option<super::Triggers>,
     /// The conditions whose violation fails the command, in the order in which they are tested.
     pub guards: Vec<Guard>,
 }
@@ -207,6 +209,8 @@ pub enum Guarded {
     ToUpdate,
     /// The old row that a `MERGE` is about to delete.
     ToDelete,
+    /// The new row, after it has been written.
+    Written,
 }
 
 /// The origin of a guard.
@@ -214,6 +218,8 @@ pub enum Guarded {
 pub enum Rule {
     /// A restrictive policy by its name, or all permissive ones.
     Policy(Option<String>),
+    /// The view of this name, with a check option.
+    View(String),
 }
 
 /// One way to change a row.

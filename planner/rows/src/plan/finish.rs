@@ -86,7 +86,9 @@ impl Planner<'_> {
         let mut source = std::mem::take(&mut modify.source);
         let mut columns = Cols::new();
         if modify.command != Command::Insert {
-            source = source.then(Op::Lock(vec![write_lock(&modify)]));
+            if modify.instead.is_none() {
+                source = source.then(Op::Lock(vec![write_lock(&modify)]));
+            }
             columns.extend(modify.old.iter().chain([&modify.key]));
         }
         let source = self.finished(source, &Want::default(), modify.exprs_mut(), columns);

@@ -87,7 +87,8 @@ impl Planned {
         let Main::Change(change) = &self.main else { return None };
         let (modify, table, mut scans) = (&change.modify, &*change.modify.table, Vec::new());
         let is_alone = self.ctes.is_empty() && self.writes.is_empty() && self.subplans.is_empty();
-        if !is_alone || modify.conflict.is_some() || table.partitioning.is_some() {
+        if !is_alone || modify.conflict.is_some() || table.partitioning.is_some() || table.is_view()
+        {
             return None;
         }
         find_scans(&change.source, &mut scans)?;

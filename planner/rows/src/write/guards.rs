@@ -1,4 +1,4 @@
-//! Tests the rows of a command against policies.
+//! Tests the rows of a command against policies and the conditions of views.
 
 use quorate_bind::tree::{Guard, Guarded, Modify, Rule};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -13,7 +13,13 @@ use crate::ops::{Builder, Reset};
 pub(super) struct Guards(Vec<(Guarded, Test, SqlError)>);
 
 fn violation(Guard { row, rule, .. }: &Guard, modify: &Modify) -> SqlError {
-    let Rule::Policy(name) = rule;
+    let name = match rule {
+        Rule::Policy(name) => name,
+        Rule::View(view) => {
+            let message = format!("new row violates check option for view \"{view}\"");
+            return SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message);
+        }
+    };
     let name = name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (subject, clause) = match row {
         Guarded::Proposed | Guarded::Changed => ("new", ""),

@@ -1,7 +1,7 @@
 //! `INSERT`, `UPDATE`, `DELETE` and `MERGE`: from the rows of a plan to the writes of a table.
 //!
 //! * `writer` takes the action for each row, `conflict` handles `ON CONFLICT`, and [`triggers`]
-//!   fires triggers. `guards` tests rows against policies.
+//!   fires triggers. `guards` tests rows against policies and views.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign` and `unique` know the keys, and

@@ -111,8 +111,8 @@ impl RowTriggers {
         self.list.iter().any(|it| it.bound.is_for(timing, event))
     }
 
-    /// Fires the `BEFORE` triggers, which may change the new row. Returns false if one of them
-    /// skips the row.
+    /// Fires the `BEFORE` triggers of a table or the `INSTEAD OF` triggers of a view, which may
+    /// change the new row. Returns false if one of them skips the row.
     pub async fn before(
         &mut self,
         event: TriggerEvent,
@@ -120,7 +120,10 @@ impl RowTriggers {
         mut new: Option<&mut Row>,
         frame: &mut Frame,
     ) -> SqlResult<bool> {
-        for compiled in self.list.iter_mut().filter(|it| it.bound.is_for(Timing::Before, event)) {
+        let fires = |it: &&mut Compiled| {
+            it.bound.is_for(Timing::Before, event) || it.bound.is_for(Timing::InsteadOf, event)
+        };
+        for compiled in self.list.iter_mut().filter(fires) {
             let rows = [old, new.as_deref()];
             if !compiled.applies(&self.rows, rows, frame).await? {
                 continue;

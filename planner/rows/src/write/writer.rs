@@ -90,6 +90,8 @@ pub(crate) struct Writer {
     pub(super) conflict: Option<Conflict>,
     pub(super) leaves: Vec<Leaf>,
     pub(super) guards: Guards,
+    /// The triggers of a view, which has no leaves.
+    instead: Option<RowTriggers>,
     /// The leaf of the last row, which the next one most likely has too.
     last_leaf: usize,
     /// The events whose rows are kept for transition tables, each with the sides that are read.
@@ -211,6 +213,7 @@ impl Writer {
                 .collect::<SqlResult<_>>()?,
             leaves,
             guards: Guards::new(builder, modify)?,
+            instead: modify.instead.as_ref().map(|it| RowTriggers::new(builder, it)).transpose()?,
             last_leaf: 0,
             captured: super::triggers::captured(modify),
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
@@ -275,6 +278,7 @@ impl Writer {
     ) -> SqlResult<()> {
         match self.actions[number].effect {
             Effect::Nothing => Ok(()),
+            _ if self.instead.is_some() => Box::pin(self.delegate(number, frame)).await,
             Effect::Insert => {
                 let row =
                     self.actions[number].applied(vec![Datum::Null; self.old.len()], frame).await?;
@@ -325,6 +329,39 @@ impl Writer {
                 self.change((leaf, &key, old), new, frame, pending).await
             }
         }
+    }
+
+    /// Gives a row of a view to its triggers.
+    async fn delegate(&mut self, number: usize, frame: &mut Frame) -> SqlResult<()> {
+        let action = &mut self.actions[number];
+        if action.effect == Effect::Insert {
+            frame.set_null(&self.old);
+        }
+        let old: Row = self.old.iter().map(|slot| frame[*slot].clone()).collect();
+        let (event, mut new) = match action.effect {
+            Effect::Insert => {
+                (TriggerEvent::Insert, Some(action.applied(old.clone(), frame).await?))
+            }
+            Effect::Update => {
+                (TriggerEvent::Update, Some(action.applied(old.clone(), frame).await?))
+            }
+            _ => (TriggerEvent::Delete, None),
+        };
+        let old = (event != TriggerEvent::Insert).then_some(&old);
+        let Some(triggers) = &mut self.instead else { return Ok(()) };
+        if !triggers.before(event, old, new.as_mut(), frame).await? {
+            return Ok(());
+        }
+        frame.set_null(&self.new);
+        self.new
+            .iter()
+            .zip(new.iter().flatten())
+            .for_each(|(slot, value)| frame[*slot].assign(value));
+        self.guards.check(Guarded::Written, frame).await?;
+        self.result.0 += 1;
+        let Some((program, outputs)) = &mut self.returning else { return Ok(()) };
+        program.run(frame).await?;
+        self.result.1.save(frame, outputs)
     }
 
     /// The leaf that a row of the statement's table belongs to, and the row as that leaf stores it.
@@ -532,6 +569,15 @@ impl Writer {
 
     /// Counts a row, and computes `RETURNING` for it.
     async fn written(&mut self, new: Option<(usize, &Row)>, frame: &mut Frame) -> SqlResult<()> {
+        if let Some((leaf, row)) = new.filter(|_| self.guards.has(Guarded::Written)) {
+            self.leaves[leaf].show(row, frame, &self.new);
+            match Box::pin(self.guards.check(Guarded::Written, frame)).await {
+                Err(error) if error.sqlstate == SqlState::WITH_CHECK_OPTION_VIOLATION => {
+                    return Err(failing(error, &self.leaves[leaf].target.def, row)?);
+                }
+                checked => checked?,
+            }
+        }
         self.result.0 += 1;
         let Some((program, outputs)) = &mut self.returning else { return Ok(()) };
         match new {

@@ -1,0 +1,333 @@
+//! Commands that write to views.
+//!
+//! A command is bound as if its view were a table, and is then moved down to the view's base, one
+//! view at a time. It stops at a table, or at a view with an `INSTEAD OF` trigger.
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::ViewDef;
+use quorate_catalog::roles::Rights;
+use quorate_catalog::rules::{Timing, TriggerEvent};
+use quorate_catalog::view_options::CheckOption;
+use quorate_catalog::{ColumnDef, ObjectId, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{local, parts};
+
+use super::insert::Targets;
+use super::items::{Attribute, Item, Place};
+use super::parts::Factor;
+use super::relations::{Opened, ROW_KEY};
+use super::updatable::ViewBase;
+use super::{Binder, error};
+use crate::tree::{Action, Col, Command, Effect, Expr, Guard, Guarded, Modify, Op, Rule};
+
+/// An automatically updatable view on the way of a command.
+pub(super) struct Layer {
+    view: Arc<ViewDef>,
+    base: ViewBase,
+    /// The columns of the base's old row.
+    old: Vec<Col>,
+    /// The access through which the view reads its base.
+    access: usize,
+}
+
+/// The relation that a command names.
+pub(super) struct Target {
+    pub def: Arc<TableDef>,
+    /// The views between the command and its rows, the innermost first.
+    pub layers: Vec<Layer>,
+}
+
+impl Target {
+    pub fn table(def: &Arc<TableDef>) -> Self {
+        Self { def: Arc::clone(def), layers: Vec::new() }
+    }
+
+    /// The table that is written, or the view whose triggers run instead.
+    pub fn bottom(&self) -> &Arc<TableDef> {
+        self.layers.first().map_or(&self.def, |layer| &layer.base.def)
+    }
+
+    /// The view whose owner uses that relation.
+    pub fn role_of(&self) -> Option<ObjectId> {
+        self.layers.first().filter(|it| !it.view.security_invoker).map(|it| it.view.id)
+    }
+}
+
+fn verb(event: TriggerEvent) -> &'static str {
+    match event {
+        TriggerEvent::Insert => "insert into",
+        TriggerEvent::Update => "update",
+        TriggerEvent::Delete | TriggerEvent::Truncate => "delete from",
+    }
+}
+
+fn base_of(binder: &Binder<'_>, view: &ViewDef, event: TriggerEvent) -> SqlResult<ViewBase> {
+    let why = match ViewBase::of(binder.context.catalog, &view.sql, &view.reads) {
+        Ok(base) if event == TriggerEvent::Delete || base.places.iter().any(Option::is_some) => {
+            return Ok(base);
+        }
+        Ok(_) => "Views that have no updatable columns are not automatically updatable.".into(),
+        Err(why) => why,
+    };
+    let message = format!("cannot {} view \"{}\"", verb(event), local(&view.name));
+    let hint = format!("Provide an INSTEAD OF {} trigger.", event.word());
+    let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    Err(error.with_detail(why).with_hint(hint))
+}
+
+impl Layer {
+    /// The view as a table whose columns have the defaults of the base's.
+    fn as_table(&self) -> TableDef {
+        let mut def = self.view.as_table();
+        for (column, place) in def.columns.iter_mut().zip(&self.base.places) {
+            if let Some(below) = place.map(|place| self.base.def.columns[place].clone()) {
+                *column = ColumnDef { id: column.id, name: column.name.clone(), ..below };
+            }
+        }
+        def
+    }
+
+    /// The places in the base of the columns that an action gives values to.
+    fn places(&self, action: &Action) -> SqlResult<Vec<usize>> {
+        let mut places = Vec::new();
+        for (place, _) in &action.values {
+            let Some(below) = self.base.places[*place] else {
+                let verb = if action.effect == Effect::Insert { "insert into" } else { "update" };
+                let (column, view) = (&self.view.columns[*place].name, local(&self.view.name));
+                let message = format!("cannot {verb} column \"{column}\" of view \"{view}\"");
+                let why =
+                    "View columns that are not columns of their base relation are not updatable.";
+                return Err(
+                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(why)
+                );
+            };
+            if places.contains(&below) {
+                let name = &self.base.def.columns[below].name;
+                return Err(SqlError::syntax(format!(
+                    "multiple assignments to same column \"{name}\""
+                )));
+            }
+            places.push(below);
+        }
+        Ok(places)
+    }
+}
+
+impl Binder<'_> {
+    /// Opens the rows of a view for a command.
+    pub(super) fn open_view_target(
+        &mut self,
+        view: &Arc<ViewDef>,
+        event: TriggerEvent,
+    ) -> SqlResult<(Target, Opened)> {
+        let mut triggers = view.rules.triggers.iter();
+        if triggers.any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event)) {
+            return self.open_for_triggers(view, event);
+        }
+        let mut base = base_of(self, view, event)?;
+        let access = self.unread_access(view.id);
+        let of_base = self.target_reads.len();
+        let (Target { def, mut layers }, below) =
+            self.as_stored(Some(view), |binder| {
+                match binder.context.catalog.view_by_id(base.def.id) {
+                    Some(inner) => binder.open_view_target(inner, event),
+                    None => {
+                        let def =
+                            binder.context.catalog.table_by_id(base.def.id).unwrap_or(&base.def);
+                        Ok((Target::table(def), binder.open_table(def, None, Rights::UPDATE)?))
+                    }
+                }
+            })?;
+        base.def = def;
+        let (view, old) = (Arc::clone(view), below.columns);
+        let layer = Layer { view, base, old, access: self.target_reads[of_base] };
+        let (values, condition) = self.seen_through(&layer, below.item)?;
+        let mut rel = below.rel.filter(condition.map(Expr::conjuncts).unwrap_or_default());
+        if layer.base.is_only && layer.base.def.partitioning.is_some() {
+            rel = rel.filter(vec![Expr::boolean(false)]);
+        }
+        if layer.view.security_barrier {
+            rel = rel.then(Op::Barrier);
+        }
+        let def = Arc::new(layer.as_table());
+        let columns = self.row_columns(&def, local(&def.name));
+        let rel = rel.compute(columns.iter().copied().zip(values).collect());
+        let item = self.view_item(&def, &columns, access);
+        layers.push(layer);
+        Ok((Target { def, layers }, Opened { rel, item, columns, key: below.key }))
+    }
+
+    fn open_for_triggers(
+        &mut self,
+        view: &ViewDef,
+        event: TriggerEvent,
+    ) -> SqlResult<(Target, Opened)> {
+        let (def, access) = (Arc::new(view.as_table()), self.unread_access(view.id));
+        let (rel, columns) = match event {
+            TriggerEvent::Insert => (Default::default(), self.row_columns(&def, "old")),
+            _ => self.view_query(view, access).map(|(rel, _, columns)| (rel, columns))?,
+        };
+        let (item, key) = (self.view_item(&def, &columns, access), self.new_column("key", ROW_KEY));
+        let rel = rel.compute(vec![(key, Expr::null(ROW_KEY))]);
+        Ok((Target { def, layers: Vec::new() }, Opened { rel, item, columns, key }))
+    }
+
+    fn view_item(&self, def: &TableDef, columns: &[Col], access: usize) -> Item {
+        let item = self.table_item(def, columns, Some(access), u32::MAX);
+        Item { schema: Some(parts(&def.name).0.to_owned()), ..item }
+    }
+
+    /// The values of a view's columns for a row of its base, and its condition.
+    fn seen_through(&mut self, layer: &Layer, row: Item) -> SqlResult<(Vec<Expr>, Option<Expr>)> {
+        let select = &layer.base.select;
+        let row = row.aliased(Factor::of(&select.from[0].relation)?.1.as_ref())?;
+        self.as_stored(Some(&layer.view), |binder| {
+            binder.in_level(Place::plain("updatable views"), |binder| {
+                binder.level().items.push(row);
+                let outputs = binder.select_list(&select.projection)?.outputs;
+                let mut values = Vec::new();
+                for (column, output) in layer.view.columns.iter().zip(outputs) {
+                    let value = binder.known(output.expr)?;
+                    values.push(binder.as_view_column(value, column)?);
+                }
+                let condition = select.selection.as_ref().map(|it| binder.condition(it, "WHERE"));
+                Ok((values, condition.transpose()?))
+            })
+        })
+    }
+
+    /// An item for a row of a base that has not been read from it.
+    fn written_item(&self, def: &TableDef, row: &[Col]) -> Item {
+        let mut item = self.table_item(def, row, None, u32::MAX);
+        item.schema = Some(parts(&def.name).0.to_owned());
+        item.system.push(Attribute::new("tableoid", Expr::oid(def.id)));
+        item.system.push(Attribute::new("ctid", Expr::null(ROW_KEY)));
+        item
+    }
+
+    /// A row of the written table as the command's view shows it.
+    pub(super) fn in_view(
+        &mut self,
+        target: &Target,
+        mut row: Item,
+        access: usize,
+    ) -> SqlResult<Item> {
+        let mut def = target.bottom().name.as_str();
+        for layer in &target.layers {
+            (row.name, row.schema) = (Some(local(def).to_owned()), Some(parts(def).0.to_owned()));
+            let columns = layer.view.columns.iter().zip(self.seen_through(layer, row)?.0);
+            let is_outermost = layer.view.id == target.def.id;
+            let attribute = |(column, value): (&ColumnDef, _)| Attribute {
+                guard: is_outermost.then_some((access, column.id)),
+                ..Attribute::new(&column.name, value)
+            };
+            (row, def) = (Item::new(None, columns.map(attribute).collect()), &layer.view.name);
+        }
+        Ok(row)
+    }
+
+    /// Moves a command from its view down to the relation that it writes. Returns whether it reads
+    /// a column of its target, given the first of its accesses.
+    pub(super) fn through_views(
+        &mut self,
+        modify: &mut Modify,
+        target: &Target,
+        first: usize,
+    ) -> SqlResult<bool> {
+        target.layers.iter().for_each(|layer| self.accesses[layer.access].is_needed = false);
+        let is_read = self.target_reads[first..].iter().any(|it| self.accesses[*it].is_needed);
+        let mut cascades = false;
+        for layer in target.layers.iter().rev() {
+            self.accesses[layer.access].is_needed = is_read;
+            let is_checked = cascades || layer.view.check_option.is_some();
+            cascades |= layer.view.check_option == Some(CheckOption::Cascaded);
+            self.lower_rows(modify, layer)?;
+            let conflict = modify.conflict.iter_mut().map(|conflict| &mut conflict.action);
+            for action in modify.actions.iter_mut().chain(conflict) {
+                self.as_stored(Some(&layer.view), |binder| binder.lower_action(action, layer))?;
+            }
+            modify.table = Arc::clone(&layer.base.def);
+            if is_checked && modify.command != Command::Delete {
+                let row = self.written_item(&modify.table, &modify.new);
+                if let (_, Some(condition)) = self.seen_through(layer, row)? {
+                    let rule = Rule::View(local(&layer.view.name).to_owned());
+                    modify.guards.insert(0, Guard { row: Guarded::Written, condition, rule });
+                }
+            }
+        }
+        Ok(is_read)
+    }
+
+    /// Gives the values of an action to the base's columns, for which the view needs privileges.
+    fn lower_action(&mut self, action: &mut Action, layer: &Layer) -> SqlResult<()> {
+        let (base, places) = (&layer.base.def, layer.places(action)?);
+        let given = std::mem::take(&mut action.values).into_iter().map(|(_, value)| value);
+        match action.effect {
+            Effect::Insert => {
+                action.values =
+                    self.insert_action(&Targets::at(base, places), given.collect())?.values;
+            }
+            Effect::Update => {
+                let columns = places.iter().map(|place| base.columns[*place].id).collect();
+                self.require(base.id, Rights::UPDATE, Some(columns));
+                action.values = places.into_iter().zip(given).collect();
+                action.values.sort_by_key(|(place, _)| *place);
+            }
+            Effect::Delete => drop(self.require(base.id, Rights::DELETE, None)),
+            Effect::Nothing => {}
+        }
+        Ok(())
+    }
+
+    /// Makes the rows of a command those of the base. The source computes the view's old row, unless
+    /// the command inserts.
+    fn lower_rows(&mut self, modify: &mut Modify, layer: &Layer) -> SqlResult<()> {
+        let mut lowered = |row: &mut Vec<Col>, name| {
+            let below = self.row_columns(&layer.base.def, name);
+            (std::mem::replace(row, below.clone()), below)
+        };
+        let mut rows = vec![lowered(&mut modify.new, "new")];
+        rows.extend(modify.conflict.iter_mut().map(|it| lowered(&mut it.excluded, "excluded")));
+        match modify.command {
+            Command::Insert => rows.push(lowered(&mut modify.old, "old")),
+            _ => modify.old.clone_from(&layer.old),
+        }
+        for (above, below) in rows {
+            let (mut values, mut failure) = (Vec::<Option<Expr>>::new(), Ok(()));
+            let mut value_of = |part: &Expr| {
+                let place = above.iter().position(|col| Some(*col) == part.as_column())?;
+                if values.get(place).is_none_or(Option::is_none) {
+                    match self.seen_through(layer, self.written_item(&layer.base.def, &below)) {
+                        Ok((all, _)) => values = all.into_iter().map(Some).collect(),
+                        Err(error) => failure = Err(error),
+                    }
+                }
+                // No two subqueries may define the same columns.
+                let value = values.get_mut(place)?;
+                value.take_if(|it| it.has_subquery()).or_else(|| value.clone())
+            };
+            modify.exprs_mut().into_iter().for_each(|expr| expr.replace(&mut value_of));
+            failure?;
+        }
+        Ok(())
+    }
+
+    /// A value of a view's query in the type that the view's column has had from the start.
+    pub(super) fn as_view_column(&mut self, value: Expr, column: &ColumnDef) -> SqlResult<Expr> {
+        match column.ty.without_modifier() == value.ty.without_modifier() {
+            true => Ok(value),
+            false => self.convert(value, column.ty, false),
+        }
+    }
+}
+
+/// `0A000` if a command names a view, but needs the keys of stored rows.
+pub(super) fn refuse_view(def: &TableDef, what: &str) -> SqlResult<()> {
+    match def.is_view() {
+        true => {
+            error(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} on a view is not supported"))
+        }
+        false => Ok(()),
+    }
+}
