@@ -105,6 +105,8 @@ pub enum Bug {
     ParentUnchecked,
     /// A restarted statement keeps the writes of its earlier attempt (K4).
     RestartKeepsWrites,
+    /// The neighbors of a row under an exclusion constraint are not validated (K5).
+    NeighborsUnchecked,
     /// A key that a statement adds is not locked (W1).
     KeysUnclaimed,
     /// A split or a merge drops the row locks of the keys that change ranges (W3).

@@ -124,7 +124,10 @@ fn statement(
 
 /// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
 fn ddl(tokens: &[TokenWithSpan], whole: &str, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
-    let mut tokens = ddl_spelling::known(tokens, whole)?;
+    let (mut tokens, parse) =
+        (tokens.to_vec(), |tokens: &[TokenWithSpan]| ddl(tokens, whole, names));
+    let excluding = commands::exclusions::take(&mut tokens, (whole, names), &parse)?;
+    let mut tokens = ddl_spelling::known(&tokens, whole)?;
     let identities = sequences::take_identities(&mut tokens, whole, names)?;
     let likes = likes::take(&mut tokens, whole, names)?;
     if let Some(rest) = commands::after_create_domain(&tokens) {
@@ -132,8 +135,9 @@ fn ddl(tokens: &[TokenWithSpan], whole: &str, names: Names<'_>) -> SqlResult<Opt
     }
     let Some(mut op) = ddl_op(&tree(&tokens, whole)?, names)? else { return Ok(None) };
     op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
-    if let DdlOp::CreateTable { likes: own, .. } = &mut op {
-        own.extend(likes);
+    if let DdlOp::CreateTable { likes: taken, exclusions, .. } = &mut op {
+        taken.extend(likes);
+        *exclusions = excluding;
     }
     Ok(Some(op))
 }

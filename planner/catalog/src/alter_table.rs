@@ -227,6 +227,7 @@ impl Alteration {
             Self::SetNullable(name, nullable) => set_nullable(table, name, *nullable),
             Self::SetType(name, ty, using) => {
                 partitions::refuse_key_change(table, name, "alter")?;
+                crate::exclusions::refuse_type_change(table, name)?;
                 set_type(catalog, table, name, ty, using.as_deref())?;
                 let column = &table.columns[expect_column(table, name)?];
                 if column.identity.is_none() {
@@ -289,6 +290,7 @@ impl Alteration {
                 build_last(table);
                 Ok(())
             }
+            Self::AddExclusion(new) => new.add(catalog, table),
             Self::AddPrimaryKey(key) => add_primary_key(catalog, table, key),
             Self::UseIndex(own) => own.apply(catalog, table),
             Self::DropConstraint { name, if_exists, .. } => {

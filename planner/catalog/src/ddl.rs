@@ -35,6 +35,7 @@ pub(super) fn create_table(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let DdlOp::CreateTable {
+        exclusions: _,
         name,
         if_not_exists,
         columns,

@@ -384,6 +384,7 @@ fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlResult<DdlOp>
         _ => None,
     };
     Ok(DdlOp::CreateTable {
+        exclusions: Vec::new(),
         name,
         if_not_exists: create.if_not_exists,
         columns,

@@ -320,6 +320,9 @@ pub struct IndexDef {
     /// An earlier release may have computed other entries. No query reads it until it is rebuilt.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
+    /// Set for an exclusion constraint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclusion: Option<crate::exclusions::Exclusion>,
 }
 
 /// The oids that are reserved for the indexes of a table.
@@ -333,7 +336,7 @@ impl IndexDef {
 
     /// Whether no two rows have the same values in it once a transaction has committed.
     pub fn is_declared_unique(&self) -> bool {
-        self.unique || self.deferred.is_some()
+        (self.unique || self.deferred.is_some()) && self.exclusion.is_none()
     }
 
     /// A complete index that rows may share values in.
@@ -357,6 +360,7 @@ impl IndexDef {
             replaces: None,
             oid_number: None,
             stale: false,
+            exclusion: None,
         }
     }
 
@@ -390,6 +394,7 @@ impl IndexDef {
             (Some(Method::Gin), _) => "gin",
             (Some(Method::Gist), _) => "gist",
             (None, Some(noted)) => noted.sql.split(' ').nth(1).unwrap_or_default(),
+            _ if let Some(exclusion) = &self.exclusion => &exclusion.method,
             (None, None) if self.hash => "hash",
             (None, None) => "btree",
         }

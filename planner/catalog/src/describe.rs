@@ -18,6 +18,8 @@ pub struct KeyDescription {
     pub columns: Vec<String>,
     /// The columns' values as text, `null` for NULL.
     pub values: Vec<String>,
+    /// Whether the index is an exclusion constraint.
+    pub excludes: bool,
 }
 
 impl KeyDescription {
@@ -36,6 +38,13 @@ impl KeyDescription {
 
     /// `23505` for a row that already exists.
     pub fn unique_violation(&self) -> SqlError {
+        if self.excludes {
+            return crate::exclusions::violation(
+                &self.table,
+                &self.index,
+                [&self.key(); 2].map(String::as_str),
+            );
+        }
         SqlError::new(
             SqlState::UNIQUE_VIOLATION,
             format!("duplicate key value violates unique constraint \"{}\"", self.index),
@@ -108,5 +117,11 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
         });
         values.push(text.unwrap_or_else(|| "null".into()));
     }
-    Some(KeyDescription { table: table.name.clone(), index: shown.name.clone(), columns, values })
+    Some(KeyDescription {
+        table: table.name.clone(),
+        index: shown.name.clone(),
+        columns,
+        values,
+        excludes: shown.exclusion.is_some(),
+    })
 }

@@ -49,6 +49,7 @@ fn invalid(message: String) -> SqlError {
 pub fn key_index<'a>(parent: &'a TableDef, columns: &[ColumnId]) -> Option<&'a IndexDef> {
     let fits = |index: &&IndexDef| {
         (index.unique && index.id != IndexId::PRIMARY || parent.is_primary_key(index))
+            && index.exclusion.is_none()
             && (index.is_complete()
                 || index.state == IndexState::Unread && index.predicate.is_none())
             && index.columns.len() == columns.len()

@@ -73,7 +73,8 @@ pub const ROUTINE_FORMAT: u32 = 18;
 /// columns, and foreign keys that reference partitioned tables.
 pub const AGGREGATE_FORMAT: u32 = 19;
 
-/// The first format whose nodes enforce policies, check options and security barriers.
+/// The first format whose nodes enforce policies, check options, security barriers and
+/// exclusion constraints.
 pub const POLICY_FORMAT: u32 = 23;
 
 impl DdlOp {
@@ -134,11 +135,16 @@ impl DdlOp {
 
     fn own_format(&self) -> u32 {
         let sets_sharding = |it: &Alteration| matches!(it, Alteration::SetSharding(_));
+        let excludes = |it: &Alteration| matches!(it, Alteration::AddExclusion(_));
         let is_newest = match self {
+            Self::Policy(op) if op.adds() => return POLICY_FORMAT,
+            Self::CreateTable { exclusions, .. } if !exclusions.is_empty() => return POLICY_FORMAT,
+            Self::AlterTable { alterations, .. } if alterations.iter().any(excludes) => {
+                return POLICY_FORMAT;
+            }
             Self::CreateTable { options, .. } if !options.sharding.is_empty() => {
                 return GROUP_FORMAT;
             }
-            Self::Policy(op) if op.adds() => return POLICY_FORMAT,
             _ if self
                 .view_options()
                 .is_some_and(|it| it.checks() || it.security_barrier == Some(true)) =>

@@ -118,7 +118,7 @@ impl NewIndex {
             || self.noted.is_some()
     }
 
-    fn names(&self) -> String {
+    pub(super) fn names(&self) -> String {
         let name = |part: &NewPart| match &part.of {
             PartOf::Column(name) | PartOf::Expression(_, name) => name.clone(),
         };
@@ -251,7 +251,7 @@ impl NewIndex {
 }
 
 /// The computed part of a table that an expression is.
-fn compute(table: &mut TableDef, new: &NewExpression) -> SqlResult<ColumnId> {
+pub(super) fn compute(table: &mut TableDef, new: &NewExpression) -> SqlResult<ColumnId> {
     for name in &new.columns {
         column(table, name, false)?;
     }
@@ -267,7 +267,11 @@ fn compute(table: &mut TableDef, new: &NewExpression) -> SqlResult<ColumnId> {
     Ok(id)
 }
 
-fn column<'t>(table: &'t TableDef, name: &str, constraint: bool) -> SqlResult<&'t ColumnDef> {
+pub(super) fn column<'t>(
+    table: &'t TableDef,
+    name: &str,
+    constraint: bool,
+) -> SqlResult<&'t ColumnDef> {
     table.column_named(name).ok_or_else(|| {
         let message = match constraint {
             true => format!("column \"{name}\" named in key does not exist"),
@@ -287,7 +291,7 @@ fn check_count(count: usize) -> SqlResult<()> {
     }
 }
 
-fn parts_of(
+pub(super) fn parts_of(
     table: &mut TableDef,
     parts: &[NewPart],
     is_inverted: bool,

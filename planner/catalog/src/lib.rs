@@ -54,6 +54,7 @@ pub mod ddl_parse;
 pub mod defs;
 mod dependents;
 pub mod describe;
+pub mod exclusions;
 pub mod expressions;
 pub mod foreign_keys;
 pub mod formats;

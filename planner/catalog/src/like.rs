@@ -85,8 +85,10 @@ pub(super) fn parts(
             }
         });
         all.splice(like.at..like.at, columns.collect::<Vec<_>>());
-        for index in
-            source.indexes.iter().filter(|index| like.including.indexes && index.constraint)
+        for index in source
+            .indexes
+            .iter()
+            .filter(|index| like.including.indexes && index.constraint && index.exclusion.is_none())
         {
             let names = index.columns.iter().filter_map(|part| source.column(part.column));
             let columns = names.map(|column| column.name.clone()).collect();
@@ -142,7 +144,7 @@ impl Like {
         if including.indexes {
             let indexes = source.indexes.iter();
             let plain = indexes.filter(|index| {
-                !index.constraint
+                (!index.constraint || index.exclusion.is_some())
                     && index.id != IndexId::PRIMARY
                     && index.state == IndexState::Public
             });
@@ -171,7 +173,12 @@ impl Like {
             _ => part.name.clone(),
         };
         let names: Vec<String> = names.map(label).collect();
-        new.name = free_name(catalog, table, &names.join("_"), "idx");
+        new.name = free_name(
+            catalog,
+            table,
+            &names.join("_"),
+            if index.constraint { "excl" } else { "idx" },
+        );
         new.comment = new.comment.filter(|_| self.including.comments);
         for part in &mut new.columns {
             part.column = taken_over(source, part.column, table);

@@ -171,6 +171,8 @@ pub enum Alteration {
     Refit,
     /// `ADD CONSTRAINT … UNIQUE`
     AddUnique(NewKey),
+    /// `ADD EXCLUDE`
+    AddExclusion(Box<crate::exclusions::NewExclusion>),
     /// `ADD CONSTRAINT … PRIMARY KEY`
     AddPrimaryKey(NewKey),
     /// `ADD CONSTRAINT … USING INDEX`
@@ -234,6 +236,9 @@ pub enum DdlOp {
         /// `LIKE`
         #[serde(default)]
         likes: Vec<Like>,
+        /// `EXCLUDE`. Later steps add them.
+        #[serde(default)]
+        exclusions: Vec<crate::exclusions::NewExclusion>,
         /// `PARTITION BY`
         #[serde(default)]
         partitioning: Option<Box<Partitioning>>,

@@ -146,6 +146,14 @@ impl DdlOp {
         }
         steps.extend(self.with_partitions(catalog));
         steps.extend(self.after_detach(catalog));
+        if let Self::CreateTable { name, exclusions, .. } = self
+            && !exclusions.is_empty()
+            && !catalog.is_taken(&crate::ddl::short_name(name))
+        {
+            let added = exclusions.iter().cloned().map(Box::new).map(Alteration::AddExclusion);
+            let (table, alterations) = (name.clone(), added.collect());
+            steps.push(Self::AlterTable { table, if_exists: false, alterations });
+        }
         let refitted = self.refitted(catalog)?.into_iter();
         steps.extend(refitted.map(|table| alter_only(table, Alteration::Refit)));
         if let Self::AlterTable { alterations, .. } | Self::AlterRelation { alterations, .. } = self

@@ -147,6 +147,9 @@ impl Backfill {
 
 /// `23505` for an index that cannot be unique, as `CREATE UNIQUE INDEX` reports it.
 pub fn violation(catalog: Option<&CatalogSnapshot>, index: &IndexDef, key: &[u8]) -> SqlError {
+    if index.exclusion.is_some() {
+        return index.cannot_exclude();
+    }
     let message = format!("could not create unique index \"{}\"", index.name);
     let error =
         SqlError::new(SqlState::UNIQUE_VIOLATION, message).on_constraint(index.name.clone());

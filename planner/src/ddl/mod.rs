@@ -224,6 +224,10 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
     let build = build.of(&catalog);
     if let Some(table) = resulting_table(&op, &catalog)? {
         texts::of_table(&mut op, &table, &build)?;
+        if let DdlOp::CreateTable { exclusions, .. } = &mut op {
+            let mut indexes = exclusions.iter_mut().map(|new| &mut new.index);
+            indexes.try_for_each(|index| settle_index_expressions(index, &table, &build))?;
+        }
     }
     try_conditions(&op, &build)?;
     Ok(op)
@@ -360,6 +364,9 @@ fn settle_alterations(
                 let Some(found) = found else { continue };
                 let ty = retyped.get(name).copied().unwrap_or(found.ty);
                 settle_default(default, name, ty, build)?;
+            }
+            Alteration::AddExclusion(new) if let Some(table) = table => {
+                settle_index_expressions(&mut new.index, table, build)?;
             }
             _ => {}
         }

@@ -111,7 +111,12 @@ fn new_constraints<'c>(
         all.push((child, Violation::Orphan(key), foreign_key_violation(child, key, parent)));
     }
     // The index of a deferrable key accepts equal values.
-    let deferrable = table.indexes.iter().filter(|index| index.deferred.is_some());
+    let excluding = table.indexes.iter().filter(|index| index.searched_exclusion().is_some());
+    for index in excluding.filter(|index| index.is_being_built()) {
+        all.push((table, Violation::Conflict(index), index.cannot_exclude()));
+    }
+    let deferrable =
+        table.indexes.iter().filter(|it| it.deferred.is_some() && it.exclusion.is_none());
     for index in deferrable.filter(|index| index.is_being_built() || table.is_copied()) {
         let message = format!("could not create unique index \"{}\"", index.name);
         let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message);

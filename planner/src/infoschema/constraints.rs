@@ -40,7 +40,9 @@ fn names(table: &TableDef, columns: impl Iterator<Item = ColumnId>) -> Vec<&str>
 fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
     let mut out = Vec::new();
     for table in about.tables() {
-        for index in table.indexes.iter().filter(|index| index.constraint) {
+        for index in
+            table.indexes.iter().filter(|index| index.constraint && index.exclusion.is_none())
+        {
             let kind = if table.is_primary_key(index) { "PRIMARY KEY" } else { "UNIQUE" };
             let columns = names(table, index.columns.iter().map(|part| part.column));
             out.push(Constraint { table, name: index.name.clone(), kind, columns, refers: None });

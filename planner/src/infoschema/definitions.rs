@@ -160,7 +160,7 @@ impl<'a> Definitions<'a> {
             let is_it =
                 |key: &&IndexDef| key.constraint && parts::constraint_oid(table, key) == oid;
             if let Some(index) = shown_indexes(table).find(is_it) {
-                return Some(Shown::unique(table, index));
+                return Some(shown.unique(table, index));
             }
             match (0..table.foreign_keys.len()).find(|at| parts::foreign_oid(table, *at) == oid) {
                 Some(at) => shown.foreign_key(table, &table.foreign_keys[at]),

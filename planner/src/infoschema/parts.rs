@@ -83,7 +83,13 @@ fn constraints(about: &About<'_>) -> Relation {
             oid(constraint_oid(table, index)),
             text(&index.name),
             oid(PUBLIC_OID),
-            text(if table.is_primary_key(index) { "p" } else { "u" }),
+            text(if table.is_primary_key(index) {
+                "p"
+            } else if index.exclusion.is_some() {
+                "x"
+            } else {
+                "u"
+            }),
             boolean(index.deferred.is_some()),
             boolean(index.deferred == Some(true)),
             boolean(true),

@@ -547,7 +547,7 @@ fn pg_index(about: &About<'_>) -> Relation {
                 count(index.columns.len()),
                 boolean(false),
                 boolean(false),
-                boolean(false),
+                boolean(index.exclusion.is_some()),
                 boolean(true),
                 boolean(true),
                 boolean(true),

@@ -205,8 +205,11 @@ impl Shown<'_> {
         if let Some(noted) = &index.noted {
             return text + &noted.sql;
         }
-        let parts: Vec<_> =
-            index.columns.iter().map(|part| self.index_column(table, part)).collect();
+        let parts: Vec<_> = index
+            .written_order()
+            .into_iter()
+            .map(|at| self.index_column(table, &index.columns[at]))
+            .collect();
         text.push_str(&format!("USING {} ({})", index.method(), parts.join(", ")));
         if !index.include.is_empty() {
             text.push_str(&format!(" INCLUDE ({})", columns(table, index.include.iter().copied())));
@@ -218,16 +221,30 @@ impl Shown<'_> {
         text
     }
 
-    /// A primary key or a unique constraint.
-    pub fn unique(table: &TableDef, index: &IndexDef) -> String {
+    /// A primary key, a unique constraint or an exclusion constraint.
+    pub fn unique(&self, table: &TableDef, index: &IndexDef) -> String {
+        let more = columns(table, index.include.iter().copied());
+        let more = if more.is_empty() { more } else { format!(" INCLUDE ({more})") };
+        if let Some(exclusion) = &index.exclusion {
+            let part = |at: usize| {
+                format!(
+                    "{} WITH {}",
+                    self.index_column(table, &index.columns[at]),
+                    exclusion.parts[at].0.sign()
+                )
+            };
+            let parts = Vec::from_iter(index.written_order().into_iter().map(part)).join(", ");
+            let predicate = index.predicate.and_then(|id| table.part(id));
+            let only = predicate.map(|it| format!(" WHERE ({})", self.expression(&it.name)));
+            let (only, deferral) = (only.unwrap_or_default(), deferral(index.deferred));
+            return format!("EXCLUDE USING {} ({parts}){more}{only}{deferral}", exclusion.method);
+        }
         let word = match (table.is_primary_key(index), index.nulls_equal) {
             (true, _) => "PRIMARY KEY",
             (false, true) => "UNIQUE NULLS NOT DISTINCT",
             (false, false) => "UNIQUE",
         };
         let keys = columns(table, index.columns.iter().map(|part| part.column));
-        let more = columns(table, index.include.iter().copied());
-        let more = if more.is_empty() { more } else { format!(" INCLUDE ({more})") };
         format!("{word} ({keys}){more}{}", deferral(index.deferred))
     }
 

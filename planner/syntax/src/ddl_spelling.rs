@@ -86,8 +86,6 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
         r.list()?;
     } else if r.take_all(&["using", "index", "tablespace"]) {
         tablespace(r)?;
-    } else if r.take_all(&["exclude", "using"]) || (opens(1) && begins(out) && r.take("exclude")) {
-        return Err(SqlError::unsupported("an exclusion constraint"));
     } else if opens(3)
         && (r.take_all(&["delete", "set", "null"]) || r.take_all(&["delete", "set", "default"]))
     {
@@ -107,12 +105,4 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
         );
     }
     Ok(true)
-}
-
-/// Whether a constraint of a table begins after these tokens.
-fn begins(out: &[TokenWithSpan]) -> bool {
-    let [.., before, last] = out else { return false };
-    matches!(last.token, Token::Comma | Token::LParen)
-        || is_word(Some(last), "add")
-        || is_word(Some(before), "constraint")
 }

@@ -72,6 +72,7 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     NOT_NULL_VIOLATION = "23502", "NULL in a NOT NULL column";
     FOREIGN_KEY_VIOLATION = "23503", "a reference to a row that is not there";
     UNIQUE_VIOLATION = "23505", "a key that is there already";
+    EXCLUSION_VIOLATION = "23P01", "two rows that an exclusion constraint forbids together";
     CHECK_VIOLATION = "23514", "a row that a CHECK refuses";
     WITH_CHECK_OPTION_VIOLATION = "44000", "a row that the view it is written through does not show";
     INVALID_CURSOR_STATE = "24000", "a cursor in the wrong state";

@@ -17,6 +17,7 @@
 #![deny(clippy::disallowed_methods)]
 
 pub mod bank;
+pub mod bookings;
 pub mod checks;
 pub mod client;
 pub mod clock;

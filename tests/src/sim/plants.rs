@@ -51,6 +51,7 @@ pub const PLANTS: &[Plant] = &[
     plant("older-copy-let-in", "N1", &[Bug::OlderCopyLetIn], 40),
     plant("parent-unchecked", "K1", &[Bug::ParentUnchecked, Bug::RowLocksForgotten], 40),
     plant("restart-keeps-writes", "K4", &[Bug::RestartKeepsWrites], 40),
+    plant("neighbors-unchecked", "K5", &[Bug::NeighborsUnchecked], 59),
     plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], 30),
     plant("locks-left-behind", "W3", &[Bug::LocksLeftBehind], 30),
     plant("tables-unlocked", "W2", &[Bug::TablesUnlocked], 30),

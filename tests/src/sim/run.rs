@@ -65,6 +65,11 @@ impl Setup {
         matches!(self.seed % 20, 12 | 17)
     }
 
+    /// Whether there is an exclusion constraint: in one of twenty seeds.
+    fn has_bookings(&self) -> bool {
+        self.seed % 20 == 19
+    }
+
     /// Whether the workload of constraints runs: in one of five seeds.
     fn has_constraints(&self) -> bool {
         self.seed.is_multiple_of(5)
@@ -380,6 +385,9 @@ async fn work(
     if setup.has_tenants() {
         tasks.extend(tenants::start(&machines[0], bank, rng).await?);
         tasks.extend(references::start(&machines[0], bank, rng).await?);
+    }
+    if setup.has_bookings() {
+        tasks.extend(super::bookings::start(&machines[0], bank, rng).await?);
     }
     let compare = || runtime::spawn(super::comparisons::work(bank.clone(), trace.clone()));
     tasks.extend((setup.seed % 4 == 1).then(compare));

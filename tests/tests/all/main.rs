@@ -23,6 +23,7 @@ mod definitions;
 mod disk;
 mod drain;
 mod dumps;
+mod exclusions;
 mod explained;
 mod forwarding;
 mod functions;

@@ -109,6 +109,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("log-cut-too-far", 5),
     ("lost-node-let-in", 121),
     ("lost-node-let-in", 181),
+    ("neighbors-unchecked", 19),
     ("older-copy-let-in", 7),
     ("parent-unchecked", 14),
     ("parts-overlooked", 8),

@@ -20,6 +20,7 @@ pub struct Names;
 impl SqlSide for Names {
     fn describe(&self, key: &[u8]) -> Option<KeyDescription> {
         Some(KeyDescription {
+            excludes: false,
             table: String::from("t"),
             index: String::from("t_pkey"),
             columns: vec![String::from("k")],

@@ -279,7 +279,14 @@ impl Binder<'_> {
         }
         let mut arbiters = Vec::new();
         for leaf in &modify.leaves {
+            let indexes = leaf.def.indexes.iter();
+            let exclusion = indexes
+                .clone()
+                .find(|it| it.exclusion.is_some() && target.is_some_and(|by| names(by, it)));
+            // A row must find those that the statement has written before it.
+            self.calls.may_write |= indexes.clone().any(|it| it.searched_exclusion().is_some());
             arbiters.push(match target {
+                _ if let Some(index) = exclusion => vec![as_arbiter(index, action)?],
                 Some(target) => self.arbiters(target, leaf, (written, access))?,
                 None => leaf.def.indexes.iter().map(|index| index.id).collect(),
             });
@@ -371,9 +378,7 @@ impl Binder<'_> {
         };
         let found: Vec<&IndexDef> = unique_indexes(def).filter(fits).collect();
         if found.iter().any(|index| index.deferred.is_some()) {
-            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
-                constraints as arbiters";
-            return error(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            return Err(deferrable_arbiter());
         }
         if found.is_empty() {
             return Err(no_arbiter());
@@ -441,6 +446,29 @@ impl Binder<'_> {
         let modify = self.with_triggers(modify)?;
         Ok((self.finish(Body::Modify(Box::new(modify)), None, None)?, columns))
     }
+}
+
+/// Whether a conflict target is `ON CONSTRAINT` with the name of an index.
+fn names(target: &ast::ConflictTarget, index: &IndexDef) -> bool {
+    matches!(target, ast::ConflictTarget::OnConstraint(name) if name_parts(name) == [local(&index.name)])
+}
+
+/// An exclusion constraint that a conflict target names.
+fn as_arbiter(index: &IndexDef, action: &ast::OnConflictAction) -> SqlResult<IndexId> {
+    match action {
+        ast::OnConflictAction::DoUpdate(_) => {
+            let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+            error(SqlState::WRONG_OBJECT_TYPE, message)
+        }
+        _ if index.deferred.is_some() => Err(deferrable_arbiter()),
+        _ => Ok(index.id),
+    }
+}
+
+fn deferrable_arbiter() -> SqlError {
+    let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
+        constraints as arbiters";
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
 fn no_arbiter() -> SqlError {

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use quorate_catalog::defs::ForeignKeyDef;
+use quorate_catalog::expressions::quoted;
 use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::{ColumnId, IndexDef, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::full_name::sql_with_schema;
 
 use super::Binder;
 use super::relations::Opened;
@@ -31,6 +33,8 @@ pub enum Violation<'t> {
     Orphans(&'t ForeignKeyDef, i32),
     /// Another row has the same values in the columns of this index.
     Duplicate(&'t IndexDef),
+    /// Another row conflicts with it under this exclusion constraint.
+    Conflict(&'t IndexDef),
 }
 
 /// Keeps the planner from skipping a partition because of the bound that is being checked.
@@ -40,6 +44,36 @@ fn forget_bounds(rel: &mut Rel) {
         Arc::make_mut(&mut table.def).partition_of = None;
     }
     rel.inputs.iter_mut().for_each(forget_bounds);
+}
+
+/// A query for the rows that violate an exclusion constraint.
+fn conflicts(table: &TableDef, index: &IndexDef) -> String {
+    let sql = |id| match table.part(id) {
+        Some(part) if part.hidden => format!("({})", part.name),
+        part => quoted(part.map_or("", |it| &it.name)),
+    };
+    let parts = Vec::from_iter(index.columns.iter().map(|part| sql(part.column)));
+    let list = parts.iter().zip(0..).map(|(sql, place)| format!(", {sql} AS p{place}"));
+    let given = parts.iter().map(|sql| format!(" AND num_nulls({sql}) = 0"));
+    let rows = format!(
+        "(SELECT ctid AS key{} FROM {} WHERE {}{})",
+        list.collect::<String>(),
+        sql_with_schema(&table.name),
+        index.predicate.map_or_else(|| "true".to_owned(), sql),
+        given.collect::<String>(),
+    );
+    if index.excludes_neighbors(table) {
+        let last = parts.len() - 1;
+        let group = String::from_iter((0..last).map(|place| format!(", p{place}")));
+        let before = format!("lag(p{last}) OVER (PARTITION BY true{group} ORDER BY p{last})");
+        return format!(
+            "SELECT FROM (SELECT p{last} && {before} AS hit FROM {rows} a) b WHERE hit"
+        );
+    }
+    let operators = index.exclusion.iter().flat_map(|it| &it.parts).zip(0..);
+    let on =
+        operators.map(|((operator, _), at)| format!(" AND a.p{at} {} b.p{at}", operator.sign()));
+    format!("SELECT FROM {rows} a JOIN {rows} b ON a.key < b.key{}", on.collect::<String>())
 }
 
 impl Binder<'_> {
@@ -72,6 +106,10 @@ impl Binder<'_> {
                 self.orphans(table, opened, key)?
             }
             Violation::Duplicate(index) => self.duplicates(table, opened, index)?,
+            Violation::Conflict(index) => {
+                let query = quorate_syntax::tree::query(&conflicts(table, index))?;
+                self.as_stored(None, |binder| binder.query(&query))?.rel
+            }
         };
         let (count, offset) = (Expr::int(count), Expr::null(PgType::Int8));
         let rel = rows.then(Op::Limit { count, offset, ties: Vec::new() });

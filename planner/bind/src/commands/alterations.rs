@@ -6,9 +6,11 @@ use quorate_catalog::operations::{Alteration, NewSequence};
 use quorate_catalog::policies::PolicyOp;
 use quorate_catalog::view_options::ViewOptions;
 use quorate_catalog::{DdlOp, TableOptions};
+use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::exclusions;
 use super::objects::ReadObjects;
 use super::reader::Reader;
 use super::{roles, sequences, storage};
@@ -25,7 +27,7 @@ const WITHOUT_EFFECT: &[(&[&str], bool)] = &[
 ];
 
 /// What reads a statement that sqlparser knows.
-pub(super) type Parse<'a> = &'a dyn Fn(&[TokenWithSpan]) -> SqlResult<Option<DdlOp>>;
+pub type Parse<'a> = &'a dyn Fn(&[TokenWithSpan]) -> SqlResult<Option<DdlOp>>;
 
 /// The statement after `ALTER`; `None` if it is about no relation.
 pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp>> {
@@ -46,6 +48,17 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
         let from = r.at;
         match action(r, kind, (&name, if_exists))? {
             Some(alteration) => alterations.extend(sharding_first(alteration)),
+            None if kind == ["table"]
+                && is_word(r.tokens.get(from), "add")
+                && exclusions::begins(&r.tokens[from + 1..]) =>
+            {
+                r.at = from + 1;
+                let new = exclusions::read(
+                    &mut Reader::with_names(r.until_comma(), r.text, r.names),
+                    parse,
+                )?;
+                alterations.push(Alteration::AddExclusion(Box::new(new)));
+            }
             None => {
                 r.at = from;
                 alterations.extend(parsed(r, &name, parse)?);

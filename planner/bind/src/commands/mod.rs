@@ -11,6 +11,7 @@ mod comments;
 mod copying;
 mod cursors;
 mod databases;
+pub(crate) mod exclusions;
 pub(crate) mod likes;
 mod maintenance;
 mod objects;

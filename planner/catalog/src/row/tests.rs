@@ -15,6 +15,7 @@ fn table() -> std::sync::Arc<TableDef> {
     let column =
         |name: &str, ty: PgType, nullable| NewColumn { nullable, ..NewColumn::of(name.into(), ty) };
     let op = DdlOp::CreateTable {
+        exclusions: Vec::new(),
         name: "t".into(),
         if_not_exists: false,
         likes: vec![],

@@ -23,7 +23,9 @@ impl TableDef {
         let sharding = self.sharding.as_ref()?;
         let index = self.index(index).filter(|index| index.inverted.is_none())?;
         let place = index.columns.iter().position(|part| part.column == sharding.key)?;
-        Some((&sharding.group, place))
+        // The rows that may conflict must be adjacent.
+        let is_spread = index.exclusion.as_ref().is_some_and(|it| place >= it.equal());
+        (!is_spread).then_some((&sharding.group, place))
     }
 
     /// The bucket of a plain key, and the key up to the end of its shard key. `None` if the key

@@ -78,7 +78,9 @@ fn searches(modify: &Modify, table: &TableDef, catalog: &CatalogSnapshot) -> boo
         let index = parent.and_then(|parent| key_index(parent, &key.parent_columns));
         index.is_some_and(|index| index.id == IndexId::PRIMARY)
     });
-    has_children || !refers_to_rows || table.indexes.iter().any(|index| index.deferred.is_some())
+    has_children
+        || !refers_to_rows
+        || table.indexes.iter().any(|it| it.deferred.is_some() || it.searched_exclusion().is_some())
 }
 
 impl Planned {

@@ -17,6 +17,7 @@ use quorate_types::keyenc::Datum;
 
 use super::claims::claim;
 use super::entries::Entries;
+use super::exclusion::{Search, values_of};
 use super::shape::Row;
 use super::{Pending, Writer};
 use crate::Frame;
@@ -131,6 +132,7 @@ impl Writer {
                 }
             }
             match obstacle {
+                None if self.is_excluded(&proposed, &txn).await? => {}
                 None if !is_claimed => self.insert(proposed, frame, pending).await?,
                 _ if strength.is_none() => {}
                 Some(key) if !is_claimed && !pending.has_changed(key)? => {
@@ -141,6 +143,25 @@ impl Writer {
             }
         }
         Ok(())
+    }
+
+    /// Whether a row conflicts with another under an arbiter that is searched (rule K5).
+    async fn is_excluded(&mut self, proposed: &Proposed, txn: &Arc<dyn KvTxn>) -> SqlResult<bool> {
+        let (def, arbiters) =
+            (&self.leaves[proposed.leaf].target.def, &self.leaves[proposed.leaf].arbiters);
+        for index in
+            def.indexes.iter().filter(|it| it.deferred.is_none() && arbiters.contains(&it.id))
+        {
+            if let Some(exclusion) = index.searched_exclusion()
+                && let Some(values) = values_of(def, index, &proposed.row)?
+                && Box::pin(Search::new(def, (index, exclusion), &values, false)?.conflict(txn))
+                    .await?
+                    .is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// An index that the transaction has built may have entries for rows after its snapshot.

@@ -16,6 +16,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, owned};
 
 use super::entries::value_in;
+use super::exclusion::values_of;
 use super::foreign::{ForeignKey, Key, Values};
 use super::shape::Row;
 use crate::RowBuffer;
@@ -132,7 +133,7 @@ pub(super) struct Removed {
     pub new: Option<Values>,
 }
 
-/// A row has these values in a deferrable unique key.
+/// A row has these values in a deferrable unique key or in an exclusion constraint.
 #[derive(Debug, Clone)]
 pub(super) struct UniqueValues {
     pub table: Arc<TableDef>,
@@ -231,7 +232,18 @@ impl Events {
                 self.push(Event::Referenced(referenced));
             }
         }
-        for index in table.indexes.iter().filter(|index| index.deferred.is_some()) {
+        for index in table.indexes.iter().filter(|index| index.searched_exclusion().is_some()) {
+            let before = old.map(|old| values_of(table, index, old)).transpose()?.flatten();
+            if let Some(values) =
+                values_of(table, index, row)?.filter(|it| before.as_ref() != Some(it))
+            {
+                let table = Arc::clone(table);
+                self.push(Event::Unique(UniqueValues { table, index: index.id, values }));
+            }
+        }
+        for index in
+            table.indexes.iter().filter(|it| it.deferred.is_some() && it.exclusion.is_none())
+        {
             let columns: Vec<_> = index.columns.iter().map(|part| part.column).collect();
             let values = values(table, row, &columns)?;
             if index.nulls_equal || !values.contains(&Datum::Null) {

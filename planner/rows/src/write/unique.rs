@@ -7,6 +7,7 @@ use quorate_catalog::{ColumnId, IndexDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::events::UniqueValues;
+use super::exclusion::Search;
 use super::foreign::{index_prefix, shown};
 use crate::Run;
 use crate::spans::whole_prefix;
@@ -15,17 +16,21 @@ fn columns(index: &IndexDef) -> Vec<ColumnId> {
     index.columns.iter().map(|part| part.column).collect()
 }
 
-/// Checks a unique key. Returns true if the check is deferred.
+/// Checks a unique key or an exclusion constraint. Returns true if the check is deferred.
 ///
 /// # Errors
-/// `23505`
+/// `23505`, `23P01`
 pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
     let UniqueValues { table, index, values } = unique;
     let Some(index) = table.index(*index) else { return Ok(false) };
-    let Some(initially) = index.deferred else { return Ok(false) };
     let name = quorate_types::full_name::local(&index.name);
-    if run.session.deferred().is_some_and(|all| all.defers(name, initially)) {
+    let modes = index.deferred.zip(run.session.deferred());
+    if modes.is_some_and(|(initially, all)| all.defers(name, initially)) {
         return Ok(true);
+    }
+    if let Some(exclusion) = &index.exclusion {
+        let search = Search::new(table, (index, exclusion), values, true)?;
+        return search.conflict(&run.txn).await?.map_or(Ok(false), Err);
     }
     let columns = columns(index);
     let prefix =

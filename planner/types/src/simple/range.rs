@@ -185,6 +185,21 @@ impl RangeSet {
         Ok(parts::join(key, &values))
     }
 
+    /// Decodes the column of a key. It has lost the scale of `numeric` bounds.
+    pub fn from_key(of: Subtype, key: &[u8]) -> SqlResult<Self> {
+        let cuts = keyenc::decode(key, PgType::Bytea)?.0;
+        let (mut rest, mut all) = (cuts.bytes()?, Vec::new());
+        while let Some(&first) = rest.first() {
+            let (value, after) = match first {
+                keyenc::NOT_NULL => keyenc::decode(rest, of.ty())?,
+                _ => (Datum::Null, rest),
+            };
+            all.push(Cut::new(of, value, after.first() != Some(&0))?);
+            rest = after.get(1..).unwrap_or_default();
+        }
+        Ok(Self(all.chunks_exact(2).map(|span| (span[0].clone(), span[1].clone())).collect()))
+    }
+
     /// Decodes a stored range or multirange.
     pub fn from_bytes(of: Subtype, bytes: &[u8]) -> SqlResult<Self> {
         let (mut rest, mut spans) = (Reader(parts::split(bytes).1), Vec::new());
