@@ -638,6 +638,7 @@ fn is_kept_alike(from: PgType, to: PgType, in_key: bool) -> bool {
         (from, to) if from.plain() == to.plain() => match (from, to) {
             (_, PgType::Rounded(_, DIGITS_MAX)) => true,
             (PgType::Rounded(_, from), PgType::Rounded(_, to)) => from <= to,
+            (PgType::Wide(p, s), PgType::Wide(q, t)) => s == t && p <= q,
             (from, to) => to == from.plain(),
         },
         _ => false,

@@ -25,6 +25,7 @@ fn format_of(ty: PgType) -> u32 {
             RANGE_FORMAT
         }
         PgType::Array(Element::Byte | Element::RegClass | Element::RegType) => BOUND_FORMAT,
+        PgType::Wide(..) => POLICY_FORMAT,
         PgType::RegClass => PARTITION_FORMAT,
         PgType::Rounded(..) | PgType::Array(Element::Rounded(..)) => ROUNDED_FORMAT,
         PgType::Simple(_) | PgType::Array(Element::Simple(_)) => SCHEMA_FORMAT,

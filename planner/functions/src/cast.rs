@@ -148,7 +148,7 @@ pub fn number(value: &Datum<'_>, ty: PgType) -> SqlResult<Numeric> {
     Ok(match (value, ty) {
         (Datum::Int(v), _) => Numeric::of_int(*v),
         (Datum::Decimal(v), PgType::Numeric(Some((_, s)))) => Numeric::of_decimal(*v, s),
-        (Datum::Bytes(v), PgType::Numeric(None)) => Numeric::from_bytes(v)?,
+        (Datum::Bytes(v), PgType::Numeric(None) | PgType::Wide(..)) => Numeric::from_bytes(v)?,
         (Datum::Bytes(v), PgType::Simple(Simple::Money)) => {
             Numeric::of_decimal(money::cents(v)?.into(), 2)
         }
@@ -162,6 +162,7 @@ pub fn number(value: &Datum<'_>, ty: PgType) -> SqlResult<Numeric> {
 pub fn of_number(value: Numeric, ty: PgType) -> SqlResult<Datum<'static>> {
     Ok(match ty {
         PgType::Numeric(Some((p, s))) => Datum::Decimal(value.to_decimal(p, s)?),
+        PgType::Wide(p, s) => value.fitted(p, s)?.to_bytes().into(),
         _ => Datum::Bytes(Cow::Owned(value.to_bytes())),
     })
 }
@@ -236,6 +237,9 @@ pub fn convert(
     if let PgType::Rounded(moment, digits) = to {
         let value = convert(value, from, moment.ty(), explicit)?;
         return moment.round(value, digits);
+    }
+    if let PgType::Wide(..) = to {
+        return of_number(number(&convert(value, from, to.plain(), explicit)?, to)?, to);
     }
     let from = from.plain();
     let citext = PgType::Simple(Simple::Citext);

@@ -52,7 +52,7 @@ fn nearest<'v>(
         });
     }
     let wanted = exact(value, from)?;
-    Ok(match quorate_types::order::nearest(wanted, to) {
+    Ok(match quorate_types::order::nearest(&wanted, to) {
         Some(own) => {
             let order = wanted.compare(&exact(&own, to)?);
             (Some(own), order)

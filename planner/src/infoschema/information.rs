@@ -58,6 +58,7 @@ fn numeric_parts(column: &ColumnDef) -> [Datum<'static>; 3] {
         PgType::Float4 => [int(24), int(2), Datum::Null],
         PgType::Float8 => [int(53), int(2), Datum::Null],
         PgType::Numeric(Some((p, s))) => [int(i32::from(p)), int(10), int(i32::from(s))],
+        PgType::Wide(p, s) => [int(i32::from(p)), int(10), int(i32::from(s))],
         PgType::Numeric(None) => [Datum::Null, int(10), Datum::Null],
         _ => [Datum::Null, Datum::Null, Datum::Null],
     }

@@ -25,6 +25,7 @@ const OWN: &[&str] = &[
     "pg_replacement",
     "pg_get_expr",
     "pg_collat",
+    "pg_fit_numeric",
     "pg_sample_",
     "pg_rows_of_",
 ];
@@ -35,8 +36,6 @@ const DIFFERENT: &[&str] = &[
     "cbrt(",
     // The catalog does not list most built-in objects, so a type's oid passes for one of them.
     "_is_visible(",
-    // PostgreSQL shows 16383 digits of a zero, 2000 are shown here.
-    "(0.0, 2147483647)",
     // `position` of bytes becomes `strpos`, which PostgreSQL has only for text.
     "strpos('\\x00ff41'::bytea",
     "strpos(''::bytea",

@@ -1,7 +1,5 @@
 //! Values in the binary form of the wire: what PostgreSQL's send and receive functions do.
 
-use arrow::datatypes::i256;
-
 use crate::datetime::{self, Interval, POSTGRES_EPOCH_DAYS};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
@@ -95,6 +93,9 @@ pub fn from_binary(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'static>> {
             _ => return Err(datetime::out_of_range("time")),
         },
         PgType::Simple(own) => Datum::from(own.receive(bytes)?),
+        PgType::Wide(precision, scale) => {
+            numeric_from_binary(bytes)?.fitted(precision, scale)?.to_bytes().into()
+        }
         PgType::Rounded(moment, digits) => {
             moment.round(from_binary(bytes, moment.ty())?, digits)?
         }
@@ -199,13 +200,13 @@ fn numeric_to_binary(value: Numeric, out: &mut Vec<u8>) -> SqlResult<()> {
             special(NUMERIC_NEGATIVE_INFINITY, 0x20);
             return Ok(());
         }
-        Numeric::Finite { mantissa, scale } if mantissa == i256::ZERO => {
+        Numeric::Finite { mantissa, scale } if mantissa.sign() == 0 => {
             special(0, scale);
             return Ok(());
         }
         Numeric::Finite { mantissa, scale } => (mantissa, scale),
     };
-    let mut digits = mantissa.to_string().trim_start_matches('-').as_bytes().to_vec();
+    let mut digits = mantissa.digits().into_bytes();
     // Fill up on the right so that the point is between groups, then on the left.
     let right = (4 - usize::from(scale) % 4) % 4;
     digits.resize(digits.len() + right, b'0');
@@ -228,7 +229,7 @@ fn numeric_to_binary(value: Numeric, out: &mut Vec<u8>) -> SqlResult<()> {
         i16::try_from(weight - leading as i32).map_err(|_| SqlError::internal("a long numeric"))?;
     out.extend_from_slice(&count.to_be_bytes());
     out.extend_from_slice(&weight.to_be_bytes());
-    let sign = if mantissa.is_negative() { NUMERIC_NEGATIVE } else { 0 };
+    let sign = if mantissa.sign() < 0 { NUMERIC_NEGATIVE } else { 0 };
     out.extend_from_slice(&sign.to_be_bytes());
     out.extend_from_slice(&scale.to_be_bytes());
     for group in groups {
@@ -259,7 +260,7 @@ fn numeric_from_binary(bytes: &[u8]) -> SqlResult<Numeric> {
         0 | NUMERIC_NEGATIVE => {}
         _ => return Err(invalid()),
     }
-    if bytes.len() > 8 + count * 2 || scale > 1000 {
+    if bytes.len() > 8 + count * 2 || i32::from(scale) > crate::numeric::SCALE_MAX {
         return Err(invalid());
     }
     let mut digits = String::with_capacity(count * 4 + 2);
@@ -272,6 +273,10 @@ fn numeric_from_binary(bytes: &[u8]) -> SqlResult<Numeric> {
     }
     let exponent = (weight + 1 - count as i32) * 4;
     let sign = if sign == NUMERIC_NEGATIVE { "-" } else { "" };
+    // The last group may reach beyond the greatest scale.
+    let cut = usize::try_from(-exponent - crate::numeric::SCALE_MAX).unwrap_or(0);
+    digits.truncate(digits.len().saturating_sub(cut));
+    let exponent = exponent.max(-crate::numeric::SCALE_MAX);
     let value = if digits.is_empty() { "0".to_owned() } else { format!("{digits}e{exponent}") };
     // Digits beyond the display scale are cut off, as PostgreSQL does.
     Numeric::parse(&format!("{sign}{value}"))?.trunc(i32::from(scale))
@@ -330,7 +335,7 @@ mod tests {
     proptest! {
         #[test]
         fn numerics_survive(mantissa in any::<i128>(), scale in 0u16..30) {
-            let value = Numeric::Finite { mantissa: i256::from_i128(mantissa), scale };
+            let value = Numeric::Finite { mantissa: mantissa.into(), scale };
             let mut out = Vec::new();
             numeric_to_binary(value, &mut out).expect("fits");
             prop_assert_eq!(numeric_from_binary(&out).expect("own bytes"), value);

@@ -88,7 +88,9 @@ impl ColumnBuilder {
             PgType::Numeric(Some((p, s))) => Self::Decimal(
                 Decimal128Builder::with_capacity(rows).with_precision_and_scale(p, s)?,
             ),
-            PgType::Numeric(None) => Self::Numeric(LargeBinaryBuilder::with_capacity(rows, 0)),
+            PgType::Numeric(None) | PgType::Wide(..) => {
+                Self::Numeric(LargeBinaryBuilder::with_capacity(rows, 0))
+            }
             PgType::Text | PgType::Varchar(_) | PgType::Name | PgType::Byte => {
                 Self::Text(StringBuilder::with_capacity(rows, 0))
             }

@@ -216,7 +216,7 @@ pub fn drops_blanks(ty: PgType) -> bool {
 /// The Arrow type of the comparison key, for types whose key column can be built from it.
 pub fn key_type(ty: PgType) -> Option<DataType> {
     match ty {
-        PgType::Numeric(None) => Some(DataType::Binary),
+        PgType::Numeric(None) | PgType::Wide(..) => Some(DataType::Binary),
         PgType::Float4 | PgType::Float8 => Some(ty.arrow()),
         _ if ty.plain() == PgType::Interval => Some(DataType::Decimal128(38, 0)),
         _ if has_sort_bytes(ty) => Some(DataType::Binary),
@@ -381,7 +381,7 @@ pub fn decode(key: &[u8], ty: PgType) -> SqlResult<(Datum<'static>, &[u8])> {
             let (v, rest) = take!(u128);
             (Datum::Decimal((v ^ 1 << 127) as i128), rest)
         }
-        PgType::Numeric(None) => {
+        PgType::Numeric(None) | PgType::Wide(..) => {
             let (value, used) = Numeric::read_key(rest, None)?;
             (Datum::Bytes(Cow::Owned(value.to_bytes())), &rest[used..])
         }

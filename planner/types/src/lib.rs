@@ -69,6 +69,7 @@ pub mod style;
 pub mod text;
 pub mod value;
 pub mod watchdog;
+pub mod whole;
 pub mod zone;
 
 use std::collections::HashMap;
@@ -90,7 +91,7 @@ pub use zone::Zone;
 /// Metadata key of an Arrow field under which the PostgreSQL type of a column is kept.
 pub const TYPE_KEY: &str = "quorate.type";
 
-/// Digits a `numeric(p,s)` may have.
+/// Digits of the longest `numeric(p,s)` that is stored as an integer.
 pub const NUMERIC_PRECISION_MAX: u32 = 38;
 
 /// Characters a `varchar(n)` or `char(n)` may have (PostgreSQL's own limit).
@@ -209,6 +210,9 @@ pub enum PgType {
     Rounded(Moment, u8),
     /// `regclass`: the oid of a relation, shown as its name
     RegClass,
+    /// `numeric(p,s)` with more than 38 digits, or a scale outside `0..=p`. Its values are stored
+    /// as those of `numeric`. Only definitions and results have this type, and no expression.
+    Wide(u16, i16),
 }
 
 /// What PostgreSQL calls the types in SQL, for [`PgType::by_name`].
@@ -277,7 +281,7 @@ impl PgType {
             PgType::Timestamp => 1114,
             PgType::TimestampTz => 1184,
             PgType::Interval => 1186,
-            PgType::Numeric(_) => 1700,
+            PgType::Numeric(_) | PgType::Wide(..) => 1700,
             PgType::RegType => 2206,
             PgType::RegClass => 2205,
             PgType::Void => 2278,
@@ -327,6 +331,7 @@ impl PgType {
     pub fn typmod(&self) -> i32 {
         let packed = match self {
             PgType::Numeric(Some((p, s))) => ((u32::from(*p)) << 16 | u32::from(*s as u8)) + 4,
+            PgType::Wide(p, s) => (u32::from(*p) << 16 | u32::from(*s as u16 & 0x7FF)) + 4,
             PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => n + 4,
             PgType::Simple(own) if let Some(n) = own.length() => n,
             PgType::Array(element) => return element.ty().typmod(),
@@ -372,7 +377,7 @@ impl PgType {
             PgType::Int8 => "int8",
             PgType::Float4 => "float4",
             PgType::Float8 => "float8",
-            PgType::Numeric(_) => "numeric",
+            PgType::Numeric(_) | PgType::Wide(..) => "numeric",
             PgType::Text => "text",
             PgType::Varchar(_) => "varchar",
             PgType::Char(_) => "bpchar",
@@ -432,7 +437,7 @@ impl PgType {
             PgType::Float4 => DataType::Float32,
             PgType::Float8 => DataType::Float64,
             PgType::Numeric(Some((p, s))) => DataType::Decimal128(*p, *s),
-            PgType::Numeric(None) => DataType::LargeBinary,
+            PgType::Numeric(None) | PgType::Wide(..) => DataType::LargeBinary,
             PgType::Text | PgType::Varchar(_) | PgType::Name | PgType::Byte => DataType::Utf8,
             PgType::Char(_) => DataType::LargeUtf8,
             PgType::Bytea => DataType::Binary,
@@ -619,10 +624,7 @@ impl PgType {
             ));
         }
         if precision > i64::from(NUMERIC_PRECISION_MAX) || scale < 0 || scale > precision {
-            return Err(SqlError::unsupported(format_args!(
-                "numeric({precision},{scale}): a precision above {NUMERIC_PRECISION_MAX}, \
-                 a negative scale or one above the precision"
-            )));
+            return Ok(PgType::Wide(precision as u16, scale as i16));
         }
         let narrow = |n: i64| u8::try_from(n).unwrap_or(NUMERIC_PRECISION_MAX as u8);
         Ok(PgType::Numeric(Some((narrow(precision), narrow(scale) as i8))))
@@ -640,7 +642,8 @@ impl PgType {
 
     /// Whether the type is a number.
     pub fn is_number(&self) -> bool {
-        self.is_integer() || matches!(self, PgType::Float4 | PgType::Float8 | PgType::Numeric(_))
+        self.is_integer()
+            || matches!(self.plain(), PgType::Float4 | PgType::Float8 | PgType::Numeric(_))
     }
 
     /// Whether the type is `smallint`, `integer` or `bigint`.
@@ -667,10 +670,11 @@ impl PgType {
         found.unwrap_or(*self)
     }
 
-    /// The type with all digits of a second.
+    /// The type without a modifier that only rounds its values, and changes nothing in their bytes.
     #[must_use]
     pub fn plain(&self) -> PgType {
         match self {
+            PgType::Wide(..) => PgType::Numeric(None),
             PgType::Rounded(moment, _) => moment.ty(),
             other => *other,
         }
@@ -705,6 +709,7 @@ impl fmt::Display for PgType {
             PgType::Simple(own) if let Some(n) = own.length() => {
                 write!(f, "{}({n})", self.sql_name())
             }
+            PgType::Wide(p, s) => write!(f, "numeric({p},{s})"),
             PgType::Numeric(Some((p, s))) => write!(f, "numeric({p},{s})"),
             PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => {
                 write!(f, "{}({n})", self.sql_name())
@@ -752,7 +757,7 @@ mod tests {
         };
         assert_eq!(state("varchar", &[0]), Err("22023".into()));
         assert_eq!(state("numeric", &[0]), Err("22023".into()));
-        assert_eq!(state("numeric", &[50, 2]), Err("0A000".into()));
+        assert_eq!(state("numeric", &[50, 2]), Ok(Some(PgType::Wide(50, 2))));
         assert_eq!(state("int4", &[3]), Err("42601".into()));
         assert_eq!(state("nothing", &[3]), Ok(None));
     }

@@ -4,16 +4,18 @@
 //! of them cannot be an Arrow decimal, whose scale belongs to the column. Such values lie in
 //! `LargeBinary` arrays: an order-preserving key (equal numbers have equal keys, whatever they
 //! show) followed by the display scale in two bytes. [`key_of`] is the part to compare, group and
-//! join by. Up to [`DIGITS_MAX`] digits are kept; more are refused with `0A000`.
+//! join by. The limits are PostgreSQL's: 131,072 digits before the point, and 16,383 after it.
 
 use std::cmp::Ordering;
 
-use arrow::datatypes::i256;
-
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::whole::Whole;
 
-/// Decimal digits a value may have.
-pub const DIGITS_MAX: usize = 76;
+/// Digits that a value may have before the point.
+pub const WHOLE_DIGITS_MAX: i32 = 131_072;
+
+/// Digits that a value may have after the point.
+pub const SCALE_MAX: i32 = 16_383;
 
 /// The mantissa that stands for NaN in a `numeric(p,s)`. It is above all that have 38 digits, so it
 /// sorts last.
@@ -22,8 +24,11 @@ pub const DECIMAL_NAN: i128 = i128::MAX;
 /// Significant digits a quotient has at least (PostgreSQL's `NUMERIC_MIN_SIG_DIGITS`).
 const QUOTIENT_DIGITS_MIN: i32 = 16;
 
-/// Digits after the point a value shows at most.
-const SCALE_MAX: i32 = 1000;
+/// Digits after the point that a quotient or a root shows at most.
+const INEXACT_SCALE_MAX: i32 = 1000;
+
+/// In the place of a key's exponent: four more bytes hold it.
+const LONG_EXPONENT: u16 = u16::MAX;
 
 const TAG_NEGATIVE_INFINITY: u8 = 0x10;
 const TAG_NEGATIVE: u8 = 0x20;
@@ -33,14 +38,14 @@ const TAG_INFINITY: u8 = 0x50;
 const TAG_NAN: u8 = 0x60;
 
 /// A value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Numeric {
     /// Below every number.
     NegativeInfinity,
     /// `mantissa / 10^scale`, shown with `scale` digits after the point.
     Finite {
         /// All digits.
-        mantissa: i256,
+        mantissa: Whole,
         /// How many digits are after the point.
         scale: u16,
     },
@@ -52,8 +57,9 @@ pub enum Numeric {
 
 use Numeric::{Finite, Infinity, NaN, NegativeInfinity};
 
-fn too_long() -> SqlError {
-    SqlError::unsupported(format_args!("a numeric of more than {DIGITS_MAX} digits"))
+/// The error for a number with too many digits.
+pub fn overflow() -> SqlError {
+    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
 /// The error for a number outside a type's range.
@@ -66,29 +72,27 @@ pub fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// `10^n`
-pub(super) fn power_of_ten(n: u32) -> SqlResult<i256> {
-    i256::from_i128(10).checked_pow(n).ok_or_else(too_long)
-}
-
-/// The digits of a whole number.
-pub(super) fn digits_of(mantissa: i256) -> String {
-    match mantissa.to_i128() {
-        Some(small) => small.unsigned_abs().to_string(),
-        None => mantissa.to_string().trim_start_matches('-').to_owned(),
-    }
-}
-
 impl Numeric {
     /// Zero without digits after the point.
-    pub const ZERO: Self = Finite { mantissa: i256::ZERO, scale: 0 };
+    pub const ZERO: Self = Finite { mantissa: Whole::ZERO, scale: 0 };
+
+    /// `mantissa / 10^scale`, unless that has too many digits.
+    pub(crate) fn finite(mantissa: Whole, scale: i32) -> SqlResult<Self> {
+        let most = i64::from(WHOLE_DIGITS_MAX) + i64::from(scale);
+        let is_long =
+            mantissa.digits_at_most() as i64 > most && mantissa.digits().len() as i64 > most;
+        match u16::try_from(scale) {
+            Ok(shown) if scale <= SCALE_MAX && !is_long => Ok(Finite { mantissa, scale: shown }),
+            _ => Err(overflow()),
+        }
+    }
 
     /// `mantissa / 10^scale`.
     pub fn of_decimal(mantissa: i128, scale: i8) -> Self {
         if mantissa == DECIMAL_NAN {
             return NaN;
         }
-        Finite { mantissa: i256::from_i128(mantissa), scale: u16::try_from(scale).unwrap_or(0) }
+        Finite { mantissa: mantissa.into(), scale: u16::try_from(scale).unwrap_or(0) }
     }
 
     /// An integer.
@@ -131,35 +135,20 @@ impl Numeric {
         if whole.len() + fraction.len() == 0 || !all_digits(whole) || !all_digits(fraction) {
             return Err(invalid());
         }
-        let scale = i32::try_from(fraction.len()).map_err(|_| too_long())?.saturating_sub(exponent);
+        let scale = i32::try_from(fraction.len()).map_err(|_| overflow())?.saturating_sub(exponent);
         let digits = format!("{whole}{fraction}");
         Self::from_digits(negative, digits.trim_start_matches('0'), scale)
     }
 
     /// `digits / 10^scale`; a negative scale appends zeros.
     fn from_digits(negative: bool, digits: &str, scale: i32) -> SqlResult<Self> {
-        if !(-SCALE_MAX..=SCALE_MAX * 16).contains(&scale) {
-            return Err(SqlError::new(
-                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                "value overflows numeric format",
-            ));
+        let whole = if digits.is_empty() { 0 } else { digits.len() as i64 - i64::from(scale) };
+        if scale > SCALE_MAX || whole > WHOLE_DIGITS_MAX.into() {
+            return Err(overflow());
         }
-        let zeros = usize::try_from(-scale).unwrap_or(0);
-        if !digits.is_empty() && digits.len() + zeros > DIGITS_MAX {
-            return Err(too_long());
-        }
-        let text = if digits.is_empty() { "0".to_owned() } else { digits.to_owned() };
-        let mut mantissa = match text.parse::<i128>() {
-            Ok(small) => i256::from_i128(small),
-            Err(_) => i256::from_string(&text).ok_or_else(too_long)?,
-        };
-        if zeros > 0 && mantissa != i256::ZERO {
-            mantissa = mantissa.checked_mul(power_of_ten(zeros as u32)?).ok_or_else(too_long)?;
-        }
-        if negative {
-            mantissa = mantissa.wrapping_neg();
-        }
-        Ok(Finite { mantissa, scale: u16::try_from(scale.max(0)).map_err(|_| too_long())? })
+        let size = Whole::of_digits(if digits.is_empty() { "0" } else { digits });
+        let size = size.shifted(scale.saturating_neg().max(0));
+        Self::finite(if negative { size.negated() } else { size }, scale.max(0))
     }
 
     /// Text, as PostgreSQL writes it.
@@ -169,41 +158,50 @@ impl Numeric {
             Infinity => out.extend_from_slice(b"Infinity"),
             NegativeInfinity => out.extend_from_slice(b"-Infinity"),
             Finite { mantissa, scale } => {
-                write_digits(mantissa.is_negative(), &digits_of(*mantissa), *scale, out);
+                write_digits(mantissa.sign() < 0, &mantissa.digits(), *scale, out);
             }
         }
     }
 
     /// The number as a mantissa of exactly `scale` digits after the point, rounded half away from
     /// zero; `None` for infinities and NaN.
-    pub fn mantissa_at(&self, scale: u16) -> SqlResult<Option<i256>> {
-        match self.round(i32::from(scale))? {
-            Finite { mantissa, .. } => Ok(Some(mantissa)),
-            _ => Ok(None),
-        }
+    fn mantissa_at(&self, scale: i32) -> Option<Whole> {
+        let Finite { mantissa, scale: known } = self else { return None };
+        Some(match scale - i32::from(*known) {
+            more @ 0.. => mantissa.shifted(more),
+            fewer => mantissa.rounded_quotient(&Whole::power_of_ten(fewer.unsigned_abs())),
+        })
     }
 
-    /// As `numeric(p,s)`: rounded, and refused if it has too many digits before the point.
-    pub fn to_decimal(self, precision: u8, scale: i8) -> SqlResult<i128> {
-        let digits = u16::try_from(scale).unwrap_or(0);
-        let Some(mantissa) = self.mantissa_at(digits)? else {
-            if self == NaN {
-                return Ok(DECIMAL_NAN);
+    /// The mantissa in a `numeric(p,s)`: rounded, and refused if it has too many digits before the
+    /// point. `None` for NaN.
+    fn mantissa_in(&self, precision: u16, scale: i16) -> SqlResult<Option<Whole>> {
+        let limit = Whole::power_of_ten(precision.into());
+        let must = match self.mantissa_at(scale.into()) {
+            Some(mantissa) if mantissa < limit && mantissa > limit.negated() => {
+                return Ok(Some(mantissa));
             }
-            return Err(overflow(precision, scale).with_detail(format!(
-                "A field with precision {precision}, scale {scale} cannot hold an infinite value."
-            )));
+            None if *self == NaN => return Ok(None),
+            None => "cannot hold an infinite value".to_owned(),
+            Some(_) => match i32::from(precision) - i32::from(scale) {
+                0 => "must round to an absolute value less than 1".to_owned(),
+                whole => format!("must round to an absolute value less than 10^{whole}"),
+            },
         };
-        let limit = i256::from_i128(10i128.pow(u32::from(precision)));
-        if mantissa >= limit || mantissa <= limit.wrapping_neg() {
-            let whole = i32::from(precision) - i32::from(scale);
-            let bound = if whole == 0 { "1".to_owned() } else { format!("10^{whole}") };
-            return Err(overflow(precision, scale).with_detail(format!(
-                "A field with precision {precision}, scale {scale} must round to an absolute \
-                 value less than {bound}."
-            )));
-        }
-        mantissa.to_i128().ok_or_else(|| overflow(precision, scale))
+        Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow")
+            .with_detail(format!("A field with precision {precision}, scale {scale} {must}.")))
+    }
+
+    /// The value of a `numeric(p,s)` of at most 38 digits.
+    pub fn to_decimal(&self, precision: u8, scale: i8) -> SqlResult<i128> {
+        let mantissa = self.mantissa_in(precision.into(), scale.max(0).into())?;
+        mantissa.map_or(Ok(DECIMAL_NAN), |mantissa| mantissa.to_i128().ok_or_else(overflow))
+    }
+
+    /// The value of any other `numeric(p,s)`.
+    pub fn fitted(&self, precision: u16, scale: i16) -> SqlResult<Self> {
+        let Some(mantissa) = self.mantissa_in(precision, scale)? else { return Ok(NaN) };
+        Self::finite(mantissa.shifted(i32::from(-scale).max(0)), scale.max(0).into())
     }
 
     /// Rounded half away from zero to `digits` after (negative: before) the point.
@@ -217,75 +215,51 @@ impl Numeric {
     }
 
     fn rescale(&self, digits: i32, rounding: bool) -> SqlResult<Self> {
-        let Finite { mantissa, scale } = *self else { return Ok(*self) };
-        let digits = digits.clamp(-2 * SCALE_MAX, 2 * SCALE_MAX);
-        let shown = u16::try_from(digits.max(0)).map_err(|_| too_long())?;
-        let add = digits - i32::from(scale);
-        if add >= 0 {
-            if mantissa == i256::ZERO {
-                return Ok(Finite { mantissa, scale: shown });
-            }
-            let factor = power_of_ten(add as u32)?;
-            let mantissa = mantissa.checked_mul(factor).ok_or_else(too_long)?;
-            return Ok(Finite { mantissa, scale: shown });
-        }
-        let cut = (-add) as u32;
-        let mut rounded = if cut as usize > DIGITS_MAX {
-            i256::ZERO
-        } else {
-            let factor = power_of_ten(cut)?;
-            divide(mantissa, factor, rounding)
+        let Finite { mantissa, scale } = self else { return Ok(self.clone()) };
+        let digits = digits.clamp(-WHOLE_DIGITS_MAX - 1, SCALE_MAX);
+        let kept = match self.mantissa_at(digits).filter(|_| rounding) {
+            Some(rounded) => rounded,
+            None => mantissa.shifted(digits - i32::from(*scale)),
         };
-        if digits < 0 {
-            rounded =
-                rounded.checked_mul(power_of_ten(digits.unsigned_abs())?).ok_or_else(too_long)?;
-        }
-        Ok(Finite { mantissa: rounded, scale: shown })
+        Self::finite(kept.shifted((-digits).max(0)), digits.max(0))
     }
 
     /// The least whole number not below (`up`) or the greatest not above the value.
     pub fn whole(&self, up: bool) -> SqlResult<Self> {
-        let Finite { mantissa, .. } = *self else { return Ok(*self) };
         let cut = self.trunc(0)?;
-        if cut.compare(self) == Ordering::Equal || mantissa.is_negative() == up {
+        if cut.compare(self) == Ordering::Equal || (self.sign() == Some(-1)) == up {
             return Ok(cut);
         }
         let one = Self::of_int(if up { 1 } else { -1 });
         cut.add(&one)
     }
 
-    fn aligned(&self, other: &Self) -> SqlResult<Option<(i256, i256, u16)>> {
-        match (self, other) {
-            (Finite { scale: a, .. }, Finite { scale: b, .. }) => {
-                let scale = *a.max(b);
-                let at = |n: &Self| n.mantissa_at(scale);
-                Ok(at(self)?.zip(at(other)?).map(|(a, b)| (a, b, scale)))
-            }
-            _ => Ok(None),
-        }
+    /// The mantissas of two finite numbers at their common scale.
+    fn aligned(&self, other: &Self) -> Option<(Whole, Whole, u16)> {
+        let scale = self.scale()?.max(other.scale()?);
+        Some((self.mantissa_at(scale.into())?, other.mantissa_at(scale.into())?, scale))
     }
 
     /// The sum.
     pub fn add(&self, other: &Self) -> SqlResult<Self> {
-        if let Some((a, b, scale)) = self.aligned(other)? {
-            return Ok(Finite { mantissa: a.checked_add(b).ok_or_else(too_long)?, scale });
+        if let Some((a, b, scale)) = self.aligned(other) {
+            return Self::finite(a.plus(&b), scale.into());
         }
         Ok(match (self, other) {
             (NaN, _) | (_, NaN) => NaN,
             (Infinity, NegativeInfinity) | (NegativeInfinity, Infinity) => NaN,
-            (Finite { .. }, infinite) => *infinite,
-            (infinite, _) => *infinite,
+            (Finite { .. }, infinite) | (infinite, _) => infinite.clone(),
         })
     }
 
     /// The value with the other sign.
     #[must_use]
     pub fn neg(&self) -> Self {
-        match *self {
+        match self {
             NaN => NaN,
             Infinity => NegativeInfinity,
             NegativeInfinity => Infinity,
-            Finite { mantissa, scale } => Finite { mantissa: mantissa.wrapping_neg(), scale },
+            Finite { mantissa, scale } => Finite { mantissa: mantissa.negated(), scale: *scale },
         }
     }
 
@@ -295,11 +269,7 @@ impl Numeric {
             NaN => None,
             Infinity => Some(1),
             NegativeInfinity => Some(-1),
-            Finite { mantissa, .. } => Some(match mantissa.cmp(&i256::ZERO) {
-                Ordering::Less => -1,
-                Ordering::Equal => 0,
-                Ordering::Greater => 1,
-            }),
+            Finite { mantissa, .. } => Some(mantissa.sign()),
         }
     }
 
@@ -307,7 +277,11 @@ impl Numeric {
     pub fn mul(&self, other: &Self) -> SqlResult<Self> {
         if let (Finite { mantissa: a, scale: s }, Finite { mantissa: b, scale: t }) = (self, other)
         {
-            return Ok(Finite { mantissa: a.checked_mul(*b).ok_or_else(too_long)?, scale: s + t });
+            let (mantissa, scale) = (a.times(b), s + t);
+            return match i32::from(scale) > SCALE_MAX {
+                true => Finite { mantissa, scale }.round(SCALE_MAX),
+                false => Self::finite(mantissa, scale.into()),
+            };
         }
         Ok(match (self.sign(), other.sign()) {
             (Some(a), Some(b)) if a * b > 0 => Infinity,
@@ -331,7 +305,7 @@ impl Numeric {
                 _ => NaN,
             });
         };
-        if *b == i256::ZERO {
+        if b.sign() == 0 {
             return Err(division_by_zero());
         }
         let (w1, f1) = self.leading_group();
@@ -340,16 +314,17 @@ impl Numeric {
         let scale = (QUOTIENT_DIGITS_MIN - weight * 4)
             .max(i32::from(*s))
             .max(i32::from(*t))
-            .clamp(0, SCALE_MAX);
+            .clamp(0, INEXACT_SCALE_MAX);
         let shift = scale + i32::from(*t) - i32::from(*s);
-        let mantissa = scaled_quotient(*a, *b, shift)?;
-        Ok(Finite { mantissa, scale: scale as u16 })
+        Self::finite(a.shifted(shift.max(0)).rounded_quotient(&b.shifted((-shift).max(0))), scale)
     }
 
     /// The quotient cut to a whole number.
     pub fn whole_quotient(&self, other: &Self) -> SqlResult<Self> {
-        let rest = self.rem(other)?;
-        self.add(&rest.neg())?.div(other)?.round(0)
+        match self.aligned(other) {
+            Some((a, b, _)) if b.sign() != 0 => Self::finite(a.quotient(&b), 0),
+            _ => self.div(other),
+        }
     }
 
     /// How many digits after the point the value shows; `None` for infinities and NaN.
@@ -360,9 +335,9 @@ impl Numeric {
     /// How many digits after the point the value needs; `None` for infinities and NaN.
     pub fn least_scale(&self) -> Option<u16> {
         let Finite { mantissa, scale } = self else { return None };
-        let digits = digits_of(*mantissa);
+        let digits = mantissa.digits();
         let zeros = digits.len() - digits.trim_end_matches('0').len();
-        match *mantissa == i256::ZERO {
+        match mantissa.sign() == 0 {
             true => Some(0),
             false => Some(scale.saturating_sub(u16::try_from(zeros).unwrap_or(u16::MAX))),
         }
@@ -373,10 +348,10 @@ impl Numeric {
         if other.sign() == Some(0) && *self != NaN {
             return Err(division_by_zero());
         }
-        match self.aligned(other)? {
-            Some((a, b, scale)) => Ok(Finite { mantissa: a.wrapping_rem(b), scale }),
+        match self.aligned(other) {
+            Some((a, b, scale)) => Ok(Finite { mantissa: a.remainder(&b), scale }),
             None => match (self, other) {
-                (Finite { .. }, Infinity | NegativeInfinity) => Ok(*self),
+                (Finite { .. }, Infinity | NegativeInfinity) => Ok(self.clone()),
                 _ => Ok(NaN),
             },
         }
@@ -386,10 +361,10 @@ impl Numeric {
     /// quotient's scale looks at.
     fn leading_group(&self) -> (i32, u32) {
         let Finite { mantissa, scale } = self else { return (0, 0) };
-        if *mantissa == i256::ZERO {
+        if mantissa.sign() == 0 {
             return (0, 0);
         }
-        let digits = digits_of(*mantissa);
+        let digits = mantissa.digits();
         let before_point = digits.len() as i32 - i32::from(*scale);
         let weight = (before_point - 1).div_euclid(4);
         let width = (before_point - 1).rem_euclid(4) + 1;
@@ -402,22 +377,22 @@ impl Numeric {
     /// The order of PostgreSQL: NaN equals itself and is above all.
     pub fn compare(&self, other: &Self) -> Ordering {
         match self.aligned(other) {
-            Ok(Some((a, b, _))) => a.cmp(&b),
-            _ => self.key().cmp(&other.key()),
+            Some((a, b, _)) => a.cmp(&b),
+            None => self.key().cmp(&other.key()),
         }
     }
 
     /// As `bigint`, rounded half away from zero; `None` if it does not fit.
-    pub fn to_i64(self) -> SqlResult<Option<i64>> {
-        if self == NaN {
+    pub fn to_i64(&self) -> SqlResult<Option<i64>> {
+        if *self == NaN {
             return Err(SqlError::unsupported("conversion of NaN to an integer"));
         }
-        let whole = self.mantissa_at(0)?;
+        let whole = self.mantissa_at(0);
         Ok(whole.and_then(|m| m.to_i128()).and_then(|m| i64::try_from(m).ok()))
     }
 
     /// As `double precision`, the nearest one.
-    pub fn to_f64(self) -> f64 {
+    pub fn to_f64(&self) -> f64 {
         match self {
             NaN => f64::NAN,
             Infinity => f64::INFINITY,
@@ -452,30 +427,23 @@ impl Numeric {
 
     /// The square root with the digits PostgreSQL shows.
     pub fn sqrt(&self) -> SqlResult<Self> {
-        let Finite { mantissa, scale } = *self else {
-            return match self {
-                NegativeInfinity => Err(negative_root()),
-                other => Ok(*other),
-            };
-        };
-        if mantissa.is_negative() {
+        if self.sign() == Some(-1) {
             return Err(negative_root());
         }
+        let Some(scale) = self.scale() else { return Ok(self.clone()) };
         // PostgreSQL estimates the weight of the result's first group to be half the argument's.
         let (weight, _) = self.leading_group();
         let result_weight = weight * 2 + 1;
-        let shown = (QUOTIENT_DIGITS_MIN - result_weight).max(i32::from(scale)).clamp(0, SCALE_MAX);
+        let shown =
+            (QUOTIENT_DIGITS_MIN - result_weight).max(i32::from(scale)).clamp(0, INEXACT_SCALE_MAX);
         self.sqrt_to(shown)
     }
 
     /// The square root with this many digits after the point.
     pub fn sqrt_to(&self, shown: i32) -> SqlResult<Self> {
-        let Finite { mantissa, scale } = *self else { return Ok(*self) };
-        let exponent = 2 * (shown + 1) - i32::from(scale);
-        let radicand =
-            mantissa.checked_mul(power_of_ten(exponent.max(0) as u32)?).ok_or_else(too_long)?;
-        let root = integer_root(radicand);
-        Finite { mantissa: root, scale: (shown + 1) as u16 }.round(shown)
+        let Finite { mantissa, scale } = self else { return Ok(self.clone()) };
+        let root = mantissa.shifted(2 * (shown + 1) - i32::from(*scale)).to_big().sqrt();
+        Finite { mantissa: root.into(), scale: (shown + 1) as u16 }.round(shown)
     }
 
     /// The bytes that order as the numbers do.
@@ -491,15 +459,19 @@ impl Numeric {
             NegativeInfinity => return out.push(TAG_NEGATIVE_INFINITY),
             Infinity => return out.push(TAG_INFINITY),
             NaN => return out.push(TAG_NAN),
-            Finite { mantissa, .. } if *mantissa == i256::ZERO => return out.push(TAG_ZERO),
-            Finite { mantissa, scale } => (*mantissa, *scale),
+            Finite { mantissa, .. } if mantissa.sign() == 0 => return out.push(TAG_ZERO),
+            Finite { mantissa, scale } => (mantissa, *scale),
         };
-        let negative = mantissa.is_negative();
+        let negative = mantissa.sign() < 0;
         out.push(if negative { TAG_NEGATIVE } else { TAG_POSITIVE });
         let start = out.len();
-        let digits = digits_of(mantissa);
+        let digits = mantissa.digits();
         let exponent = digits.len() as i32 - i32::from(scale);
-        out.extend_from_slice(&((exponent + 0x8000) as u16).to_be_bytes());
+        let short = u16::try_from(exponent + 0x8000).unwrap_or(LONG_EXPONENT);
+        out.extend_from_slice(&short.to_be_bytes());
+        if short == LONG_EXPONENT {
+            out.extend_from_slice(&exponent.to_be_bytes());
+        }
         for pair in digits.trim_end_matches('0').as_bytes().chunks(2) {
             let low = pair.get(1).map_or(0, |b| b - b'0');
             out.push((pair[0] - b'0') * 10 + low + 1);
@@ -511,9 +483,9 @@ impl Numeric {
     }
 
     /// The bytes of a value in an array: its key and the digits it shows.
-    pub fn to_bytes(self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = self.key();
-        let scale = if let Finite { scale, .. } = self { scale } else { 0 };
+        let scale = self.scale().unwrap_or(0);
         out.extend_from_slice(&scale.to_be_bytes());
         out
     }
@@ -537,16 +509,20 @@ impl Numeric {
             Some(&TAG_NEGATIVE_INFINITY) => return Ok((NegativeInfinity, 1)),
             Some(&TAG_INFINITY) => return Ok((Infinity, 1)),
             Some(&TAG_NAN) => return Ok((NaN, 1)),
-            Some(&TAG_ZERO) => return Ok((Finite { mantissa: i256::ZERO, scale: shown }, 1)),
+            Some(&TAG_ZERO) => return Ok((Finite { mantissa: Whole::ZERO, scale: shown }, 1)),
             Some(&TAG_NEGATIVE) => true,
             Some(&TAG_POSITIVE) => false,
             _ => return Err(corrupt()),
         };
         let flip = |b: u8| if negative { !b } else { b };
         let (Some(high), Some(low)) = (bytes.get(1), bytes.get(2)) else { return Err(corrupt()) };
-        let exponent = i32::from(u16::from_be_bytes([flip(*high), flip(*low)])) - 0x8000;
+        let (exponent, mut used) = match u16::from_be_bytes([flip(*high), flip(*low)]) {
+            LONG_EXPONENT => {
+                (i32::from_be_bytes(bytes[3..].first_chunk().ok_or_else(corrupt)?.map(flip)), 7)
+            }
+            short => (i32::from(short) - 0x8000, 3),
+        };
         let mut digits = String::new();
-        let mut used = 3;
         loop {
             match bytes.get(used).map(|b| flip(*b)) {
                 Some(0) => break,
@@ -559,7 +535,7 @@ impl Numeric {
             used += 1;
         }
         let digits = digits.trim_end_matches('0');
-        let least = digits.len() as i32 - exponent;
+        let least = (digits.len() as i32).saturating_sub(exponent);
         let value = Self::from_digits(negative, digits, least).map_err(|_| corrupt())?;
         let value = match scale {
             Some(scale) if i32::from(scale) < least => return Err(corrupt()),
@@ -575,70 +551,11 @@ pub fn key_of(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.len().saturating_sub(2)]
 }
 
-fn overflow(_precision: u8, _scale: i8) -> SqlError {
-    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow")
-}
-
 fn negative_root() -> SqlError {
     SqlError::new(
         SqlState::INVALID_ARGUMENT_FOR_POWER,
         "cannot take square root of a negative number",
     )
-}
-
-fn divide(a: i256, b: i256, rounding: bool) -> i256 {
-    let quotient = a.wrapping_div(b);
-    let rest = a.wrapping_rem(b).wrapping_abs();
-    let size = b.wrapping_abs();
-    if rounding && rest >= size.wrapping_sub(rest) && rest != i256::ZERO {
-        let away = if a.is_negative() == b.is_negative() { i256::ONE } else { i256::MINUS_ONE };
-        return quotient.wrapping_add(away);
-    }
-    quotient
-}
-
-/// `a × 10^shift ÷ b`, rounded half away from zero, without an overflow on the way.
-fn scaled_quotient(a: i256, b: i256, shift: i32) -> SqlResult<i256> {
-    if shift <= 0 {
-        let factor = power_of_ten(shift.unsigned_abs())?;
-        return Ok(divide(a, b.checked_mul(factor).ok_or_else(too_long)?, true));
-    }
-    if let Some(scaled) = power_of_ten(shift as u32).ok().and_then(|f| a.checked_mul(f)) {
-        return Ok(divide(scaled, b, true));
-    }
-    let ten = i256::from_i128(10);
-    let (mut quotient, mut rest) = (a.wrapping_div(b), a.wrapping_rem(b));
-    for _ in 0..shift {
-        rest = rest.checked_mul(ten).ok_or_else(too_long)?;
-        quotient = quotient
-            .checked_mul(ten)
-            .and_then(|q| q.checked_add(rest.wrapping_div(b)))
-            .ok_or_else(too_long)?;
-        rest = rest.wrapping_rem(b);
-    }
-    let twice = rest.wrapping_abs();
-    if twice != i256::ZERO && twice >= b.wrapping_abs().wrapping_sub(twice) {
-        let away = if a.is_negative() == b.is_negative() { i256::ONE } else { i256::MINUS_ONE };
-        quotient = quotient.wrapping_add(away);
-    }
-    Ok(quotient)
-}
-
-/// The greatest whole number whose square is not above `n` (Newton's method).
-fn integer_root(n: i256) -> i256 {
-    if n <= i256::ONE {
-        return n;
-    }
-    let two = i256::from_i128(2);
-    let half = (digits_of(n).len() as u32).div_ceil(2);
-    let mut x = i256::from_i128(10).wrapping_pow(half);
-    loop {
-        let next = x.wrapping_add(n.wrapping_div(x)).wrapping_div(two);
-        if next >= x {
-            return x;
-        }
-        x = next;
-    }
 }
 
 /// Writes digits with a point before the last `scale` of them.
@@ -733,16 +650,28 @@ mod tests {
         #[test]
         fn keys_order_as_the_numbers_do(a in any::<i64>(), s in 0u16..6, b in any::<i64>(),
                                         t in 0u16..6) {
-            let x = Finite { mantissa: i256::from(a), scale: s };
-            let y = Finite { mantissa: i256::from(b), scale: t };
+            let x = Finite { mantissa: i128::from(a).into(), scale: s };
+            let y = Finite { mantissa: i128::from(b).into(), scale: t };
             prop_assert_eq!(x.key().cmp(&y.key()), x.compare(&y));
         }
 
         #[test]
         fn values_survive_bytes(a in any::<i128>(), s in 0u16..40) {
-            let x = Finite { mantissa: i256::from_i128(a), scale: s };
-            prop_assert_eq!(Numeric::from_bytes(&x.to_bytes()).expect("own bytes"), x);
-            prop_assert_eq!(Numeric::parse(&shown(x)).expect("own text"), x);
+            let x = Finite { mantissa: a.into(), scale: s };
+            prop_assert_eq!(Numeric::from_bytes(&x.to_bytes()).expect("own bytes"), x.clone());
+            prop_assert_eq!(Numeric::parse(&shown(x.clone())).expect("own text"), x);
+        }
+
+        #[test]
+        fn long_numbers_keep_their_digits_and_their_order(
+            a in "-?[1-9][0-9]{0,120}e[0-9]{1,2}", b in "-?[1-9][0-9]{0,120}e(-[0-9]{2}|3276[0-9])",
+        ) {
+            let (x, y) = (n(&a), n(&b));
+            prop_assert_eq!(x.key().cmp(&y.key()), x.compare(&y));
+            prop_assert_eq!(&Numeric::from_bytes(&y.to_bytes()).expect("its bytes"), &y);
+            let sum = x.mul(&y).and_then(|product| product.add(&y)).expect("it fits");
+            let back = sum.whole_quotient(&y).and_then(|it| it.add(&n("-1"))).expect("it fits");
+            prop_assert_eq!(back, x);
         }
 
         #[test]

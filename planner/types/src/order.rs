@@ -100,12 +100,12 @@ fn plain(left: &Datum<'_>, right: &Datum<'_>) -> SqlResult<Ordering> {
 
 /// The value of an integer or `numeric` type that is nearest to a number; `None` if it is beyond
 /// the type's range.
-pub fn nearest(number: Numeric, ty: PgType) -> Option<Datum<'static>> {
+pub fn nearest(number: &Numeric, ty: PgType) -> Option<Datum<'static>> {
     let range = match ty {
         PgType::Numeric(Some((precision, scale))) => {
             return number.to_decimal(precision, scale).ok().map(Datum::Decimal);
         }
-        PgType::Numeric(None) => return Some(number.to_bytes().into()),
+        PgType::Numeric(None) | PgType::Wide(..) => return Some(number.to_bytes().into()),
         _ => range_of(ty),
     };
     number.to_i64().ok().flatten().filter(|own| range.contains(own)).map(Datum::Int)

@@ -1,267 +1,261 @@
-//! Powers, exponentials and logarithms of exact numbers, with as many digits as PostgreSQL shows.
+//! Powers, exponentials and logarithms of exact numbers, with as many digits as PostgreSQL 15 shows.
 //!
-//! They are computed to some 34 digits and then rounded; where more are wanted they are refused.
+//! They are computed in binary fixed point, with [`GUARD_BITS`] more than the result needs.
 
-use arrow::datatypes::i256;
+use std::cmp::Ordering;
+use std::f64::consts::{LOG2_10, LOG2_E, LOG10_E};
+
+use num_bigint::{BigInt, Sign};
 
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::numeric::{Numeric, digits_of, power_of_ten};
+use crate::numeric::Numeric::{Finite, Infinity, NaN, NegativeInfinity};
+use crate::numeric::{Numeric, division_by_zero, overflow};
+use crate::watchdog;
+use crate::whole::Whole;
 
-/// Digits after the point of the numbers computed with.
-const PLACES: i32 = 36;
-
-/// Digits that can be relied on.
-const SURE_DIGITS: i32 = 30;
+const GUARD_BITS: u64 = 96;
 
 /// Significant digits a result has at least (PostgreSQL's `NUMERIC_MIN_SIG_DIGITS`).
 const DIGITS_MIN: i32 = 16;
 
-/// The natural logarithm of ten, with [`PLACES`] digits after the point.
-const LN_TEN: i128 = 2_302_585_092_994_045_684_017_991_454_684_364_208;
+/// Digits after the point that a result has at most.
+const PLACES_MAX: i32 = 1000;
 
-/// A number as `mantissa × 10^exponent`.
-#[derive(Debug, Clone, Copy)]
-struct Scaled {
-    mantissa: i256,
-    exponent: i32,
+/// The exponent of `e` from which a result overflows, or is zero.
+const EXPONENT_MAX: f64 = 6000.0;
+
+/// A finite number.
+struct Exact {
+    mantissa: BigInt,
+    scale: u16,
 }
 
-fn too_long() -> SqlError {
-    SqlError::unsupported("a power or logarithm of so many digits")
-}
-
-fn int(n: i64) -> i256 {
-    i256::from_i128(i128::from(n))
-}
-
-/// The quotient, rounded.
-fn quotient(a: i256, b: i256) -> i256 {
-    let half = b.wrapping_div(int(2));
-    let away = if a.is_negative() == b.is_negative() { half } else { half.wrapping_neg() };
-    a.wrapping_add(away).wrapping_div(b)
-}
-
-/// The product of two numbers of [`PLACES`] digits after the point.
-fn times(a: i256, b: i256) -> SqlResult<i256> {
-    let product = a.checked_mul(b).ok_or_else(too_long)?;
-    Ok(quotient(product, power_of_ten(PLACES as u32)?))
-}
-
-impl Scaled {
-    /// Truncates the number to 37 digits, so that a product of two fits.
-    fn short(self) -> SqlResult<(Self, bool)> {
-        let more = digits_of(self.mantissa).len() as i32 - 37;
-        if more <= 0 {
-            return Ok((self, true));
-        }
-        let by = power_of_ten(more as u32)?;
-        let mantissa = quotient(self.mantissa, by);
-        let exact = self.mantissa.wrapping_rem(by) == i256::ZERO;
-        Ok((Self { mantissa, exponent: self.exponent + more }, exact))
-    }
-
-    /// Digits before the point; not above 0 for numbers below 1.
-    fn weight(self) -> i32 {
-        digits_of(self.mantissa).len() as i32 + self.exponent
-    }
-
-    /// The number with so many digits after the point.
-    fn shown(self, places: i32, exact: bool) -> SqlResult<Numeric> {
-        if !exact && self.weight() + places > SURE_DIGITS {
-            return Err(too_long());
-        }
-        if self.weight() + places < 0 {
-            return Numeric::ZERO.round(places);
-        }
-        let up = u32::try_from(self.exponent).unwrap_or(0);
-        let mantissa = self.mantissa.checked_mul(power_of_ten(up)?).ok_or_else(too_long)?;
-        let scale = u16::try_from(-self.exponent.min(0)).map_err(|_| too_long())?;
-        Numeric::Finite { mantissa, scale }.round(places)
-    }
+/// The bits after the point with which so many decimal places are computed.
+fn bits_for(places: i32) -> u64 {
+    (f64::from(places.max(0)) * LOG2_10) as u64 + GUARD_BITS
 }
 
 /// Digits after the point of a result of this many digits before it, from arguments that show so
 /// many.
 fn places(weight: i32, shown: &[u16]) -> i32 {
     let most = shown.iter().copied().max().unwrap_or(0);
-    (DIGITS_MIN - weight).max(i32::from(most)).clamp(0, 1000)
+    (DIGITS_MIN - weight).max(i32::from(most)).clamp(0, PLACES_MAX)
 }
 
-/// `e` to the power of a number with [`PLACES`] digits after the point.
-fn exponential(x: i256) -> SqlResult<Scaled> {
-    let ln_ten = i256::from_i128(LN_TEN);
-    let tens = quotient(x, ln_ten);
-    let rest = x.wrapping_sub(tens.wrapping_mul(ln_ten));
-    // The series is short for small numbers: a 64th, and then six squares.
-    let small = quotient(rest, int(64));
-    let one = power_of_ten(PLACES as u32)?;
-    let (mut sum, mut term) = (one, one);
-    for n in 1..40 {
-        term = quotient(times(term, small)?, int(n));
-        sum = sum.wrapping_add(term);
+/// A quotient, rounded to so many places.
+fn ratio(above: BigInt, below: BigInt, places: i32) -> SqlResult<Numeric> {
+    let mantissa = Whole::from(above).shifted(places).rounded_quotient(&below.into());
+    Numeric::finite(mantissa, places)
+}
+
+fn one(bits: u64) -> BigInt {
+    BigInt::from(1) << bits
+}
+
+/// `ln(a / b)`, by the series of the inverse hyperbolic tangent. The two should be close.
+fn log_of_ratio(a: &BigInt, b: &BigInt, bits: u64) -> BigInt {
+    let ratio = BigInt::from((((a - b) << bits) / (a + b)).magnitude().clone());
+    let (square, mut power, mut sum) = ((&ratio * &ratio) >> bits, ratio, BigInt::ZERO);
+    for odd in (1_u64..).step_by(2) {
+        if power == BigInt::ZERO {
+            break;
+        }
+        watchdog::progress(bits as usize);
+        sum += &power / odd;
+        power = (power * &square) >> bits;
     }
-    for _ in 0..6 {
-        sum = times(sum, sum)?;
+    if a < b { -sum * 2 } else { sum * 2 }
+}
+
+/// `e` to a power. Both have so many bits after the point.
+fn exponential(x: &BigInt, bits: u64) -> BigInt {
+    // The series is short for a small number, whose result is then squared.
+    let squarings = (x.bits() + 16).saturating_sub(bits);
+    let (small, mut sum, mut term) = (x >> squarings, one(bits), one(bits));
+    for n in 2_u64.. {
+        watchdog::progress(bits as usize);
+        term = ((term * &small) >> bits) / (n - 1);
+        if term.bits() <= 1 {
+            break;
+        }
+        sum += &term;
     }
-    let tens = tens.to_i128().and_then(|n| i32::try_from(n).ok()).ok_or_else(too_long)?;
-    Ok(Scaled { mantissa: sum, exponent: tens - PLACES })
+    (0..squarings).fold(sum, |sum, _| (&sum * &sum) >> bits)
 }
 
-/// The natural logarithm of a number above 0, with [`PLACES`] digits after the point.
-fn logarithm(mantissa: i256, scale: u16) -> SqlResult<i256> {
-    let digits = digits_of(mantissa).len() as i32;
-    // From 1 to 10.
-    let shift = PLACES + 1 - digits;
-    let part = match u32::try_from(shift) {
-        Ok(up) => mantissa.checked_mul(power_of_ten(up)?).ok_or_else(too_long)?,
-        Err(_) => quotient(mantissa, power_of_ten(shift.unsigned_abs())?),
-    };
-    let near = (part.to_i128().unwrap_or(i128::MAX) as f64 / 1e36).ln();
-    let near = int((near * 1e15).round() as i64).wrapping_mul(power_of_ten(PLACES as u32 - 15)?);
-    // One step of Halley's method makes 45 digits of 15.
-    let there = exponential(near)?;
-    let up = power_of_ten(u32::try_from(there.exponent + PLACES).unwrap_or(0))?;
-    let there = there.mantissa.wrapping_mul(up);
-    let miss = part.wrapping_sub(there).wrapping_mul(int(2));
-    let one = power_of_ten(PLACES as u32)?;
-    let step = quotient(miss.checked_mul(one).ok_or_else(too_long)?, part.wrapping_add(there));
-    let tens = int(i64::from(digits - 1 - i32::from(scale)));
-    Ok(near.wrapping_add(step).wrapping_add(tens.wrapping_mul(i256::from_i128(LN_TEN))))
-}
-
-/// A number with [`PLACES`] digits after the point as a float.
-fn near(x: i256) -> f64 {
-    Numeric::Finite { mantissa: x, scale: PLACES as u16 }.to_f64()
-}
-
-/// The power of ten that a logarithm begins with, as PostgreSQL estimates it.
-fn log_weight(x: &Numeric, log: i256) -> SqlResult<i32> {
-    let value = x.to_f64();
-    if (0.9..=1.1).contains(&value) {
-        let away = x.add(&Numeric::of_int(-1))?.to_f64().abs();
-        return Ok(if away == 0.0 { 0 } else { away.log10().floor() as i32 });
+impl Exact {
+    fn of(x: &Numeric) -> Option<Self> {
+        let Finite { mantissa, scale } = x else { return None };
+        Some(Self { mantissa: mantissa.to_big(), scale: *scale })
     }
-    Ok(near(log).abs().log10() as i32)
+
+    fn unit(&self) -> BigInt {
+        Whole::power_of_ten(self.scale.into()).to_big()
+    }
+
+    /// The natural logarithm of the magnitude, with so many bits after the point.
+    fn logarithm(&self, bits: u64) -> BigInt {
+        let (mut above, mut below) = (BigInt::from(self.mantissa.magnitude().clone()), self.unit());
+        let twos = above.bits() as i64 - below.bits() as i64;
+        if twos.abs() <= 1 {
+            return log_of_ratio(&above, &below, bits);
+        }
+        *(if twos > 0 { &mut below } else { &mut above }) <<= twos.unsigned_abs();
+        log_of_ratio(&above, &below, bits) + log_of_ratio(&2.into(), &1.into(), bits) * twos
+    }
+
+    /// The power of ten that the logarithm begins with, as PostgreSQL estimates it.
+    fn log_weight(&self) -> SqlResult<i32> {
+        let away = BigInt::from(self.mantissa.magnitude().clone()) - self.unit();
+        if away == BigInt::ZERO {
+            return Ok(0);
+        }
+        if (&away * 10_u8).magnitude() <= self.unit().magnitude() {
+            return Ok(away.magnitude().to_string().len() as i32 - 1 - i32::from(self.scale));
+        }
+        let log = ratio(self.logarithm(GUARD_BITS), one(GUARD_BITS), DIGITS_MIN)?;
+        Ok(log.to_f64().abs().log10() as i32)
+    }
+
+    /// The number to a whole power, which is computed with a limited number of digits.
+    fn whole_power(&self, n: i32) -> SqlResult<Numeric> {
+        let places = places(0, &[self.scale]);
+        if self.mantissa == BigInt::ZERO {
+            return Numeric::of_int((n == 0).into()).round(places);
+        }
+        let log = ratio(self.logarithm(GUARD_BITS), one(GUARD_BITS), DIGITS_MIN + 8)?.to_f64();
+        let weight = log * LOG10_E * f64::from(n);
+        if weight > f64::from(crate::numeric::WHOLE_DIGITS_MAX) {
+            return Err(overflow());
+        } else if weight + 1.0 < -f64::from(places) {
+            return Numeric::ZERO.round(places);
+        }
+        let digits_max = weight.max(0.0) as i64 + i64::from(places) + 40;
+        // A number is digits and a power of ten.
+        let product = |(a, s): &(Whole, i64), (b, t): &(Whole, i64)| {
+            let all = a.times(b);
+            let cut = (all.digits_at_most() as i64 - digits_max.max(100)).max(0);
+            (all.shifted(-cut as i32), s + t + cut)
+        };
+        let mut square = (Whole::from(self.mantissa.clone()), -i64::from(self.scale));
+        let (mut result, mut left) = ((Whole::from(1), 0), n.unsigned_abs());
+        while left > 0 {
+            if left % 2 == 1 {
+                result = product(&result, &square);
+            }
+            left /= 2;
+            if left > 0 {
+                square = product(&square, &square);
+            }
+        }
+        let [up, down] = [result.1, -result.1].map(|it| Whole::power_of_ten(it.max(0) as u32));
+        let (above, below) = (result.0.times(&up).to_big(), down.to_big());
+        if n < 0 { ratio(below, above, places) } else { ratio(above, below, places) }
+    }
 }
 
-fn positive(x: &Numeric) -> SqlResult<(i256, u16)> {
+fn check_positive(x: &Numeric) -> SqlResult<()> {
     let what = match x.sign() {
         Some(0) => "zero",
         Some(-1) => "a negative number",
-        _ => {
-            let Numeric::Finite { mantissa, scale } = x else { return Err(too_long()) };
-            return Ok((*mantissa, *scale));
-        }
+        _ => return Ok(()),
     };
     let message = format!("cannot take logarithm of {what}");
     Err(SqlError::new(SqlState::INVALID_ARGUMENT_FOR_LOGARITHM, message))
 }
 
+/// `e` to a power that is about `near`. `power` gives it with some bits after the point.
+fn exp_of(near: f64, places: i32, power: impl Fn(u64) -> BigInt) -> SqlResult<Numeric> {
+    if near.abs() >= EXPONENT_MAX {
+        return if near > 0.0 { Err(overflow()) } else { Numeric::ZERO.round(places) };
+    }
+    let bits = bits_for(places) + (near.max(0.0) * LOG2_E) as u64;
+    ratio(exponential(&power(bits), bits), one(bits), places)
+}
+
 /// `e` to a power.
 pub fn exp(x: &Numeric) -> SqlResult<Numeric> {
-    let Numeric::Finite { scale, .. } = x else {
-        let none = *x == Numeric::NegativeInfinity;
-        return Ok(if none { Numeric::ZERO } else { *x });
+    let Some(exact) = Exact::of(x) else {
+        return Ok(if *x == NegativeInfinity { Numeric::ZERO } else { x.clone() });
     };
-    let weight = (x.to_f64() * std::f64::consts::LOG10_E) as i32;
-    let fixed = x.mantissa_at(PLACES as u16)?.ok_or_else(too_long)?;
-    exponential(fixed)?.shown(places(weight, &[*scale]), false)
+    let weight = (x.to_f64() * LOG10_E).clamp(-2000.0, 2000.0) as i32;
+    exp_of(x.to_f64(), places(weight, &[exact.scale]), |bits| {
+        (&exact.mantissa << bits) / exact.unit()
+    })
 }
 
 /// The natural logarithm.
 pub fn ln(x: &Numeric) -> SqlResult<Numeric> {
-    if matches!(x, Numeric::Infinity | Numeric::NaN) {
-        return Ok(*x);
-    }
-    let (mantissa, scale) = positive(x)?;
-    let log = logarithm(mantissa, scale)?;
-    let places = places(log_weight(x, log)?, &[scale]);
-    Scaled { mantissa: log, exponent: -PLACES }.shown(places, false)
+    check_positive(x)?;
+    let Some(exact) = Exact::of(x) else { return Ok(x.clone()) };
+    let places = places(exact.log_weight()?, &[exact.scale]);
+    ratio(exact.logarithm(bits_for(places)), one(bits_for(places)), places)
 }
 
 /// The logarithm to a base.
 pub fn log(base: &Numeric, x: &Numeric) -> SqlResult<Numeric> {
-    let ((b, b_scale), (m, m_scale)) = (positive(base)?, positive(x)?);
-    let (below, above) = (logarithm(b, b_scale)?, logarithm(m, m_scale)?);
-    if below == i256::ZERO {
-        return Err(crate::numeric::division_by_zero());
+    if *base == NaN || *x == NaN {
+        return Ok(NaN);
     }
-    let weight = log_weight(x, above)? - log_weight(base, below)?;
-    let one = power_of_ten(PLACES as u32)?;
-    let mantissa = quotient(above.checked_mul(one).ok_or_else(too_long)?, below);
-    Scaled { mantissa, exponent: -PLACES }.shown(places(weight, &[b_scale, m_scale]), false)
+    check_positive(base).and(check_positive(x))?;
+    let (base, x) = match (Exact::of(base), Exact::of(x)) {
+        (Some(base), Some(x)) => (base, x),
+        (None, None) => return Ok(NaN),
+        (None, _) => return Ok(Numeric::ZERO),
+        (_, None) => return Ok(Infinity),
+    };
+    if base.mantissa == base.unit() {
+        return Err(division_by_zero());
+    }
+    let (of_base, of_x) = (base.log_weight()?, x.log_weight()?);
+    let places = places(of_x - of_base, &[base.scale, x.scale]);
+    let bits = bits_for(places + 2 * (-of_base).max(0));
+    ratio(x.logarithm(bits), base.logarithm(bits), places)
+}
+
+/// A power of which an operand is NaN or infinite, as POSIX defines it.
+fn special_power(x: &Numeric, y: &Numeric, is_odd: bool) -> Numeric {
+    let one = Numeric::of_int(1);
+    let size = if x.sign() == Some(-1) { x.neg() } else { x.clone() }.compare(&one);
+    match (x, y) {
+        _ if y.sign() == Some(0) || x.compare(&one) == Ordering::Equal => one,
+        (NaN, _) | (_, NaN) => NaN,
+        _ if size == Ordering::Equal => one,
+        _ if (size == Ordering::Greater) != (y.sign() == Some(1)) => Numeric::ZERO,
+        (NegativeInfinity, _) if is_odd => NegativeInfinity,
+        _ => Infinity,
+    }
 }
 
 /// A number to a power.
 pub fn power(x: &Numeric, y: &Numeric) -> SqlResult<Numeric> {
     let error = |message: &str| Err(SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER, message));
-    let (Numeric::Finite { mantissa, scale }, Numeric::Finite { mantissa: by, scale: by_scale }) =
-        (x, y)
-    else {
-        return Err(SqlError::unsupported("a power of NaN or an infinity"));
-    };
-    if *mantissa == i256::ZERO && by.is_negative() {
+    let is_whole = y.least_scale().is_none_or(|places| places == 0);
+    if x.sign() == Some(0) && y.sign() == Some(-1) {
         return error("zero raised to a negative power is undefined");
-    }
-    if y.least_scale() == Some(0)
-        && let Some(n) = y.to_i64()?.and_then(|n| i32::try_from(n).ok())
-    {
-        let (result, exact) = whole_power(Scaled { mantissa: *mantissa, exponent: 0 }, n)?;
-        let exponent = i64::from(result.exponent) - i64::from(*scale) * i64::from(n);
-        let exponent = i32::try_from(exponent).map_err(|_| too_long())?;
-        let result = Scaled { exponent, ..result };
-        return result.shown(DIGITS_MIN.max(i32::from(*scale)), exact);
-    }
-    if *mantissa == i256::ZERO {
-        return Numeric::ZERO.round(DIGITS_MIN);
-    }
-    if mantissa.is_negative() {
+    } else if x.sign() == Some(-1) && !is_whole {
         return error("a negative number raised to a non-integer power yields a complex result");
     }
-    let of_base = logarithm(*mantissa, *scale)?;
-    let times_y = |log: i256| -> SqlResult<i256> {
-        let product = log.checked_mul(*by).ok_or_else(too_long)?;
-        Ok(quotient(product, power_of_ten(u32::from(*by_scale))?))
+    let is_odd = is_whole && y.rem(&Numeric::of_int(2))?.sign().is_some_and(|sign| sign != 0);
+    let (Some(base), Some(by)) = (Exact::of(x), Exact::of(y)) else {
+        return Ok(special_power(x, y, is_odd));
     };
+    if is_whole && let Some(n) = y.to_i64()?.and_then(|n| i32::try_from(n).ok()) {
+        return base.whole_power(n);
+    }
+    if base.mantissa == BigInt::ZERO {
+        return Numeric::ZERO.round(DIGITS_MIN);
+    }
     // PostgreSQL derives the display scale from a logarithm of eight digits.
-    let unit = power_of_ten((PLACES - 8 + log_weight(x, of_base)?).clamp(0, PLACES) as u32)?;
-    let rough = |log: i256| quotient(log, unit).wrapping_mul(unit);
-    let weight = (near(rough(times_y(rough(of_base))?)) * std::f64::consts::LOG10_E) as i32;
-    let log = times_y(of_base)?;
-    exponential(log)?.shown(places(weight, &[*scale, *by_scale]), false)
-}
-
-/// A number to a whole power, and whether that is all its digits.
-fn whole_power(x: Scaled, n: i32) -> SqlResult<(Scaled, bool)> {
-    let mut result = Scaled { mantissa: i256::ONE, exponent: 0 };
-    let (mut square, mut exact) = x.short()?;
-    let mut left = n.unsigned_abs();
-    let product = |a: Scaled, b: Scaled| -> SqlResult<(Scaled, bool)> {
-        let mantissa = a.mantissa.checked_mul(b.mantissa).ok_or_else(too_long)?;
-        let exponent = a.exponent.checked_add(b.exponent).ok_or_else(too_long)?;
-        Ok((Scaled { mantissa, exponent }, true))
-    };
-    while left > 0 {
-        if left % 2 == 1 {
-            let (all, _) = product(result, square)?;
-            // The last product may be long.
-            if left == 1 && n > 0 {
-                return Ok((all, exact));
-            }
-            let (short, whole) = all.short()?;
-            (result, exact) = (short, exact && whole);
-        }
-        left /= 2;
-        if left > 0 {
-            let (short, whole) = product(square, square)?.0.short()?;
-            (square, exact) = (short, exact && whole);
-        }
-    }
-    if n < 0 {
-        let mantissa = quotient(power_of_ten(75)?, result.mantissa);
-        return Ok((Scaled { mantissa, exponent: -75 - result.exponent }, false));
-    }
-    Ok((result, exact))
+    let rough = (8 - base.log_weight()?).max(0);
+    let log = ratio(base.logarithm(bits_for(rough)), one(bits_for(rough)), rough)?;
+    let near = log.mul(y)?.round(rough)?.to_f64();
+    let places = places((near * LOG10_E).clamp(-2700.0, 2700.0) as i32, &[base.scale, by.scale]);
+    let more = by.mantissa.bits().saturating_sub(by.unit().bits());
+    let result = exp_of(near, places, |bits| {
+        (base.logarithm(bits + more) * &by.mantissa / by.unit()) >> more
+    })?;
+    Ok(if is_odd && base.mantissa.sign() == Sign::Minus { result.neg() } else { result })
 }
 
 #[cfg(test)]

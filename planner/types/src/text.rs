@@ -20,6 +20,9 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::Oid => Datum::Int(parse_int::<u32>(text, trimmed, ty)?.into()),
         PgType::Float4 => Datum::Float4(parse_float4(text)?),
         PgType::Float8 => Datum::Float8(parse_float8(text)?),
+        PgType::Wide(precision, scale) => {
+            Numeric::parse(text)?.fitted(precision, scale)?.to_bytes().into()
+        }
         PgType::Numeric(None) => Datum::from(Numeric::parse(text)?.to_bytes()),
         PgType::Numeric(Some((p, s))) => Datum::Decimal(Numeric::parse(text)?.to_decimal(p, s)?),
         PgType::Text | PgType::Unknown => Datum::from(no_zero(text)?.to_owned()),

@@ -96,7 +96,7 @@ pub fn value_from(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'_>> {
         PgType::Numeric(Some(_)) => Datum::Decimal(long_int(bytes)?),
         PgType::Float4 => Datum::Float4(f32::from_le_bytes(bytes.try_into().map_err(|_| wrong())?)),
         PgType::Float8 => Datum::Float8(f64::from_le_bytes(bytes.try_into().map_err(|_| wrong())?)),
-        PgType::Numeric(None) => {
+        PgType::Numeric(None) | PgType::Wide(..) => {
             Numeric::from_bytes(bytes)?;
             Datum::Bytes(Cow::Borrowed(bytes))
         }

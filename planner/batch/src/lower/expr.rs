@@ -94,7 +94,7 @@ fn retype(number: &mut Expr, ty: PgType) {
     let is_exact = |ty: PgType| ty.is_integer() || matches!(ty, PgType::Numeric(_));
     let converted = |value: &Datum<'_>| {
         let wanted = exact(value, number.ty).ok()?;
-        nearest(wanted, ty)
+        nearest(&wanted, ty)
             .filter(|own| exact(own, ty).is_ok_and(|own| own.compare(&wanted).is_eq()))
     };
     if let Some(value) =

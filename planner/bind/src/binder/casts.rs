@@ -31,6 +31,9 @@ const OBJECT_TYPES: [&str; 7] = [
     "regdictionary",
 ];
 
+/// The function that converts a `numeric` to a [`PgType::Wide`].
+pub(super) const FIT_NUMERIC: &str = "pg_fit_numeric";
+
 fn cast(expr: Expr, to: PgType, is_explicit: bool) -> Expr {
     // A number is converted alike either way, and the written cast must equal the implicit one.
     let is_explicit = is_explicit && !(to.is_number() && expr.ty.is_number());
@@ -61,6 +64,13 @@ impl Binder<'_> {
         let from = expr.ty;
         if from == to || to == PgType::Unknown {
             return Ok(expr);
+        }
+        if let PgType::Wide(precision, scale) = to {
+            let number = self.convert(expr, to.plain(), is_explicit)?;
+            return self.call(
+                FIT_NUMERIC,
+                vec![number, Expr::int(precision.into()), Expr::int(scale.into())],
+            );
         }
         if from == PgType::Unknown {
             let typed = self.typed(expr, to.without_modifier())?;

@@ -38,7 +38,7 @@ pub(super) fn number(digits: &str) -> SqlResult<Expr> {
     }
     let value = Numeric::parse(digits)?;
     // A number with limits is computed with faster.
-    if let Numeric::Finite { mantissa, scale } = value
+    if let Numeric::Finite { ref mantissa, scale } = value
         && let Some(small) = mantissa.to_i128()
         && let digits = small.unsigned_abs().checked_ilog10().map_or(1, |log| log + 1)
         && let precision @ ..NUMERIC_PRECISION_MAX = digits.max(scale.into())

@@ -284,9 +284,9 @@ impl<'a> Binder<'a> {
 
     /// The values of a result in the types that are described to the client.
     fn as_declared(&mut self, outputs: Vec<Output>) -> SqlResult<Vec<Expr>> {
-        let value = |Output { expr, .. }| {
-            let ty = self.declared_type(&expr);
-            self.convert(expr, ty, false)
+        let value = |Output { expr, .. }| match self.declared_type(&expr) {
+            PgType::Wide(..) => Ok(expr),
+            ty => self.convert(expr, ty, false),
         };
         outputs.into_iter().map(value).collect()
     }
@@ -304,6 +304,15 @@ impl<'a> Binder<'a> {
             Kind::Cast { .. } | Kind::Field(_) | Kind::Operand(..) => expr.ty,
             Kind::Collate(_) => self.declared_type(&expr.args[0]),
             Kind::Subquery(own) if own.value.ty == expr.ty => self.declared_type(&own.value),
+            Kind::Call(call) if call.0.name == casts::FIT_NUMERIC => {
+                let number = |at: usize| expr.args[at].as_const().and_then(|it| it.int().ok());
+                let digits = [number(1), number(2)].map(|it| it.unwrap_or(i64::MAX));
+                PgType::with_modifiers("numeric", &digits)
+                    .ok()
+                    .flatten()
+                    .filter(|ty| ty.plain() == expr.ty)
+                    .unwrap_or(expr.ty)
+            }
             Kind::Coalesce => agreed(&mut expr.args.iter()),
             Kind::Call(own) if matches!(own.0.name, "greatest" | "least") => {
                 agreed(&mut expr.args.iter())
@@ -349,7 +358,7 @@ impl<'a> Binder<'a> {
     /// A new column of the current query level.
     fn new_column(&mut self, name: &str, ty: PgType) -> Col {
         let col = Col(u32::try_from(self.columns.len()).expect("a text has fewer names"));
-        self.columns.push(ColumnInfo { name: name.to_owned(), ty });
+        self.columns.push(ColumnInfo { name: name.to_owned(), ty: Expr::null(ty).ty });
         let level = self.levels.len().saturating_sub(1);
         self.facts.push(Facts {
             level,

@@ -271,6 +271,7 @@ impl Default for Expr {
 impl Expr {
     /// An expression of its parts.
     pub fn new(kind: Kind, ty: PgType, args: Vec<Expr>) -> Self {
+        let ty = if let PgType::Wide(..) = ty { ty.plain() } else { ty };
         Self { kind, ty, args }
     }
 

@@ -71,7 +71,8 @@ struct Exact {
 impl Exact {
     fn include(&mut self, value: &Numeric, sign: i64) -> SqlResult<()> {
         let square = value.mul(value)?;
-        let (value, square) = if sign < 0 { (value.neg(), square.neg()) } else { (*value, square) };
+        let (value, square) =
+            if sign < 0 { (value.neg(), square.neg()) } else { (value.clone(), square) };
         self.n += sign;
         self.sum = self.sum.add(&value)?;
         self.squares = self.squares.add(&square)?;

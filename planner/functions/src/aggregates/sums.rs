@@ -22,7 +22,7 @@ pub struct Sum {
     average: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 enum Exact {
     /// With the scale of the argument's type.
     Small(i128),
@@ -44,7 +44,7 @@ impl Sum {
 
     /// The sum of the exact values.
     pub fn exact_sum(&self) -> Option<Numeric> {
-        self.exact.map(|sum| match sum {
+        self.exact.clone().map(|sum| match sum {
             Exact::Small(n) => Numeric::of_decimal(n, self.scale()),
             Exact::Large(n) => n,
         })
@@ -65,7 +65,7 @@ impl Sum {
                     }
                 }
             }
-            Some(Exact::Large(sum)) => {
+            Some(Exact::Large(ref sum)) => {
                 Exact::Large(sum.add(&Numeric::of_decimal(value, self.scale()))?)
             }
         });

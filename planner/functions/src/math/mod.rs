@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
-use quorate_types::numeric::{Numeric, division_by_zero, out_of_range};
+use quorate_types::numeric::{Numeric, out_of_range};
 use quorate_types::{PgType, powers as exact};
 
 use crate::call::{Call, Evaluator};
@@ -81,15 +81,11 @@ fn define_arithmetic(all: &mut Registry) {
     );
     all.add("div(numeric, numeric) numeric", |call, v| {
         let (a, b) = (number_arg(call, v, 0)?, number_arg(call, v, 1)?);
-        if b.sign() == Some(0) {
-            return Err(division_by_zero());
-        }
-        let is_finite = |n: &Numeric| matches!(n, Numeric::Finite { .. });
-        let whole = match is_finite(&a) && is_finite(&b) {
-            true => a.whole_quotient(&b)?,
-            false => a.div(&b)?,
-        };
-        of_number(whole, call.ret)
+        of_number(a.whole_quotient(&b)?, call.ret)
+    });
+    all.add("pg_fit_numeric(numeric, int4, int4) numeric", |call, v| {
+        let (precision, scale) = (int(&v[1])?.clamp(1, 1000), int(&v[2])?.clamp(-1000, 1000));
+        of_number(number_arg(call, v, 0)?, PgType::Wide(precision as u16, scale as i16))
     });
     all.add("pi() float8", |_, _| Ok(Datum::Float8(std::f64::consts::PI)));
     all.add("scale(numeric) int4", |call, v| digits_shown(call, v, false));
@@ -128,7 +124,7 @@ fn define_arithmetic(all: &mut Registry) {
 fn greatest_divisor(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if let PgType::Numeric(_) = call.ret {
         let (a, b) = (number_arg(call, v, 0)?, number_arg(call, v, 1)?);
-        return of_number(common_divisor(a, b)?.round(scale_of(&a, &b))?, call.ret);
+        return of_number(common_divisor(a.clone(), b.clone())?.round(scale_of(&a, &b))?, call.ret);
     }
     let divisor = gcd(int(&v[0])?.unsigned_abs(), int(&v[1])?.unsigned_abs());
     fit(i64::try_from(divisor).ok(), call.ret)
@@ -137,7 +133,7 @@ fn greatest_divisor(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static
 fn least_multiple(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if let PgType::Numeric(_) = call.ret {
         let (a, b) = (number_arg(call, v, 0)?, number_arg(call, v, 1)?);
-        let divisor = common_divisor(a, b)?;
+        let divisor = common_divisor(a.clone(), b.clone())?;
         if divisor.sign() == Some(0) {
             return of_number(divisor, call.ret);
         }
@@ -311,11 +307,17 @@ fn digits_shown(call: &Call<'_>, v: &[Datum<'_>], least: bool) -> SqlResult<Datu
     Ok(scale.map_or(Datum::Null, |scale| Datum::Int(i64::from(scale))))
 }
 
+/// The greatest number whose factorial is a `numeric`.
+const FACTORIAL_MAX: i64 = 32_177;
+
 fn factorial(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let n = int(&v[0])?;
     if n < 0 {
         let message = "factorial of a negative number is undefined";
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+    }
+    if n > FACTORIAL_MAX {
+        return Err(quorate_types::numeric::overflow());
     }
     let product = (2..=n).try_fold(Numeric::of_int(1), |all, n| all.mul(&Numeric::of_int(n)))?;
     of_number(product, call.ret)
@@ -356,7 +358,7 @@ fn width_bucket(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
     let [x, low, high] = [0, 1, 2].map(|i| number_arg(call, v, i));
     let (x, low, high) = (x?, low?, high?);
-    if [x, low, high].contains(&Numeric::NaN) {
+    if [&x, &low, &high].contains(&&Numeric::NaN) {
         return wrong("operand, lower bound, and upper bound cannot be NaN");
     }
     if low.scale().is_none() || high.scale().is_none() {
@@ -391,10 +393,10 @@ fn scale_of(a: &Numeric, b: &Numeric) -> i32 {
 /// The largest number that both are multiples of.
 fn common_divisor(mut a: Numeric, mut b: Numeric) -> SqlResult<Numeric> {
     while b.sign() != Some(0) {
-        if !matches!((a, b), (Numeric::Finite { .. }, Numeric::Finite { .. })) {
+        if !matches!((&a, &b), (Numeric::Finite { .. }, Numeric::Finite { .. })) {
             return Ok(Numeric::NaN);
         }
-        let rest = a.add(&a.whole_quotient(&b)?.mul(&b)?.neg())?;
+        let rest = a.rem(&b)?;
         (a, b) = (b, rest);
     }
     Ok(if a.sign() == Some(-1) { a.neg() } else { a })

@@ -564,9 +564,9 @@ pub fn format_type(oid: u32, typmod: Option<i64>) -> String {
             return format_type(element.ty().oid(), typmod) + "[]";
         }
         (PgType::Numeric(_), Some(packed)) => {
-            let digits = u8::try_from(packed >> 16).ok();
-            let scale = i8::try_from(packed & 0x7ff).ok();
-            PgType::Numeric(digits.zip(scale))
+            // The scale has eleven bits and a sign.
+            let digits = [i64::from(packed >> 16), i64::from(packed & 0x7FF ^ 0x400) - 0x400];
+            PgType::with_modifiers("numeric", &digits).ok().flatten().unwrap_or(ty)
         }
         (PgType::Varchar(_), n) => PgType::Varchar(n),
         (PgType::Char(_), Some(n)) => PgType::Char(Some(n)),

@@ -135,7 +135,9 @@ impl Scope<'_> {
             },
             Expr::Steps(start, steps) => self.each(start, &mut |item| self.walk(steps, item, sink)),
             Expr::Sign(sign, of) => self.operands(of)?.iter().try_for_each(|item| match item {
-                Json::Number(n) => sink(&Json::Number(if *sign == '-' { n.neg() } else { *n })),
+                Json::Number(n) => {
+                    sink(&Json::Number(if *sign == '-' { n.neg() } else { n.clone() }))
+                }
                 _ => fail(
                     SqlState::JSON_NUMBER_NOT_FOUND,
                     format!("operand of unary jsonpath operator {sign} is not a numeric value"),
@@ -179,7 +181,7 @@ impl Scope<'_> {
 
     fn compute(self, a: &Expr, op: &str, b: &Expr) -> Result<Numeric, Stop> {
         let one = |items: Vec<Json>, side: &str| match items[..] {
-            [Json::Number(number)] => Ok(number),
+            [Json::Number(ref number)] => Ok(number.clone()),
             _ => fail(
                 SqlState::SINGLETON_JSON_ITEM_REQUIRED,
                 format!("{side} operand of jsonpath operator {op} is not a single numeric value"),
@@ -333,7 +335,7 @@ impl Scope<'_> {
             )
         };
         let place = |expr| -> Result<i64, Stop> {
-            let [Json::Number(number)] = (Self { last, ..self }).operands(expr)?[..] else {
+            let [Json::Number(ref number)] = (Self { last, ..self }).operands(expr)?[..] else {
                 return Err(wrong("not a single numeric value").into());
             };
             let small = number.trunc(0)?.to_i64()?.filter(|n| i32::try_from(*n).is_ok());
@@ -375,7 +377,7 @@ fn type_of(item: &Json) -> &'static str {
 fn of_number(method: &str, item: &Json) -> SqlResult<Numeric> {
     let float = |text: &str| text.trim().parse::<f64>().ok().filter(|float| float.is_finite());
     let number = match item {
-        Json::Number(number) => *number,
+        Json::Number(number) => number.clone(),
         Json::String(text)
             if method == "double"
                 && let Some(float) = float(text) =>
