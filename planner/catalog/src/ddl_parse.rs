@@ -10,6 +10,7 @@ use quorate_syntax::tokens::parser_error;
 use quorate_syntax::walk;
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::is_of_extension;
 use quorate_types::{PgType, full_name};
 use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
 use sqlparser::ast::{
@@ -192,14 +193,14 @@ pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
-    const LACKING: &str = "box circle line lseg path polygon cid xid xid8 pg_lsn pg_snapshot";
+    const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path polygon cid xid xid8 pg_lsn pg_snapshot";
     let undefined = || match LACKING.split(' ').any(|own| own == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
         false => undefined_type(&last),
     };
     let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
     // An extension has its types in `public`.
-    let home = if last == "citext" { full_name::PUBLIC } else { "pg_catalog" };
+    let home = if is_of_extension(&last) { full_name::PUBLIC } else { "pg_catalog" };
     let of_system = schema.as_ref().is_none_or(|schema| schema == home || schema == "pg_catalog");
     // Quoted, `char` is another type than without.
     let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
@@ -209,9 +210,10 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     let numbers: Result<Vec<i64>, _> = modifiers.iter().map(|m| m.parse()).collect();
     let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
     let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
-    // A user's type may be older than the built-in `tid`, and keeps its name.
+    // A user's type may be older than one of these, and keeps its name.
+    let is_recent = last == "tid" || last != "citext" && is_of_extension(&last);
     let is_defined = || object_name(name, names).is_ok_and(|it| cast_target(&it, names).is_some());
-    if let Some(found) = found.filter(|_| last != "tid" || !is_defined()) {
+    if let Some(found) = found.filter(|_| !is_recent || !is_defined()) {
         return Ok(found);
     }
     const KNOWN: [&str; 7] =

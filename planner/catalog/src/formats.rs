@@ -21,6 +21,7 @@ use crate::views::RelationKind;
 /// The format of the cluster from which on a type can be stored.
 fn format_of(ty: PgType) -> u32 {
     match ty {
+        _ if quorate_functions::extensions::has_type(ty) => POLICY_FORMAT,
         PgType::Simple(own) | PgType::Array(Element::Simple(own)) if own > Simple::RegConfig => {
             RANGE_FORMAT
         }

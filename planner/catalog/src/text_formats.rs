@@ -11,18 +11,19 @@ use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
 use crate::defs::ObjectId;
 use crate::expressions::WITH_SETTINGS;
-use crate::formats::{INVERTED_FORMAT, RESOLVED_FORMAT};
+use crate::formats::{INVERTED_FORMAT, POLICY_FORMAT, RESOLVED_FORMAT};
 use crate::operations::{Alteration, DdlOp};
 use crate::snapshot::CatalogSnapshot;
 
 /// The functions that a release has added, with the first format whose nodes all have them.
-const FUNCTIONS: [(u32, &str); 2] = [
+const FUNCTIONS: [(u32, &str); 3] = [
     (
         INVERTED_FORMAT,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
          jsonb_delete_path macaddr macaddr8 money oidvectortypes regclass timetz",
     ),
     (RESOLVED_FORMAT, "pg_listening_channels"),
+    (POLICY_FORMAT, "hstore text2ltree unaccent"),
 ];
 
 /// The newest format that a part of a tree needs.

@@ -11,8 +11,9 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::numeric::{Numeric, out_of_range};
 use quorate_types::simple::{money, network, procedure, zoned_time};
-use quorate_types::{PgType, RowType, Simple, text, watchdog, zone};
+use quorate_types::{Element, PgType, RowType, Simple, text, watchdog, zone};
 
+use crate::extensions::{hstore, vector};
 use crate::math::money::cast as cast_money;
 use crate::text::bits::cast as cast_bits;
 
@@ -41,6 +42,10 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
     Some(match (from, to) {
         (PgType::Array(from), PgType::Array(to)) => return allowed(from.ty(), to.ty()),
         (PgType::Json, PgType::Jsonb) | (PgType::Jsonb, PgType::Json) => Assignment,
+        (PgType::Simple(Simple::Hstore), PgType::Json | PgType::Jsonb)
+        | (PgType::Array(Element::Text), PgType::Simple(Simple::Hstore)) => Explicit,
+        (PgType::Array(of), PgType::Simple(Simple::Vector(_))) if of.ty().is_number() => Assignment,
+        (PgType::Simple(Simple::Vector(_)), PgType::Array(Element::Float4)) => Implicit,
         (PgType::Simple(Simple::Citext), Text | Varchar(_)) => Implicit,
         (Text | Varchar(_) | Char(_) | Bool, PgType::Simple(Simple::Citext)) => Assignment,
         (PgType::Simple(a), PgType::Simple(b)) => match (a, b) {
@@ -255,6 +260,10 @@ pub fn convert(
         return Ok(time);
     }
     Ok(match (from, to) {
+        (PgType::Array(_), PgType::Simple(_))
+        | (PgType::Simple(_), PgType::Array(_) | PgType::Json | PgType::Jsonb) => {
+            of_extension(value, from, to, explicit)?
+        }
         (Byte, Int4) => Datum::Int(i64::from(text::byte_of(string(value)?) as i8)),
         (Int4, Byte) => to_byte(value)?,
         (PgType::Array(_), PgType::Array(_)) => crate::arrays::convert(value, from, to, explicit)?,
@@ -298,6 +307,25 @@ pub fn convert(
         (Date | Timestamp | TimestampTz, _) => to_time(value, from, to)?,
         _ => to_number(value, from, to)?,
     })
+}
+
+/// The casts between the types of extensions and arrays or JSON.
+fn of_extension(
+    value: &Datum<'_>,
+    from: PgType,
+    to: PgType,
+    explicit: bool,
+) -> SqlResult<Datum<'static>> {
+    match (from, to) {
+        (PgType::Array(of), PgType::Simple(Simple::Vector(dimensions))) => {
+            Ok(quorate_types::simple::vector::fit(vector::of_array(value, of.ty())?, dimensions)?
+                .into())
+        }
+        (PgType::Simple(Simple::Vector(_)), _) => vector::to_array(value),
+        (PgType::Simple(Simple::Hstore), _) => text::from_text(&hstore::to_json(value)?, to),
+        (_, PgType::Simple(Simple::Hstore)) => hstore::of_array(value),
+        _ => convert(&of_string(to_string(value, from)?), PgType::Text, to, explicit),
+    }
 }
 
 fn to_procedure(oid: &Datum<'_>) -> SqlResult<Datum<'static>> {
@@ -348,6 +376,9 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
     Ok(match (from, to) {
         (Simple::Inet | Simple::Cidr, Simple::Inet | Simple::Cidr) => {
             crate::network::to_network(value, to)?
+        }
+        (Simple::Vector(_), Simple::Vector(dimensions)) => {
+            quorate_types::simple::vector::fit(bytes.to_vec(), dimensions)?.into()
         }
         (Simple::Range(_), Simple::Multirange(_)) => owned(value.clone()),
         (Simple::MacAddr, Simple::MacAddr8) => Datum::Bytes(Cow::Owned(network::longer_mac(bytes))),

@@ -15,6 +15,7 @@ pub mod arrays;
 pub mod call;
 pub mod cast;
 mod enumerated;
+pub mod extensions;
 pub mod fixed;
 pub mod json;
 pub mod math;
@@ -69,6 +70,7 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     text::like::define,
     sets::define,
     text::trigrams::define,
+    extensions::define,
 ];
 
 #[cfg(test)]

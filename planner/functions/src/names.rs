@@ -60,6 +60,8 @@ const OPERATORS: &[(&str, &str)] = &[
     ("pg_overright", "&>"),
     ("pg_adjacent", "-|-"),
     ("pg_ts_phrase", "<->"),
+    ("pg_negative_product", "<#>"),
+    ("pg_taxicab", "<+>"),
     ("pg_plus", "+"),
     ("pg_neg", "-"),
     ("pg_bitnot", "~"),

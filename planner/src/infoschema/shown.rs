@@ -74,7 +74,9 @@ impl Shown<'_> {
             (Kind::Function, [schema, _]) if schema == PUBLIC && self.has_public() => {
                 return drop(parts.remove(0));
             }
-            (Kind::Type, [local]) if local == "citext" => !self.has_public(),
+            (Kind::Type, [local]) if quorate_types::simple::is_of_extension(local) => {
+                !self.has_public()
+            }
             (_, [local]) => {
                 !is_built_in(local)
                     && exists(PUBLIC, local)
@@ -182,7 +184,8 @@ impl Shown<'_> {
         let mut text = self.index_part(table, part.column);
         if let Some(class) = &part.class {
             let class = class.strip_prefix("public.").unwrap_or(class);
-            let needs_public = class.ends_with("_trgm_ops") && !self.has_public();
+            let needs_public = (class.ends_with("_trgm_ops") || class.starts_with("vector_"))
+                && !self.has_public();
             text = format!("{text} {}{class}", if needs_public { "public." } else { "" });
         }
         text.push_str(if part.descending { " DESC" } else { "" });

@@ -48,7 +48,11 @@ impl Asked<'_> {
         }
         let name = format_type(oid, typmod.map(i64::from));
         // An extension has its types in `public`.
-        Ok(if name.starts_with("citext") { format!("public.{name}") } else { name })
+        Ok(if quorate_types::simple::is_of_extension(&name) {
+            format!("public.{name}")
+        } else {
+            name
+        })
     }
 
     /// The oid of a relation that SQL text names; `None` if there is none.

@@ -16,7 +16,8 @@ use crate::testing::MemDb;
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
 /// Prefixes of functions that PostgreSQL has only with an extension.
-const OF_EXTENSIONS: &[&str] = &["crypt", "digest", "hmac", "uuid_"];
+const OF_EXTENSIONS: &[&str] =
+    &["crypt", "digest", "hmac", "hstore", "text2ltree", "unaccent", "uuid_"];
 
 /// Prefixes of functions of ours that constructs of the grammar become.
 const OWN: &[&str] = &[

@@ -582,8 +582,14 @@ impl PgType {
                     PgType::Varchar(Some(n))
                 }
             }
-            (PgType::Simple(own @ (Simple::Bit(_) | Simple::VarBit(_))), [n]) => {
-                let (name, most) = (ty.typname(), simple::bits::BITS_MAX);
+            (
+                PgType::Simple(own @ (Simple::Bit(_) | Simple::VarBit(_) | Simple::Vector(_))),
+                [n],
+            ) => {
+                let (name, most) = match own {
+                    Simple::Vector(_) => (ty.typname(), simple::vector::DIMENSIONS_MAX),
+                    _ => (ty.typname(), simple::bits::BITS_MAX),
+                };
                 let n = u32::try_from(*n).ok().filter(|n| (1..=most).contains(n));
                 let wrong = || invalid(format!("length for type {name} must be from 1 to {most}"));
                 PgType::Simple(own.with_length(Some(n.ok_or_else(wrong)?)))

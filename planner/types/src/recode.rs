@@ -27,9 +27,14 @@ pub fn binary<'a>(bytes: &'a [u8], ty: PgType, recode: Recode<'_>) -> SqlResult<
         },
         // Their number, then the type before each field.
         (PgType::Simple(Simple::Row(row)), _) => parts(bytes, (4, 4), row.types(), recode)?,
+        (PgType::Simple(Simple::Hstore), _) => {
+            parts(bytes, (4, 0), std::iter::repeat(PgType::Text), recode)?
+        }
         // The byte that some begin with is the same in all encodings.
         (PgType::Json | PgType::Jsonb | PgType::Enum(_) | PgType::Unknown, _)
-        | (PgType::Simple(Simple::Citext | Simple::JsonPath), _) => Some(recode(bytes)?),
+        | (PgType::Simple(Simple::Citext | Simple::JsonPath | Simple::Ltree | Simple::Lquery), _) => {
+            Some(recode(bytes)?)
+        }
         _ if ty.is_string() => Some(recode(bytes)?),
         _ => None,
     };

@@ -352,6 +352,14 @@ impl Binder<'_> {
     }
 
     fn subscripts(&mut self, value: Expr, steps: &[AccessExpr]) -> SqlResult<Expr> {
+        if let (
+            PgType::Simple(quorate_types::Simple::Hstore),
+            [AccessExpr::Subscript(Subscript::Index { index })],
+        ) = (value.ty, steps)
+        {
+            let key = self.expr(index)?;
+            return self.call("pg_json_get", vec![value, key]);
+        }
         let is_array = element_of(value.ty).is_some();
         if !is_array && !matches!(value.ty, PgType::Jsonb | PgType::Name) {
             let ty = value.ty.sql_name();

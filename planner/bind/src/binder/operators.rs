@@ -153,7 +153,7 @@ impl Binder<'_> {
             return Ok(if *op == BinaryOperator::And { Expr::all(both) } else { Expr::any(both) });
         }
         if symbol == "<=>" {
-            return self.same(left, right);
+            return self.same(left, right, true);
         }
         let left = self.side(left)?;
         if let (Side::Fields(fields), ast::Expr::Subquery(query)) = (&left, unnested(right))
@@ -220,6 +220,11 @@ impl Binder<'_> {
             && (value.ty, pattern.ty) != (PgType::Unknown, PgType::Unknown)
         {
             return self.call("like", vec![value, pattern]);
+        }
+        if symbol == "~"
+            && [value.ty, pattern.ty].into_iter().any(quorate_functions::extensions::has_type)
+        {
+            return self.call("pg_match", vec![value, pattern]);
         }
         if !is_text(value.ty) || !is_text(pattern.ty) {
             return Err(no_operator(symbol, &[value, pattern]));
@@ -322,8 +327,8 @@ impl Binder<'_> {
             E::IsNotUnknown(own) => truth(own, "IS NOT UNKNOWN", Datum::Null),
             E::IsNull(own) => self.null_test(own, true),
             E::IsNotNull(own) => self.null_test(own, false),
-            E::IsDistinctFrom(left, right) => self.same(left, right).map(Expr::negated),
-            E::IsNotDistinctFrom(left, right) => self.same(left, right),
+            E::IsDistinctFrom(left, right) => self.same(left, right, false).map(Expr::negated),
+            E::IsNotDistinctFrom(left, right) => self.same(left, right, false),
             E::Between { expr, negated, low, high } => {
                 self.between(expr, low, high).map(|own| negated_if(*negated, own))
             }
@@ -410,13 +415,17 @@ impl Binder<'_> {
         }
     }
 
-    /// `IS NOT DISTINCT FROM`
-    fn same(&mut self, left: &ast::Expr, right: &ast::Expr) -> SqlResult<Expr> {
+    /// `IS NOT DISTINCT FROM`. Its other spelling `<=>` is the cosine distance of vectors.
+    fn same(&mut self, left: &ast::Expr, right: &ast::Expr, is_operator: bool) -> SqlResult<Expr> {
         let (left, right) = match (self.side(left)?, self.side(right)?) {
             (Side::Fields(left), Side::Fields(right)) => (left, right),
             (left, right) => (vec![self.side_value(left)?], vec![self.side_value(right)?]),
         };
         check_lengths(&left, &right)?;
+        let is_vector = |it: &Expr| matches!(it.ty, PgType::Simple(Simple::Vector(_)));
+        if is_operator && left.iter().chain(&right).any(is_vector) {
+            return self.call("cosine_distance", [left, right].concat());
+        }
         let pair = |(left, right): (Expr, Expr)| match (left, right) {
             (null, value) | (value, null) if null == Expr::default() => Ok(value.is_null()),
             (left, right) => Ok(Expr::test(Kind::Same, self.comparable("=", left, right)?)),

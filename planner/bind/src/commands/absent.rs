@@ -37,11 +37,15 @@ pub const EXTENSIONS: &[(&str, &str)] = &[
     ("btree_gin", "1.3"),
     ("btree_gist", "1.7"),
     ("citext", "1.6"),
+    ("hstore", "1.8"),
+    ("ltree", "1.2"),
     ("pg_stat_statements", "1.10"),
     ("pg_trgm", "1.6"),
     ("pgcrypto", "1.3"),
     ("plpgsql", "1.0"),
+    ("unaccent", "1.1"),
     ("uuid-ossp", "1.1"),
+    ("vector", "0.8.0"),
 ];
 
 /// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.

@@ -104,7 +104,8 @@ impl RoutineType {
             Self::BuiltIn(ty) => {
                 let name = ty.sql_name();
                 // An extension has its types in `public`.
-                let is_hidden = name.starts_with("citext") && !path.iter().any(|it| it == PUBLIC);
+                let is_hidden = quorate_types::simple::is_of_extension(name)
+                    && !path.iter().any(|it| it == PUBLIC);
                 if is_hidden { format!("{PUBLIC}.{name}") } else { name.to_owned() }
             }
             Self::Pseudo(pseudo) => pseudo.name().to_owned(),

@@ -27,6 +27,7 @@ pub fn to_json(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
         return Ok(out + "}");
     }
     let text = match ty {
+        PgType::Simple(Simple::Hstore) => return crate::extensions::hstore::to_json(value),
         PgType::Date | PgType::Timestamp | PgType::TimestampTz => iso_8601(value, ty)?,
         _ => as_shown(value, ty)?,
     };

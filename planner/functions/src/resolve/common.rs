@@ -8,6 +8,7 @@ use quorate_types::{PgType, Simple};
 
 use crate::call::Arg;
 use crate::cast::{Context, allowed};
+use crate::extensions::has_type;
 use crate::registry::Overload;
 
 /// `typcategory`: types that are converted among themselves before others are considered.
@@ -152,6 +153,10 @@ pub fn choose<'a>(
 ) -> Choice<'a> {
     let types: Vec<PgType> = args.iter().map(|arg| arg.ty.without_modifier()).collect();
     let mut left: Vec<&Overload> = overloads.filter(|o| o.args.len() == types.len()).collect();
+    // The operators of extensions must not make the choice among PostgreSQL's own ambiguous.
+    if operator && !types.iter().copied().any(has_type) {
+        left.retain(|o| !o.args.iter().copied().any(has_type));
+    }
     let exact = |o: &&Overload| o.args.iter().zip(&types).all(|(to, ty)| *to == *ty);
     if let Some(found) = left.iter().copied().find(exact) {
         return Choice::One(found);

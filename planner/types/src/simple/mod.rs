@@ -5,6 +5,9 @@
 pub mod bits;
 mod citext;
 pub mod composite;
+mod extensions;
+pub mod hstore;
+pub mod ltree;
 pub mod money;
 pub mod network;
 mod parts;
@@ -12,11 +15,13 @@ pub mod procedure;
 pub mod range;
 mod row_key;
 pub mod search;
+pub mod vector;
 pub mod zoned_time;
 
 use serde::{Deserialize, Serialize};
 
 use self::composite::RowType;
+pub use self::extensions::is_of_extension;
 use self::range::Subtype;
 use crate::PgType;
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -58,6 +63,14 @@ pub enum Simple {
     Multirange(Subtype),
     /// A composite type
     Row(RowType),
+    /// `hstore`
+    Hstore,
+    /// `ltree`
+    Ltree,
+    /// `lquery`
+    Lquery,
+    /// `vector(n)`
+    Vector(Option<u32>),
     /// `regproc`. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     RegProc,
@@ -163,8 +176,6 @@ pub const RECORDS: &[Record] = &[
         name: "citext",
         array: "_citext",
         sql_names: ("citext", "citext[]"),
-        // An extension's types have other oids in each database: clients ask by the name.
-        // Drivers take a type below 10,000 for one that PostgreSQL has built in.
         oids: (15_900, 15_901),
         length: -1,
         kind: Kind::String,
@@ -403,6 +414,10 @@ pub const RECORDS: &[Record] = &[
     ranges!(Multirange, Timestamp, "tsmultirange", (4533, 6152)),
     ranges!(Multirange, TimestampTz, "tstzmultirange", (4534, 6153)),
     ranges!(Multirange, Date, "datemultirange", (4535, 6155)),
+    extensions::HSTORE,
+    extensions::LTREE,
+    extensions::LQUERY,
+    extensions::VECTOR,
 ];
 
 const BITS: Io = Io::Own(Functions {
@@ -441,7 +456,11 @@ impl Simple {
 
     /// The length that it is declared with.
     pub fn length(self) -> Option<u32> {
-        if let Self::Bit(length) | Self::VarBit(length) = self { length } else { None }
+        if let Self::Bit(length) | Self::VarBit(length) | Self::Vector(length) = self {
+            length
+        } else {
+            None
+        }
     }
 
     /// The type with another declared length, if it accepts one.
@@ -450,7 +469,16 @@ impl Simple {
         match self {
             Self::Bit(_) => Self::Bit(length),
             Self::VarBit(_) => Self::VarBit(length),
+            Self::Vector(_) => Self::Vector(length),
             other => other,
+        }
+    }
+
+    /// Refuses a value that does not have the declared length.
+    fn fit(self, bytes: Vec<u8>) -> SqlResult<Vec<u8>> {
+        match self {
+            Self::Vector(dimensions) => vector::fit(bytes, dimensions),
+            _ => bits::fit(bytes, self, false),
         }
     }
 
@@ -479,7 +507,7 @@ impl Simple {
     /// The text is malformed.
     pub fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
         match &self.record().io {
-            Io::Own(own) => bits::fit((own.parse)(text)?, self, false),
+            Io::Own(own) => self.fit((own.parse)(text)?),
             Io::Ranges(of, multi) => range::parse(*of, *multi, text),
             Io::Row(own) => own.parse(text),
         }
@@ -503,9 +531,7 @@ impl Simple {
     /// `22P03`
     pub fn receive(self, bytes: &[u8]) -> SqlResult<Vec<u8>> {
         let value = match &self.record().io {
-            Io::Own(own) => {
-                (own.receive)(bytes).map(|value| bits::fit(value, self, false)).transpose()?
-            }
+            Io::Own(own) => (own.receive)(bytes).map(|value| self.fit(value)).transpose()?,
             Io::Ranges(of, multi) => range::receive(*of, *multi, bytes),
             Io::Row(own) => own.receive(bytes),
         };

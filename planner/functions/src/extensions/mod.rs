@@ -1,0 +1,21 @@
+//! Functions and operators of the extensions `hstore`, `ltree`, `unaccent` and `vector`.
+
+pub(crate) mod hstore;
+mod ltree;
+mod unaccent;
+pub(crate) mod vector;
+
+use quorate_types::array::element_of;
+use quorate_types::{PgType, Simple};
+
+use crate::registry::Registry;
+
+pub(crate) fn define(all: &mut Registry) {
+    [hstore::define, ltree::define, unaccent::define, vector::define].iter().for_each(|it| it(all));
+}
+
+/// Whether a type is one of these extensions', or an array of one.
+pub fn has_type(ty: PgType) -> bool {
+    use Simple::{Hstore, Lquery, Ltree, Vector};
+    matches!(element_of(ty).unwrap_or(ty), PgType::Simple(Hstore | Ltree | Lquery | Vector(_)))
+}

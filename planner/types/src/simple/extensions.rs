@@ -1,0 +1,74 @@
+//! The records of the types of extensions. An extension's types have other oids in each database,
+//! so clients ask by the name. Drivers take a type below 10,000 for one that is built in.
+
+use super::{Functions, Io, Kind, Order, Record, Simple, hstore, ltree, plain, text, vector};
+
+macro_rules! record {
+    ($ty:expr, $name:literal, $oid:literal, $order:expr, $functions:expr) => {
+        Record {
+            ty: $ty,
+            name: $name,
+            array: concat!("_", $name),
+            sql_names: ($name, concat!($name, "[]")),
+            oids: ($oid, $oid + 1),
+            length: -1,
+            kind: Kind::Own,
+            order: $order,
+            io: Io::Own($functions),
+        }
+    };
+}
+
+pub(super) const HSTORE: Record = record!(
+    Simple::Hstore,
+    "hstore",
+    15_902,
+    Order::ByBytes,
+    Functions { parse: hstore::parse, write: hstore::write, receive: hstore::receive, send: plain }
+);
+
+pub(super) const LTREE: Record = record!(
+    Simple::Ltree,
+    "ltree",
+    15_904,
+    Order::ByBytes,
+    Functions {
+        parse: ltree::parse,
+        write: ltree::write,
+        receive: |bytes| ltree::parse(ltree::received(bytes)?).ok(),
+        send: |bytes, out| plain(&[1], out).and_then(|()| ltree::write(bytes, out)),
+    }
+);
+
+pub(super) const LQUERY: Record = record!(
+    Simple::Lquery,
+    "lquery",
+    15_906,
+    Order::None,
+    Functions {
+        parse: ltree::parse_pattern,
+        write: text,
+        receive: |bytes| ltree::parse_pattern(ltree::received(bytes)?).ok(),
+        send: |bytes, out| plain(&[&[1], bytes].concat(), out),
+    }
+);
+
+pub(super) const VECTOR: Record = record!(
+    Simple::Vector(None),
+    "vector",
+    15_908,
+    Order::ByKey(vector::key),
+    Functions {
+        parse: vector::parse,
+        write: vector::write,
+        receive: vector::receive,
+        send: vector::send,
+    }
+);
+
+/// Whether a type's name, perhaps with a modifier or `[]`, is that of an extension's type. Such a
+/// type is in the schema `public`.
+pub fn is_of_extension(name: &str) -> bool {
+    let name = name.split(['(', '[']).next().unwrap_or(name);
+    name == "citext" || [&HSTORE, &LTREE, &LQUERY, &VECTOR].iter().any(|it| it.name == name)
+}
