@@ -390,8 +390,9 @@ impl SchemaChanger {
             let (mut change, _) = self.apply(op, &catalog, role).await?;
             if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {
                 let description = format!("CREATE DATABASE {name} TEMPLATE {from}");
-                let copy = self.copied_database(&txn, &whole, (from, name));
-                change.writes.extend(self.jobs.run(description, copy).await?);
+                let copy = self.copied_database(&txn, (&whole, &change), (from, name));
+                let copied = self.jobs.run(description, copy).await?;
+                change.writes.extend(copied);
             }
             if change.writes.is_empty() {
                 return Ok((change, false));

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
+use quorate_planner::catalog::CatalogChange;
+use quorate_planner::catalog::after::after;
 use quorate_planner::catalog::databases::{DatabaseName, MAIN, kept_in, missing};
 use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::roles::{AccessDef, On, Sort};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec, sharding};
 use quorate_planner::error::SqlError;
+use quorate_planner::full_name::PUBLIC;
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
 
@@ -23,7 +27,7 @@ impl SchemaChanger {
     pub(crate) async fn copied_database(
         &self,
         txn: &Txn,
-        whole: &Arc<CatalogSnapshot>,
+        (whole, creation): (&Arc<CatalogSnapshot>, &CatalogChange),
         (from, to): (&str, &str),
     ) -> Result<Vec<WriteOp>, SqlError> {
         let home: DatabaseName = match from {
@@ -52,6 +56,15 @@ impl SchemaChanger {
         let others = others.settle(&empty, first + count, &old_ids, &mut tables)?;
         sharding::rejoin(&Arc::new(empty), &mut tables)?;
         let mut definitions = others.writes()?;
+        let public = whole.access().of(catalog.object(Sort::Schema, PUBLIC)?);
+        if let (Some(public), On::Database(id)) =
+            (public, Arc::new(after(whole, creation)?).of(&Some(to.into())).database())
+        {
+            definitions.push(codec::put_access(&AccessDef {
+                on: On::Public(id),
+                ..AccessDef::clone(public)
+            })?);
+        }
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }

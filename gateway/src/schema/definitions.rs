@@ -611,7 +611,10 @@ impl Definitions {
         for def in &self.access {
             let on = match def.on {
                 On::Object(id) => objects.get(&id).copied().map(On::Object),
-                On::Database(_) | On::Public(_) => None,
+                On::Public(id) => {
+                    objects.get(&id).copied().or(Some(id).filter(|id| id.0 == 0)).map(On::Public)
+                }
+                On::Database(_) => None,
             };
             let Some(on) = on.filter(|on| catalog.access().of(*on).is_none()) else { continue };
             new.access.push(AccessDef {
