@@ -130,8 +130,17 @@ fn ddl(tokens: &[TokenWithSpan], whole: &str, names: Names<'_>) -> SqlResult<Opt
     let mut tokens = ddl_spelling::known(&tokens, whole)?;
     let identities = sequences::take_identities(&mut tokens, whole, names)?;
     let likes = likes::take(&mut tokens, whole, names)?;
-    if let Some(rest) = commands::after_create_domain(&tokens) {
-        return create_domain(spelling::known(rest)?, names).map(Some);
+    if let Some(mut rest) = commands::after_create_domain(&tokens) {
+        let collation = commands::collations::take(&mut rest, whole, names)?;
+        let mut op = create_domain(spelling::known(rest)?, names)?;
+        if let DdlOp::CreateType {
+            kind: quorate_catalog::type_ddl::NewKind::Domain { ty, .. },
+            ..
+        } = &mut op
+        {
+            ty.collate(collation);
+        }
+        return Ok(Some(op));
     }
     let Some(mut op) = ddl_op(&tree(&tokens, whole)?, names)? else { return Ok(None) };
     op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);

@@ -58,7 +58,7 @@ fn rename(def: &mut TypeDef, name: String) {
     match &mut def.kind {
         TypeKind::Enum(own) => *own = EnumType::of(EnumDef { name, ..own.def().clone() }),
         TypeKind::Composite(own) => *own = RowType::of(RowDef { name, ..own.def().clone() }),
-        TypeKind::Domain(_) => {}
+        TypeKind::Domain(_) | TypeKind::Collation(_) => {}
     }
 }
 

@@ -248,7 +248,7 @@ pub(super) fn column_def(
     }
     let inherited = of.as_ref().filter(|def| def.ty() == ty).and_then(|def| match &def.kind {
         TypeKind::Domain(domain) => domain.default.clone(),
-        TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+        _ => None,
     });
     Ok(ColumnDef {
         nullable: column.nullable,

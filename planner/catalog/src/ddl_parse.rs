@@ -592,6 +592,12 @@ pub(super) fn new_column(
         match option {
             ColumnOption::Null => {}
             ColumnOption::NotNull => new.nullable = false,
+            ColumnOption::Collation(name) => new.ty.collate(Some(object_name(name, names)?)),
+            // A `COLLATE` after the default belongs to the column.
+            ColumnOption::Default(ast::Expr::Collate { expr, collation }) => {
+                new.default = Some(default_of(expr, names));
+                new.ty.collate(Some(object_name(collation, names)?));
+            }
             ColumnOption::Default(expr) => {
                 new.default = Some(default_of(expr, names));
             }

@@ -1,5 +1,7 @@
 //! The cluster format that a change of the catalog needs. Older nodes could not read it.
 
+use quorate_types::collation::BYTEWISE;
+use quorate_types::full_name::local;
 use quorate_types::keyenc::has_sort_bytes;
 use quorate_types::{Element, PgType, Simple};
 
@@ -22,6 +24,8 @@ use crate::views::RelationKind;
 fn format_of(ty: PgType) -> u32 {
     match ty {
         _ if quorate_functions::extensions::has_type(ty) => POLICY_FORMAT,
+        PgType::Simple(Simple::Collated(_))
+        | PgType::Array(Element::Simple(Simple::Collated(_))) => POLICY_FORMAT,
         PgType::Simple(own) | PgType::Array(Element::Simple(own)) if own > Simple::RegConfig => {
             RANGE_FORMAT
         }
@@ -84,7 +88,7 @@ impl DdlOp {
     fn types(&self) -> Vec<PgType> {
         let known = |ty: &NewType| match ty {
             NewType::Known(ty) => Some(*ty),
-            NewType::Named { .. } => None,
+            NewType::Named { .. } | NewType::Collated(..) => None,
         };
         match self {
             Self::CreateTable { columns, .. } => {
@@ -135,11 +139,32 @@ impl DdlOp {
         }
     }
 
+    /// Whether the statement makes a collation, or gives one to a column or a domain.
+    fn collates(&self) -> bool {
+        let has = |ty: &NewType| matches!(ty, NewType::Collated(_, name) if !BYTEWISE.contains(&local(name)));
+        match self {
+            Self::CreateType { kind: NewKind::Collation(..), .. } => true,
+            Self::CreateType { kind: NewKind::Domain { ty, .. }, .. } => has(ty),
+            Self::CreateTable { columns, .. } => columns.iter().any(|column| has(&column.ty)),
+            Self::CreateIndex(new) => new
+                .clone()
+                .expressions()
+                .any(|it| it.ty.is_some_and(|ty| format_of(ty) == POLICY_FORMAT)),
+            Self::AlterTable { alterations, .. } => alterations.iter().any(|it| match it {
+                Alteration::AddColumn { column, .. } => has(&column.ty),
+                Alteration::SetType(_, ty, _) => has(ty),
+                _ => false,
+            }),
+            _ => false,
+        }
+    }
+
     fn own_format(&self) -> u32 {
         let sets_sharding = |it: &Alteration| matches!(it, Alteration::SetSharding(_));
         let excludes = |it: &Alteration| matches!(it, Alteration::AddExclusion(_));
         let is_newest = match self {
             Self::Policy(op) if op.adds() => return POLICY_FORMAT,
+            _ if self.collates() => return POLICY_FORMAT,
             Self::CreateTable { exclusions, .. } if !exclusions.is_empty() => return POLICY_FORMAT,
             Self::AlterTable { alterations, .. } if alterations.iter().any(excludes) => {
                 return POLICY_FORMAT;

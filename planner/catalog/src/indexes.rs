@@ -1,10 +1,12 @@
 //! Indexes: `CREATE INDEX`, `DROP INDEX`, and the keys of constraints.
 
 use quorate_functions::terms::Scheme;
+use quorate_syntax::names::folded;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::beside;
 use serde::{Deserialize, Serialize};
+use sqlparser::ast::Expr;
 
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, exists, missing, short_name};
@@ -52,6 +54,26 @@ pub struct NewPart {
     pub nulls_first: Option<bool>,
     /// An operator class.
     pub class: Option<String>,
+}
+
+impl NewPart {
+    /// Makes a plain column of `column COLLATE name`, if that is the column's collation anyway.
+    pub fn drop_idle_collation(
+        &mut self,
+        catalog: &CatalogSnapshot,
+        table: &TableDef,
+    ) -> SqlResult<()> {
+        if let PartOf::Expression(NewExpression { sql, .. }, _) = &self.of
+            && let Expr::Collate { expr, collation } = crate::expressions::parse(sql)?
+            && let (Expr::Identifier(name), Some(last)) = (*expr, collation.0.last())
+            && let Some((column, last)) = table.column_named(&folded(&name)).zip(last.as_ident())
+            && crate::collations::collated(column.ty, catalog.collation(&folded(last))?.as_ref())?
+                == column.ty
+        {
+            self.of = PartOf::Column(column.name.clone());
+        }
+        Ok(())
+    }
 }
 
 /// A `CREATE INDEX`.

@@ -46,6 +46,7 @@ pub mod attach;
 pub mod bounds;
 mod change;
 pub mod codec;
+pub mod collations;
 mod comments;
 pub mod constraint_parse;
 pub mod databases;

@@ -23,6 +23,8 @@ pub enum NewType {
         /// `[]`
         array: bool,
     },
+    /// A type with the name of a collation.
+    Collated(Box<NewType>, String),
 }
 
 impl From<PgType> for NewType {
@@ -32,6 +34,13 @@ impl From<PgType> for NewType {
 }
 
 impl NewType {
+    /// Adds a `COLLATE` clause.
+    pub fn collate(&mut self, name: Option<String>) {
+        if let Some(name) = name {
+            *self = Self::Collated(Box::new(self.clone()), name);
+        }
+    }
+
     /// The type, with its definition if it is user-defined.
     ///
     /// # Errors
@@ -39,6 +48,19 @@ impl NewType {
     pub fn resolve(&self, catalog: &CatalogSnapshot) -> SqlResult<(PgType, Option<Arc<TypeDef>>)> {
         match self {
             Self::Known(ty) => Ok((*ty, None)),
+            Self::Collated(base, name) => {
+                match (base.resolve(catalog)?, catalog.collation(name)?) {
+                    ((ty, None), collation) => {
+                        Ok((crate::collations::collated(ty, collation.as_ref())?, None))
+                    }
+                    ((ty, def), collation)
+                        if crate::collations::collated(ty, collation.as_ref())? == ty =>
+                    {
+                        Ok((ty, def))
+                    }
+                    _ => Err(SqlError::unsupported("another collation than that of a domain")),
+                }
+            }
             Self::Named { name, array } => {
                 let def = catalog.user_type(name);
                 let of_table = || Some(catalog.table(name)?.row_type().ty());

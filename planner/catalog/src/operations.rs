@@ -481,9 +481,15 @@ impl DdlOp {
             DdlOp::AlterRelation { tag, .. } => tag,
             DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
             DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",
+            DdlOp::CreateType { kind: NewKind::Collation(..), .. } => "CREATE COLLATION",
             DdlOp::CreateType { .. } => "CREATE TYPE",
             DdlOp::AlterType { .. } => "ALTER TYPE",
             DdlOp::DropType { mode: DropMode { domain: true, .. }, .. } => "DROP DOMAIN",
+            DdlOp::DropType { names, .. }
+                if names.iter().all(|it| it.ends_with(crate::collations::MARK)) =>
+            {
+                "DROP COLLATION"
+            }
             DdlOp::DropType { .. } => "DROP TYPE",
             DdlOp::CreateSequence { .. } => "CREATE SEQUENCE",
             DdlOp::AlterSequence { .. } => "ALTER SEQUENCE",

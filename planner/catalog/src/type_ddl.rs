@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::array::{array_of, element_of};
+use quorate_types::collation::Collated;
 use quorate_types::enums::Side;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::composite::RowType;
@@ -23,6 +24,8 @@ use crate::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
 pub enum NewKind {
     /// `ENUM`, with these labels.
     Enum(Vec<String>),
+    /// A collation; true with `IF NOT EXISTS`.
+    Collation(crate::collations::NewCollation, bool),
     /// A composite type with these fields.
     Composite(Vec<(String, NewType)>),
     /// A domain.
@@ -99,9 +102,12 @@ pub(super) fn create(
     id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let name = short_name(name);
-    taken(catalog, &name)?;
+    let (whole, name) = (name, short_name(name));
     let def = match kind {
+        NewKind::Collation(new, if_not_exists) => {
+            return new.create(catalog, (id, whole), *if_not_exists, change);
+        }
+        _ if let Err(error) = taken(catalog, &name) => return Err(error),
         NewKind::Enum(labels) => TypeDef::of_labels(id, &name, labels)?,
         NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
         NewKind::Domain { ty, nullable, default, checks } => {
@@ -109,7 +115,7 @@ pub(super) fn create(
             let base = of.as_ref().and_then(|of| of.domain_of(ty)).map(Box::new);
             let inherited = of.filter(|of| of.ty() == ty).and_then(|of| match &of.kind {
                 TypeKind::Domain(domain) => domain.default.clone(),
-                TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+                _ => None,
             });
             let mut named: Vec<CheckDef> = Vec::with_capacity(checks.len());
             for check in checks {
@@ -159,7 +165,7 @@ impl TypeDef {
     /// Whether a column has this type.
     pub fn is_of(&self, column: &ColumnDef) -> bool {
         match self.kind {
-            TypeKind::Enum(_) | TypeKind::Composite(_) => {
+            TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Collation(_) => {
                 column.domain.is_none() && self.is_in(column.ty)
             }
             TypeKind::Domain(_) => {
@@ -186,14 +192,19 @@ impl TypeDef {
     /// Whether another definition is made of this type.
     pub fn is_part_of(&self, other: &Self) -> bool {
         let is_base = |domain: DomainUse| domain.levels().any(|level| level.oid == self.id.oid());
-        other.id != self.id && (self.is_in(other.ty()) || other.domain().is_some_and(is_base))
+        other.id != self.id
+            && !matches!(other.kind, TypeKind::Collation(_))
+            && (self.is_in(other.ty()) || other.domain().is_some_and(is_base))
     }
 
     /// Whether a type is this one, or made of it.
     pub fn is_in(&self, ty: PgType) -> bool {
         let ty = element_of(ty).unwrap_or(ty);
         let in_fields = |row: RowType| row.types().any(|field| self.is_in(field));
-        ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
+        let collation = |ty| Collated::in_type(ty).map(Collated::collation);
+        let is_collated =
+            matches!(self.kind, TypeKind::Collation(_)) && collation(ty) == collation(self.ty());
+        is_collated || ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
     }
 }
 
@@ -230,7 +241,7 @@ impl Counterparts {
                 domain.base.iter_mut().for_each(|base| self.apply_to_domain(base));
             }
             TypeKind::Composite(row) => *row = RowType::in_type(self.of(row.ty())).unwrap_or(*row),
-            TypeKind::Enum(_) => {}
+            TypeKind::Enum(_) | TypeKind::Collation(_) => {}
         }
         def
     }
@@ -249,7 +260,7 @@ impl Counterparts {
 /// A type with another wherever it is made of an old one.
 fn replaced(ty: PgType, old: &TypeDef, new: PgType) -> PgType {
     match (element_of(ty), RowType::in_type(ty)) {
-        _ if !old.is_in(ty) => ty,
+        _ if !old.is_in(ty) || matches!(old.kind, TypeKind::Collation(_)) => ty,
         (Some(element), _) => array_of(replaced(element, old, new)).unwrap_or(ty),
         (_, Some(row)) if ty.oid() != old.id.oid() => {
             let mut def = row.def().clone();
@@ -310,8 +321,14 @@ pub(super) fn drop(
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
             return Ok(());
         }
+        None if let Some(name) = name.strip_suffix(crate::collations::MARK) => {
+            return Err(crate::collations::missing(name));
+        }
         None => return Err(undefined_type(name)),
     };
+    if let TypeKind::Collation(text) = def.kind {
+        catalog.check_collation_is_unnamed(text.collation())?;
+    }
     if mode.domain && !matches!(def.kind, TypeKind::Domain(_)) {
         let message = format!("\"{name}\" is not a domain");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));

@@ -30,6 +30,8 @@ pub enum TypeKind {
     Domain(DomainDef),
     /// `AS (name type, …)`
     Composite(RowType),
+    /// `CREATE COLLATION`: `text` with that collation. See [`crate::collations`].
+    Collation(quorate_types::collation::Collated),
 }
 
 /// What a domain adds to the type it is made of.
@@ -120,6 +122,7 @@ impl TypeDef {
             TypeKind::Enum(own) => PgType::Enum(*own),
             TypeKind::Domain(domain) => domain.ty,
             TypeKind::Composite(own) => own.ty(),
+            TypeKind::Collation(text) => text.ty(),
         }
     }
 
@@ -144,7 +147,7 @@ impl TypeDef {
                 let (oid, array_oid) = (id.oid(), array_oid(id));
                 TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..own.def().clone() }))
             }
-            TypeKind::Domain(domain) => TypeKind::Domain(domain.clone()),
+            TypeKind::Domain(_) | TypeKind::Collation(_) => self.kind.clone(),
             TypeKind::Composite(own) => {
                 let oids = (id.oid(), array_oid(id));
                 TypeKind::Composite(RowType::of(RowDef { oids, ..own.def().clone() }))

@@ -35,7 +35,7 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         Bool, Byte, Bytea, Char, Date, Float4, Float8, Int2, Int4, Int8, Interval, Name, Numeric,
         Oid, RegClass, RegType, Text, Timestamp, TimestampTz, Unknown, Varchar,
     };
-    let (from, to) = (from.plain(), to.plain());
+    let (from, to) = (from.plain().uncollated(), to.plain().uncollated());
     if from.without_modifier() == to.without_modifier() || from == Unknown {
         return Some(Implicit);
     }
@@ -246,7 +246,7 @@ pub fn convert(
     if let PgType::Wide(..) = to {
         return of_number(number(&convert(value, from, to.plain(), explicit)?, to)?, to);
     }
-    let from = from.plain();
+    let (from, to) = (from.plain().uncollated(), to.uncollated());
     let citext = PgType::Simple(Simple::Citext);
     match (from, to) {
         (PgType::Simple(_), PgType::Simple(_)) => {}
@@ -535,6 +535,9 @@ pub fn keeps_value(from: PgType, to: PgType) -> bool {
             scale == same && digits <= more
         }
         (Numeric(_), _) => from == to,
+        (PgType::Simple(Simple::Collated(from)), PgType::Simple(Simple::Collated(to))) => {
+            from.collation() == to.collation() && keeps_value(from.base(), to.base())
+        }
         (Array(from), Array(to)) => {
             let is_widened =
                 from.without_modifier() == to.without_modifier() && keeps_value(from.ty(), to.ty());

@@ -389,6 +389,9 @@ fn settle_index_expressions(
     build: &Build<'_>,
 ) -> SqlResult<()> {
     const PREDICATE: &str = "functions in index predicate must be marked IMMUTABLE";
+    for part in &mut new.parts {
+        part.drop_idle_collation(build.catalog, table)?;
+    }
     if new.noted.is_none() || new.inverted.is_some() {
         texts::of_index(new, table, build)?;
     }

@@ -79,11 +79,11 @@ fn type_values(about: &About<'_>, column: &ColumnDef) -> [Datum<'static>; 10] {
     /// The most bytes of a character, and of a text without a limit.
     const CHARACTER_BYTES: i32 = 4;
     const TEXT_BYTES: i32 = 1 << 30;
-    let length = match column.ty {
+    let length = match column.ty.uncollated() {
         PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => i32::try_from(n).ok(),
         _ => None,
     };
-    let bytes = matches!(column.ty, Text | PgType::Varchar(_) | PgType::Char(_))
+    let bytes = matches!(column.ty.uncollated(), Text | PgType::Varchar(_) | PgType::Char(_))
         .then(|| length.map_or(TEXT_BYTES, |length| length * CHARACTER_BYTES));
     let [length, bytes] = [length, bytes].map(|count| count.map_or(Datum::Null, int));
     let [precision, radix, scale] = numeric_parts(column);
@@ -134,6 +134,7 @@ const COLUMNS: &[(&str, PgType)] = &[
     ("identity_maximum", Text),
     ("identity_minimum", Text),
     ("identity_cycle", Text),
+    ("collation_name", Text),
 ];
 
 fn columns(about: &About<'_>) -> Relation {
@@ -181,6 +182,8 @@ fn columns(about: &About<'_>) -> Relation {
                 about.catalog.sequences_of(id).find(|def| def.owner == Some((id, column.id)))
             });
             row.extend(identity_values(sequence));
+            let collated = quorate_types::collation::Collated::in_type(column.ty);
+            row.push(collated.map_or(Datum::Null, |it| text(&it.collation().name)));
             out.push(row);
         }
     }

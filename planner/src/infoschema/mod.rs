@@ -100,7 +100,8 @@ impl<'a> About<'a> {
 
     fn types(&self) -> impl Iterator<Item = &'a Arc<TypeDef>> + use<'a> {
         let catalog = self.catalog;
-        self.wanted(catalog.types(), |id| catalog.type_by_id(id))
+        let all = self.wanted(catalog.types(), |id| catalog.type_by_id(id));
+        all.filter(|def| !matches!(def.kind, quorate_catalog::TypeKind::Collation(_)))
     }
 
     fn routines(&self) -> impl Iterator<Item = &'a Arc<RoutineDef>> + use<'a> {

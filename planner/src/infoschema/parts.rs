@@ -6,6 +6,8 @@ use quorate_catalog::foreign_keys::key_index;
 use quorate_catalog::partitions::acts_alike;
 use quorate_catalog::{ColumnId, IndexDef, TableDef, TypeDef};
 use quorate_types::PgType::{Bool, Byte, Int2, Name, Oid, Text};
+use quorate_types::array::element_of;
+use quorate_types::collation::{Collated, Collation};
 use quorate_types::full_name;
 use quorate_types::keyenc::Datum;
 
@@ -22,7 +24,7 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     Some(match name {
         "pg_constraint" => constraints(about),
         "pg_attrdef" => defaults(about),
-        "pg_collation" => collations(),
+        "pg_collation" => collations(about),
         _ => return None,
     })
 }
@@ -278,10 +280,55 @@ fn defaults(about: &About<'_>) -> Relation {
     out
 }
 
-fn collations() -> Relation {
-    let mut out = Relation::new(&[("oid", Oid), ("collname", Name), ("collnamespace", Oid)]);
+/// Of the built-in collations of ICU, only the root and those of columns are listed.
+fn collations(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("oid", Oid),
+        ("collname", Name),
+        ("collnamespace", Oid),
+        ("collowner", Oid),
+        ("collprovider", Byte),
+        ("collisdeterministic", Bool),
+        ("collencoding", quorate_types::PgType::Int4),
+        ("collcollate", Text),
+        ("collctype", Text),
+        ("colliculocale", Text),
+        ("collversion", Text),
+    ]);
+    let mut add = |id, name: &str, [schema, owner]: [Datum<'static>; 2], of: Option<&Collation>| {
+        let locale = of.and_then(|it| it.locale.as_ref());
+        let bytewise = if locale.is_some() { Datum::Null } else { text("C") };
+        out.push(vec![
+            oid(id),
+            text(name),
+            schema,
+            owner,
+            text(if locale.is_some() { "i" } else { "c" }),
+            boolean(of.is_none_or(|it| it.is_deterministic)),
+            Datum::Int(-1),
+            bytewise.clone(),
+            bytewise,
+            locale.map_or(Datum::Null, text),
+            of.filter(|_| locale.is_some()).map_or(Datum::Null, |it| text(&it.version)),
+        ]);
+    };
+    let of_system = || [oid(11), oid(super::layout::OWNER_OID)];
     for (id, name) in [(DEFAULT_COLLATION, "default"), (950, "C"), (951, "POSIX")] {
-        out.push(vec![oid(id), text(name), oid(11)]);
+        add(id, name, of_system(), None);
+    }
+    let used = about
+        .catalog
+        .stored_types()
+        .filter_map(|ty| Collated::in_type(element_of(ty).unwrap_or(ty)));
+    let names: std::collections::BTreeSet<&str> =
+        used.map(|it| &*it.collation().name).chain(["und-x-icu"]).collect();
+    for collation in names.into_iter().filter_map(Collation::of_icu) {
+        add(collation.oid(), &collation.name, of_system(), Some(&collation));
+    }
+    for (def, collation) in about.catalog.collations() {
+        let owner = super::roles::owner(about, quorate_catalog::roles::On::Object(def.id));
+        let name = def.name.strip_suffix(quorate_catalog::collations::MARK).unwrap_or(&def.name);
+        add(collation.oid(), name, [oid(PUBLIC_OID), owner], Some(collation));
     }
     out
 }

@@ -14,6 +14,7 @@ use quorate_catalog::{IndexColumn, IndexDef, IndexId, ObjectId, TableDef, view_o
 use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Int4, Name, Oid, Text};
 use quorate_types::array::element_of;
+use quorate_types::collation::Collated;
 use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 use quorate_types::keyenc::can_be_key;
@@ -488,6 +489,9 @@ pub(super) fn collation_of(ty: PgType) -> u32 {
     match ty {
         PgType::Name => 950,
         ty if ty.is_string() => DEFAULT_COLLATION,
+        _ if let Some(text) = Collated::in_type(element_of(ty).unwrap_or(ty)) => {
+            text.collation().oid()
+        }
         _ => 0,
     }
 }

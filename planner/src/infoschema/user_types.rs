@@ -143,6 +143,7 @@ pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
     let shown = match column.ty {
         ty if ty.is_of_a_user() => "USER-DEFINED",
         PgType::Array(own) if !own.is_vector() => "ARRAY",
+        ty if quorate_functions::extensions::has_type(ty) => "USER-DEFINED",
         ty => ty.sql_name(),
     };
     let schema = if column.ty.is_of_a_user() { "public" } else { "pg_catalog" };
@@ -157,7 +158,7 @@ pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
 pub(super) fn base_of(def: &TypeDef) -> Option<&quorate_catalog::user_types::DomainDef> {
     match &def.kind {
         TypeKind::Domain(domain) => Some(domain),
-        TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+        _ => None,
     }
 }
 

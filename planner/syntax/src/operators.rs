@@ -46,10 +46,34 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
         };
         (rest, from) = (rest.get(bytes..).unwrap_or(""), place);
     }
+    if text.contains(TAXICAB) {
+        out = with_taxicabs(out);
+    }
     Ok(match out.iter().any(|t| matches!(t.token, Token::CustomBinaryOperator(_))) {
         true => out.into_iter().flat_map(cut).collect(),
         false => out,
     })
+}
+
+/// An operator of pgvector that sqlparser takes for three.
+const TAXICAB: &str = "<+>";
+
+fn with_taxicabs(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        match &mut out[..] {
+            [.., first, plus]
+                if [&first.token, &plus.token, &token.token]
+                    == [&Token::Lt, &Token::Plus, &Token::Gt] =>
+            {
+                (first.token, first.span.end) =
+                    (Token::CustomBinaryOperator(TAXICAB.into()), token.span.end);
+                out.pop();
+            }
+            _ => out.push(token),
+        }
+    }
+    out
 }
 
 /// Where in an operator a comment begins.

@@ -1,8 +1,8 @@
 //! Rewrites syntax that sqlparser lacks into tokens that it accepts. Syntax with no such spelling
 //! is refused by name.
 
-use quorate_types::collation::{BYTEWISE, ICU_SUFFIX, collator};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::collation::BYTEWISE;
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::tokens::{is_word, word};
@@ -131,12 +131,12 @@ const BEFORE_ONLY: [&str; 4] = ["from", "join", "update", "into"];
 /// The tokens as sqlparser reads them.
 ///
 /// # Errors
-/// `0A000` for collations of languages in definitions; `42704` for unknown ones.
+/// `42601` for some malformed clauses.
 pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // Where brackets close that are opened here.
     let mut closed = Vec::new();
-    let collates = keeps_collations(&tokens);
+    let collates = keeps_bytewise(&tokens);
     // Where bounds of BETWEEN end.
     let mut ends = Vec::new();
     let mut i = 0;
@@ -174,8 +174,8 @@ pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
             ends.push(i + open_symmetric(&tokens[i..], &mut out)?);
             i += 1;
         } else if is_word(Some(token), "collate") {
-            let length = collation(&tokens[i..], collates)?;
-            out.extend(tokens[i..i + length].iter().filter(|_| collates).cloned());
+            let (length, is_bytewise) = collation(&tokens[i..])?;
+            out.extend(tokens[i..i + length].iter().filter(|_| collates || !is_bytewise).cloned());
             i += length;
         } else if let Some(taken) = clause(&tokens[i..], &mut out)? {
             i += taken;
@@ -466,17 +466,16 @@ fn direction(operator: Option<&TokenWithSpan>) -> Option<&'static str> {
     }
 }
 
-/// Whether a statement that becomes a plan names a collation of ICU. Elsewhere `COLLATE` changes
-/// nothing, and is left out.
-pub fn keeps_collations(tokens: &[TokenWithSpan]) -> bool {
-    let plans = ["select", "with", "insert", "update", "delete", "merge", "explain"];
-    let is_icu =
-        |t: &TokenWithSpan| matches!(&t.token, Token::Word(w) if w.value.ends_with(ICU_SUFFIX));
-    plans.iter().any(|word| is_word(tokens.first(), word)) && tokens.iter().any(is_icu)
+/// Whether a `COLLATE "C"` can change anything. In the definition of a table or a type it is the
+/// default, and is left out.
+fn keeps_bytewise(tokens: &[TokenWithSpan]) -> bool {
+    let has = |word| tokens.iter().take(4).any(|token| is_word(Some(token), word));
+    let defines = is_word(tokens.first(), "create") || is_word(tokens.first(), "alter");
+    !defines || has("index")
 }
 
-/// How many tokens `COLLATE` and its name are; `icu`: such collations may be named.
-fn collation(tokens: &[TokenWithSpan], icu: bool) -> SqlResult<usize> {
+/// How many tokens `COLLATE` and its name are, and whether it orders by bytes.
+fn collation(tokens: &[TokenWithSpan]) -> SqlResult<(usize, bool)> {
     let name = |at: usize| match tokens.get(at).map(|t| &t.token) {
         Some(Token::Word(word)) if word.quote_style.is_some() => Some(word.value.clone()),
         Some(Token::Word(word)) => Some(word.value.to_lowercase()),
@@ -488,17 +487,5 @@ fn collation(tokens: &[TokenWithSpan], icu: bool) -> SqlResult<usize> {
         false => (name(1), 2),
     };
     let name = name.ok_or_else(|| SqlError::syntax("syntax error at or near \"COLLATE\""))?;
-    if BYTEWISE.contains(&name.as_str()) {
-        return Ok(length);
-    }
-    if icu && name.ends_with(ICU_SUFFIX) {
-        return collator(&name).map(|_| length);
-    }
-    // What the operating system would provide, or ICU in a definition.
-    if name.contains(['-', '_']) {
-        let hint = "Queries can name those of ICU: ORDER BY name COLLATE \"de-x-icu\".";
-        return Err(SqlError::unsupported(format_args!("the collation \"{name}\"")).with_hint(hint));
-    }
-    let message = format!("collation \"{name}\" for encoding \"UTF8\" does not exist");
-    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+    Ok((length, BYTEWISE.contains(&name.as_str())))
 }

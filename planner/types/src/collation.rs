@@ -1,51 +1,243 @@
-//! Collations: by bytes, and those of languages as ICU has them.
+//! Collations of languages as ICU has them, and the types of texts that are compared by one.
+//!
+//! A collation is a part of a text's type, so whatever compares, groups or indexes values by their
+//! keys follows it. Clients see the plain type.
 
-use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::LazyLock;
 
-use icu_collator::options::CollatorOptions;
+use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, Strength};
 use icu_collator::{Collator, CollatorBorrowed, CollatorPreferences};
+use parking_lot::RwLock;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::simple::Record;
+use crate::{PgType, Simple};
 
-/// Collations that order by bytes, as everything is stored.
+/// Collations that order by bytes, as plain texts are stored.
 pub const BYTEWISE: [&str; 6] = ["default", "C", "POSIX", "ucs_basic", "C.UTF-8", "C.utf8"];
-/// What follows the locale in the name of a collation of ICU.
+/// What follows the locale in the name of a built-in collation of ICU.
 pub const ICU_SUFFIX: &str = "-x-icu";
+/// The version of the sort keys. Indexes store them, so a release with other keys must keep these
+/// for the columns that name this version, or rebuild their indexes.
+pub const VERSION: &str = "icu4x 2.4";
 
-thread_local! {
-    /// The collator that was used last, and its name.
-    static LAST: RefCell<Option<(String, CollatorBorrowed<'static>)>> =
-        const { RefCell::new(None) };
+const TAG: &str = "quorate_collated";
+
+/// A collation.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Collation {
+    /// The name, without a schema.
+    pub name: String,
+    /// A language tag with its options; `None` for the order of bytes.
+    pub locale: Option<String>,
+    /// Whether only texts with the same bytes are equal.
+    pub is_deterministic: bool,
+    /// The [`VERSION`] with which it was made.
+    pub version: String,
 }
 
-/// The collator of a name like `de-AT-x-icu`; `42704` if that names no locale.
-pub fn collator(name: &str) -> SqlResult<CollatorBorrowed<'static>> {
-    let found = || {
-        let locale = name.strip_suffix(ICU_SUFFIX)?.parse().ok()?;
-        let preferences = CollatorPreferences::from_locale_strict(&locale).ok()?;
-        Collator::try_new(preferences, CollatorOptions::default()).ok()
+/// ICU's older names of options and of their values, with those of a language tag.
+const OLD_NAMES: &str = "colstrength=ks colalternate=ka colcaselevel=kc colnumeric=kn collation=co \
+    colcasefirst=kf primary=level1 secondary=level2 tertiary=level3 quaternary=level4 \
+    identical=identic yes=true no=false non-ignorable=noignore phonebook=phonebk traditional=trad";
+
+/// The language tag of a locale such as `de_AT@colStrength=primary`.
+fn language_tag(locale: &str) -> String {
+    let locale = locale.to_lowercase();
+    let (language, options) = locale.split_once('@').unwrap_or((&locale, ""));
+    let language = language.split('.').next().filter(|it| !it.is_empty() && *it != "root");
+    let renamed = |old: &str| {
+        let mut all = OLD_NAMES.split(' ').filter_map(|pair| pair.split_once('='));
+        format!("-{}", all.find(|pair| pair.0 == old).map_or(old, |pair| pair.1))
     };
-    found().ok_or_else(|| {
-        let message = format!("collation \"{name}\" for encoding \"UTF8\" does not exist");
-        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-    })
+    let options = String::from_iter(options.split_terminator([';', '=']).map(renamed));
+    let extension = if options.is_empty() { "" } else { "-u" };
+    format!("{}{extension}{options}", language.unwrap_or("und").replace('_', "-"))
 }
 
-/// A text whose bytes are in the order of the collation. It ends with the text itself: only equal
-/// texts have equal keys. Keys change with the version of Unicode, so they are never stored.
-pub fn key(text: &str, name: &str) -> SqlResult<String> {
-    LAST.with_borrow_mut(|last| {
-        let (_, collator) = match last {
-            Some(last) if last.0 == name => last,
-            _ => last.insert((name.to_owned(), collator(name)?)),
-        };
-        let mut key: Vec<u8> = Vec::new();
-        let Ok(()) = collator.write_sort_key_to(text, &mut key);
-        Ok(format!("{} {text}", hex::encode(key)))
-    })
+fn collator(locale: &str) -> Option<CollatorBorrowed<'static>> {
+    let (tag, mut options) = (language_tag(locale), CollatorOptions::default());
+    let mut words = tag.split('-').skip_while(|word| *word != "u").peekable();
+    while let Some(key) = words.next() {
+        match (key, words.peek().copied().filter(|value| value.len() > 2).unwrap_or("true")) {
+            ("ks", "level1") => options.strength = Some(Strength::Primary),
+            ("ks", "level2") => options.strength = Some(Strength::Secondary),
+            ("ks", "level3") => options.strength = Some(Strength::Tertiary),
+            ("ks", "level4") => options.strength = Some(Strength::Quaternary),
+            ("ks", "identic") => options.strength = Some(Strength::Identical),
+            ("ka", "shifted") => options.alternate_handling = Some(AlternateHandling::Shifted),
+            ("kc", "true") => options.case_level = Some(CaseLevel::On),
+            ("ks" | "kr" | "kv", _) | ("kb", "true") => return None,
+            _ => {}
+        }
+    }
+    Collator::try_new(CollatorPreferences::from_locale_strict(&tag.parse().ok()?).ok()?, options)
+        .ok()
 }
 
-/// The text of a [`key`].
-pub fn text_of(key: &str) -> &str {
-    key.split_once(' ').map_or(key, |(_, text)| text)
+impl Collation {
+    /// A new collation.
+    ///
+    /// # Errors
+    /// `22023` for a locale that is malformed, or has an option that is not supported.
+    pub fn new(name: &str, locale: Option<&str>, is_deterministic: bool) -> SqlResult<Self> {
+        if let Some(locale) = locale.filter(|locale| collator(locale).is_none()) {
+            let message = format!("the ICU locale \"{locale}\" is invalid or not supported");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        let (name, locale) = (name.to_owned(), locale.map(str::to_owned));
+        Ok(Self { name, locale, is_deterministic, version: VERSION.to_owned() })
+    }
+
+    /// The built-in collation of a name such as `de-AT-x-icu`.
+    pub fn of_icu(name: &str) -> Option<Self> {
+        Self::new(name, Some(name.strip_suffix(ICU_SUFFIX)?), true).ok()
+    }
+
+    /// The oid in `pg_collation`, which only the definition decides.
+    pub fn oid(&self) -> u32 {
+        let bytes = self.name.bytes().chain(self.locale.iter().flat_map(|locale| locale.bytes()));
+        let hash = bytes
+            .fold(0x811C_9DC5_u32, |all, byte| (all ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+        3 << 28 | hash >> 4
+    }
+}
+
+/// `text` or `varchar` with a collation: the place of the two among those that this process has met.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Collated(u32);
+
+struct Entry {
+    base: PgType,
+    collation: Collation,
+    collator: Option<CollatorBorrowed<'static>>,
+    record: Record,
+}
+
+#[derive(Default)]
+struct Known {
+    all: Vec<&'static Entry>,
+    places: HashMap<(PgType, &'static Collation), Collated>,
+}
+
+static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
+
+impl Collated {
+    /// The type of a base type with a collation.
+    pub fn of(base: PgType, collation: &Collation) -> Self {
+        let find =
+            |known: &HashMap<(PgType, &Collation), Self>| known.get(&(base, collation)).copied();
+        if let Some(found) = find(&KNOWN.read().places) {
+            return found;
+        }
+        let mut known = KNOWN.write();
+        let next = Self(u32::try_from(known.all.len()).unwrap_or(u32::MAX));
+        let (collator, record) =
+            (collation.locale.as_deref().and_then(collator), Record::of_text(next, base));
+        let entry =
+            &*Box::leak(Box::new(Entry { base, collation: collation.clone(), collator, record }));
+        known.all.push(entry);
+        *known.places.entry((base, &entry.collation)).or_insert(next)
+    }
+
+    /// The collated text that a type is.
+    pub fn in_type(ty: PgType) -> Option<Self> {
+        if let PgType::Simple(Simple::Collated(collated)) = ty { Some(collated) } else { None }
+    }
+
+    /// Converts to the general type.
+    pub fn ty(self) -> PgType {
+        PgType::Simple(Simple::Collated(self))
+    }
+
+    fn entry(self) -> &'static Entry {
+        KNOWN.read().all[self.0 as usize]
+    }
+
+    /// The type without the collation.
+    pub fn base(self) -> PgType {
+        self.entry().base
+    }
+
+    /// The collation.
+    pub fn collation(self) -> &'static Collation {
+        &self.entry().collation
+    }
+
+    /// Another base type with the same collation.
+    #[must_use]
+    pub fn with_base(self, base: PgType) -> Self {
+        if base == self.base() { self } else { Self::of(base, self.collation()) }
+    }
+
+    pub(crate) fn record(self) -> &'static Record {
+        &self.entry().record
+    }
+
+    /// Bytes that are in the order of the collation. A deterministic one ends them with the text.
+    pub(crate) fn key(self, text: &[u8]) -> Vec<u8> {
+        let (Entry { collation, collator, .. }, mut key) = (self.entry(), Vec::new());
+        if let Some(collator) = collator {
+            let Ok(()) = collator.write_sort_key_utf8_to(text, &mut key);
+        }
+        if collation.is_deterministic {
+            key.push(0);
+            key.extend_from_slice(text);
+        }
+        key
+    }
+
+    /// The tag that identifies the type in this process.
+    pub fn tag(self) -> String {
+        format!("{TAG} {}", self.0)
+    }
+
+    /// The type of a tag.
+    pub fn tagged(tag: &str) -> Option<Self> {
+        let place: u32 = tag.strip_prefix(TAG)?.trim().parse().ok()?;
+        ((place as usize) < KNOWN.read().all.len()).then_some(Self(place))
+    }
+}
+
+impl Serialize for Collated {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.base(), self.collation()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Collated {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (base, collation) = <(PgType, Collation)>::deserialize(deserializer)?;
+        if collation.version != VERSION {
+            let Collation { name, version, .. } = collation;
+            return Err(serde::de::Error::custom(format!(
+                "collation {name} has keys of {version}"
+            )));
+        }
+        Ok(Self::of(base, &collation))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If this fails after an update of ICU, stored indexes would be misread: see [`VERSION`].
+    #[test]
+    fn the_keys_of_this_version_do_not_change() {
+        let mut all = Vec::new();
+        for locale in
+            ["und", "und-u-ks-level2", "de@collation=phonebook", "sv", "en-u-kn", "zh", "ja"]
+        {
+            let collation = Collation::new("c", Some(locale), false).expect("a locale");
+            let text =
+                String::from_iter((' '..'\u{3400}').chain('一'..'\u{9fa0}').chain('😀'..'🧿'));
+            all.extend(Collated::of(PgType::Text, &collation).key(text.as_bytes()));
+        }
+        let sum =
+            all.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31).wrapping_add((*byte).into()));
+        assert_eq!((VERSION, sum), ("icu4x 2.4", 0));
+    }
 }

@@ -97,6 +97,7 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     SYNTAX_ERROR = "42601", "not SQL";
     INSUFFICIENT_PRIVILEGE = "42501", "not allowed";
     CANNOT_COERCE = "42846", "no cast between the types";
+    INDETERMINATE_COLLATION = "42P22", "two columns with different collations";
     COLLATION_MISMATCH = "42P21", "two collations for one comparison";
 GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
     WINDOWING_ERROR = "42P20", "a window function where none may be";

@@ -333,6 +333,7 @@ impl PgType {
             PgType::Numeric(Some((p, s))) => ((u32::from(*p)) << 16 | u32::from(*s as u8)) + 4,
             PgType::Wide(p, s) => (u32::from(*p) << 16 | u32::from(*s as u16 & 0x7FF)) + 4,
             PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => n + 4,
+            PgType::Simple(Simple::Collated(text)) => return text.base().typmod(),
             PgType::Simple(own) if let Some(n) = own.length() => n,
             PgType::Array(element) => return element.ty().typmod(),
             PgType::Rounded(moment, digits) => return moment.typmod(*digits),
@@ -528,6 +529,7 @@ impl PgType {
         match self {
             PgType::Enum(own) => own.tag(),
             PgType::Simple(Simple::Row(own)) => own.tag(),
+            PgType::Simple(Simple::Collated(text)) => text.tag(),
             PgType::Array(own) if !own.is_vector() => format!("{}[]", own.ty().tag()),
             other => other.to_string(),
         }
@@ -540,6 +542,9 @@ impl PgType {
         }
         if let Some(own) = RowType::tagged(text) {
             return Some(own.ty());
+        }
+        if let Some(collated) = collation::Collated::tagged(text) {
+            return Some(collated.ty());
         }
         if let Some(element) = text.strip_suffix("[]") {
             return Element::of(Self::parse_display(element)?).map(PgType::Array);
@@ -686,6 +691,12 @@ impl PgType {
         }
     }
 
+    /// The type without a collation.
+    #[must_use]
+    pub fn uncollated(&self) -> PgType {
+        collation::Collated::in_type(*self).map_or(*self, collation::Collated::base)
+    }
+
     /// The type without its modifier.
     #[must_use]
     pub fn without_modifier(&self) -> PgType {
@@ -712,6 +723,7 @@ impl fmt::Display for PgType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             PgType::Char(None) => f.write_str("bpchar"),
+            PgType::Simple(Simple::Collated(text)) => text.base().fmt(f),
             PgType::Simple(own) if let Some(n) = own.length() => {
                 write!(f, "{}({n})", self.sql_name())
             }

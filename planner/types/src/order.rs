@@ -2,12 +2,12 @@
 
 use std::cmp::Ordering;
 
-use crate::PgType;
 use crate::array::have_one_layout;
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::{self, Datum};
 use crate::numeric::{Numeric, key_of};
 use crate::value::exact;
+use crate::{PgType, Simple};
 
 /// How the values of two types are compared. It is chosen once, when a plan is built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,11 @@ impl Comparator {
             (Numeric(Some((_, s))), Numeric(Some((_, t)))) if s == t => Self::Plain,
             (l, r) if is_exact(l) && is_exact(r) => Self::Numbers(l, r),
             (Char(_), Char(_)) => Self::Padded,
+            (PgType::Simple(Simple::Collated(l)), PgType::Simple(Simple::Collated(r)))
+                if l.collation() == r.collation() =>
+            {
+                Self::Keys(left)
+            }
             (PgType::Simple(_), _) if left.without_modifier() == right.without_modifier() => {
                 if keyenc::has_sort_bytes(left) {
                     Self::Keys(left.without_modifier())

@@ -35,7 +35,7 @@ pub fn binary<'a>(bytes: &'a [u8], ty: PgType, recode: Recode<'_>) -> SqlResult<
         | (PgType::Simple(Simple::Citext | Simple::JsonPath | Simple::Ltree | Simple::Lquery), _) => {
             Some(recode(bytes)?)
         }
-        _ if ty.is_string() => Some(recode(bytes)?),
+        _ if ty.uncollated().is_string() => Some(recode(bytes)?),
         _ => None,
     };
     Ok(recoded.map_or(Cow::Borrowed(bytes), Cow::Owned))

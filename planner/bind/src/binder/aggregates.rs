@@ -53,11 +53,11 @@ pub(super) fn untyped() -> SqlError {
 }
 
 impl Binder<'_> {
-    /// A sort key for a bound expression, in its collation.
+    /// A sort key for a bound expression.
     pub(super) fn sort_key(&mut self, expr: Expr, direction: Direction) -> SqlResult<SortKey> {
-        let (language, expr) = (self.language_of([&expr])?, self.known(expr)?);
+        let expr = self.known(expr)?;
         check_key(expr.ty, "ordering")?;
-        Ok(SortKey { expr: self.collated(expr, language.as_deref())?, direction })
+        Ok(SortKey { expr, direction })
     }
 
     /// An `ORDER BY` whose items are expressions only.
@@ -167,29 +167,16 @@ impl Binder<'_> {
     fn plain_aggregate(
         &mut self,
         name: &'static str,
-        mut args: Vec<Expr>,
+        args: Vec<Expr>,
         (order, filter): (Vec<SortKey>, Option<Expr>),
         call: &Call<'_>,
     ) -> SqlResult<Expr> {
         let is_distinct = call.is_distinct;
-        let language = if matches!(name, "min" | "max") { self.language_of(&args)? } else { None };
-        if let (Some(language), [arg]) = (&language, args.as_mut_slice()) {
-            *arg = self.collated(std::mem::take(arg), Some(language))?;
-        }
         let (args, ty) = self.resolve_aggregate(name, args, call)?;
         if is_distinct {
             args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
         }
-        let result = self.register(AggregateCall {
-            name,
-            args,
-            ty,
-            is_distinct,
-            filter,
-            order,
-            fold: None,
-        })?;
-        if language.is_some() { self.call("pg_collated_text", vec![result]) } else { Ok(result) }
+        self.register(AggregateCall { name, args, ty, is_distinct, filter, order, fold: None })
     }
 
     fn ordered_set(

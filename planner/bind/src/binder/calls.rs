@@ -250,12 +250,6 @@ impl Binder<'_> {
             ("pg_typeof", [value]) => {
                 Ok(Expr::constant(Datum::Int(value.ty.oid().into()), PgType::RegType))
             }
-            ("greatest" | "least", [_, ..]) if let Some(language) = self.language_of(&args)? => {
-                let keys = args.into_iter().map(|own| self.collated(own, Some(&language)));
-                let keys = keys.collect::<SqlResult<_>>()?;
-                let best = self.call(name, keys)?;
-                self.call("pg_collated_text", vec![best])
-            }
             (_, [_, _])
                 if let Some((_, symbol)) = OPERATORS.iter().find(|(own, _)| *own == name) =>
             {
@@ -409,7 +403,12 @@ impl Binder<'_> {
     }
 
     /// A call of a scalar function of the registry.
-    pub(super) fn call(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<Expr> {
+    pub(super) fn call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        if let Some(collation) = self.take_collation(name, &mut args)? {
+            let result = self.call(name, args)?;
+            let ty = super::collations::with_collation(result.ty, Some(collation));
+            return self.convert(result, ty, false);
+        }
         let (function, args, ty) = self.resolve(name, args)?;
         self.calls.configures |= name == SET_CONFIG;
         self.waits |= quorate_functions::advisory::Function::named(name).is_some();
@@ -437,6 +436,7 @@ impl Binder<'_> {
         let is_of_array = args.iter().any(|arg| {
             element_of(arg.ty).is_some() || name == "unnest" && arg.ty == PgType::Unknown
         });
+        self.take_collation(name, &mut args)?;
         let mut function = name;
         if !is_of_array && !REGISTRY.named(&as_array).is_empty() {
             (function, args) = ("unnest", vec![self.call(&as_array, args)?]);

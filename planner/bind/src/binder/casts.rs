@@ -174,7 +174,7 @@ impl Binder<'_> {
 
     /// Converts a value for a column.
     pub(super) fn assign(&mut self, expr: Expr, to: PgType, column: &str) -> SqlResult<Expr> {
-        let expr = if to.is_string() { expr } else { self.retyped(expr, to)? };
+        let expr = if to.uncollated().is_string() { expr } else { self.retyped(expr, to)? };
         if is_assignable(&expr, to, Context::Assignment) {
             return self.convert(expr, to, false);
         }
@@ -212,8 +212,9 @@ impl Binder<'_> {
     pub(super) fn unify(
         &mut self,
         what: &str,
-        values: Vec<Expr>,
+        mut values: Vec<Expr>,
     ) -> SqlResult<(Vec<Expr>, PgType)> {
+        self.prefer_explicit(&mut values)?;
         let mut ty = common_type(what, &values.iter().map(Expr::as_arg).collect::<Vec<_>>())?;
         if values.iter().all(|own| own.ty == values[0].ty && own.ty.plain() == ty) {
             ty = values[0].ty;
@@ -266,7 +267,8 @@ impl Binder<'_> {
     }
 
     pub(super) fn cast_to(&mut self, operand: Expr, target: &ast::DataType) -> SqlResult<Expr> {
-        let ty = self.data_type(target)?;
+        let collation = quorate_types::collation::Collated::in_type(operand.ty);
+        let ty = super::collations::with_collation(self.data_type(target)?, collation);
         let value = self.cast(operand, ty)?;
         self.domain_named(target).map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
     }

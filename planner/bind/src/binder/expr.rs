@@ -5,7 +5,6 @@ use quorate_syntax::keywords::VALUE_FUNCTIONS;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_types::array::{PgArray, element_of};
-use quorate_types::collation::{BYTEWISE, ICU_SUFFIX};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, RowType, watchdog};
@@ -143,56 +142,6 @@ impl Binder<'_> {
             _ => value,
         };
         self.cast(value, PgType::Interval)
-    }
-
-    fn collate(&mut self, expr: &ast::Expr, collation: &ast::ObjectName) -> SqlResult<Expr> {
-        let value = self.expr(expr)?;
-        let ty = element_of(value.ty).unwrap_or(value.ty);
-        if !quorate_functions::cast::is_text(ty) {
-            let message = format!("collations are not supported by type {}", value.ty.sql_name());
-            return error(SqlState::DATATYPE_MISMATCH, message);
-        }
-        let name = name_parts(collation).pop().unwrap_or_default();
-        Ok(Expr::new(Kind::Collate(name), value.ty, vec![value]))
-    }
-
-    /// The explicit collation of a text, which functions of texts pass on.
-    #[recursive::recursive]
-    pub(super) fn collation_of(&self, expr: &Expr) -> Option<String> {
-        match &expr.kind {
-            _ if !quorate_functions::cast::is_text(expr.ty) => None,
-            Kind::Collate(name) => Some(name.clone()),
-            Kind::Column(col) => self.facts[col.index()].collation.clone(),
-            Kind::Subquery(own) => self.collation_of(&own.value),
-            _ => expr.args.iter().find_map(|arg| self.collation_of(arg)),
-        }
-    }
-
-    /// The collation by which some texts are ordered, unless it is that of their bytes.
-    pub(super) fn language_of<'e>(
-        &self,
-        all: impl IntoIterator<Item = &'e Expr>,
-    ) -> SqlResult<Option<String>> {
-        let mut names = all.into_iter().filter_map(|expr| self.collation_of(expr));
-        let Some(first) = names.next() else { return Ok(None) };
-        let is_bytewise = |name: &str| BYTEWISE.contains(&name) || !name.ends_with(ICU_SUFFIX);
-        if let Some(other) =
-            names.find(|own| *own != first && !(is_bytewise(own) && is_bytewise(&first)))
-        {
-            let message = format!(
-                "collation mismatch between explicit collations \"{first}\" and \"{other}\""
-            );
-            return error(SqlState::COLLATION_MISMATCH, message);
-        }
-        Ok(Some(first).filter(|name| !is_bytewise(name)))
-    }
-
-    /// A value that sorts by its bytes as a text sorts in a language.
-    pub(super) fn collated(&mut self, expr: Expr, language: Option<&str>) -> SqlResult<Expr> {
-        let Some(language) = language else { return Ok(expr) };
-        let mut key = self.call("pg_collation_key", vec![expr, Expr::text(language)])?;
-        key = Expr::new(Kind::Collate(String::from("C")), key.ty, vec![key]);
-        Ok(key)
     }
 
     fn case(

@@ -13,6 +13,7 @@ mod access;
 mod aggregates;
 mod calls;
 mod casts;
+mod collations;
 mod expr;
 mod folds;
 mod from;
@@ -128,8 +129,6 @@ struct Facts {
     declared: PgType,
     /// The oid of the table and the number of the column, if it is a table's.
     origin: (u32, i16),
-    /// The explicit collation of its expression.
-    collation: Option<String>,
     /// For a column that `USING` computes: the columns of the sides that it is computed from.
     merges: Cols,
 }
@@ -364,7 +363,6 @@ impl<'a> Binder<'a> {
             level,
             declared: ty.without_modifier(),
             origin: (0, 0),
-            collation: None,
             merges: Cols::new(),
         });
         col
@@ -374,9 +372,9 @@ impl<'a> Binder<'a> {
     fn column_for(&mut self, name: &str, expr: &Expr) -> Col {
         let col = self.new_column(name, expr.ty);
         let origin = expr.as_column().map_or((0, 0), |own| self.facts[own.index()].origin);
-        let (declared, collation) = (self.declared_type(expr), self.collation_of(expr));
+        let declared = self.declared_type(expr);
         let facts = &mut self.facts[col.index()];
-        (facts.declared, facts.origin, facts.collation) = (declared, origin, collation);
+        (facts.declared, facts.origin) = (declared, origin);
         col
     }
 

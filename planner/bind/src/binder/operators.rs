@@ -229,6 +229,10 @@ impl Binder<'_> {
         if !is_text(value.ty) || !is_text(pattern.ty) {
             return Err(no_operator(symbol, &[value, pattern]));
         }
+        let mut both = [value, pattern];
+        self.prefer_explicit(&mut both)?;
+        super::collations::check_deterministic(both.each_ref())?;
+        let [value, pattern] = both;
         let ignores_case = symbol.ends_with('*') || value.ty == CITEXT;
         // The blanks at the end of a `char(n)` count in the value, but not in the pattern.
         let value = match value.ty {
@@ -256,6 +260,9 @@ impl Binder<'_> {
         left: Expr,
         right: Expr,
     ) -> SqlResult<[Expr; 2]> {
+        let mut both = [left, right];
+        self.prefer_explicit(&mut both)?;
+        let [left, right] = both;
         let (left, right) = match comparable(&left.as_arg(), &right.as_arg(), symbol) {
             Ok(_) => (left, right),
             Err(_) => {
@@ -272,13 +279,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn compare(&mut self, op: CompareOp, left: Expr, right: Expr) -> SqlResult<Expr> {
-        let language = self.language_of([&left, &right])?;
-        let [mut left, mut right] = self.comparable(op.symbol(), left, right)?;
-        if !matches!(op, CompareOp::Eq | CompareOp::Ne) {
-            left = self.collated(left, language.as_deref())?;
-            right = self.collated(right, language.as_deref())?;
-        }
-        Ok(Expr::test(Kind::Compare(op), [left, right]))
+        Ok(Expr::test(Kind::Compare(op), self.comparable(op.symbol(), left, right)?))
     }
 
     fn compare_rows(

@@ -253,7 +253,6 @@ impl Binder<'_> {
         if declared.iter().all(|own| *own == ty) {
             self.facts[col.index()].declared = ty;
         }
-        self.facts[col.index()].collation = values.iter().find_map(|own| self.collation_of(own));
         Ok((values, Output { name, expr: self.column(col) }))
     }
 

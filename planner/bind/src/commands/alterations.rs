@@ -101,8 +101,17 @@ fn parsed(r: &mut Reader<'_>, table: &str, parse: Parse<'_>) -> SqlResult<Vec<Al
     let name = Token::make_word(quorate_types::full_name::local(table), Some('"'));
     let head = [Token::make_keyword("ALTER"), Token::make_keyword("TABLE"), name];
     let head = head.map(|token| TokenWithSpan::new(token, r.tokens[0].span));
-    match parse(&[&head, r.until_comma()].concat())? {
-        Some(DdlOp::AlterTable { alterations, .. }) => Ok(alterations),
+    let mut action = r.until_comma().to_vec();
+    let retypes = is_word(action.first(), "alter");
+    let collation = retypes.then(|| super::collations::take(&mut action, r.text, r.names));
+    let collation = collation.transpose()?.flatten();
+    match parse(&[&head, &action[..]].concat())? {
+        Some(DdlOp::AlterTable { mut alterations, .. }) => {
+            if let [Alteration::SetType(_, ty, _)] = &mut alterations[..] {
+                ty.collate(collation);
+            }
+            Ok(alterations)
+        }
         _ => Err(r.error()),
     }
 }

@@ -7,6 +7,7 @@ mod backups;
 
 mod channels;
 mod cluster;
+pub(crate) mod collations;
 mod comments;
 mod copying;
 mod cursors;
@@ -206,6 +207,7 @@ fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<Statem
                 routines::statement,
                 triggers::statement,
                 policies::statement,
+                collations::statement,
             ];
             let op = readers.into_iter().find_map(|read| {
                 r.at = 1;

@@ -402,12 +402,13 @@ pub(super) fn reassign(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
 }
 
 /// Kinds of objects that `OWNER TO` accepts, with the command tag; no sort if Quorate lacks them.
-const OWNED: [(&str, &str, Option<Sort>); 10] = [
+const OWNED: [(&str, &str, Option<Sort>); 11] = [
     ("table", "ALTER TABLE", Some(Sort::Table)),
     ("materialized view", "ALTER MATERIALIZED VIEW", Some(Sort::Table)),
     ("view", "ALTER VIEW", Some(Sort::Table)),
     ("type", "ALTER TYPE", Some(Sort::Type)),
     ("domain", "ALTER DOMAIN", Some(Sort::Type)),
+    ("collation", "ALTER COLLATION", Some(Sort::Type)),
     ("sequence", "ALTER SEQUENCE", Some(Sort::Sequence)),
     ("schema", "ALTER SCHEMA", Some(Sort::Schema)),
     ("database", "ALTER DATABASE", Some(Sort::Database)),
@@ -447,7 +448,8 @@ pub(super) fn owner(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     };
     let if_exists = r.take_all(&["if", "exists"]);
     r.take("only");
-    let Ok(name) = one_name(r, sort) else { return Ok(None) };
+    let Ok(mut name) = one_name(r, sort) else { return Ok(None) };
+    name.extend((*tag == "ALTER COLLATION").then_some(quorate_catalog::collations::MARK));
     r.take_token(&Token::Mul);
     if !r.take_all(&["owner", "to"]) {
         return Ok(None);

@@ -37,6 +37,7 @@ impl WrittenType {
         match self {
             Self::Pseudo(pseudo) => Ok(RoutineType::Pseudo(*pseudo)),
             Self::Plain(NewType::Known(ty)) => Ok(RoutineType::of(*ty)),
+            Self::Plain(ty @ NewType::Collated(..)) => Ok(RoutineType::of(ty.resolve(catalog)?.0)),
             Self::Plain(NewType::Named { name, array }) => {
                 let id = catalog.id_of_type(name).ok_or_else(|| undefined_type(name))?;
                 let ty = RoutineType::Defined { id, is_array: *array };

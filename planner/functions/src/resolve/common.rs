@@ -1,6 +1,7 @@
 //! The one type that several expressions get together, and the overload that a call means, by the
 //! rules of chapter 10 of PostgreSQL's manual.
 
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::Kind;
@@ -75,12 +76,34 @@ fn implicit(from: PgType, to: PgType) -> bool {
     allowed(from, to) == Some(Context::Implicit)
 }
 
+/// The collation of the values that have one.
+///
+/// # Errors
+/// `42P22` if they have several.
+pub(super) fn common_collation(args: &[Arg]) -> SqlResult<Option<Collated>> {
+    let mut all = args.iter().filter_map(|arg| Collated::in_type(arg.ty));
+    let first = all.next();
+    if all.any(|other| first.is_some_and(|first| first.collation() != other.collation())) {
+        let message = "could not determine which collation to use for string comparison";
+        return Err(SqlError::new(SqlState::INDETERMINATE_COLLATION, message)
+            .with_hint("Use the COLLATE clause to set the collation explicitly."));
+    }
+    Ok(first)
+}
+
 /// The type of CASE, COALESCE, UNION, VALUES and their like over some values, in the order in which
 /// PostgreSQL looks at them.
 ///
 /// # Errors
 /// `42804` if they are of different categories, `42846` if there is no way from one to the other.
 pub fn common_type(what: &str, args: &[Arg]) -> SqlResult<PgType> {
+    if let Some(collated) = common_collation(args)? {
+        let plain = args.iter().map(|arg| Arg { ty: arg.ty.uncollated(), ..arg.clone() });
+        return Ok(match common_type(what, &Vec::from_iter(plain))? {
+            base @ PgType::Varchar(_) => collated.with_base(base).ty(),
+            _ => collated.with_base(PgType::Text).ty(),
+        });
+    }
     let mut found = PgType::Unknown;
     for ty in args.iter().map(|arg| arg.ty.without_modifier()) {
         if ty == PgType::Unknown || ty == found {

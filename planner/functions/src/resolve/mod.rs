@@ -497,6 +497,13 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     Ok(match (a.ty, b.ty) {
         (Unknown, Unknown) => Text,
         (l, r)
+            if crate::cast::is_text(l)
+                && crate::cast::is_text(r)
+                && let Some(collated) = common::common_collation(&[a.clone(), b.clone()])? =>
+        {
+            collated.ty().without_modifier()
+        }
+        (l, r)
             if [l, r].iter().any(|ty| *ty != Unknown && !keyenc::can_be_key(*ty))
                 && l != PgType::Simple(Simple::RegConfig) =>
         {
@@ -547,6 +554,13 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
             return Err(undefined_operator(op, &[a.clone(), b.clone()]));
         }
         (l, r) if l == r && l != Void => l,
+        (PgType::Array(l), PgType::Array(r))
+            if l.ty().uncollated().is_string()
+                && r.ty().uncollated().is_string()
+                && [l, r].iter().any(|it| it.ty() != it.ty().uncollated()) =>
+        {
+            if l.ty() == l.ty().uncollated() { b.ty } else { a.ty }.without_modifier()
+        }
         (PgType::Array(l), PgType::Array(r)) if same_type(l.ty(), r.ty()) => {
             a.ty.without_modifier()
         }

@@ -24,6 +24,7 @@ use self::composite::RowType;
 pub use self::extensions::is_of_extension;
 use self::range::Subtype;
 use crate::PgType;
+use crate::collation::Collated;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::jsonpath::Path;
 use crate::text::invalid;
@@ -71,6 +72,8 @@ pub enum Simple {
     Lquery,
     /// `vector(n)`
     Vector(Option<u32>),
+    /// `text` or `varchar` with a collation
+    Collated(Collated),
     /// `regproc`. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     RegProc,
@@ -135,6 +138,8 @@ enum Io {
     Ranges(Subtype, bool),
     /// A row uses the functions of its fields.
     Row(RowType),
+    /// A collated text is read like this type.
+    Text(PgType),
 }
 
 #[derive(Debug)]
@@ -445,9 +450,30 @@ fn text(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     plain(bytes, out)
 }
 
+impl Record {
+    /// The record of a collated text, which has the names of its base type.
+    pub(crate) fn of_text(ty: Collated, base: PgType) -> Self {
+        let array = crate::Element::of(base).map_or(base, PgType::Array);
+        Self {
+            ty: Simple::Collated(ty),
+            name: base.typname(),
+            array: array.typname(),
+            sql_names: (base.sql_name(), array.sql_name()),
+            oids: (base.oid(), array.oid()),
+            length: -1,
+            kind: Kind::String,
+            order: Order::ByKey(<[u8]>::to_vec),
+            io: Io::Text(base),
+        }
+    }
+}
+
 impl Simple {
     /// The type's record.
     pub fn record(self) -> &'static Record {
+        if let Self::Collated(text) = self {
+            return text.record();
+        }
         match self.with_length(None) {
             Self::Row(own) => own.record(),
             ty => RECORDS.iter().find(|record| record.ty == ty).expect("each type has its record"),
@@ -470,6 +496,9 @@ impl Simple {
             Self::Bit(_) => Self::Bit(length),
             Self::VarBit(_) => Self::VarBit(length),
             Self::Vector(_) => Self::Vector(length),
+            Self::Collated(text) if text.base() != PgType::Text => {
+                Self::Collated(text.with_base(PgType::Varchar(length)))
+            }
             other => other,
         }
     }
@@ -510,6 +539,7 @@ impl Simple {
             Io::Own(own) => self.fit((own.parse)(text)?),
             Io::Ranges(of, multi) => range::parse(*of, *multi, text),
             Io::Row(own) => own.parse(text),
+            Io::Text(base) => Ok(crate::text::from_text(text, *base)?.bytes()?.to_vec()),
         }
     }
 
@@ -522,6 +552,7 @@ impl Simple {
             Io::Own(own) => (own.write)(bytes, out),
             Io::Ranges(of, multi) => range::write(*of, *multi, bytes, out),
             Io::Row(own) => own.write(bytes, out),
+            Io::Text(_) => plain(bytes, out),
         }
     }
 
@@ -534,6 +565,9 @@ impl Simple {
             Io::Own(own) => (own.receive)(bytes).map(|value| self.fit(value)).transpose()?,
             Io::Ranges(of, multi) => range::receive(*of, *multi, bytes),
             Io::Row(own) => own.receive(bytes),
+            Io::Text(_) => {
+                std::str::from_utf8(bytes).ok().map(|text| self.parse(text)).transpose()?
+            }
         };
         value.ok_or_else(|| {
             let message =
@@ -551,11 +585,15 @@ impl Simple {
             Io::Own(own) => (own.send)(bytes, out),
             Io::Ranges(of, multi) => range::send(*of, *multi, bytes, out),
             Io::Row(own) => own.send(bytes, out),
+            Io::Text(_) => plain(bytes, out),
         }
     }
 
     /// What a value is compared by.
     pub fn key(self, bytes: &[u8]) -> Vec<u8> {
+        if let Self::Collated(text) = self {
+            return text.key(bytes);
+        }
         match self.record().order {
             Order::ByKey(key) => key(bytes),
             _ => bytes.to_vec(),

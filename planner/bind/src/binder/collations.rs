@@ -1,0 +1,105 @@
+//! Collations. One of a language is a part of an expression's type, and an explicit one is also a
+//! [`Kind::Collate`], which takes precedence over those of columns.
+
+use quorate_catalog::collations::collated;
+use quorate_functions::cast::is_text;
+use quorate_types::PgType;
+use quorate_types::array::element_of;
+use quorate_types::collation::{BYTEWISE, Collated};
+use quorate_types::error::{SqlResult, SqlState};
+use sqlparser::ast;
+
+use super::expr::name_parts;
+use super::{Binder, error};
+use crate::tree::{Expr, Kind};
+
+impl Binder<'_> {
+    /// `expr COLLATE name`
+    pub(super) fn collate(&mut self, expr: &ast::Expr, name: &ast::ObjectName) -> SqlResult<Expr> {
+        let (value, parts) = (self.expr(expr)?, name_parts(name));
+        let collation = self.context.catalog.collation(&self.names().existing(&parts)?)?;
+        let ty = match value.ty {
+            PgType::Unknown if collation.is_none() => PgType::Unknown,
+            ty if collation.is_some() && is_text(ty) => collated(PgType::Text, collation.as_ref())?,
+            ty => collated(ty, collation.as_ref())?,
+        };
+        let value = self.convert(value, ty, false)?;
+        Ok(Expr::new(Kind::Collate(parts[parts.len() - 1].clone()), value.ty, vec![value]))
+    }
+
+    /// The explicit collation of a text, which functions of texts pass on.
+    #[recursive::recursive]
+    pub(super) fn collation_of(&self, expr: &Expr) -> Option<String> {
+        match &expr.kind {
+            _ if !is_text(expr.ty) => None,
+            Kind::Collate(name) => Some(name.clone()),
+            Kind::Subquery(subquery) => self.collation_of(&subquery.value),
+            _ => expr.args.iter().find_map(|arg| self.collation_of(arg)),
+        }
+    }
+
+    /// If some values have an explicit collation, takes the collations of columns from the others.
+    pub(super) fn prefer_explicit(&mut self, values: &mut [Expr]) -> SqlResult<()> {
+        let names = Vec::from_iter(values.iter().map(|value| self.collation_of(value)));
+        let Some(first) = names.iter().flatten().next() else { return Ok(()) };
+        let is_bytewise = |name: &str| BYTEWISE.contains(&name);
+        let differs =
+            |other: &&String| *other != first && !(is_bytewise(other) && is_bytewise(first));
+        if let Some(other) = names.iter().flatten().find(differs) {
+            let message = format!(
+                "collation mismatch between explicit collations \"{first}\" and \"{other}\""
+            );
+            return error(SqlState::COLLATION_MISMATCH, message);
+        }
+        for (value, _) in values.iter_mut().zip(&names).filter(|(_, name)| name.is_none()) {
+            let ty = value.ty.uncollated();
+            *value = self.convert(std::mem::take(value), ty, false)?;
+        }
+        Ok(())
+    }
+
+    /// Makes plain texts of the arguments of a function that compares none of them with another.
+    /// Returns the collation that a text which it returns has.
+    pub(super) fn take_collation(
+        &mut self,
+        name: &str,
+        args: &mut [Expr],
+    ) -> SqlResult<Option<Collated>> {
+        if !args.iter().any(|arg| Collated::in_type(arg.ty).is_some()) {
+            return Ok(None);
+        }
+        self.prefer_explicit(args)?;
+        let is_of_arrays =
+            name.starts_with("array_") && args.iter().any(|it| element_of(it.ty).is_some());
+        if is_of_arrays || matches!(name, "greatest" | "least") {
+            return Ok(None);
+        }
+        let all = Vec::from_iter(args.iter().filter_map(|arg| Collated::in_type(arg.ty)));
+        for arg in args {
+            let ty = arg.ty.uncollated();
+            *arg = self.convert(std::mem::take(arg), ty, false)?;
+        }
+        Ok(all
+            .first()
+            .copied()
+            .filter(|first| all.iter().all(|it| it.collation() == first.collation())))
+    }
+}
+
+/// A text's type with a collation, if it can have that.
+pub(super) fn with_collation(ty: PgType, collation: Option<Collated>) -> PgType {
+    match (ty, collation) {
+        (PgType::Text | PgType::Varchar(_), Some(collated)) => collated.with_base(ty).ty(),
+        _ => ty,
+    }
+}
+
+/// Refuses a pattern for a text that is equal to others, as PostgreSQL does.
+pub(super) fn check_deterministic(operands: [&Expr; 2]) -> SqlResult<()> {
+    let mut all = operands.iter().filter_map(|it| Collated::in_type(it.ty));
+    if all.all(|it| it.collation().is_deterministic) {
+        return Ok(());
+    }
+    let message = "nondeterministic collations are not supported for patterns";
+    error(SqlState::FEATURE_NOT_SUPPORTED, message)
+}

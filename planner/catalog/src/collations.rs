@@ -1,0 +1,129 @@
+//! Collations that users make. Each is kept as a type, whose name ends in [`MARK`] so that it can
+//! share no other's.
+
+use quorate_types::collation::{BYTEWISE, Collated, Collation};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{local, parts};
+use quorate_types::{Element, PgType};
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::codec;
+use crate::defs::ObjectId;
+use crate::expressions::may_contain;
+use crate::snapshot::CatalogSnapshot;
+use crate::user_types::{TypeDef, TypeKind};
+
+/// What follows the name of a collation among the types.
+pub const MARK: &str = " collation";
+
+/// What `CREATE COLLATION` says.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum NewCollation {
+    /// A locale of ICU or none, and whether the collation is deterministic.
+    Of(Option<String>, bool),
+    /// `FROM`
+    Like(String),
+}
+
+impl NewCollation {
+    /// `name` ends in [`MARK`].
+    pub(super) fn create(
+        &self,
+        catalog: &CatalogSnapshot,
+        (id, name): (ObjectId, &str),
+        if_not_exists: bool,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let plain = local(name).strip_suffix(MARK).unwrap_or(name);
+        if catalog.user_type(name).is_some() {
+            let message = format!("collation \"{plain}\" already exists");
+            let skipped = SqlError::new(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
+            change.notices.push(skipped);
+            return if if_not_exists {
+                Ok(())
+            } else {
+                Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
+            };
+        }
+        let (locale, is_deterministic) = match self {
+            Self::Of(locale, is_deterministic) => (locale.clone(), *is_deterministic),
+            Self::Like(other) => catalog
+                .collation(other)?
+                .map_or((None, true), |it| (it.locale, it.is_deterministic)),
+        };
+        let collation = Collation::new(plain, locale.as_deref(), is_deterministic)?;
+        let kind = TypeKind::Collation(Collated::of(PgType::Text, &collation));
+        change.writes.push(codec::put_type(&TypeDef { id, name: name.to_owned(), kind })?);
+        Ok(())
+    }
+}
+
+/// `42704`
+pub(super) fn missing(name: &str) -> SqlError {
+    let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", local(name));
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+}
+
+/// A type with a collation; `None` is the order of bytes.
+pub fn collated(ty: PgType, collation: Option<&Collation>) -> SqlResult<PgType> {
+    match (ty.uncollated(), collation) {
+        (PgType::Array(element), _) => {
+            Ok(Element::of(collated(element.ty(), collation)?).map_or(ty, PgType::Array))
+        }
+        (base @ (PgType::Text | PgType::Varchar(_)), Some(it)) => Ok(Collated::of(base, it).ty()),
+        (base, None) if quorate_functions::cast::is_text(base) => Ok(base),
+        (base, _) if quorate_functions::cast::is_text(base) => {
+            Err(SqlError::unsupported(format_args!("a collation on the type {}", ty.sql_name())))
+        }
+        _ => {
+            let message = format!("collations are not supported by type {}", ty.sql_name());
+            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+        }
+    }
+}
+
+impl CatalogSnapshot {
+    /// The collations that users have made, each with its schema.
+    pub fn collations(&self) -> impl Iterator<Item = (&TypeDef, &'static Collation)> {
+        self.types().filter_map(|def| match def.kind {
+            TypeKind::Collation(text) => Some((&**def, text.collation())),
+            _ => None,
+        })
+    }
+
+    /// The collation of a name; `None` for those that order by bytes. Stored texts do not have the
+    /// schema, so one that is not in the name's schema is looked for in the others.
+    ///
+    /// # Errors
+    /// `42704`; `0A000` for a collation of the operating system.
+    pub fn collation(&self, name: &str) -> SqlResult<Option<Collation>> {
+        let plain = local(name);
+        if BYTEWISE.contains(&plain) {
+            return Ok(None);
+        }
+        let named = self.collations().filter(|(_, collation)| collation.name == plain);
+        let made = named.min_by_key(|(def, _)| parts(&def.name).0 != parts(name).0);
+        match Collation::of_icu(plain).or_else(|| made.map(|(_, collation)| collation.clone())) {
+            None if plain.find('_') == Some(2) && plain[3..].starts_with(char::is_uppercase) => {
+                let hint = "Use a collation of ICU, such as \"de-x-icu\".";
+                Err(SqlError::unsupported(format_args!("the collation \"{plain}\""))
+                    .with_hint(hint))
+            }
+            None => Err(missing(name)),
+            found => Ok(found),
+        }
+    }
+
+    /// Refuses to drop a collation that a stored text names.
+    pub(super) fn check_collation_is_unnamed(&self, collation: &Collation) -> SqlResult<()> {
+        let names = |sql: &str| sql.contains("COLLATE") && may_contain(sql, &collation.name);
+        let tables = self.tables().filter(|table| table.texts().any(names)).map(|table| table.id);
+        let views = self.views().filter(|view| names(&view.sql)).map(|view| view.id);
+        let Some(user) = tables.chain(views).next() else { return Ok(()) };
+        let message =
+            format!("cannot drop collation {} because other objects depend on it", collation.name);
+        let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
+        Err(error.with_detail(format!("An expression of {} names it.", self.described(user))))
+    }
+}
