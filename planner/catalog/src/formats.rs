@@ -80,7 +80,7 @@ pub const ROUTINE_FORMAT: u32 = 18;
 pub const AGGREGATE_FORMAT: u32 = 19;
 
 /// The first format whose nodes enforce policies, check options, security barriers and
-/// exclusion constraints.
+/// exclusion constraints, and know collations and the types of more extensions.
 pub const POLICY_FORMAT: u32 = 23;
 
 impl DdlOp {

@@ -51,7 +51,7 @@ pub fn named_rows(ty: PgType) -> Vec<ObjectId> {
 
 impl CatalogSnapshot {
     /// The types of all columns that may contain rows, and of all users' types.
-    pub fn stored_types(&self) -> impl Iterator<Item = PgType> {
+    pub(crate) fn stored_types(&self) -> impl Iterator<Item = PgType> {
         let columns = self.linked_tables(Link::StoresRows).flat_map(|table| &table.columns);
         let columns = columns.map(|column| column.ty);
         columns.chain(self.types().map(|def| def.ty()))

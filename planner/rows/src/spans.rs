@@ -44,7 +44,7 @@ fn nearest<'v>(
     to: PgType,
 ) -> SqlResult<(Option<Datum<'v>>, Ordering)> {
     let range = quorate_types::order::range_of(to);
-    let is_number = |ty: PgType| matches!(ty, PgType::Numeric(_));
+    let is_number = |ty: PgType| matches!(ty.plain(), PgType::Numeric(_));
     if !is_number(from) && !is_number(to) || from == to {
         return Ok(match value {
             Datum::Int(own) if !range.contains(own) => (None, own.cmp(&0)),

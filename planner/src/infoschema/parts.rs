@@ -316,10 +316,13 @@ fn collations(about: &About<'_>) -> Relation {
     for (id, name) in [(DEFAULT_COLLATION, "default"), (950, "C"), (951, "POSIX")] {
         add(id, name, of_system(), None);
     }
-    let used = about
-        .catalog
-        .stored_types()
-        .filter_map(|ty| Collated::in_type(element_of(ty).unwrap_or(ty)));
+    let catalog = about.catalog;
+    let columns = catalog
+        .tables()
+        .flat_map(|table| &table.columns)
+        .chain(catalog.views().flat_map(|view| &view.columns));
+    let types = columns.map(|column| column.ty).chain(catalog.types().map(|def| def.ty()));
+    let used = types.filter_map(|ty| Collated::in_type(element_of(ty).unwrap_or(ty)));
     let names: std::collections::BTreeSet<&str> =
         used.map(|it| &*it.collation().name).chain(["und-x-icu"]).collect();
     for collation in names.into_iter().filter_map(Collation::of_icu) {

@@ -301,7 +301,7 @@ impl Binder<'_> {
         }
         let value = self.convert(operand, ty, true)?;
         // The node records the type and modifier even if the value stays the same.
-        Ok(if value.ty == ty && self.declared_type(&value) == ty {
+        Ok(if value.ty == Expr::null(ty).ty && self.declared_type(&value) == ty {
             value
         } else {
             cast(value, ty, true)

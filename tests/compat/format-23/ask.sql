@@ -1,0 +1,10 @@
+SELECT town FROM member WHERE name = 'OTTER';
+SELECT name FROM member WHERE town < 'c' ORDER BY town;
+SET ROLE app;
+SELECT count(*) FROM member;
+RESET ROLE;
+SELECT reloptions FROM pg_class WHERE relname = 'second';
+INSERT INTO doubled VALUES (4) RETURNING n;
+INSERT INTO stay VALUES (1, '[4,6)'), (1, '[5,7)') ON CONFLICT DO NOTHING RETURNING days;
+SELECT length(id::text), tags, path, place FROM thing WHERE huge = 1e40000;
+SELECT id FROM thing WHERE path = 'top' AND place = '[0,1]';
