@@ -93,6 +93,12 @@ fn select_tables(
         it.definition.owner.is_some_and(|(of, _)| is_owned(of))
             || target.sequence(&it.definition.name).is_none()
     });
+    let views = others.views.iter().map(|view| &view.name);
+    let restored = views.chain(others.sequences.iter().map(|it| &it.definition.name));
+    let restored = Vec::from_iter(restored.chain(&names));
+    for table in tables.iter() {
+        table.definition.check_policies_find(|it| restored.contains(&it) || target.is_taken(it))?;
+    }
     if renamed.is_empty() {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::after::after;
+use quorate_planner::catalog::collations::unmarked;
 use quorate_planner::catalog::defs::{Reads, SchemaDef, Uses, ViewDef};
 use quorate_planner::catalog::expressions::{may_contain, mentions};
 use quorate_planner::catalog::named::is_temporary;
@@ -363,7 +364,7 @@ impl Definitions {
             columns.iter().any(|column| def.is_of(column))
                 || declared.contains(&def.id)
                 || kept.iter().any(|other| def.is_part_of(other))
-                || texts.iter().any(|sql| mentions(sql, &def.name))
+                || texts.iter().any(|sql| mentions(sql, unmarked(&def.name)))
         }) {
             texts.extend(def.texts());
             kept.push(def);

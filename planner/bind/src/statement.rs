@@ -198,7 +198,10 @@ impl Statement {
                 | StatementKind::SplitAt(..)
                 | StatementKind::UnsplitAt(..)
         );
-        let plain = *path == public_alone() && !self.text.contains('.');
+        // A user's type may be older than the built-in one of its name.
+        let is_older = |name: &&str| catalog.user_type(name).is_some();
+        let hides = ["hstore", "lquery", "ltree", "tid", "vector"].iter().any(is_older);
+        let plain = *path == public_alone() && !self.text.contains('.') && !hides;
         // Roles are in no schema, and their passwords not in the text.
         let of_role = matches!(self.kind, StatementKind::Ddl(DdlOp::Role(_)));
         if !has_names || plain || of_role {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::codec;
 use crate::defs::ObjectId;
-use crate::expressions::may_contain;
+use crate::named::Names;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, TypeKind};
 
@@ -59,6 +59,20 @@ impl NewCollation {
     }
 }
 
+impl Names<'_> {
+    /// The full name of the collation that these parts name.
+    pub fn of_collation(self, parts: &[String]) -> SqlResult<String> {
+        let mut marked = parts.to_vec();
+        marked.last_mut().into_iter().for_each(|last| last.push_str(MARK));
+        self.existing(&marked).map(|name| unmarked(&name).to_owned())
+    }
+}
+
+/// The name of a collation from its name among the types. Any other name stays as it is.
+pub fn unmarked(name: &str) -> &str {
+    name.strip_suffix(MARK).unwrap_or(name)
+}
+
 /// `42704`
 pub(super) fn missing(name: &str) -> SqlError {
     let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", local(name));
@@ -92,8 +106,16 @@ impl CatalogSnapshot {
         })
     }
 
-    /// The collation of a name; `None` for those that order by bytes. Stored texts do not have the
-    /// schema, so one that is not in the name's schema is looked for in the others.
+    /// The collation that a user has made under a name. One of another schema counts if the name's
+    /// schema has none.
+    pub fn made_collation(&self, name: &str) -> Option<(&TypeDef, &'static Collation)> {
+        let named = self.collations().filter(|(_, collation)| collation.name == local(name));
+        let is_built_in =
+            BYTEWISE.contains(&local(name)) || Collation::of_icu(local(name)).is_some();
+        named.min_by_key(|(def, _)| parts(&def.name).0 != parts(name).0).filter(|_| !is_built_in)
+    }
+
+    /// The collation of a name; `None` for those that order by bytes.
     ///
     /// # Errors
     /// `42704`; `0A000` for a collation of the operating system.
@@ -102,8 +124,7 @@ impl CatalogSnapshot {
         if BYTEWISE.contains(&plain) {
             return Ok(None);
         }
-        let named = self.collations().filter(|(_, collation)| collation.name == plain);
-        let made = named.min_by_key(|(def, _)| parts(&def.name).0 != parts(name).0);
+        let made = self.made_collation(name);
         match Collation::of_icu(plain).or_else(|| made.map(|(_, collation)| collation.clone())) {
             None if plain.find('_') == Some(2) && plain[3..].starts_with(char::is_uppercase) => {
                 let hint = "Use a collation of ICU, such as \"de-x-icu\".";
@@ -113,17 +134,5 @@ impl CatalogSnapshot {
             None => Err(missing(name)),
             found => Ok(found),
         }
-    }
-
-    /// Refuses to drop a collation that a stored text names.
-    pub(super) fn check_collation_is_unnamed(&self, collation: &Collation) -> SqlResult<()> {
-        let names = |sql: &str| sql.contains("COLLATE") && may_contain(sql, &collation.name);
-        let tables = self.tables().filter(|table| table.texts().any(names)).map(|table| table.id);
-        let views = self.views().filter(|view| names(&view.sql)).map(|view| view.id);
-        let Some(user) = tables.chain(views).next() else { return Ok(()) };
-        let message =
-            format!("cannot drop collation {} because other objects depend on it", collation.name);
-        let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
-        Err(error.with_detail(format!("An expression of {} names it.", self.described(user))))
     }
 }

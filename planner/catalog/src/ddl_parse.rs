@@ -592,11 +592,13 @@ pub(super) fn new_column(
         match option {
             ColumnOption::Null => {}
             ColumnOption::NotNull => new.nullable = false,
-            ColumnOption::Collation(name) => new.ty.collate(Some(object_name(name, names)?)),
+            ColumnOption::Collation(name) => {
+                new.ty.collate(Some(names.of_collation(&parts(name)?)?))
+            }
             // A `COLLATE` after the default belongs to the column.
             ColumnOption::Default(ast::Expr::Collate { expr, collation }) => {
                 new.default = Some(default_of(expr, names));
-                new.ty.collate(Some(object_name(collation, names)?));
+                new.ty.collate(Some(names.of_collation(&parts(collation)?)?));
             }
             ColumnOption::Default(expr) => {
                 new.default = Some(default_of(expr, names));

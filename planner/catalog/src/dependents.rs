@@ -13,6 +13,7 @@ use quorate_types::full_name::{self, in_schema, local};
 use crate::after::after;
 use crate::alter_table::{drop_dependent_column, gone_indexes};
 use crate::change::CatalogChange;
+use crate::collations::unmarked;
 use crate::defs::{CheckDef, DefaultExpr, ObjectId, Reads, TableDef, Uses};
 use crate::expressions::may_contain;
 use crate::kv::WriteOp;
@@ -38,6 +39,7 @@ impl CatalogSnapshot {
                 Kind::Relation => self.id_of_relation(&name),
                 Kind::Type if quorate_types::PgType::by_name(&parts.join(".")).is_some() => None,
                 Kind::Type => self.id_of_type(&name),
+                Kind::Collation => self.made_collation(&name).map(|(def, _)| def.id),
                 Kind::Function => self.stored_routine(parts).map(|def| def.id),
             });
         };
@@ -58,10 +60,11 @@ impl CatalogSnapshot {
             Some(table) if table.materialized.is_some() => "materialized view",
             Some(_) => "table",
             None if self.view_by_id(id).is_some() => "view",
+            None if self.collations().any(|(def, _)| def.id == id) => "collation",
             None if self.type_by_id(id).is_some() => "type",
             None => "sequence",
         };
-        format!("{kind} {}", full_name::sql(self.name_by_id(id).unwrap_or_default()))
+        format!("{kind} {}", full_name::sql(self.name_by_id(id).map_or("", unmarked)))
     }
 }
 
@@ -76,7 +79,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn dropped_in(&self, sql: &str) -> Option<ObjectId> {
-        let name = |id: &ObjectId| self.before.name_by_id(*id).map(local);
+        let name = |id: &ObjectId| self.before.name_by_id(*id).map(local).map(unmarked);
         self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))?;
         self.before.named_in(sql).intersection(&self.gone).next().copied()
     }
@@ -242,7 +245,7 @@ impl Search<'_> {
         self.view_triggers(change)?;
         let is_left = |id: &ObjectId| !self.gone.contains(id);
         let names = self.gone.iter().filter_map(|id| self.before.name_by_id(*id));
-        let tables = names.flat_map(|name| self.before.tables_naming(local(name)));
+        let tables = names.flat_map(|name| self.before.tables_naming(unmarked(local(name))));
         let of_tables = tables.filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let of_types =
             self.before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());

@@ -65,9 +65,10 @@ impl NewPart {
     ) -> SqlResult<()> {
         if let PartOf::Expression(NewExpression { sql, .. }, _) = &self.of
             && let Expr::Collate { expr, collation } = crate::expressions::parse(sql)?
-            && let (Expr::Identifier(name), Some(last)) = (*expr, collation.0.last())
-            && let Some((column, last)) = table.column_named(&folded(&name)).zip(last.as_ident())
-            && crate::collations::collated(column.ty, catalog.collation(&folded(last))?.as_ref())?
+            && let Expr::Identifier(name) = *expr
+            && let Some(column) = table.column_named(&folded(&name))
+            && let named = crate::object_name(&collation, crate::named::Names::UNKNOWN)?
+            && crate::collations::collated(column.ty, catalog.collation(&named)?.as_ref())?
                 == column.ty
         {
             self.of = PartOf::Column(column.name.clone());

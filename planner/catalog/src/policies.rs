@@ -3,9 +3,11 @@
 use std::ops::ControlFlow;
 
 use quorate_syntax::names::folded;
-use quorate_syntax::walk;
+use quorate_syntax::{objects, walk};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::full_name::{
+    database_of, in_database, in_schema, local, parts, schema_without_database,
+};
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::{Expr, Ident};
 
@@ -194,6 +196,24 @@ impl PolicyDef {
         self.using.iter_mut().chain(&mut self.check)
     }
 
+    /// The full names of the users' relations that the conditions read.
+    fn relations(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for mut expr in self.texts().filter_map(|sql| parse(sql).ok()) {
+            objects::visit_mut(&mut expr, &mut |kind, parts| {
+                if let (objects::Kind::Relation, [schema, name]) = (kind, parts.as_slice())
+                    && !matches!(
+                        schema_without_database(schema),
+                        "pg_catalog" | "information_schema"
+                    )
+                {
+                    names.push(in_schema(schema, name));
+                }
+            });
+        }
+        names
+    }
+
     /// Moves the policy to a copy of its table. Only the table itself has its name in the
     /// subqueries of a stored condition.
     pub fn rename_table(&mut self, from: &str, to: &str) {
@@ -209,6 +229,28 @@ impl PolicyDef {
             });
             *sql = printed(&expr);
         }
+    }
+}
+
+impl TableDef {
+    /// Refuses to restore a policy without a relation that it reads: whoever created one of that
+    /// name later would decide what the policy admits.
+    pub fn check_policies_find(&self, exists: impl Fn(&String) -> bool) -> SqlResult<()> {
+        let database = database_of(parts(&self.name).0);
+        let exists =
+            |name: &String| exists(&database.map_or(name.clone(), |it| in_database(it, name)));
+        for policy in &self.rules.policies {
+            if let Some(missing) = policy.relations().iter().find(|name| !exists(name)) {
+                let (name, table) = (&policy.name, local(&self.name));
+                let message = format!(
+                    "policy {name} on table {table} reads relation \"{}\", which does not exist",
+                    local(missing)
+                );
+                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+                    .with_hint("Restore that relation first, or in the same statement."));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -326,9 +326,6 @@ pub(super) fn drop(
         }
         None => return Err(undefined_type(name)),
     };
-    if let TypeKind::Collation(text) = def.kind {
-        catalog.check_collation_is_unnamed(text.collation())?;
-    }
     if mode.domain && !matches!(def.kind, TypeKind::Domain(_)) {
         let message = format!("\"{name}\" is not a domain");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));

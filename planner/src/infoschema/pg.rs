@@ -498,7 +498,7 @@ pub(super) fn collation_of(ty: PgType) -> u32 {
 
 /// `attstorage`: how PostgreSQL would keep values that are long.
 pub(super) fn storage_of(ty: PgType) -> &'static str {
-    match ty {
+    match ty.uncollated() {
         PgType::Numeric(_) | PgType::Wide(..) => "m",
         PgType::Bytea => "x",
         PgType::Name => "p",

@@ -67,6 +67,13 @@ impl Shown<'_> {
             return drop(parts.drain(..=usize::from(is_visible)));
         }
         let needs_public = match (kind, parts.as_slice()) {
+            (Kind::Collation, [schema, local])
+                if first(&format!("{local}{}", quorate_catalog::collations::MARK))
+                    == Some(schema) =>
+            {
+                return drop(parts.remove(0));
+            }
+            (Kind::Collation, _) => false,
             (Kind::Function, [local]) => {
                 let is_extension = !postgres::knows(local) && !REGISTRY.named(local).is_empty();
                 is_extension && !is_quoted(local) && !self.has_public()

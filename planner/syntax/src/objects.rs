@@ -19,6 +19,8 @@ pub enum Kind {
     Type,
     /// A function.
     Function,
+    /// A collation.
+    Collation,
 }
 
 /// Shows each name of an object to `each`, which may change its parts. That includes the names in
@@ -104,6 +106,7 @@ impl VisitorMut for Names<'_> {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         match expr {
             Expr::Function(call) => self.name(Kind::Function, &mut call.name),
+            Expr::Collate { collation, .. } => self.name(Kind::Collation, collation),
             Expr::Cast { expr, data_type, .. } => {
                 let kind = match data_type.to_string().to_lowercase().as_str() {
                     "regclass" => Some(Kind::Relation),

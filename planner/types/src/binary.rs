@@ -337,7 +337,7 @@ mod tests {
         fn numerics_survive(mantissa in any::<i128>(), scale in 0u16..30) {
             let value = Numeric::Finite { mantissa: mantissa.into(), scale };
             let mut out = Vec::new();
-            numeric_to_binary(value, &mut out).expect("fits");
+            numeric_to_binary(value.clone(), &mut out).expect("fits");
             prop_assert_eq!(numeric_from_binary(&out).expect("own bytes"), value);
         }
 

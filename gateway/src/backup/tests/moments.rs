@@ -160,3 +160,16 @@ async fn a_restored_table_uses_the_sequence_and_the_enum_that_are_there() {
     here.ok("INSERT INTO t (e) VALUES ('a')").await;
     assert_eq!(here.ok("SELECT id > 1, e FROM t ORDER BY e").await, ["t|a", "f|b"]);
 }
+
+#[tokio::test]
+async fn a_policy_is_not_restored_without_the_table_that_it_reads() {
+    let (here, (_folder, url)) = (cluster(), place());
+    here.ok("CREATE TABLE member (n int); CREATE TABLE doc (n int)").await;
+    here.ok("CREATE POLICY p ON doc USING (n IN (SELECT n FROM member, pg_roles))").await;
+    here.ok(&format!("BACKUP INTO {url}")).await;
+    here.ok("DROP TABLE doc, member").await;
+    let refused = here.refused(&format!("RESTORE TABLE doc FROM {url}")).await;
+    assert_eq!(refused.sqlstate, SqlState::UNDEFINED_TABLE);
+    here.ok(&format!("RESTORE TABLE doc, member FROM {url}")).await;
+    here.ok(&format!("RESTORE TABLE doc AS copy FROM {url}")).await;
+}

@@ -17,7 +17,9 @@ impl Binder<'_> {
     /// `expr COLLATE name`
     pub(super) fn collate(&mut self, expr: &ast::Expr, name: &ast::ObjectName) -> SqlResult<Expr> {
         let (value, parts) = (self.expr(expr)?, name_parts(name));
-        let collation = self.context.catalog.collation(&self.names().existing(&parts)?)?;
+        let full = self.names().of_collation(&parts)?;
+        let collation = self.context.catalog.collation(&full)?;
+        self.note_collation(name, &full);
         let ty = match value.ty {
             PgType::Unknown if collation.is_none() => PgType::Unknown,
             ty if collation.is_some() && is_text(ty) => collated(PgType::Text, collation.as_ref())?,
@@ -71,7 +73,7 @@ impl Binder<'_> {
         self.prefer_explicit(args)?;
         let is_of_arrays =
             name.starts_with("array_") && args.iter().any(|it| element_of(it.ty).is_some());
-        if is_of_arrays || matches!(name, "greatest" | "least") {
+        if is_of_arrays || matches!(name, "greatest" | "least" | "pg_array") {
             return Ok(None);
         }
         let all = Vec::from_iter(args.iter().filter_map(|arg| Collated::in_type(arg.ty)));

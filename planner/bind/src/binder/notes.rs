@@ -193,6 +193,7 @@ impl Binder<'_> {
             ast::DataType::Custom(name, _)
                 if self.takes_notes()
                     && (name.0.len() > 1
+                        || quorate_types::simple::is_of_extension(&name_parts(name).concat())
                         || PgType::by_name(&name_parts(name).concat()).is_none())
                     && let Ok(full) = object_name(name, self.names()) =>
             {
@@ -201,6 +202,11 @@ impl Binder<'_> {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn note_collation(&mut self, name: &ast::ObjectName, full: &str) {
+        let id = self.context.catalog.made_collation(full).map(|(def, _)| def.id);
+        self.note(|notes| notes.user_types.extend(id.map(|id| (at_name(name), id))));
     }
 
     pub(super) fn note_routine(&mut self, name: &ast::ObjectName, id: ObjectId) {

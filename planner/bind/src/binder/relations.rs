@@ -264,9 +264,9 @@ impl<'a> Binder<'a> {
         let mut item = self.table_item(&def, &columns, Some(access), next);
         (item.name, item.schema) =
             (Some(name.to_owned()), alias.is_none().then(|| schema.to_owned()));
-        item.system.push(Attribute::new("tableoid", self.column(oid)));
-        // The key shows the values of the primary key.
+        // The key shows the values of the primary key, and the table those of the partition key.
         let guard = Some((access, WHOLE_TABLE));
+        item.system.push(Attribute { guard, ..Attribute::new("tableoid", self.column(oid)) });
         item.system.push(Attribute { guard, ..Attribute::new("ctid", self.column(key)) });
         item.stored =
             Stored { rows: vec![StoredRow { table: def.id, key, access }], obstacle: None };

@@ -72,7 +72,7 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
 /// The name of a collation.
 fn named(r: &mut Reader<'_>) -> SqlResult<String> {
     let parts = r.parts()?;
-    r.names.existing(&parts)
+    r.names.of_collation(&parts)
 }
 
 /// Removes the `COLLATE` that follows a type, in a domain or in `ALTER COLUMN … TYPE`, and returns

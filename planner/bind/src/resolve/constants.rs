@@ -26,6 +26,11 @@ pub(super) fn user_type(id: ObjectId, catalog: &CatalogSnapshot) -> Option<DataT
     Some(DataType::Custom(name_of(&[schema, local].map(String::from)), Vec::new()))
 }
 
+pub(super) fn collation(id: ObjectId, catalog: &CatalogSnapshot) -> Option<ast::ObjectName> {
+    let (schema, local) = parts(quorate_catalog::collations::unmarked(catalog.name_by_id(id)?));
+    Some(name_of(&[schema, local].map(String::from)))
+}
+
 /// The name of a type; `None` for a row without one.
 pub(super) fn data_type(ty: PgType, catalog: &CatalogSnapshot) -> Option<DataType> {
     match element_of(ty) {

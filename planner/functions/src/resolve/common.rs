@@ -97,12 +97,19 @@ pub(super) fn common_collation(args: &[Arg]) -> SqlResult<Option<Collated>> {
 /// # Errors
 /// `42804` if they are of different categories, `42846` if there is no way from one to the other.
 pub fn common_type(what: &str, args: &[Arg]) -> SqlResult<PgType> {
-    if let Some(collated) = common_collation(args)? {
+    if args.iter().any(|arg| Collated::in_type(arg.ty).is_some()) {
         let plain = args.iter().map(|arg| Arg { ty: arg.ty.uncollated(), ..arg.clone() });
-        return Ok(match common_type(what, &Vec::from_iter(plain))? {
-            base @ PgType::Varchar(_) => collated.with_base(base).ty(),
-            _ => collated.with_base(PgType::Text).ty(),
-        });
+        let base = common_type(what, &Vec::from_iter(plain))?;
+        // These compare nothing, so values with several collations make a plain text.
+        let only_lists = ["case", "coalesce", "values", "array", "union"];
+        return match (common_collation(args), base) {
+            (Ok(Some(collated)), PgType::Varchar(_)) => Ok(collated.with_base(base).ty()),
+            (Ok(Some(collated)), _) => Ok(collated.with_base(PgType::Text).ty()),
+            (Err(error), _) if !only_lists.iter().any(|it| what.eq_ignore_ascii_case(it)) => {
+                Err(error)
+            }
+            _ => Ok(base),
+        };
     }
     let mut found = PgType::Unknown;
     for ty in args.iter().map(|arg| arg.ty.without_modifier()) {
