@@ -393,7 +393,7 @@ impl Definitions {
         after(catalog, &change)
     }
 
-    /// The number of ids that a restore needs for these definitions, and for the policies of tables.
+    /// The number of ids that a restore needs for these definitions and the tables' policies.
     pub fn ids<'t>(&self, tables: impl IntoIterator<Item = &'t TableDef>) -> u64 {
         let policies: usize = tables.into_iter().map(|table| table.rules.policies.len()).sum();
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
@@ -612,9 +612,8 @@ impl Definitions {
         for def in &self.access {
             let on = match def.on {
                 On::Object(id) => objects.get(&id).copied().map(On::Object),
-                On::Public(id) => {
-                    objects.get(&id).copied().or(Some(id).filter(|id| id.0 == 0)).map(On::Public)
-                }
+                On::Public(ObjectId(0)) => Some(def.on),
+                On::Public(id) => objects.get(&id).copied().map(On::Public),
                 On::Database(_) => None,
             };
             let Some(on) = on.filter(|on| catalog.access().of(*on).is_none()) else { continue };

@@ -56,6 +56,10 @@ pub(crate) fn address(expr: &ast::Expr) -> usize {
 }
 
 /// Whether an item of `FROM` is the name of a relation.
+pub(crate) fn table_name(factor: &TableFactor) -> Option<&ast::ObjectName> {
+    if let TableFactor::Table { name, .. } = factor { Some(name) } else { None }
+}
+
 pub(crate) fn is_table(factor: &TableFactor) -> bool {
     matches!(factor, TableFactor::Table { args: None, .. })
 }

@@ -78,8 +78,7 @@ pub(super) fn create_table(
             alter_table::add_check(&mut table, check, true)?;
         }
         for key in foreign_keys {
-            let key = key.resolve(catalog, &table)?;
-            table.foreign_keys.push(key);
+            table.foreign_keys.push(key.resolve(catalog, &table)?);
         }
         if let Some((parent, bound)) = partition_of.as_deref() {
             table.foreign_keys.extend(catalog.foreign_keys_like(parent, &table));

@@ -193,7 +193,8 @@ pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
-    const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path polygon cid xid xid8 pg_lsn pg_snapshot";
+    const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path \
+        polygon cid xid xid8 pg_lsn pg_snapshot";
     let undefined = || match LACKING.split(' ').any(|own| own == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
         false => undefined_type(&last),
@@ -600,9 +601,7 @@ pub(super) fn new_column(
                 new.default = Some(default_of(expr, names));
                 new.ty.collate(Some(names.of_collation(&parts(collation)?)?));
             }
-            ColumnOption::Default(expr) => {
-                new.default = Some(default_of(expr, names));
-            }
+            ColumnOption::Default(expr) => new.default = Some(default_of(expr, names)),
             ColumnOption::PrimaryKey(key) => {
                 let columns = vec![name.clone()];
                 keys.primary(NewKey { name: constraint, columns, ..primary_key(key)? })?;

@@ -141,7 +141,10 @@ impl DdlOp {
 
     /// Whether the statement makes a collation, or gives one to a column or a domain.
     fn collates(&self) -> bool {
-        let has = |ty: &NewType| matches!(ty, NewType::Collated(_, name) if !BYTEWISE.contains(&local(name)));
+        let has = |ty: &NewType| match ty {
+            NewType::Collated(_, name) => !BYTEWISE.contains(&local(name)),
+            _ => false,
+        };
         match self {
             Self::CreateType { kind: NewKind::Collation(..), .. } => true,
             Self::CreateType { kind: NewKind::Domain { ty, .. }, .. } => has(ty),

@@ -233,8 +233,8 @@ impl PolicyDef {
 }
 
 impl TableDef {
-    /// Refuses to restore a policy without a relation that it reads: whoever created one of that
-    /// name later would decide what the policy admits.
+    /// Refuses to restore a policy without a relation that it reads: a role that created one of
+    /// that name later would decide what the policy admits.
     pub fn check_policies_find(&self, exists: impl Fn(&String) -> bool) -> SqlResult<()> {
         let database = database_of(parts(&self.name).0);
         let exists =

@@ -15,9 +15,9 @@ const CHECK_OPTION: &str = "check_option";
 /// Whose conditions a row must satisfy that is written through a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CheckOption {
-    /// Those of the view, and of the views below it that have a check option.
+    /// The conditions of the view, and of the views below it that have a check option.
     Local,
-    /// Those of the view, and of all views below it.
+    /// The conditions of the view, and of all views below it.
     Cascaded,
 }
 

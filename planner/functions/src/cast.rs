@@ -289,23 +289,32 @@ pub fn convert(
         }
         (PgType::Simple(from), PgType::Simple(to)) => between(value, from, to)?,
 
-        (PgType::Bool, Name) => of_string(if *value == Datum::Bool(true) { "t" } else { "f" }),
-        (_, Name) => of_string(text::cut_name(&to_string(value, from)?)),
-        (_, Text | Unknown) => of_string(to_string(value, from)?),
-        (_, Varchar(limit)) => of_string(fit_string(&to_string(value, from)?, limit, explicit)?),
-        (_, Char(limit)) => {
-            let text = match from {
-                Char(_) => string(value)?.to_owned(),
-                from => to_string(value, from)?,
-            };
-            let fitted = fit_char(&text, limit, explicit)?;
-            of_string(fitted)
+        (_, Name | Text | Unknown | Varchar(_) | Char(_)) => {
+            to_text_type(value, from, to, explicit)?
         }
         (Text | Varchar(_) | Name | Byte | Char(_) | Unknown, to) => {
             text::from_text(string(value)?.trim_end_matches('\0'), to)?
         }
         (Date | Timestamp | TimestampTz, _) => to_time(value, from, to)?,
         _ => to_number(value, from, to)?,
+    })
+}
+
+/// A value as a `name`, `text`, `varchar` or `char`.
+fn to_text_type(
+    value: &Datum<'_>,
+    from: PgType,
+    to: PgType,
+    explicit: bool,
+) -> SqlResult<Datum<'static>> {
+    use PgType::{Bool, Char, Name, Varchar};
+    Ok(match (from, to) {
+        (Bool, Name) => of_string(if *value == Datum::Bool(true) { "t" } else { "f" }),
+        (_, Name) => of_string(text::cut_name(&to_string(value, from)?)),
+        (_, Varchar(limit)) => of_string(fit_string(&to_string(value, from)?, limit, explicit)?),
+        (Char(_), Char(limit)) => of_string(fit_char(string(value)?, limit, explicit)?),
+        (_, Char(limit)) => of_string(fit_char(&to_string(value, from)?, limit, explicit)?),
+        _ => of_string(to_string(value, from)?),
     })
 }
 

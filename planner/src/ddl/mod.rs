@@ -217,6 +217,11 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
         }
         _ => return Ok(op),
     }
+    settle_texts(op, build)
+}
+
+/// Resolves the expressions of a statement against the table that it makes or changes.
+fn settle_texts(mut op: DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
     let mut catalog = Arc::clone(build.catalog);
     for step in op.cascaded(build.catalog) {
         catalog = Arc::new(after(&catalog, &apply(&step, &catalog, &mut || 0, Timestamp::ZERO)?)?);

@@ -100,8 +100,8 @@ pub(super) fn comments(about: &About<'_>) -> Relation {
     for (id, _, def) in super::triggers::all(about.with_triggers().iter()) {
         add(id, super::layout::oid_of("pg_trigger").unwrap_or_default(), 0, &def.comment);
     }
-    for (id, _, def) in super::policies::all(about.tables()) {
-        add(id, super::layout::oid_of("pg_policy").unwrap_or_default(), 0, &def.comment);
+    for def in about.tables().flat_map(|table| &table.rules.policies) {
+        add(def.id.oid(), super::layout::oid_of("pg_policy").unwrap_or_default(), 0, &def.comment);
     }
     for def in about.routines() {
         add(def.id.oid(), ROUTINE_TABLE, 0, &def.comment);

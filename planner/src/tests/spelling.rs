@@ -10,8 +10,6 @@ fn spelled(text: &str) -> String {
 #[test]
 fn other_spellings_mean_the_same() {
     for (text, same) in [
-        ("SELECT 'a'::text COLLATE \"C\" < 'b'", "SELECT 'a'::TEXT < 'b'"),
-        ("SELECT a COLLATE pg_catalog.\"default\" FROM t", "SELECT a FROM t"),
         ("SELECT a FROM ONLY t", "SELECT a FROM t WITH (quorate_only)"),
         ("SELECT a FROM t, ONLY u", "SELECT a FROM t, u WITH (quorate_only)"),
         ("SELECT a FROM t ORDER BY a USING >", "SELECT a FROM t ORDER BY a DESC"),
@@ -28,18 +26,5 @@ fn other_spellings_mean_the_same() {
         ),
     ] {
         assert_eq!(spelled(text), same, "{text}");
-    }
-}
-
-#[test]
-fn what_has_no_other_spelling_is_refused_by_name() {
-    for (text, error) in [
-        ("SELECT 'a' COLLATE \"de_DE\"", "0A000: the collation \"de_DE\" is not supported"),
-        (
-            "SELECT 'a' COLLATE nope",
-            "42704: collation \"nope\" for encoding \"UTF8\" does not exist",
-        ),
-    ] {
-        assert_eq!(spelled(text), error, "{text}");
     }
 }

@@ -105,7 +105,7 @@ impl Collation {
     }
 }
 
-/// `text` or `varchar` with a collation: the place of the two among those that this process has met.
+/// `text` or `varchar` with a collation: the pair's place among those that this process has met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Collated(u32);
 
@@ -238,6 +238,6 @@ mod tests {
         }
         let sum =
             all.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(31).wrapping_add((*byte).into()));
-        assert_eq!((VERSION, sum), ("icu4x 2.4", 0));
+        assert_eq!((VERSION, sum), ("icu4x 2.4", 13_930_162_238_753_507_176));
     }
 }

@@ -11,9 +11,8 @@ use std::sync::LazyLock;
 use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::element::Element;
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::text::NAME_BYTES_MAX;
+use crate::full_name::NAME_BYTES_MAX;
 use crate::{PgType, full_name};
 
 /// The gap between the positions of consecutive labels.
@@ -232,12 +231,8 @@ impl EnumType {
     }
 
     /// The type that has an oid, or whose arrays have it.
-    pub fn by_oid(oid: u32) -> Option<PgType> {
-        let known = KNOWN.read().by_oid.get(&oid).copied()?;
-        Some(match known.def().oid == oid {
-            true => PgType::Enum(known),
-            false => PgType::Array(Element::Enum(known)),
-        })
+    pub fn by_oid(oid: u32) -> Option<Self> {
+        KNOWN.read().by_oid.get(&oid).copied()
     }
 
     /// The place of a label.
@@ -362,7 +357,7 @@ mod tests {
         assert_ne!(before, after);
         assert_eq!(EnumType::tagged(&before.tag()), Some(before));
         assert_eq!(EnumType::tagged(&after.tag()), Some(after));
-        assert_eq!(EnumType::by_oid(70_000), Some(PgType::Enum(after)));
+        assert_eq!(EnumType::by_oid(70_000), Some(after));
         assert_eq!(EnumType::tagged("mood"), None);
         let json = serde_json::to_string(&after).expect("json");
         assert_eq!(serde_json::from_str::<EnumType>(&json).expect("json"), after);

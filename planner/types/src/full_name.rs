@@ -8,6 +8,9 @@
 /// The built-in default schema.
 pub const PUBLIC: &str = "public";
 
+/// Bytes of a name; PostgreSQL cuts off what is beyond.
+pub const NAME_BYTES_MAX: usize = 63;
+
 /// The separator of schema and name: a noncharacter, which Unicode reserves for internal use.
 pub const BETWEEN: char = '\u{FFFE}';
 

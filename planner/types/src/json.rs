@@ -123,6 +123,7 @@ impl Reader<'_> {
         Ok(Node { value, span: (start, self.at) })
     }
 
+    #[recursive::recursive]
     fn array(&mut self, depth: usize) -> SqlResult<Json> {
         self.take(b'[')?;
         let mut items = Vec::new();
@@ -139,6 +140,7 @@ impl Reader<'_> {
         Ok(Json::Array(items))
     }
 
+    #[recursive::recursive]
     fn object(&mut self, depth: usize) -> SqlResult<Json> {
         self.take(b'{')?;
         let mut pairs = Vec::new();

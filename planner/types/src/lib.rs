@@ -310,7 +310,12 @@ impl PgType {
         known
             .or_else(simple)
             .or_else(array)
-            .or_else(|| EnumType::by_oid(oid).or(RowType::by_oid(oid)))
+            .or_else(|| {
+                let known = EnumType::by_oid(oid)?;
+                let array = PgType::Array(Element::Enum(known));
+                Some(if known.def().oid == oid { PgType::Enum(known) } else { array })
+            })
+            .or_else(|| RowType::by_oid(oid))
     }
 
     /// The type of a name in lower case, without modifier (`char` is `char(1)`).

@@ -1,4 +1,4 @@
-//! Powers, exponentials and logarithms of exact numbers, with as many digits as PostgreSQL 15 shows.
+//! Powers, exponentials and logarithms of exact numbers, with the digits that PostgreSQL 15 shows.
 //!
 //! They are computed in binary fixed point, with [`GUARD_BITS`] more than the result needs.
 

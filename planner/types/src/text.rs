@@ -5,6 +5,7 @@ use std::str::FromStr;
 use crate::keyenc::Datum;
 
 use crate::error::{SqlError, SqlResult, SqlState};
+pub use crate::full_name::NAME_BYTES_MAX;
 use crate::numeric::{self, Numeric};
 use crate::{PgType, cell, datetime, digits, style};
 
@@ -77,9 +78,6 @@ pub fn invalid(ty: PgType, text: &str) -> SqlError {
         format!("invalid input syntax for type {}: \"{text}\"", ty.sql_name()),
     )
 }
-
-/// Bytes of a name; PostgreSQL cuts off what is beyond.
-pub const NAME_BYTES_MAX: usize = 63;
 
 /// As much of a name as there is room for: whole characters.
 pub fn cut_name(name: &str) -> &str {

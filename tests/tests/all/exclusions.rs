@@ -74,7 +74,8 @@ async fn a_policy_on_the_shard_key_reads_one_range_and_hides_values_in_errors() 
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     for sql in [
-        "CREATE TABLE sale (tenant int, id int, PRIMARY KEY (tenant, id)) WITH (shard_key = tenant)",
+        "CREATE TABLE sale (tenant int, id int, PRIMARY KEY (tenant, id))
+         WITH (shard_key = tenant)",
         "INSERT INTO sale SELECT g % 50, g FROM generate_series(1, 500) g",
         "ALTER TABLE sale SPLIT INTO 4",
         "ALTER TABLE sale ENABLE ROW LEVEL SECURITY",

@@ -450,7 +450,8 @@ impl Binder<'_> {
 
 /// Whether a conflict target is `ON CONSTRAINT` with the name of an index.
 fn names(target: &ast::ConflictTarget, index: &IndexDef) -> bool {
-    matches!(target, ast::ConflictTarget::OnConstraint(name) if name_parts(name) == [local(&index.name)])
+    let ast::ConflictTarget::OnConstraint(name) = target else { return false };
+    name_parts(name) == [local(&index.name)]
 }
 
 /// An exclusion constraint that a conflict target names.

@@ -37,11 +37,7 @@ impl Binder<'_> {
         } = merge else {
             return Err(SqlError::unsupported("RETURNING of MERGE"));
         };
-        let name = if let ast::TableFactor::Table { name, .. } = table {
-            name_parts(name)
-        } else {
-            Vec::new()
-        };
+        let name = crate::places::table_name(table).map(name_parts).unwrap_or_default();
         if let Ok(Relation::View(view)) = self.find_relation(&name) {
             refuse_view(&view.as_table(), "MERGE")?;
         }

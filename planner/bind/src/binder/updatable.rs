@@ -77,7 +77,9 @@ fn plain_select(query: &ast::Query) -> Result<&ast::Select, &'static str> {
         }
         SetExpr::Query(inner) => return plain_select(inner),
         SetExpr::Select(select) => select,
-        SetExpr::SetOperation { .. } => return Err("containing UNION, INTERSECT, or EXCEPT"),
+        SetExpr::SetOperation { op: _, set_quantifier: _, left: _, right: _ } => {
+            return Err("containing UNION, INTERSECT, or EXCEPT");
+        }
         _ => return Err(NOT_SINGLE),
     };
     let select = Select::of(written).map_err(|_| NOT_SINGLE)?;
@@ -93,7 +95,8 @@ fn plain_select(query: &ast::Query) -> Result<&ast::Select, &'static str> {
 
 /// The place of the column that an item of a select list is.
 fn place_in(def: &TableDef, item: &SelectItem) -> Result<Option<usize>, &'static str> {
-    let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
+    let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, alias: _ }) = item
+    else {
         return Err("that expand a row");
     };
     let name = match unnested(expr) {

@@ -280,8 +280,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Makes the rows of a command those of the base. The source computes the view's old row, unless
-    /// the command inserts.
+    /// Makes the rows of a command those of the base. The source computes the view's old row,
+    /// unless the command inserts.
     fn lower_rows(&mut self, modify: &mut Modify, layer: &Layer) -> SqlResult<()> {
         let mut lowered = |row: &mut Vec<Col>, name| {
             let below = self.row_columns(&layer.base.def, name);

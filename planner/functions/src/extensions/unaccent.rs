@@ -8,8 +8,9 @@ use crate::registry::Registry;
 
 /// Characters that Unicode does not decompose, each followed by its spelling in ASCII.
 const SPELLINGS: &str = "ßss ẞSS ÆAE æae ŒOE œoe ØO øo ĐD đd ÐD ðd ÞTH þth ŁL łl ĿL ŀl ĦH ħh ıi ĸq \
-    ŊN ŋn ŦT ŧt ƀb ƁB ƇC ƈc ƉD ƊD ƐE ƑF ƒf ƓG ƗI ɨi ƘK ƙk ƚl ƝN ƤP ƥp ƬT ƭt ƮT ƲV ƳY ƴy ƵZ ƶz ɓb ɖd ɗd \
-    ɛe ɲn ʉu ЁЕ ёе ‘' ’' ‚, ‛' ′' “\" ”\" „,, ‟\" «<< »>> ‹< ›> ‐- ‑- ‒- –- —- ―- −- ×* ÷/ ⁄/ ©(C) ®(R) ±+/- ¡! ¿?";
+    ŊN ŋn ŦT ŧt ƀb ƁB ƇC ƈc ƉD ƊD ƐE ƑF ƒf ƓG ƗI ɨi ƘK ƙk ƚl ƝN ƤP ƥp ƬT ƭt ƮT ƲV ƳY ƴy ƵZ ƶz \
+    ɓb ɖd ɗd ɛe ɲn ʉu ЁЕ ёе ‘' ’' ‚, ‛' ′' “\" ”\" „,, ‟\" «<< »>> ‹< ›> \
+    ‐- ‑- ‒- –- —- ―- −- ×* ÷/ ⁄/ ©(C) ®(R) ±+/- ¡! ¿?";
 
 pub(super) fn define(all: &mut Registry) {
     all.add(["unaccent(text) text", "unaccent(text, text) text"], |_, v| {

@@ -188,7 +188,7 @@ fn define_trigonometry(all: &mut Registry) {
 
 fn digits(v: &[Datum<'_>]) -> SqlResult<i32> {
     match v.get(1) {
-        Some(n) => Ok(int(n)?.clamp(-2000, 2000) as i32),
+        Some(n) => Ok(int(n)?.clamp(-131_073, quorate_types::numeric::SCALE_MAX.into()) as i32),
         None => Ok(0),
     }
 }

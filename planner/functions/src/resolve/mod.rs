@@ -489,6 +489,23 @@ fn extract(name: &'static str, field: &Arg, value: &Arg) -> SqlResult<Resolved> 
     Ok(Resolved { args: vec![PgType::Text, ty], ret: PgType::Numeric(None) })
 }
 
+/// The type in which texts or arrays of texts are compared, if one side has a collation.
+fn comparable_by_collation(a: &Arg, b: &Arg) -> SqlResult<Option<PgType>> {
+    Ok(match (a.ty, b.ty) {
+        (l, r) if is_text(l) && is_text(r) => {
+            common::common_collation(&[a.clone(), b.clone()])?.map(|it| it.ty().without_modifier())
+        }
+        (PgType::Array(l), PgType::Array(r))
+            if l.ty().uncollated().is_string()
+                && r.ty().uncollated().is_string()
+                && [l, r].iter().any(|it| it.ty() != it.ty().uncollated()) =>
+        {
+            Some(if l.ty() == l.ty().uncollated() { b.ty } else { a.ty }.without_modifier())
+        }
+        _ => None,
+    })
+}
+
 /// The type that both sides of a comparison are brought to.
 pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     use PgType::{
@@ -496,13 +513,7 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     };
     Ok(match (a.ty, b.ty) {
         (Unknown, Unknown) => Text,
-        (l, r)
-            if crate::cast::is_text(l)
-                && crate::cast::is_text(r)
-                && let Some(collated) = common::common_collation(&[a.clone(), b.clone()])? =>
-        {
-            collated.ty().without_modifier()
-        }
+        _ if let Some(collated) = comparable_by_collation(a, b)? => collated,
         (l, r)
             if [l, r].iter().any(|ty| *ty != Unknown && !keyenc::can_be_key(*ty))
                 && l != PgType::Simple(Simple::RegConfig) =>
@@ -554,13 +565,6 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
             return Err(undefined_operator(op, &[a.clone(), b.clone()]));
         }
         (l, r) if l == r && l != Void => l,
-        (PgType::Array(l), PgType::Array(r))
-            if l.ty().uncollated().is_string()
-                && r.ty().uncollated().is_string()
-                && [l, r].iter().any(|it| it.ty() != it.ty().uncollated()) =>
-        {
-            if l.ty() == l.ty().uncollated() { b.ty } else { a.ty }.without_modifier()
-        }
         (PgType::Array(l), PgType::Array(r)) if same_type(l.ty(), r.ty()) => {
             a.ty.without_modifier()
         }

@@ -1,7 +1,7 @@
 //! Exclusion constraints that are more than a unique key (rule K5).
 //!
-//! The rows that agree in the equal columns are a *group*, and adjacent in the index. A writer locks
-//! its group, searches it for a conflict, and has the commit validate what it has searched.
+//! The rows that agree in the equal columns are a *group*, and adjacent in the index. A writer
+//! locks its group, searches it for a conflict, and has the commit validate what it has searched.
 
 use std::sync::Arc;
 

@@ -4,8 +4,8 @@
 //!   fires triggers. `guards` tests rows against policies and views.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
-//!   them when the statement has buffered its writes. `foreign`, `unique` and `exclusion` know the keys, and
-//!   `routing` the partitions of a parent; `claims` waits for the other writers of a key.
+//!   them when the statement has buffered its writes. `foreign`, `unique` and `exclusion` know the
+//!   keys, and `routing` the partitions of a parent; `claims` waits for the other writers of a key.
 //! * `overflow` moves the writes of a large statement to disk.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 

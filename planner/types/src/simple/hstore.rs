@@ -104,14 +104,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pairs_survive_their_text(pairs in prop::collection::vec(("[a \"\\\\=>,]{0,4}", prop::option::of("NULL|[b \"\\\\,]{0,4}")), 0..4)) {
+        fn pairs_survive_their_text(
+            pairs in prop::collection::vec(
+                ("[a \"\\\\=>,]{0,4}", prop::option::of("NULL|[b \"\\\\,]{0,4}")),
+                0..4,
+            )
+        ) {
             let (bytes, mut text) = (pack(pairs), Vec::new());
             write(&bytes, &mut text).expect("its bytes");
             prop_assert_eq!(parse(&String::from_utf8_lossy(&text)), Ok(bytes));
         }
 
         #[test]
-        fn no_input_does_harm(text in "[aé \"\\\\=>,]{0,12}", bytes in prop::collection::vec(0_u8..3, 0..16)) {
+        fn no_input_does_harm(
+            text in "[aé \"\\\\=>,]{0,12}",
+            bytes in prop::collection::vec(0_u8..3, 0..16),
+        ) {
             let _ = (parse(&text), receive(&bytes));
         }
     }

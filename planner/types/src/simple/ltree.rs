@@ -1,7 +1,7 @@
 //! `ltree`, a path of labels, and `lquery`, a pattern for such paths.
 //!
-//! A path is stored with [`BETWEEN`] between its labels, so its bytes sort label by label. A pattern
-//! is stored as its text.
+//! A path is stored with [`BETWEEN`] between its labels, so its bytes sort label by label. A
+//! pattern is stored as its text.
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::watchdog;
@@ -151,11 +151,15 @@ mod tests {
             path in prop::collection::vec("[ab]", 0..6),
             parts in prop::collection::vec((0_usize..4, 0_usize..3, 0_usize..3), 1..4),
         ) {
-            let item = |form: [&str; 4], (kind, least, more): &(usize, usize, usize)| format!("{}{{{least},{}}}", form[*kind], least + more);
-            let pattern = Vec::from_iter(parts.iter().map(|it| item(["*", "a", "!a", "a|b"], it))).join(".");
-            let expression = String::from_iter(parts.iter().map(|it| item([".", "a", "b", "."], it)));
-            let expected = regex::Regex::new(&format!("^{expression}$")).expect("a pattern").is_match(&path.concat());
-            prop_assert_eq!(matches(&Vec::from_iter(path.iter().map(String::as_str)), &pattern), Ok(expected));
+            let item = |form: [&str; 4], (kind, least, more): &(usize, usize, usize)| {
+                format!("{}{{{least},{}}}", form[*kind], least + more)
+            };
+            let items = |form| Vec::from_iter(parts.iter().map(|it| item(form, it)));
+            let pattern = items(["*", "a", "!a", "a|b"]).join(".");
+            let expression = format!("^{}$", items([".", "a", "b", "."]).concat());
+            let expected = regex::Regex::new(&expression).expect("a pattern");
+            let labels = Vec::from_iter(path.iter().map(String::as_str));
+            prop_assert_eq!(matches(&labels, &pattern), Ok(expected.is_match(&path.concat())));
         }
 
         #[test]

@@ -89,7 +89,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_survive_text_and_binary(all in prop::collection::vec(prop::num::f32::NORMAL, 1..5)) {
+        fn numbers_survive_text_and_binary(
+            all in prop::collection::vec(prop::num::f32::NORMAL, 1..5)
+        ) {
             let (bytes, mut text, mut sent) = (pack(&all).expect("finite"), Vec::new(), Vec::new());
             write(&bytes, &mut text).and(send(&bytes, &mut sent)).expect("its bytes");
             prop_assert_eq!(parse(&String::from_utf8_lossy(&text)).ok(), Some(bytes.clone()));
