@@ -5,6 +5,7 @@ use quorate_types::error::{SqlError, SqlState};
 use quorate_types::{full_name, keyenc, text};
 
 use crate::defs::{IndexId, ObjectId};
+use crate::row::{Written, written_text};
 use crate::snapshot::CatalogSnapshot;
 
 /// A decoded key.
@@ -68,12 +69,21 @@ impl KeyDescription {
 
 /// Describes a key of the table keyspace; `None` if it belongs to no table in the catalog.
 pub fn describe_key(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescription> {
-    describe(catalog, key, true)
+    describe(catalog, key, true, &|_| None)
+}
+
+/// Describes a key that a statement writes. Its row supplies the values that the key has lost.
+pub fn describe_written(
+    catalog: &CatalogSnapshot,
+    key: &[u8],
+    written: Written<'_>,
+) -> Option<KeyDescription> {
+    describe(catalog, key, true, written)
 }
 
 /// Describes a key at which a range begins or ends, which may lack its last columns.
 pub fn describe_bound(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescription> {
-    describe(catalog, key, false)
+    describe(catalog, key, false, &|_| None)
 }
 
 /// Describes the start of a bucket, such as `shop bucket 3`. A group without a name has that of its
@@ -86,7 +96,12 @@ pub fn describe_bucket(catalog: &CatalogSnapshot, key: &[u8]) -> Option<String> 
     Some(format!("{name} bucket {}", bucket.number))
 }
 
-fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDescription> {
+fn describe(
+    catalog: &CatalogSnapshot,
+    key: &[u8],
+    whole: bool,
+    written: Written<'_>,
+) -> Option<KeyDescription> {
     let (storage, index) = keys::table_and_index(key)?;
     let table = catalog.table_of_storage(ObjectId(storage))?;
     let index = table.index(IndexId(index)).filter(|own| own.inverted.is_none())?;
@@ -108,7 +123,7 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
         }
         // Some values cannot be restored from their keys.
         let text = match keyenc::has_sort_bytes(column.ty) && column.ty.typname() != "citext" {
-            true => Some(String::from("…")),
+            true => written_text((table, index), key, part.column, written).or(Some("…".into())),
             false => text::to_text(&value, column.ty).ok()?,
         };
         columns.push(match column.hidden {

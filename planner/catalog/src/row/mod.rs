@@ -139,6 +139,30 @@ pub fn index_columns<'a>(
     Ok(out)
 }
 
+/// Finds the value of a key among the writes of a statement.
+pub type Written<'a> = &'a dyn Fn(&[u8]) -> Option<Bytes>;
+
+/// A column of the written row that has a key in an index, as text.
+pub(crate) fn written_text(
+    (table, index): (&TableDef, &IndexDef),
+    key: &[u8],
+    column: ColumnId,
+    written: Written<'_>,
+) -> Option<String> {
+    let mut row = written(key)?;
+    if index.id != IndexId::PRIMARY {
+        row = written(&primary_key_of_entry(table, index, key, &row).ok()?)?;
+    }
+    let mut found = None;
+    let each = |id, bytes| {
+        found = if id == column { bytes } else { found };
+        Ok(())
+    };
+    read_columns(&row, each).ok()?;
+    let ty = table.column(column)?.ty;
+    quorate_types::text::to_text(&value_from(found?, ty).ok()?, ty).ok()?
+}
+
 fn column_type(table: &TableDef, id: ColumnId) -> SqlResult<PgType> {
     table
         .part(id)

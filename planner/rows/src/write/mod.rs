@@ -31,9 +31,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Action, Effect, Modify};
+use quorate_catalog::describe::describe_written;
 use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
 use quorate_catalog::row::Encoding;
-use quorate_catalog::{CatalogSnapshot, TableDef, describe_key};
+use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::Run;
@@ -49,6 +51,8 @@ pub(crate) use writer::Writer;
 pub struct Target {
     /// The definition.
     pub def: Arc<TableDef>,
+    /// Whether a unique key has a column with a collation.
+    has_collated_key: bool,
     /// Encodes a row as a key and a value.
     pub encoding: Encoding,
     references: References,
@@ -60,6 +64,7 @@ impl Target {
         Ok(Self {
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
+            has_collated_key: has_collated_key(def),
             references: References::default(),
         })
     }
@@ -77,9 +82,15 @@ impl Target {
         Ok(Self {
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
+            has_collated_key: has_collated_key(def),
             references: References::of(planning.catalog, modify, def)?,
         })
     }
+}
+
+fn has_collated_key(def: &TableDef) -> bool {
+    let parts = def.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
+    parts.filter_map(|part| def.column(part.column)).any(|it| Collated::in_type(it.ty).is_some())
 }
 
 /// The lock for an action. An update gets the strongest one later, if it does change a key.
@@ -103,6 +114,8 @@ pub(crate) struct Pending {
     pub events: Events,
     /// Each row is handed to the transaction at once, which the statement reads through a view.
     is_eager: bool,
+    /// The commit could not name a duplicate, because it has only the key.
+    has_collated_key: bool,
     /// The unique keys that have been handed over, and that the view must not have.
     unchecked: Vec<Bytes>,
     /// What has overflowed from the writes and the sets above.
@@ -111,18 +124,27 @@ pub(crate) struct Pending {
     charged: usize,
 }
 
-fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
+fn duplicate(catalog: &CatalogSnapshot, key: &[u8], writes: &Writes) -> SqlError {
     let plain = || {
         SqlError::new(SqlState::UNIQUE_VIOLATION, "duplicate key value violates unique constraint")
     };
-    describe_key(catalog, key).map_or_else(plain, |description| description.unique_violation())
+    describe_written(catalog, key, &|key| writes.puts.get(key).cloned())
+        .map_or_else(plain, |description| description.unique_violation())
 }
 
-async fn check_absent(keys: &[Bytes], txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<()> {
+async fn check_absent(
+    keys: &[Bytes],
+    txn: &dyn KvTxn,
+    catalog: &CatalogSnapshot,
+    writes: &Writes,
+) -> SqlResult<()> {
     let keys: Vec<Bytes> =
         keys.iter().filter(|key| !claims::is_row_id(catalog, key)).cloned().collect();
     let values = claims::claim(txn, &keys, Addition::Insert).await?;
-    values.iter().position(Option::is_some).map_or(Ok(()), |at| Err(duplicate(catalog, &keys[at])))
+    values
+        .iter()
+        .position(Option::is_some)
+        .map_or(Ok(()), |at| Err(duplicate(catalog, &keys[at], writes)))
 }
 
 impl Pending {
@@ -144,7 +166,7 @@ impl Pending {
                 .push(key);
         }
         if !written.is_empty() {
-            check_absent(&written, &*run.txn.live(), &run.catalog).await?;
+            check_absent(&written, &*run.txn.live(), &run.catalog, &writes).await?;
         }
         writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))
     }
@@ -155,7 +177,7 @@ impl Pending {
             return Ok(());
         }
         // An earlier row of the statement may have taken the key.
-        check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
+        check_absent(&self.unchecked, &*run.txn, &run.catalog, &self.writes).await?;
         let message = format!(
             "tuple to be {verb} was already modified by an operation triggered by the current \
 command"
@@ -166,7 +188,13 @@ changes to other rows.";
     }
 
     /// Claims the unique keys of a row. A second row of the statement with one of them is refused.
-    fn claim(&mut self, entries: &Entries, catalog: &CatalogSnapshot) -> SqlResult<()> {
+    fn claim(
+        &mut self,
+        target: &Target,
+        entries: &Entries,
+        catalog: &CatalogSnapshot,
+    ) -> SqlResult<()> {
+        self.has_collated_key |= target.has_collated_key;
         let keys =
             entries.iter().filter(|entry| entry.is_unique).filter_map(|entry| entry.pair.as_ref());
         keys.into_iter().try_for_each(|(key, _)| {
@@ -174,7 +202,7 @@ changes to other rows.";
             if self.claim_key(key)? || self.is_eager {
                 Ok(())
             } else {
-                Err(duplicate(catalog, key))
+                Err(duplicate(catalog, key, &self.writes))
             }
         })
     }
@@ -184,7 +212,7 @@ changes to other rows.";
     pub async fn apply(mut self, run: &Run, must_check: bool) -> SqlResult<Events> {
         let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();
         // A routine may handle the error.
-        let checks = must_check || run.nesting.depth > 0 || is_early;
+        let checks = must_check || run.nesting.depth > 0 || is_early || self.has_collated_key;
         if !self.spilled.is_empty() {
             Box::pin(self.apply_spilled(run, checks)).await?;
             return Ok(self.events);
@@ -193,13 +221,13 @@ changes to other rows.";
         if !removed.is_empty() && run.txn.locks_before_writing() {
             run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
         }
-        check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
+        check_absent(&self.unchecked, &*run.txn, &run.catalog, &self.writes).await?;
         if checks {
             let mut keys = self.writes.wanted();
             keys.retain(|key| !self.free.contains(key) && !claims::is_row_id(&run.catalog, key));
             let parents: Vec<Bytes> = self.events.parent_rows().cloned().collect();
             if parents.is_empty() || !run.txn.claim_with_parents(&keys, &parents).await? {
-                check_absent(&keys, &*run.txn, &run.catalog).await?;
+                check_absent(&keys, &*run.txn, &run.catalog, &self.writes).await?;
             }
         }
         self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;

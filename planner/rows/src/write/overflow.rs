@@ -150,7 +150,7 @@ impl Pending {
             if !removed.is_empty() {
                 run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
             }
-            check_absent(&new, &*run.txn, &run.catalog).await?;
+            check_absent(&new, &*run.txn, &run.catalog, &self.writes).await?;
             let_others_run().await;
         }
         for (number, entry) in self.spilled.entries(&[], None, false).enumerate() {

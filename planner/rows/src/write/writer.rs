@@ -493,7 +493,7 @@ impl Writer {
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
-                pending.claim(&after, &frame.run()?.catalog)?;
+                pending.claim(target, &after, &frame.run()?.catalog)?;
                 pending.events.written(&target.def, &target.references, row, Some(&old))?;
                 pending.writes.update(before, after)?;
             }
@@ -617,7 +617,7 @@ impl Pending {
         entries: super::entries::Entries,
         frame: &Frame,
     ) -> SqlResult<()> {
-        self.claim(&entries, &frame.run()?.catalog)?;
+        self.claim(target, &entries, &frame.run()?.catalog)?;
         self.events.written(&target.def, &target.references, row, None)?;
         self.writes.insert(entries)
     }
