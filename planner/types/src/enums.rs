@@ -1,7 +1,7 @@
 //! User-defined enumerated types and their ordered labels.
 //!
 //! A value is the position of its label, a number that never changes: a label added later between
-//! two others gets a position between theirs. A [`PgType`] is copied everywhere, so each distinct
+//! two others gets a position between theirs. A `PgType` is copied everywhere, so each distinct
 //! definition is interned for the life of the process.
 
 use std::collections::HashMap;
@@ -12,8 +12,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::NAME_BYTES_MAX;
-use crate::{PgType, full_name};
+use crate::full_name::{self, NAME_BYTES_MAX};
 
 /// The gap between the positions of consecutive labels.
 const STEP: i64 = 1 << 32;

@@ -22,6 +22,9 @@ impl Binder<'_> {
         self.note_collation(name, &full);
         let ty = match value.ty {
             PgType::Unknown if collation.is_none() => PgType::Unknown,
+            ty if matches!(ty.uncollated(), PgType::Varchar(_)) => {
+                collated(ty, collation.as_ref())?
+            }
             ty if collation.is_some() && is_text(ty) => collated(PgType::Text, collation.as_ref())?,
             ty => collated(ty, collation.as_ref())?,
         };
