@@ -11,6 +11,10 @@ pub(crate) fn at_ident(ident: &ast::Ident) -> At {
     At(ident.span.start.line)
 }
 
+pub(crate) fn name_parts(name: &ast::ObjectName) -> Vec<String> {
+    name.0.iter().filter_map(|part| part.as_ident()).map(quorate_syntax::names::folded).collect()
+}
+
 pub(crate) fn at_name(name: &ast::ObjectName) -> At {
     name.0.first().and_then(|part| part.as_ident()).map_or(At(0), at_ident)
 }

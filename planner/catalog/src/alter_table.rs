@@ -227,7 +227,7 @@ impl Alteration {
             Self::SetNullable(name, nullable) => set_nullable(table, name, *nullable),
             Self::SetType(name, ty, using) => {
                 partitions::refuse_key_change(table, name, "alter")?;
-                crate::exclusions::refuse_type_change(table, name)?;
+                table.refuse_change_of_excluded(name)?;
                 set_type(catalog, table, name, ty, using.as_deref())?;
                 let column = &table.columns[expect_column(table, name)?];
                 if column.identity.is_none() {

@@ -3,7 +3,8 @@
 use quorate_types::error::SqlError;
 use serde::{Deserialize, Serialize};
 
-use crate::defs::{IndexId, ObjectId};
+use crate::codec;
+use crate::defs::{INDEX_OIDS, IndexId, ObjectId, TableDef};
 use crate::kv::{Span, WriteOp};
 
 /// A scan of a table's rows that must finish before a change is complete. The table's writers wait.
@@ -43,4 +44,22 @@ pub struct CatalogChange {
     pub tables: Vec<ObjectId>,
     /// `NOTICE`s for the client.
     pub notices: Vec<SqlError>,
+}
+
+/// Adds the next version of a table to a change.
+pub fn changed(
+    mut table: TableDef,
+    change: &mut CatalogChange,
+) -> quorate_types::error::SqlResult<()> {
+    // Ids are never reused, but oids must stay below those of the next table.
+    for place in 0..table.indexes.len() {
+        let is_free = |number: &u32| table.indexes.iter().all(|index| index.number() != *number);
+        if table.indexes[place].number() >= INDEX_OIDS {
+            table.indexes[place].oid_number = (IndexId::PRIMARY.0 + 1..INDEX_OIDS).rfind(is_free);
+        }
+    }
+    table.version += 1;
+    change.tables.push(table.id);
+    change.writes.push(codec::put_table(&table)?);
+    Ok(())
 }

@@ -6,9 +6,9 @@ use quorate_types::text::cut_name;
 use quorate_types::{PgType, full_name};
 
 use crate::change::CatalogChange;
+pub use crate::change::changed;
 use crate::defs::{
-    ColumnDef, ColumnId, DefaultExpr, INDEX_OIDS, IndexColumn, IndexDef, IndexId, ObjectId,
-    TableDef,
+    ColumnDef, ColumnId, DefaultExpr, IndexColumn, IndexDef, IndexId, ObjectId, TableDef,
 };
 use crate::indexes::add_constraint;
 use crate::kv::WriteOp;
@@ -117,21 +117,6 @@ pub(super) fn table_of(catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<Tab
     table
         .map(|t| TableDef::clone(t))
         .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped"))
-}
-
-/// Adds the next version of a table to a change.
-pub fn changed(mut table: TableDef, change: &mut CatalogChange) -> SqlResult<()> {
-    // Ids are never reused, but oids must stay below those of the next table.
-    for place in 0..table.indexes.len() {
-        let is_free = |number: &u32| table.indexes.iter().all(|index| index.number() != *number);
-        if table.indexes[place].number() >= INDEX_OIDS {
-            table.indexes[place].oid_number = (IndexId::PRIMARY.0 + 1..INDEX_OIDS).rfind(is_free);
-        }
-    }
-    table.version += 1;
-    change.tables.push(table.id);
-    change.writes.push(codec::put_table(&table)?);
-    Ok(())
 }
 
 pub(super) fn set_options(

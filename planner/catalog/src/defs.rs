@@ -322,7 +322,7 @@ pub struct IndexDef {
     pub stale: bool,
     /// Set for an exclusion constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exclusion: Option<crate::exclusions::Exclusion>,
+    pub exclusion: Option<crate::rules::Exclusion>,
 }
 
 /// The oids that are reserved for the indexes of a table.
@@ -442,7 +442,7 @@ pub struct ViewDef {
     pub security_barrier: bool,
     /// `WITH CHECK OPTION`
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub check_option: Option<crate::view_options::CheckOption>,
+    pub check_option: Option<crate::rules::CheckOption>,
     /// The triggers.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,

@@ -4,25 +4,15 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{beside, local};
 use quorate_types::{PgType, Simple};
-use serde::{Deserialize, Serialize};
 
 use crate::ddl::short_name;
 use crate::defs::{ColumnId, IndexDef, IndexId, IndexState, TableDef};
 use crate::expressions::columns_of;
-use crate::indexes::{NewIndex, column, compute, parts_of};
+pub use crate::indexes::NewExclusion;
+use crate::indexes::{column, compute, parts_of};
 use crate::naming::{free_name, taken};
+pub use crate::rules::{Exclusion, Operator};
 use crate::snapshot::CatalogSnapshot;
-
-/// An operator under which two rows must not agree, in the order of the index's columns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Operator {
-    /// `=`
-    Equal,
-    /// `&&` of ranges or multiranges
-    Overlaps,
-    /// `<>`
-    Differs,
-}
 
 impl Operator {
     /// All operators.
@@ -34,33 +24,11 @@ impl Operator {
     }
 }
 
-/// What makes an index an exclusion constraint.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Exclusion {
-    /// `USING`. Kept for the catalog's sake.
-    pub method: String,
-    /// For each column of the index: its operator, and its place in the written constraint.
-    pub parts: Vec<(Operator, usize)>,
-}
-
 impl Exclusion {
     /// The number of leading columns that two conflicting rows have in common.
     pub fn equal(&self) -> usize {
         self.parts.partition_point(|(operator, _)| *operator == Operator::Equal)
     }
-}
-
-/// An `EXCLUDE` clause.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct NewExclusion {
-    /// The name, the parts and the predicate.
-    pub index: NewIndex,
-    /// `USING`
-    pub method: String,
-    /// The operator of each part.
-    pub operators: Vec<Operator>,
-    /// If it is `DEFERRABLE`: whether it is `INITIALLY DEFERRED`.
-    pub deferred: Option<bool>,
 }
 
 impl NewExclusion {
@@ -150,20 +118,23 @@ pub fn violation(table: &str, constraint: &str, [new, old]: [&str; 2]) -> SqlErr
         .on_constraint(constraint)
 }
 
-/// Refuses another type for a column of a constraint under rule K5: the converted rows would not be
-/// tested.
-pub(super) fn refuse_type_change(table: &TableDef, name: &str) -> SqlResult<()> {
-    let reads = |id: ColumnId| match table.part(id) {
-        Some(part) if part.hidden => columns_of(&part.name).iter().any(|it| it == name),
-        part => part.is_some_and(|it| it.name == name),
-    };
-    let all = table.indexes.iter().filter(|index| index.searched_exclusion().is_some());
-    let mut ids = all.flat_map(|it| it.columns.iter().map(|part| part.column).chain(it.predicate));
-    match ids.any(reads) {
-        true => {
-            Err(SqlError::unsupported("changing the type of a column of an exclusion constraint")
-                .with_hint("Drop the constraint, and add it again afterwards."))
+impl TableDef {
+    /// Refuses another type for a column of a constraint under rule K5: the converted rows
+    /// would not be tested.
+    pub(super) fn refuse_change_of_excluded(&self, name: &str) -> SqlResult<()> {
+        let reads = |id: ColumnId| match self.part(id) {
+            Some(part) if part.hidden => columns_of(&part.name).iter().any(|it| it == name),
+            part => part.is_some_and(|it| it.name == name),
+        };
+        let all = self.indexes.iter().filter(|index| index.searched_exclusion().is_some());
+        let mut ids =
+            all.flat_map(|it| it.columns.iter().map(|part| part.column).chain(it.predicate));
+        match ids.any(reads) {
+            true => Err(SqlError::unsupported(
+                "changing the type of a column of an exclusion constraint",
+            )
+            .with_hint("Drop the constraint, and add it again afterwards.")),
+            false => Ok(()),
         }
-        false => Ok(()),
     }
 }

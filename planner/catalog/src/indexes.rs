@@ -67,7 +67,8 @@ impl NewPart {
             && let Expr::Collate { expr, collation } = crate::expressions::parse(sql)?
             && let Expr::Identifier(name) = *expr
             && let Some(column) = table.column_named(&folded(&name))
-            && let named = crate::object_name(&collation, crate::named::Names::UNKNOWN)?
+            && let parts = collation.0.iter().filter_map(|part| part.as_ident()).map(folded)
+            && let named = crate::named::Names::UNKNOWN.existing(&Vec::from_iter(parts))?
             && crate::collations::collated(column.ty, catalog.collation(&named)?.as_ref())?
                 == column.ty
         {
@@ -75,6 +76,19 @@ impl NewPart {
         }
         Ok(())
     }
+}
+
+/// An `EXCLUDE` clause.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewExclusion {
+    /// The name, the parts and the predicate.
+    pub index: NewIndex,
+    /// `USING`
+    pub method: String,
+    /// The operator of each part.
+    pub operators: Vec<crate::rules::Operator>,
+    /// If it is `DEFERRABLE`: whether it is `INITIALLY DEFERRED`.
+    pub deferred: Option<bool>,
 }
 
 /// A `CREATE INDEX`.

@@ -172,7 +172,7 @@ pub enum Alteration {
     /// `ADD CONSTRAINT … UNIQUE`
     AddUnique(NewKey),
     /// `ADD EXCLUDE`
-    AddExclusion(Box<crate::exclusions::NewExclusion>),
+    AddExclusion(Box<crate::indexes::NewExclusion>),
     /// `ADD CONSTRAINT … PRIMARY KEY`
     AddPrimaryKey(NewKey),
     /// `ADD CONSTRAINT … USING INDEX`
@@ -238,7 +238,7 @@ pub enum DdlOp {
         likes: Vec<Like>,
         /// `EXCLUDE`. Later steps add them.
         #[serde(default)]
-        exclusions: Vec<crate::exclusions::NewExclusion>,
+        exclusions: Vec<crate::indexes::NewExclusion>,
         /// `PARTITION BY`
         #[serde(default)]
         partitioning: Option<Box<Partitioning>>,

@@ -11,7 +11,7 @@ use quorate_types::full_name::{
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::{Expr, Ident};
 
-use crate::change::CatalogChange;
+use crate::change::{CatalogChange, changed};
 use crate::defs::{ObjectId, TableDef};
 use crate::expressions::{parse, printed};
 use crate::roles::On;
@@ -128,7 +128,7 @@ impl PolicyOp {
         };
         match self.changed(catalog, id) {
             Ok(None) => Ok(()),
-            Ok(Some(table)) => crate::ddl::changed(table, change),
+            Ok(Some(table)) => changed(table, change),
             Err(error) if self.if_exists && is_missing(&error) => {
                 let message = error.message.replace(" for table ", " for relation ") + ", skipping";
                 change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));

@@ -1,4 +1,4 @@
-//! The stored shapes of triggers and of row-level security.
+//! The stored shapes of triggers, row-level security, check options and exclusion constraints.
 
 use serde::{Deserialize, Serialize};
 
@@ -164,6 +164,35 @@ pub struct PolicyDef {
     pub check: Option<String>,
     /// `COMMENT ON POLICY`
     pub comment: Option<String>,
+}
+
+/// What makes an index an exclusion constraint.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Exclusion {
+    /// `USING`. Kept for the catalog's sake.
+    pub method: String,
+    /// For each column of the index: its operator, and its place in the written constraint.
+    pub parts: Vec<(Operator, usize)>,
+}
+
+/// An operator under which two rows must not agree, in the order of the index's columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Operator {
+    /// `=`
+    Equal,
+    /// `&&` of ranges or multiranges
+    Overlaps,
+    /// `<>`
+    Differs,
+}
+
+/// Whose conditions a row must satisfy that is written through a view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum CheckOption {
+    /// The conditions of the view, and of the views below it that have a check option.
+    Local,
+    /// The conditions of the view, and of all views below it.
+    Cascaded,
 }
 
 impl Timing {

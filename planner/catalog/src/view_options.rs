@@ -7,19 +7,11 @@ use quorate_types::text::from_text;
 use serde::{Deserialize, Serialize};
 
 use crate::defs::ViewDef;
+pub use crate::rules::CheckOption;
 
 const SECURITY_INVOKER: &str = "security_invoker";
 const SECURITY_BARRIER: &str = "security_barrier";
 const CHECK_OPTION: &str = "check_option";
-
-/// Whose conditions a row must satisfy that is written through a view.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum CheckOption {
-    /// The conditions of the view, and of the views below it that have a check option.
-    Local,
-    /// The conditions of the view, and of all views below it.
-    Cascaded,
-}
 
 impl CheckOption {
     /// The value of `check_option`.

@@ -1,8 +1,10 @@
 //! What the functions of SQL are made of: how a call is typed, and what computes a row of it.
 
-use quorate_types::PgType;
-use quorate_types::error::SqlResult;
+use std::borrow::Cow;
+
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
+use quorate_types::{PgType, watchdog};
 
 /// An argument as overload resolution sees it.
 #[derive(Debug, Clone)]
@@ -52,3 +54,19 @@ pub type Rows = Box<dyn Iterator<Item = SqlResult<Datum<'static>>> + Send + Sync
 
 /// Starts a call.
 pub type Generator = fn(&Call<'_>, &[Datum<'_>]) -> SqlResult<Rows>;
+
+/// The text of a string value.
+pub fn string<'a>(value: &'a Datum<'_>) -> SqlResult<&'a str> {
+    match value {
+        Datum::Bytes(v) => {
+            std::str::from_utf8(v).map_err(|_| SqlError::corrupt("text that is no UTF-8"))
+        }
+        other => Err(SqlError::internal(format!("{other:?} is no text"))),
+    }
+}
+
+/// A string as a value.
+pub fn of_string(value: impl Into<String>) -> Datum<'static> {
+    watchdog::step();
+    Datum::Bytes(Cow::Owned(value.into().into_bytes()))
+}

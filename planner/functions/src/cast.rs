@@ -11,8 +11,9 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::numeric::{Numeric, out_of_range};
 use quorate_types::simple::{money, network, procedure, zoned_time};
-use quorate_types::{Element, PgType, RowType, Simple, text, watchdog, zone};
+use quorate_types::{Element, PgType, RowType, Simple, text, zone};
 
+pub use crate::call::{of_string, string};
 use crate::extensions::{hstore, vector};
 use crate::math::money::cast as cast_money;
 use crate::text::bits::cast as cast_bits;
@@ -170,22 +171,6 @@ pub fn of_number(value: Numeric, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::Wide(p, s) => value.fitted(p, s)?.to_bytes().into(),
         _ => Datum::Bytes(Cow::Owned(value.to_bytes())),
     })
-}
-
-/// The text of a string value.
-pub fn string<'a>(value: &'a Datum<'_>) -> SqlResult<&'a str> {
-    match value {
-        Datum::Bytes(v) => {
-            std::str::from_utf8(v).map_err(|_| SqlError::corrupt("text that is no UTF-8"))
-        }
-        other => Err(SqlError::internal(format!("{other:?} is no text"))),
-    }
-}
-
-/// A string as a value.
-pub fn of_string(value: impl Into<String>) -> Datum<'static> {
-    watchdog::step();
-    Datum::Bytes(Cow::Owned(value.into().into_bytes()))
 }
 
 /// A value as `double precision`.

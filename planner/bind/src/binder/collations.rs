@@ -9,8 +9,8 @@ use quorate_types::collation::{BYTEWISE, Collated};
 use quorate_types::error::{SqlResult, SqlState};
 use sqlparser::ast;
 
-use super::expr::name_parts;
 use super::{Binder, error};
+use crate::places::name_parts;
 use crate::tree::{Expr, Kind};
 
 impl Binder<'_> {

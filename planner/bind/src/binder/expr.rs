@@ -14,11 +14,8 @@ use super::literals::{number, signed_number, unknown};
 use super::operators::share;
 use super::query::{Bound, Output};
 use super::{Binder, error};
+pub(super) use crate::places::name_parts;
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, Subquery, SubqueryKind};
-
-pub(super) fn name_parts(name: &ast::ObjectName) -> Vec<String> {
-    name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect()
-}
 
 pub(super) fn is_default(expr: &ast::Expr) -> bool {
     matches!(unnested(expr), ast::Expr::Identifier(name)

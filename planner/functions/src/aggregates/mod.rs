@@ -140,7 +140,8 @@ fn extreme_type(ty: PgType) -> Option<PgType> {
         PgType::Numeric(_) => ty,
         PgType::Simple(Simple::Cidr) => PgType::Simple(Simple::Inet),
         PgType::Simple(Simple::Citext | Simple::Inet | Simple::TimeTz | Simple::Money) => ty,
-        PgType::Simple(Simple::Tid | Simple::Collated(_)) => ty,
+        PgType::Simple(Simple::Collated(text)) => text.with_base(PgType::Text).ty(),
+        PgType::Simple(Simple::Tid) => ty,
         Bool | Uuid | Bytea | Void | Json | Jsonb | PgType::Simple(_) => return None,
         ty => ty.without_modifier(),
     })

@@ -8,8 +8,7 @@ use quorate_types::simple::hstore::{Pairs, pack, unpack};
 use quorate_types::text::{from_text, to_text};
 use quorate_types::{PgType, RowType, Simple};
 
-use crate::call::{Arg, Call, Resolved, Rows};
-use crate::cast::{of_string, string};
+use crate::call::{Arg, Call, Resolved, Rows, of_string, string};
 use crate::names::ROWS_OF;
 use crate::registry::{Code, Registry};
 

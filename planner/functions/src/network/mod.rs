@@ -9,8 +9,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::simple::network::Address;
 use quorate_types::{PgType, Simple};
 
-use crate::call::Call;
-use crate::cast::of_string;
+use crate::call::{Call, of_string};
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {

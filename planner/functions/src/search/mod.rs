@@ -17,8 +17,7 @@ use quorate_types::simple::search::{query, vector};
 use quorate_types::{PgType, Simple, style};
 
 use crate::arrays;
-use crate::call::Call;
-use crate::cast::{of_string, string};
+use crate::call::{Call, of_string, string};
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {

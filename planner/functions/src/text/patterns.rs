@@ -7,8 +7,7 @@ use quorate_types::pattern::{Groups, Options, Pattern};
 use quorate_types::{PgType, watchdog};
 
 use super::strings::int;
-use crate::call::Call;
-use crate::cast::{of_string, string};
+use crate::call::{Call, of_string, string};
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {

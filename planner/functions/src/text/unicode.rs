@@ -6,7 +6,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::cast::{of_string, string};
+use crate::call::{of_string, string};
 
 /// A text in one of the normal forms.
 pub fn normalize(v: &[Datum<'_>]) -> SqlResult<String> {

@@ -17,7 +17,8 @@ use quorate_types::keyenc::Datum;
 
 use super::claims::claim;
 use super::entries::Entries;
-use super::exclusion::{Search, values_of};
+use super::events::excluded_values;
+use super::exclusion::Search;
 use super::shape::Row;
 use super::{Pending, Writer};
 use crate::Frame;
@@ -153,7 +154,7 @@ impl Writer {
             def.indexes.iter().filter(|it| it.deferred.is_none() && arbiters.contains(&it.id))
         {
             if let Some(exclusion) = index.searched_exclusion()
-                && let Some(values) = values_of(def, index, &proposed.row)?
+                && let Some(values) = excluded_values(def, index, &proposed.row)?
                 && Box::pin(Search::new(def, (index, exclusion), &values, false)?.conflict(txn))
                     .await?
                     .is_some()

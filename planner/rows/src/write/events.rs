@@ -10,16 +10,29 @@ use quorate_bind::tree::{Effect, Modify};
 use quorate_catalog::defs::Action;
 use quorate_catalog::foreign_keys::{referring_to_rows, same_columns};
 use quorate_catalog::rules::TriggerEvent;
-use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, ObjectId, TableDef};
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, IndexId, ObjectId, TableDef};
 use quorate_txn::keys::table_and_index;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, owned};
 
 use super::entries::value_in;
-use super::exclusion::values_of;
 use super::foreign::{ForeignKey, Key, Values};
 use super::shape::Row;
 use crate::RowBuffer;
+
+/// The values of a row in an exclusion constraint; `None` if it can conflict with no other row.
+pub(super) fn excluded_values(
+    table: &TableDef,
+    index: &IndexDef,
+    row: &Row,
+) -> SqlResult<Option<Values>> {
+    let is_left_out = |id| value_in(table, row, id).map(|value| value != Datum::Bool(true));
+    if index.predicate.map(is_left_out).transpose()? == Some(true) {
+        return Ok(None);
+    }
+    let values = index.columns.iter().map(|part| value_in(table, row, part.column).map(owned));
+    Ok(Some(values.collect::<SqlResult<Values>>()?).filter(|all| !all.contains(&Datum::Null)))
+}
 
 /// The foreign keys that a command must enforce for one table.
 #[derive(Debug, Default)]
@@ -233,9 +246,9 @@ impl Events {
             }
         }
         for index in table.indexes.iter().filter(|index| index.searched_exclusion().is_some()) {
-            let before = old.map(|old| values_of(table, index, old)).transpose()?.flatten();
+            let before = old.map(|old| excluded_values(table, index, old)).transpose()?.flatten();
             if let Some(values) =
-                values_of(table, index, row)?.filter(|it| before.as_ref() != Some(it))
+                excluded_values(table, index, row)?.filter(|it| before.as_ref() != Some(it))
             {
                 let table = Arc::clone(table);
                 self.push(Event::Unique(UniqueValues { table, index: index.id, values }));

@@ -13,29 +13,13 @@ use quorate_catalog::{ColumnDef, IndexDef, TableDef};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{next_key, split_table_key};
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::keyenc::{self, Datum, owned};
+use quorate_types::keyenc;
 use quorate_types::simple::range::{RangeSet, Subtype};
 use quorate_types::text::to_text;
 use quorate_types::{PgType, Simple};
 
-use super::entries::value_in;
 use super::foreign::Values;
-use super::shape::Row;
 use crate::spans::whole_prefix;
-
-/// The values of a row in the index; `None` if the row can conflict with no other.
-pub(super) fn values_of(
-    table: &TableDef,
-    index: &IndexDef,
-    row: &Row,
-) -> SqlResult<Option<Values>> {
-    let is_left_out = |id| value_in(table, row, id).map(|value| value != Datum::Bool(true));
-    if index.predicate.map(is_left_out).transpose()? == Some(true) {
-        return Ok(None);
-    }
-    let values = index.columns.iter().map(|part| value_in(table, row, part.column).map(owned));
-    Ok(Some(values.collect::<SqlResult<Values>>()?).filter(|all| !all.contains(&Datum::Null)))
-}
 
 fn subtype(ty: PgType) -> Option<Subtype> {
     match ty {
