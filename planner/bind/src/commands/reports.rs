@@ -158,7 +158,7 @@ pub fn columns(kind: &StatementKind) -> Option<Columns> {
     }
 }
 
-/// The columns of the system table that [`as_tables`] has named after a command.
+/// The columns of the system table that `as_tables` has named after a command.
 pub fn columns_of_table(name: &str) -> Option<Columns> {
     name.get(..4).filter(|word| word.eq_ignore_ascii_case("show"))?;
     match &crate::parse(name).ok()?[..] {
