@@ -449,7 +449,7 @@ impl SchemaChanger {
         }
         // A rename or a conversion prints texts again that every node has been able to bind.
         let texts = if op.writes_texts() { change.new_texts(catalog) } else { Vec::new() };
-        if let Some(format @ 1..) = texts.iter().map(|sql| format_of_text(sql)).max() {
+        if let Some(format @ 1..) = texts.iter().map(|sql| format_of_text(sql, catalog)).max() {
             self.cluster.check_format(format).await?;
         }
         if foreign_keys::stores_converting_key(catalog, &change) {

@@ -21,7 +21,7 @@ use crate::type_ddl::NewKind;
 use crate::views::RelationKind;
 
 /// The format of the cluster from which on a type can be stored.
-fn format_of(ty: PgType) -> u32 {
+pub(crate) fn format_of(ty: PgType) -> u32 {
     match ty {
         _ if quorate_functions::extensions::has_type(ty) => POLICY_FORMAT,
         PgType::Simple(Simple::Collated(_))

@@ -5,13 +5,16 @@ use std::ops::ControlFlow;
 
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
-use sqlparser::ast::{self, BinaryOperator, Expr, Visitor};
+use quorate_types::numeric::{Numeric, is_long};
+use sqlparser::ast::{self, BinaryOperator, Expr, TypedString, Value, Visitor};
 
 use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
+use crate::ddl_parse::pg_type;
 use crate::defs::ObjectId;
 use crate::expressions::WITH_SETTINGS;
-use crate::formats::{INVERTED_FORMAT, POLICY_FORMAT, RESOLVED_FORMAT};
+use crate::formats::{INVERTED_FORMAT, POLICY_FORMAT, RESOLVED_FORMAT, format_of};
+use crate::named::{Names, public_alone};
 use crate::operations::{Alteration, DdlOp};
 use crate::snapshot::CatalogSnapshot;
 
@@ -27,21 +30,26 @@ const FUNCTIONS: [(u32, &str); 3] = [
 ];
 
 /// The newest format that a part of a tree needs.
-struct Needed(u32);
+struct Needed<'a> {
+    format: u32,
+    names: Names<'a>,
+}
 
-impl Needed {
-    fn resolved_if(&mut self, is_new: bool) -> ControlFlow<()> {
-        self.0 = self.0.max(if is_new { RESOLVED_FORMAT } else { 0 });
+impl Needed<'_> {
+    fn raise_if(&mut self, is_new: bool, format: u32) -> ControlFlow<()> {
+        if is_new {
+            self.format = self.format.max(format);
+        }
         ControlFlow::Continue(())
     }
 }
 
-impl Visitor for Needed {
+impl Visitor for Needed<'_> {
     type Break = ();
 
     /// Nodes of formats 13 to 15 ignore `QUALIFY`.
     fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
-        self.resolved_if(select.qualify.is_some())
+        self.raise_if(select.qualify.is_some(), RESOLVED_FORMAT)
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
@@ -50,11 +58,21 @@ impl Visitor for Needed {
                 let name = call.name.0.last().and_then(|part| part.as_ident()).map(folded);
                 let name = name.unwrap_or_default();
                 let added = FUNCTIONS.iter().find(|(_, all)| all.split(' ').any(|it| it == name));
-                self.0 = self.0.max(added.map_or(0, |(format, _)| *format));
-                self.resolved_if(name == WITH_SETTINGS || call.null_treatment.is_some())
+                self.format = self.format.max(added.map_or(0, |(format, _)| *format));
+                let is_new = name == WITH_SETTINGS || call.null_treatment.is_some();
+                self.raise_if(is_new, RESOLVED_FORMAT)
             }
             Expr::AnyOp { compare_op, .. } | Expr::AllOp { compare_op, .. } => {
-                self.resolved_if(matches!(compare_op, BinaryOperator::Custom(_)))
+                self.raise_if(matches!(compare_op, BinaryOperator::Custom(_)), RESOLVED_FORMAT)
+            }
+            // Older nodes could compute with the other types before they could store them.
+            Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
+                let format = pg_type(data_type, self.names).map(format_of);
+                self.raise_if(format == Ok(POLICY_FORMAT), POLICY_FORMAT)
+            }
+            Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => {
+                let is_new = Numeric::parse(digits).is_ok_and(|it| is_long(&it.to_bytes()));
+                self.raise_if(is_new, POLICY_FORMAT)
             }
             _ => ControlFlow::Continue(()),
         }
@@ -62,14 +80,15 @@ impl Visitor for Needed {
 }
 
 /// The format that a stored expression or query needs; 0 if every release can bind it.
-pub fn format_of_text(sql: &str) -> u32 {
-    let mut needed = Needed(0);
+pub fn format_of_text(sql: &str, catalog: &CatalogSnapshot) -> u32 {
+    let path = public_alone();
+    let mut needed = Needed { format: 0, names: Names::new(catalog, &path) };
     if let Ok(query) = tree::query(sql) {
         let _ = walk::visit(&*query, &mut needed);
     } else if let Ok(expr) = tree::expression(sql) {
         let _ = walk::visit(&expr, &mut needed);
     }
-    needed.0
+    needed.format
 }
 
 impl CatalogSnapshot {
@@ -127,8 +146,13 @@ mod tests {
             ("with_settings((a)::date, 'TimeZone=UTC')", RESOLVED_FORMAT),
             ("a @> ANY (b)", RESOLVED_FORMAT),
             ("SELECT 1 FROM t QUALIFY rank() OVER () = 1", RESOLVED_FORMAT),
+            ("(a)::numeric(38, 2) < 1e70 AND b::citext = 'x'", 0),
+            ("('a=>1'::hstore -> 'a'::text) = b", POLICY_FORMAT),
+            ("SELECT CAST(a AS public.ltree[]) IS NULL FROM t", POLICY_FORMAT),
+            ("(a)::numeric(100, 2) > 0", POLICY_FORMAT),
+            ("a < 1e90", POLICY_FORMAT),
         ] {
-            assert_eq!(format_of_text(sql), format, "{sql}");
+            assert_eq!(format_of_text(sql, &CatalogSnapshot::default()), format, "{sql}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Large loads while a node runs a release that cannot commit in parts (rule I1).
+//! Writes while a node runs an older release, one that cannot commit in parts (rule I1).
 
 use std::sync::atomic::Ordering;
 
@@ -62,4 +62,20 @@ async fn new_storage_takes_any_size_and_other_transactions_keep_their_limit() {
     assert_eq!(run(&mut client, "DELETE FROM t WHERE id = 1; COMMIT; TABLE t").await, Ok(ROWS - 1));
     let refused = run(&mut client, "UPDATE t SET n = 0").await.unwrap_err();
     assert_eq!(refused.sqlstate, SqlState::PROGRAM_LIMIT_EXCEEDED);
+}
+
+#[tokio::test]
+async fn values_and_views_that_an_older_node_cannot_read_are_refused() {
+    let mut client = session(&older_cluster());
+    run(&mut client, "CREATE TABLE t (n numeric, a numeric[])").await.unwrap();
+    run(&mut client, "INSERT INTO t VALUES (1e75, '{-1e75}')").await.unwrap();
+    for sql in [
+        "INSERT INTO t VALUES (1e76)",
+        "UPDATE t SET a[2] = n * 10",
+        "CREATE TABLE c AS SELECT n * n FROM t",
+        "CREATE VIEW v AS SELECT nlevel('a.b')",
+    ] {
+        let refused = run(&mut client, sql).await.unwrap_err();
+        assert_eq!(refused.message, "the cluster does not have format 23 yet", "{sql}");
+    }
 }
