@@ -1,6 +1,6 @@
 //! Powers, exponentials and logarithms of exact numbers, with the digits that PostgreSQL 15 shows.
 //!
-//! They are computed in binary fixed point, with [`GUARD_BITS`] more than the result needs.
+//! They are computed in binary fixed point, with `GUARD_BITS` more than the result needs.
 
 use std::cmp::Ordering;
 use std::f64::consts::{LOG2_10, LOG2_E, LOG10_E};

@@ -1,6 +1,6 @@
 //! `ltree`, a path of labels, and `lquery`, a pattern for such paths.
 //!
-//! A path is stored with [`BETWEEN`] between its labels, so its bytes sort label by label. A
+//! A path is stored with `BETWEEN` between its labels, so its bytes sort label by label. A
 //! pattern is stored as its text.
 
 use crate::error::{SqlError, SqlResult, SqlState};
