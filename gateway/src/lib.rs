@@ -5,7 +5,7 @@
 //! 2. [`pg::connection`] takes its messages one at a time and hands each to a [`session::Session`],
 //!    which runs statements with an [`executor::Executor`].
 //! 3. The executor finds the plan in the planner's cache, or builds it against the catalog copy in
-//!    [`schema::catalog::CatalogStore`].
+//!    [`CatalogStore`].
 //! 4. The plan reads through a [`Txn`]: keys are grouped by range
 //!    ([`quorate_kvclient::ranges::RangeCache`]) and ranges by leader, and all are requested in one
 //!    round ([`Sender::round`]). A blocking transaction is waited for or recovered
@@ -26,22 +26,16 @@
 )]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
-pub mod backup;
-pub mod cluster;
 pub mod config;
-mod consistency;
 pub mod executor;
-pub mod jobs;
 pub mod monitor;
 pub mod notifications;
 pub mod pg;
 mod recovery;
-pub mod schema;
-mod scram;
-pub mod sequences;
 pub mod session;
 mod shutdown;
-pub mod statistics;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -52,36 +46,38 @@ use quorate_kvclient::commit::Committed;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_maintenance::backup::{
+    Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules,
+};
+use quorate_maintenance::consistency::{self, Checker};
 use quorate_planner::catalog::version_key;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::Span;
 use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_proto::{Connector, Timestamp, tls};
+use quorate_services::cluster::Cluster;
+use quorate_services::jobs::Jobs;
+use quorate_services::schema::abandoned::Orphans;
+use quorate_services::schema::builds::Builds;
+use quorate_services::schema::catalog::CatalogStore;
+use quorate_services::schema::changer::SchemaChanger;
+use quorate_services::schema::key_names::CatalogNames;
+use quorate_services::schema::pins::Pin;
+use quorate_services::sequences::Sequences;
+use quorate_services::statistics::Analyzer;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::next_key;
+use tokio_util::task::AbortOnDropHandle;
 
-use backup::{Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules};
-use cluster::Cluster;
 use config::MAINTENANCE_INTERVAL;
-use consistency::Checker;
 use executor::contention::Contention;
-use jobs::Jobs;
 use monitor::cancel::CancelRegistry;
 use monitor::sessions::ClusterSessions;
 use notifications::Notifications;
-use schema::abandoned::Orphans;
-use schema::builds::Builds;
-use schema::catalog::CatalogStore;
-use schema::changer::SchemaChanger;
-use schema::key_names::CatalogNames;
-use schema::pins::Pin;
-use sequences::Sequences;
 use shutdown::Stop;
-use statistics::Analyzer;
-use tokio_util::task::AbortOnDropHandle;
 
 pub use monitor::{audit, http};
-pub use schema::catalog;
+pub use quorate_services::schema::catalog;
 
 /// The first database.
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;

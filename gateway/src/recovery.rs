@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use quorate_kvclient::internal::write_all;
+use quorate_maintenance::backup::recovery_key;
 use quorate_planner::catalog::{CatalogSnapshot, SequenceDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::{database_of, parts, sql, sql_with_schema, without_database};
 use quorate_planner::kv::{Span, WriteOp};
 
 use crate::Gateway;
-use crate::backup::recovery_key;
 use crate::session::local::LocalSession;
 
 impl Gateway {

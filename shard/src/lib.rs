@@ -4,14 +4,11 @@
 
 mod counters;
 pub mod disk;
-pub mod engine;
 pub mod incarnations;
-pub mod mvcc;
 pub mod node;
-#[cfg(test)]
-mod planted;
 pub mod raft;
 pub mod range;
 pub mod transport;
 
 pub use quorate_log as log;
+pub use quorate_storage::{engine, mvcc};

@@ -181,6 +181,23 @@ pub fn is_audited() -> bool {
     is_audited
 }
 
+/// Asserts that `test` passes, and that it fails once `bug`, which breaks `rule`, is injected. For
+/// bugs whose harm the simulator cannot provoke.
+#[cfg(feature = "injected-bugs")]
+pub fn assert_found(rule: &str, bug: Bug, test: fn()) {
+    let fails = |is_injected: bool| {
+        let run = move || {
+            if is_injected {
+                bug.inject();
+            }
+            test();
+        };
+        std::thread::scope(|scope| scope.spawn(run).join().is_err())
+    };
+    assert!(!fails(false), "{rule}: the test fails without {bug:?}");
+    assert!(fails(true), "{rule}: {bug:?} is not found");
+}
+
 impl Bug {
     /// Injects the bug from now on, in this thread.
     #[cfg(feature = "injected-bugs")]

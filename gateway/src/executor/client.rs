@@ -1,22 +1,22 @@
 //! The identity of a session, and what other sessions and the audit log see of it.
 
-use quorate_planner::catalog::ObjectId;
-use quorate_planner::session::node::Addresses;
 use std::sync::Arc;
 
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::in_database;
 use quorate_planner::parse::{ClusterCommand, Statement, StatementKind, reports};
+use quorate_planner::session::node::Addresses;
 use quorate_planner::syntax::fingerprint::without_values_or_comments;
 use quorate_planner::watchdog::{Interrupt, watched};
+use quorate_services::cluster::Cluster;
 use quorate_txn::clock::NodeClock;
 
 use super::interrupt::Interrupts;
 use super::settings::SessionSettings;
 use super::transaction::Status;
 use crate::Gateway;
-use crate::cluster::Cluster;
 use crate::monitor::activity::Activity;
 use crate::monitor::audit::Event;
 use crate::monitor::cancel::Registration;

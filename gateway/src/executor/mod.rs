@@ -37,17 +37,6 @@ mod transaction;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::databases::{DatabaseName, missing};
-use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::infoschema::names_of;
-use quorate_planner::plan::Settings;
-use quorate_planner::types::{PgType, Simple};
-use quorate_planner::watchdog::Interrupt;
-
-use crate::monitor::cancel::Registration;
-use crate::schema::holds::Releases;
-use crate::{Gateway, sequences};
 use admission::Admission;
 use advisory::Advisory;
 use channels::Channels;
@@ -55,8 +44,21 @@ use client::Client;
 use cursors::Cursors;
 use notices::Notices;
 use privileges::{Privileges, begin_session};
+use quorate_kvclient::table_locks::TableLocks;
+use quorate_planner::catalog::databases::{DatabaseName, missing};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::infoschema::names_of;
+use quorate_planner::plan::Settings;
 use quorate_planner::session::node::Addresses;
+use quorate_planner::types::{PgType, Simple};
+use quorate_planner::watchdog::Interrupt;
+use quorate_services::schema::holds::Releases;
+use quorate_services::sequences;
 use recorder::Recorder;
+
+use crate::Gateway;
+use crate::monitor::cancel::Registration;
+
 pub(crate) use settings::check_interval;
 use settings::defs::ROLE;
 use settings::in_use::InUse;

@@ -316,7 +316,7 @@ impl Privileges {
                 if let Some(password) = role.password()
                     && let NewPassword::Plain(plain) = password
                 {
-                    *password = crate::schema::password::stored(plain)?;
+                    *password = quorate_services::schema::password::stored(plain)?;
                 }
             }
             DdlOp::Routine(routine) => {

@@ -1,5 +1,5 @@
 //! Temporary objects live in a schema that is dropped with its session. If the session's node dies,
-//! another gateway drops the schema ([`crate::schema::abandoned`]).
+//! another gateway drops the schema ([`quorate_services::schema::abandoned`]).
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use quorate_planner::catalog::named::Path;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, OnCommit};
 use quorate_planner::parse::{Statement, StatementKind};
+use quorate_services::schema::abandoned::drop_schema;
+use quorate_services::schema::builds::{BuildGuard, Builds};
+use quorate_services::schema::changer::SchemaChanger;
 
 use crate::Gateway;
-use crate::schema::abandoned::drop_schema;
-use crate::schema::builds::{BuildGuard, Builds};
-use crate::schema::changer::SchemaChanger;
 
 /// The temporary objects of a session.
 pub(crate) struct Temporary {

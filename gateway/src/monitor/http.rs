@@ -14,11 +14,11 @@ use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::incoming::{Guests, Incoming};
 use quorate_proto::tls::{self, Identity, Link};
+use quorate_services::scram::same;
 use tokio::net::TcpListener;
 
 use super::metrics::Scrape;
 use crate::Gateway;
-use crate::scram::same;
 
 #[derive(Clone)]
 struct Shared {

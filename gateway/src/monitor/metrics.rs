@@ -221,8 +221,8 @@ mod tests {
     use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
     use super::*;
-    use crate::schema::key_names::CatalogNames;
     use quorate_kvclient::testing::{FakeNode, OneNode, TestClock};
+    use quorate_services::schema::key_names::CatalogNames;
 
     fn gateway() -> Arc<Gateway> {
         let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));

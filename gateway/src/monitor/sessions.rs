@@ -19,14 +19,14 @@ use quorate_planner::session::locks::{LockRow, Locked};
 use quorate_proto::NodeId;
 use quorate_proto::pb::sessions_request::Signal;
 use quorate_proto::pb::{self, LockMode, node_request, node_response};
+use quorate_services::cluster::Cluster;
+use quorate_services::jobs::Jobs;
+use quorate_services::schema::catalog::CatalogStore;
 use quorate_txn::keys::{advisory_lock, table_and_index};
 
 use super::cancel::{CancelRegistry, is_pid_of};
 use super::rates::Rates;
-use crate::cluster::Cluster;
 use crate::config::SESSION_LIST_TIMEOUT;
-use crate::jobs::Jobs;
-use crate::schema::catalog::CatalogStore;
 
 /// The most bytes of a statement that are sent to another node.
 const TEXT_BYTES_MAX: usize = 1_024;

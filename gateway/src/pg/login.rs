@@ -16,6 +16,7 @@ use quorate_planner::catalog::hba::{Client, HBA, Method, Rules};
 use quorate_planner::catalog::roles::{FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::{Identity, NODE};
+use quorate_services::scram::{self, Binding, Exchange};
 
 use super::wire::{Phase, Wire, WireError};
 use crate::Gateway;
@@ -23,7 +24,6 @@ use crate::config::{LOGIN_CATALOG_TIMEOUT, LOGIN_FAILURE_TTL, LOGIN_PAUSE_MAX, L
 use crate::executor::Hello;
 use crate::monitor::audit::Event;
 use crate::monitor::http::Peer;
-use crate::scram::{self, Binding, Exchange};
 use crate::session::Session;
 use crate::session::portals::violation;
 

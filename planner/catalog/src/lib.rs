@@ -24,7 +24,8 @@
 //! * [`options`]: storage parameters of tables; [`sharding`]: shard groups.
 //! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and [`attach`].
 //! * [`lookups`]: what a plan depends on; [`impact`]: whom a change disturbs, and its locks.
-//! * [`databases`]: databases other than the first.
+//! * [`databases`]: databases other than the first; [`definitions`]: copies of the objects other
+//!   than tables, for backups and new databases.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
 //! * [`routines`]: functions and procedures; [`rules`]: triggers and policies; [`triggers`]: the
@@ -52,6 +53,7 @@ pub mod constraint_parse;
 pub mod databases;
 pub mod ddl;
 pub mod ddl_parse;
+pub mod definitions;
 pub mod defs;
 mod dependents;
 pub mod describe;

@@ -116,8 +116,8 @@ mod tests {
             include_str!("../../../txn/src/chaos_tests/plants.rs"),
             include_str!("../../../shard/src/range/tests/plants.rs"),
             include_str!("../../../shard/src/raft/tests/members.rs"),
-            include_str!("../../../shard/src/engine/install_tests.rs"),
-            include_str!("../../../shard/src/mvcc/tests.rs"),
+            include_str!("../../../shard/storage/src/engine/install_tests.rs"),
+            include_str!("../../../shard/storage/src/mvcc/tests.rs"),
         ];
         let here = |rule: &str| PLANTS.iter().any(|p| p.rules.split(", ").any(|of| of == rule));
         let there = |rule: &str| others.iter().any(|text| text.contains(&format!("\"{rule}\"")));

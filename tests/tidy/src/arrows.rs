@@ -91,14 +91,19 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: &["rocksdb", "datafusion", "sqlparser", "pgwire"],
     },
     Arrow {
+        crate_folder: "shard/storage",
+        may_use: &["log", "txn", "proto"],
+        knows_nothing_of: &["tokio", "tonic", "datafusion", "sqlparser", "pgwire"],
+    },
+    Arrow {
         crate_folder: "shard/recovery",
         may_use: &["txn", "proto"],
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
         crate_folder: "shard",
-        may_use: &["log", "txn", "proto"],
-        knows_nothing_of: &["datafusion", "sqlparser", "pgwire"],
+        may_use: &["storage", "log", "txn", "proto"],
+        knows_nothing_of: &["rocksdb", "datafusion", "sqlparser", "pgwire"],
     },
     Arrow {
         crate_folder: "gateway/store",
@@ -111,13 +116,31 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion", "pgwire"],
     },
     Arrow {
+        crate_folder: "gateway/services",
+        may_use: &["kvclient", "planner", "txn", "proto"],
+        knows_nothing_of: WITHOUT_IO,
+    },
+    Arrow {
+        crate_folder: "gateway/maintenance",
+        may_use: &["services", "backup-store", "kvclient", "planner", "txn", "proto"],
+        knows_nothing_of: WITHOUT_IO,
+    },
+    Arrow {
         crate_folder: "gateway/console",
         may_use: &["gateway", "planner"],
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
         crate_folder: "gateway",
-        may_use: &["backup-store", "kvclient", "planner", "txn", "proto"],
+        may_use: &[
+            "maintenance",
+            "services",
+            "backup-store",
+            "kvclient",
+            "planner",
+            "txn",
+            "proto",
+        ],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion"],
     },
 ];
@@ -150,7 +173,11 @@ pub fn wrong_arrows(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// The gateway's modules from the bottom up. Each may import only those before it.
+/// The folders of the gateway's layers.
+const GATEWAY_FOLDERS: &[&str] =
+    &["gateway/services/src/", "gateway/maintenance/src/", "gateway/src/"];
+
+/// Their modules from the bottom up. Each may import only those before it.
 const GATEWAY_LAYERS: &[&str] = &[
     "config",
     "scram",
@@ -174,7 +201,10 @@ const GATEWAY_LAYERS: &[&str] = &[
 pub fn wrong_layers(files: &[RustFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| !file.is_test) {
-        let Some(path) = file.path.strip_prefix("gateway/src/") else { continue };
+        let mut folders = GATEWAY_FOLDERS.iter();
+        let Some(path) = folders.find_map(|folder| file.path.strip_prefix(folder)) else {
+            continue;
+        };
         let module = path.split(['/', '.']).next();
         let mut higher = GATEWAY_LAYERS.iter().skip_while(|layer| Some(**layer) != module).skip(1);
         let production = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
@@ -229,8 +259,9 @@ mod tests {
     fn an_import_of_a_higher_layer_is_found() {
         let count =
             |path, text| wrong_layers(&[RustFile::parse(&Source::new(path, text)).unwrap()]).len();
-        assert_eq!(count("gateway/src/schema/a.rs", "use crate::backup::Backups;"), 1);
-        assert_eq!(count("gateway/src/backup/a.rs", "use crate::schema::catalog;"), 0);
+        assert_eq!(count("gateway/services/src/cluster/a.rs", "use crate::schema::catalog;"), 1);
+        assert_eq!(count("gateway/src/executor/a.rs", "use crate::session::Session;"), 1);
+        assert_eq!(count("gateway/src/session/a.rs", "use crate::executor::Executor;"), 0);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub fn long_functions(files: &[RustFile], allowed: &Allowed) -> Vec<Finding> {
     allowed.judge("function-length", FUNCTION_LINES_MAX, &over, path_of)
 }
 
-/// Lines of Rust in one crate, tests included. A larger crate takes too long to compile.
+/// Lines of Rust in one crate that are not test code. A larger crate takes too long to compile.
 pub const CRATE_LINES_MAX: usize = 32_000;
 
 /// Crates with more than [`CRATE_LINES_MAX`] lines.
@@ -41,7 +41,7 @@ pub fn large_crates(files: &[RustFile], allowed: &Allowed) -> Vec<Finding> {
     let mut lines = std::collections::BTreeMap::<&str, usize>::new();
     for file in files {
         if let Some((folder, _)) = file.path.split_once("/src/") {
-            *lines.entry(folder).or_default() += file.text.lines().count();
+            *lines.entry(folder).or_default() += file.production_lines();
         }
     }
     let over = lines.into_iter().filter(|(_, lines)| *lines > CRATE_LINES_MAX);
@@ -92,5 +92,6 @@ mod tests {
         let found = |other| large_crates(&[file("a/src/x.rs"), file(other)], &Allowed::default());
         assert_eq!(found("a/src/y.rs").len(), 1);
         assert!(found("a/b/src/y.rs").is_empty());
+        assert!(found("a/src/tests/y.rs").is_empty());
     }
 }

@@ -90,7 +90,10 @@ fn few_files_import_one_another() {
         ("planner/procedural", 8),
         ("gateway", 8),
         ("gateway/kvclient", 8),
+        ("gateway/services", 8),
+        ("gateway/maintenance", 8),
         ("shard", 4),
+        ("shard/storage", 4),
         ("txn", 4),
     ] {
         assert_none(&circles::large_circles(&RUST, folder, most));

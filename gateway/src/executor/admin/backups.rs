@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_maintenance::backup::{Summary, Wanted};
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{AsOf, BackupCommand, Restored};
@@ -10,7 +11,6 @@ use quorate_planner::types::{PgType, style};
 use quorate_proto::Timestamp;
 
 use super::Admin;
-use crate::backup::{Summary, Wanted};
 use crate::executor::OutColumn;
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};

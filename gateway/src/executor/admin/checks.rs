@@ -1,12 +1,12 @@
 //! `CHECK CLUSTER`, `CHECK REPLICAS`, `CHECK TABLE`, and the replacement of a wrong replica.
 
+use quorate_maintenance::consistency::{Finding, Scope};
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::Checked;
 use quorate_planner::types::PgType;
 
 use super::Admin;
-use crate::consistency::{Finding, Scope};
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::int8;
 

@@ -15,10 +15,10 @@ use quorate_proto::Timestamp;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::range_move::State;
 use quorate_proto::pb::{self, range_request::Body};
+use quorate_services::cluster::placement::PlacedRange;
 use quorate_txn::keys::Pretty;
 
 use super::Admin;
-use crate::cluster::placement::PlacedRange;
 use crate::config::{MAJORITY_TIMEOUT, NODE_SILENT_AFTER};
 use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};

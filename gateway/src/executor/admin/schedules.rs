@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_maintenance::backup::{Schedule, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::reports::SCHEDULES;
@@ -9,7 +10,6 @@ use quorate_planner::parse::{BackupCommand, ScheduleCommand};
 use quorate_proto::Timestamp;
 
 use super::Admin;
-use crate::backup::{Schedule, missing};
 use crate::executor::OutColumn;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{RowSource, timestamptz, typed_columns};

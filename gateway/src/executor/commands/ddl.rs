@@ -24,6 +24,10 @@ use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::OLDEST_FORMAT;
+use quorate_services::schema::Author;
+use quorate_services::schema::abandoned::drop_schema;
+use quorate_services::schema::in_block::Block;
+use quorate_services::schema::password;
 
 use crate::executor::Executor;
 use crate::executor::copy::BulkInsert;
@@ -32,10 +36,6 @@ use crate::executor::rows::Params;
 use crate::executor::settings::defs::ROLE;
 use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::transaction::{Open, State};
-use crate::schema::Author;
-use crate::schema::abandoned::drop_schema;
-use crate::schema::in_block::Block;
-use crate::schema::password;
 
 /// Whether a statement with these steps runs as in a block: its steps must be atomic, or it
 /// validates constraints, which needs no separate first step.

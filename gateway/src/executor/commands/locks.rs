@@ -9,13 +9,13 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::local;
 use quorate_planner::kv::{KvTxn as _, TableMode};
 use quorate_planner::parse::LockTable;
+use quorate_services::schema::step_locks::{Locker, is_online};
 
 use super::ddl::needs_transaction;
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::transaction::State;
 use crate::executor::transaction::usage::{is_closed, wait_for_change};
-use crate::schema::step_locks::{Locker, is_online};
 
 fn is_being_changed(table: &TableDef) -> bool {
     is_closed(table) || table.indexes.iter().any(IndexDef::is_being_built)

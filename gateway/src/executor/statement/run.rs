@@ -10,6 +10,7 @@ use quorate_planner::plan::{ExecContext, Execution, Prepared};
 use quorate_planner::session::SessionValues;
 use quorate_planner::session::nested::{Admit, NoticeSink as _};
 use quorate_planner::session::settings::SettingsAccess;
+use quorate_services::sequences;
 use quorate_txn::injected_bugs::Bug;
 
 use super::prepared::PreparedStatement;
@@ -19,7 +20,6 @@ use crate::executor::privileges::Privileges;
 use crate::executor::rows::{Params, RowSource};
 use crate::executor::transaction::State;
 use crate::executor::{Executor, Situation};
-use crate::sequences;
 
 /// How often a statement is restarted because rows changed before it locked them.
 const RESTARTS_MAX: usize = 100;

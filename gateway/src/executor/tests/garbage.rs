@@ -8,12 +8,12 @@ use quorate_kvclient::internal::write_all;
 use quorate_kvclient::testing::{FakeNode, TestClock};
 use quorate_planner::kv::{KvTxn as _, WriteOp};
 use quorate_proto::Timestamp;
+use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::keys::{SystemClass, index_prefix, system_key, table_prefix};
 
 use super::{gateway, run, session};
-use crate::schema::key_names::CatalogNames;
 
 #[tokio::test]
 async fn leaked_storage_is_freed_and_nothing_else() {

@@ -9,12 +9,12 @@ use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
+use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use crate::Gateway;
 use crate::executor::{Executor, Hello, Outcome, Situation};
-use crate::schema::key_names::CatalogNames;
 
 pub(super) fn cluster() -> (Arc<NodeClock>, Arc<FakeNode>, Executor) {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);

@@ -17,14 +17,14 @@ use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
+use quorate_services::config::CATALOG_LEASE;
+use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::injected_bugs::Bug;
 
 use super::{Executor, Hello, Outcome, Situation};
 use crate::Gateway;
-use crate::config::CATALOG_LEASE;
-use crate::schema::key_names::CatalogNames;
 
 pub(super) fn gateway(node: &Arc<FakeNode>, clock: &Arc<NodeClock>) -> Arc<Gateway> {
     Gateway::new(Arc::new(OneNode(node.clone())), clock.clone(), Bytes::new(), SAFE_POINT_LAG)

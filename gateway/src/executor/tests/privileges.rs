@@ -8,12 +8,12 @@ use quorate_planner::catalog::DdlOp;
 use quorate_planner::error::SqlState;
 use quorate_planner::parse::{StatementKind, parse};
 use quorate_proto::Timestamp;
+use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{gateway, run, session};
 use crate::executor::{Executor, Hello};
-use crate::schema::key_names::CatalogNames;
 
 const SET_UP: &str =
     "CREATE ROLE nobody; CREATE TABLE t (a int PRIMARY KEY, b text, c int NOT NULL);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use quorate_kvclient::testing::{FakeNode, TestClock};
 use quorate_proto::Timestamp;
+use quorate_services::config::ANALYZE_REST_MIN;
+use quorate_services::schema::key_names::CatalogNames;
+use quorate_services::statistics::Watch;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{gateway, run, session};
 use crate::Gateway;
-use crate::config::ANALYZE_REST_MIN;
-use crate::schema::key_names::CatalogNames;
-use crate::statistics::Watch;
 
 fn rows(gateway: &Gateway, table: &str) -> Option<f64> {
     let catalog = gateway.catalog().current();

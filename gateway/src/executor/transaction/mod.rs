@@ -18,11 +18,11 @@ use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
+use quorate_services::schema::catalog::CatalogStore;
 
 use super::advisory::Advisory;
 use super::settings::SessionSettings;
 use crate::Gateway;
-use crate::schema::catalog::CatalogStore;
 
 pub(super) use modes::{Modes, on_or_off, spelled};
 pub(super) use open::Open;

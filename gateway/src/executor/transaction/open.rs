@@ -8,16 +8,16 @@ use quorate_kvclient::txn::Ended;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::rows::write::queue::Deferred;
+use quorate_services::schema::catalog::CatalogStore;
+use quorate_services::schema::holds::Holds;
+use quorate_services::schema::in_block::PendingSchema;
+use quorate_services::schema::pins::Pin;
+use quorate_services::schema::view::CatalogView;
 
 use super::savepoints::Savepoint;
 use super::usage::{LocksOfTransaction, Usage};
 use crate::executor::advisory::{Advisory, OfTransaction};
 use crate::notifications::PendingNotifications;
-use crate::schema::catalog::CatalogStore;
-use crate::schema::holds::Holds;
-use crate::schema::in_block::PendingSchema;
-use crate::schema::pins::Pin;
-use crate::schema::view::CatalogView;
 
 /// A transaction with the catalog it uses.
 pub(crate) struct Open {

@@ -2,12 +2,12 @@
 
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::syntax::locking::IsolationLevel;
+use quorate_services::schema::in_block::PendingSchema;
 
 use super::marks::WorkMark;
 use super::open::Open;
 use super::{State, Transaction};
 use crate::executor::settings::{Saved, SessionSettings};
-use crate::schema::in_block::PendingSchema;
 
 /// The state that `ROLLBACK TO` restores.
 pub(crate) struct Savepoint {

@@ -14,11 +14,11 @@ use quorate_planner::catalog::{
 };
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, ScanRequest, TableMode, Unread};
+use quorate_services::schema::catalog::CatalogStore;
+use quorate_services::schema::pins::PinRight;
+use quorate_services::schema::view::CatalogView;
 
 use crate::config::{UNLOCKED_CHANGE_POLL_MAX, UNLOCKED_CHANGE_TIMEOUT};
-use crate::schema::catalog::CatalogStore;
-use crate::schema::pins::PinRight;
-use crate::schema::view::CatalogView;
 
 /// Whether a schema change keeps writers away from a table.
 pub(crate) fn is_closed(table: &TableDef) -> bool {

@@ -57,7 +57,7 @@ fn late_message_does_not_recreate_a_removed_replica() {
 #[test]
 fn a_forgotten_tombstone_is_found() {
     let test = late_message_does_not_recreate_a_removed_replica;
-    crate::planted::assert_found("L7", Bug::TombstoneForgotten, test);
+    quorate_txn::injected_bugs::assert_found("L7", Bug::TombstoneForgotten, test);
 }
 
 /// L7: a replica moves to a new node; the removed one leaves a tombstone and stays away.

@@ -4,7 +4,7 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::super::merge::apply;
 use super::*;
-use crate::planted::assert_found;
+use quorate_txn::injected_bugs::assert_found;
 
 const RIGHT: RangeId = RangeId(5000);
 

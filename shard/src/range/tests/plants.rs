@@ -3,7 +3,7 @@
 use quorate_txn::injected_bugs::Bug;
 
 use super::*;
-use crate::planted::assert_found;
+use quorate_txn::injected_bugs::assert_found;
 
 #[test]
 fn planted_mistakes_are_found() {

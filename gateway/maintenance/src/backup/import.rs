@@ -1,0 +1,404 @@
+//! `RESTORE`: from files to tables.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt};
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn, tokens};
+use quorate_planner::catalog::formats::RESOLVED_FORMAT;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, sharding};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::parse::Restored;
+use quorate_planner::plan::Planner;
+use quorate_proto::Timestamp;
+use quorate_services::cluster::Cluster;
+use quorate_services::schema::catalog::CatalogStore;
+use quorate_services::schema::changer::SchemaChanger;
+use quorate_services::statistics;
+
+use super::chain::Chain;
+use super::earlier::rewind;
+use super::files::{self, FileInfo, damaged, states};
+use super::listing::{check_origin, find};
+use super::manifest::{Manifest, TableBackup, prefix_of};
+use super::markers::{RestoreMarker, RestoreMarkers};
+use super::publish::check_names;
+use super::schedules::Schedules;
+use super::selection::select;
+use super::store::{self, Store};
+use super::{PARALLEL, Summary, is_retryable};
+
+/// The rows and index entries at which a commit in parts (rule B2) gets no more.
+const COMMIT_WRITES: usize = 100_000;
+/// The most bytes of a batch of rows, unless a single row is larger.
+const TXN_BYTES: usize = 1 << 20;
+/// The most rows of a batch.
+const TXN_ROWS: usize = 2_000;
+/// How often a transaction is attempted when it conflicts with others.
+const ATTEMPTS_MAX: usize = 20;
+
+/// The state that the parts of a restore share.
+pub(super) struct Import {
+    pub(super) restores: Arc<Restores>,
+    store: Arc<dyn Store>,
+    folder: String,
+    /// Versions after this timestamp are skipped.
+    pub(super) timestamp: Timestamp,
+    pub(super) marker: RestoreMarker,
+    /// The whole catalog as it will be after the restore, in which index expressions are bound.
+    catalog: Arc<CatalogSnapshot>,
+    /// The number of table rows written.
+    written: AtomicU64,
+}
+
+/// Restores backups.
+pub struct Restores {
+    pub(super) kv: Arc<KvClient>,
+    pub(super) catalog: Arc<CatalogStore>,
+    pub(super) planner: Arc<Planner>,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) schema: Arc<SchemaChanger>,
+    pub(super) schedules: Arc<Schedules>,
+    pub(super) markers: Arc<RestoreMarkers>,
+}
+
+fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
+    TableDef { id: id.unmarked(), storage_id: id, ..table.definition.clone() }
+}
+
+impl Restores {
+    /// Creates the service of one gateway.
+    pub fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        planner: &Arc<Planner>,
+        cluster: &Arc<Cluster>,
+        schema: &Arc<SchemaChanger>,
+        schedules: &Arc<Schedules>,
+        markers: &Arc<RestoreMarkers>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            planner: planner.clone(),
+            cluster: cluster.clone(),
+            schema: schema.clone(),
+            schedules: schedules.clone(),
+            markers: markers.clone(),
+        })
+    }
+
+    /// Restores tables, a database, or all, as of `upto` if a backup at the URL covers that
+    /// timestamp, and otherwise from the newest backup before it. Also returns warnings for the
+    /// client.
+    ///
+    /// # Errors
+    /// `58P01` if there is no backup, `42P01` for a table that the backup lacks, `42P07` for a name
+    /// that is taken, `XX001` if a file is damaged. After an error nothing restored is visible.
+    pub async fn restore(
+        self: &Arc<Self>,
+        wanted: &Restored,
+        url: &str,
+        upto: Option<Timestamp>,
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        self.restore_from(store::open(url)?, wanted, url, upto).await
+    }
+
+    /// Like [`Self::restore`], for a store that is already open.
+    pub async fn restore_from(
+        self: &Arc<Self>,
+        store: Arc<dyn Store>,
+        wanted: &Restored,
+        url: &str,
+        upto: Option<Timestamp>,
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        let mut warnings = Vec::new();
+        let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
+        manifest.check_cluster(self.cluster.report().await?.format)?;
+        rewind(&mut manifest, (&*store, &folder), timestamp).await?;
+        select(&mut manifest, wanted, &*self.catalog.refresh().await?)?;
+        let mut summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
+        let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
+        warnings.extend(check_origin(&*store, &chain)?);
+        let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
+        let count = tables.len() as u64;
+        let ids = count.max(1) + others.ids(tables.iter().map(|table| &table.definition));
+        let first = self.cluster.allocate_storage_ids(ids).await?;
+        let mut definitions =
+            Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
+        let catalog = self.catalog.refresh().await?;
+        check_names(&catalog, &definitions)?;
+        self.postpone_expression_indexes(&mut definitions).await;
+        let before = Vec::from_iter(tables.iter().map(|table| table.definition.id));
+        let next = ObjectId(first).unmarked().0 + count.max(1);
+        let others = others.settle(&catalog, next, &before, &mut definitions)?;
+        sharding::rejoin(&catalog, &mut definitions)?;
+        let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
+        let marker = RestoreMarker::new(first, count);
+        let restoring = self.markers.create(&marker).await?;
+        let import = Arc::new(Import {
+            restores: self.clone(),
+            store,
+            folder,
+            timestamp,
+            marker,
+            catalog,
+            written: AtomicU64::new(0),
+        });
+        import.split(&tables, &definitions).await?;
+        match chain.is_single() {
+            true => import.write_all(&tables, &definitions).await?,
+            false => import.write_merged(&chain, &tables, &definitions).await?,
+        }
+        summary.rows = import.written.load(Ordering::Relaxed);
+        summary.bytes = chain.bytes();
+        import.unsplit(&tables, &definitions).await?;
+        // Tokens are restored first, so that a client that repeats a transaction by its token finds
+        // either no table or the token.
+        for file in tokens {
+            import.write_tokens(&file).await?;
+        }
+        let restores = self.clone();
+        // This step finishes even if the client disconnects: other gateways must learn of the
+        // commit.
+        let revealed = runtime::spawn(async move {
+            let _restoring = restoring;
+            restores.reveal(marker, definitions, others).await
+        });
+        warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
+        // A backup of an earlier release has its definitions as they were written.
+        warnings.extend(self.schema.upgrade().await.unwrap_or_else(|error| vec![error]));
+        // The tables are restored even if their statistics or a schedule fail.
+        warnings.extend(self.restore_statistics(&tables, first).await.err());
+        for schedule in schedules {
+            warnings.extend(self.schedules.restore(schedule).await.err());
+        }
+        Ok((summary, warnings))
+    }
+
+    /// Leaves an earlier release's indexes over expressions to the upgrade. Under settings other
+    /// than its writers', one may fail or give duplicates, which must not fail the restore.
+    async fn postpone_expression_indexes(&self, tables: &mut [TableDef]) {
+        let is_unresolved = |table: &&mut TableDef| !table.resolved && !table.computed.is_empty();
+        let unresolved: Vec<_> = tables.iter_mut().filter(is_unresolved).collect();
+        if unresolved.is_empty()
+            || !self.cluster.will_have_format(RESOLVED_FORMAT).await
+            || self.cluster.check_format(RESOLVED_FORMAT).await.is_err()
+        {
+            return;
+        }
+        for TableDef { indexes, computed, .. } in unresolved {
+            for index in indexes.iter_mut().filter(|index| index.has_entries()) {
+                let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+                index.stale = parts.any(|id| computed.iter().any(|part| part.id == id));
+            }
+        }
+    }
+
+    /// Stores the statistics of the restored tables, whose ids begin with `first`.
+    async fn restore_statistics(&self, tables: &[TableBackup], first: u64) -> Result<(), SqlError> {
+        for (table, id) in tables.iter().zip(first..) {
+            if let Some(own) = &table.statistics {
+                statistics::stored::put(&self.kv, ObjectId(id), own).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Import {
+    /// Recreates the range boundaries. A range that cannot be split now is split later by size.
+    async fn split(
+        &self,
+        tables: &[TableBackup],
+        definitions: &[TableDef],
+    ) -> Result<(), SqlError> {
+        for (table, definition) in tables.iter().zip(definitions) {
+            let keys = self.keys(definition, table.splits.iter())?;
+            if let Err(error) = self.restores.cluster.split_at(keys).await {
+                tracing::warn!(%error, "a restored table is not split as it was");
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets automatically split ranges merge again, now that they hold their rows.
+    async fn unsplit(
+        &self,
+        tables: &[TableBackup],
+        definitions: &[TableDef],
+    ) -> Result<(), SqlError> {
+        for (table, definition) in tables.iter().zip(definitions) {
+            let free = table.splits.iter().filter(|split| !table.apart.contains(split));
+            if let Err(error) = self.restores.cluster.unsplit_at(self.keys(definition, free)?).await
+            {
+                tracing::warn!(%error, "ranges of a restored table stay apart");
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts the backup's split points of a table to keys of the restored table.
+    fn keys<'a>(
+        &self,
+        definition: &TableDef,
+        places: impl Iterator<Item = &'a String>,
+    ) -> Result<Vec<Bytes>, SqlError> {
+        let prefix = prefix_of(definition);
+        let key = |place: &String| {
+            let rest = hex::decode(place).map_err(|_| damaged(&self.folder))?;
+            Ok(restored_key(definition, &prefix, &rest))
+        };
+        places.map(key).collect()
+    }
+
+    /// Writes the rows of all tables, several files at a time.
+    async fn write_all(
+        self: &Arc<Self>,
+        tables: &[TableBackup],
+        definitions: &[TableDef],
+    ) -> Result<(), SqlError> {
+        let mut files = Vec::new();
+        for (table, definition) in tables.iter().zip(definitions) {
+            let definition = Arc::new(definition.clone());
+            files.extend(table.files.iter().map(|file| (definition.clone(), file.clone())));
+        }
+        let written = files.into_iter().map(|(table, file)| self.clone().write(table, file));
+        futures::stream::iter(written).buffer_unordered(PARALLEL).try_collect().await
+    }
+
+    /// Writes the rows of a file and their index entries.
+    fn write(
+        self: Arc<Self>,
+        table: Arc<TableDef>,
+        file: FileInfo,
+    ) -> BoxFuture<'static, Result<(), SqlError>> {
+        Box::pin(async move {
+            self.restores.markers.check(&self.marker).await?;
+            let rows = self.rows(&self.folder, &file).await?;
+            let states = states(&file, rows, self.timestamp)?;
+            let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
+            self.put(&table, &rows.collect::<Vec<_>>()).await
+        })
+    }
+
+    /// Writes rows, whose keys are without the table's prefix, and their index entries.
+    pub(super) async fn put(
+        &self,
+        table: &Arc<TableDef>,
+        rows: &[(Bytes, Bytes)],
+    ) -> Result<(), SqlError> {
+        let prefix = prefix_of(table);
+        let (catalog, _) = self.catalog.beside(&table.name);
+        let backfill = self.restores.planner.backfill(table, &catalog)?;
+        let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
+        // Nodes of older releases need small transactions.
+        let is_one_commit = self.restores.kv.large.has_format();
+        let (mut left, mut writes) = (rows, Vec::new());
+        while !left.is_empty() {
+            let (now, later) = left.split_at(batch(left));
+            left = later;
+            let rows: Vec<(Bytes, Bytes)> = now
+                .iter()
+                .map(|(key, value)| (restored_key(table, &prefix, key), value.clone()))
+                .collect();
+            // The upgrade builds a stale index after the restore.
+            for index in table.indexes[1..].iter().filter(|index| !index.stale) {
+                writes.extend(backfill.entries(None, index, &rows, &txn).await?);
+            }
+            writes.extend(rows.into_iter().map(|(key, value)| WriteOp::put(key, value)));
+            if !is_one_commit || left.is_empty() || writes.len() >= COMMIT_WRITES {
+                self.commit(std::mem::take(&mut writes)).await?;
+            }
+            self.written.fetch_add(now.len() as u64, Ordering::Relaxed);
+            quorate_services::jobs::step(now.len()).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn rows(
+        &self,
+        folder: &str,
+        file: &FileInfo,
+    ) -> Result<Vec<(Bytes, Bytes)>, SqlError> {
+        let bytes = match self.store.get(folder, &file.name).await {
+            Err(error) if error.sqlstate == SqlState::UNDEFINED_FILE => {
+                return Err(damaged(&file.name).with_detail("It is gone."));
+            }
+            bytes => bytes?,
+        };
+        let info = file.clone();
+        let read = runtime::compute(move || files::rows(&info, &bytes)).await;
+        read.map_err(|e| SqlError::internal(e.to_string()))?
+    }
+
+    /// Commits writes to keys that no other transaction writes, so a retry simply overwrites an
+    /// attempt with an unknown outcome.
+    async fn commit(&self, writes: Vec<WriteOp>) -> Result<(), SqlError> {
+        let mut attempt = 1;
+        loop {
+            let txn = Txn::begin(self.restores.kv.clone(), true);
+            for write in &writes {
+                txn.write(WriteOp { must_be_absent: false, ..write.clone() })?;
+            }
+            match txn.commit_writes().await {
+                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                done => return done,
+            }
+        }
+    }
+
+    /// Writes the commit tokens that do not exist yet, so that a transaction repeated by its token
+    /// still commits only once.
+    async fn write_tokens(&self, file: &FileInfo) -> Result<(), SqlError> {
+        let prefix = tokens::all().start;
+        let now = self.restores.kv.clock().now();
+        let states = states(file, self.rows(&self.folder, file).await?, self.timestamp)?;
+        let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
+        let rows: Vec<_> = rows.filter(|(_, value)| tokens::is_kept(value, now)).collect();
+        for rows in rows.chunks(TXN_ROWS) {
+            let keys: Vec<Bytes> = rows.iter().map(|(key, _)| with_prefix(&prefix, key)).collect();
+            let mut attempt = 1;
+            loop {
+                let txn = Txn::begin(self.restores.kv.clone(), true);
+                let known = txn.get(keys.clone()).await?;
+                let new = keys.iter().zip(rows).zip(known).filter(|(_, known)| known.is_none());
+                for ((key, (_, value)), _) in new {
+                    txn.write(WriteOp::put(key.clone(), value.clone()))?;
+                }
+                match txn.commit_writes().await {
+                    Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                    done => break done?,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How many of these rows form a batch: at least one.
+fn batch(rows: &[(Bytes, Bytes)]) -> usize {
+    let mut bytes = 0;
+    let fits = rows.iter().take(TXN_ROWS).take_while(|(key, value)| {
+        bytes += key.len() + value.len();
+        bytes <= TXN_BYTES
+    });
+    fits.count().max(1)
+}
+
+/// The key for one in a backup. In a group, that still has the id of the table's old storage.
+fn restored_key(table: &TableDef, prefix: &Bytes, rest: &[u8]) -> Bytes {
+    let key = with_prefix(prefix, rest);
+    if table.sharding.is_some() { table.adopted_key(&key) } else { key }
+}
+
+fn with_prefix(prefix: &Bytes, rest: &[u8]) -> Bytes {
+    let mut key = BytesMut::with_capacity(prefix.len() + rest.len());
+    key.put_slice(prefix);
+    key.put_slice(rest);
+    key.freeze()
+}

@@ -1,0 +1,328 @@
+//! The manifest of a backup: a line of JSON and a line with its checksum. It is the last file
+//! written and the first one read.
+
+use bytes::Bytes;
+use quorate_planner::catalog::TableDef;
+use quorate_planner::catalog::definitions::Definitions;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::rows::statistics::TableStatistics;
+use quorate_proto::{OLDEST_FORMAT, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::files::{FileInfo, checksum, damaged};
+use super::store::Store;
+use super::{Schedule, Summary};
+
+/// The file's name.
+const FILE: &str = "MANIFEST";
+/// The partial manifest of a running backup, from which a later backup can continue.
+const PARTIAL_FILE: &str = "PARTIAL";
+/// The backup format that this release writes. The release reads this format and all earlier ones.
+/// New fields get a default; a higher number keeps out releases that must not ignore them.
+pub const FORMAT: u32 = 1;
+/// The format of incremental backups.
+pub const CHANGES_FORMAT: u32 = 2;
+/// The format of backups with revision history.
+pub const HISTORY_FORMAT: u32 = 3;
+
+/// Whether a backup depends on others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// A self-contained backup.
+    Full,
+    /// A backup that needs its predecessors back to the last full one.
+    Incremental,
+}
+
+impl Kind {
+    /// The name in `SHOW BACKUPS`.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Incremental => "incremental",
+        }
+    }
+}
+
+/// The contents of a backup.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The format of the backup.
+    pub format: u32,
+    /// The format of the cluster that wrote the backup (rule N3). The rows have this format or an
+    /// older one.
+    pub cluster_format: u32,
+    /// Whether the backup is full or incremental.
+    pub kind: Kind,
+    /// The timestamp of the snapshot.
+    pub timestamp: Timestamp,
+    /// The tables.
+    pub tables: Vec<TableBackup>,
+    /// The commit tokens, if the backup covers the whole cluster.
+    pub tokens: Vec<FileInfo>,
+    /// Types and sequences, from format 6 of the cluster on.
+    #[serde(default, skip_serializing_if = "Definitions::is_empty")]
+    pub definitions: Definitions,
+    /// The cluster id in hexadecimal. Table ids and timestamps are only meaningful in that cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cluster: String,
+    /// The folder of the base backup, and the length of the chain back to the full one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<(String, usize)>,
+    /// The backup schedules, if the backup covers the whole cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<Schedule>,
+    /// The earliest timestamp that can be restored with these tables and definitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// What earlier timestamps need. Releases that do not know it restore from `since` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<Earlier>,
+    /// The manifest was unencrypted although the node has a key, so its origin is not proven. An
+    /// encrypted manifest also authenticates its files, by their checksums.
+    #[serde(skip)]
+    pub unauthenticated: bool,
+}
+
+/// The part of a backup with history that lies before its last schema change.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Earlier {
+    /// The earliest timestamp that can be restored.
+    pub since: Timestamp,
+    /// The versions of the catalog's rows and of the sequences' positions.
+    pub catalog: FileInfo,
+    /// The storage that was dropped or replaced, each with one of the definitions that it had.
+    pub tables: Vec<TableBackup>,
+}
+
+/// A table in a backup.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TableBackup {
+    /// The definition from the catalog.
+    pub definition: TableDef,
+    /// The start keys of the table's ranges, without the table's prefix, in hexadecimal.
+    pub splits: Vec<String>,
+    /// The manual splits among them, from cluster format 3 on.
+    #[serde(default)]
+    pub apart: Vec<String>,
+    /// The files with the table's rows.
+    pub files: Vec<FileInfo>,
+    /// The table's statistics, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statistics: Option<TableStatistics>,
+}
+
+/// What a backup leaves out of a table's keys: the prefix of its group, or else its own.
+pub fn prefix_of(table: &TableDef) -> Bytes {
+    table.group().map_or_else(|| table.prefix(), |group| group.span().start)
+}
+
+/// A warning for the client.
+pub fn warning(message: String) -> SqlError {
+    SqlError::new(SqlState::WARNING, message)
+}
+
+/// An error's message and detail as one text: a warning has no detail.
+pub fn reason(error: &SqlError) -> String {
+    match &error.detail {
+        Some(detail) => format!("{}. {detail}", error.message),
+        None => error.message.clone(),
+    }
+}
+
+/// The warning for a backup whose manifest cannot be used.
+pub fn skipped(folder: &str, error: &SqlError) -> SqlError {
+    warning(format!("backup \"{folder}\" is skipped: {}", reason(error)))
+}
+
+/// The part of a manifest that is decoded first, to detect a newer format.
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
+}
+
+impl Manifest {
+    /// Summarizes the backup.
+    pub fn summary(&self) -> Summary {
+        let files = || self.tables.iter().flat_map(|table| &table.files);
+        let earliest = self.earlier.as_ref().map(|earlier| earlier.since).or(self.since);
+        Summary {
+            timestamp: self.timestamp,
+            since: earliest.unwrap_or(self.timestamp),
+            kind: self.kind,
+            tables: self.tables.len(),
+            rows: files().map(|file| file.rows).sum(),
+            bytes: self.files().map(|file| file.bytes).sum(),
+        }
+    }
+
+    /// Writes the manifest, which makes the folder a backup.
+    ///
+    /// # Errors
+    /// The manifest cannot be written.
+    pub async fn write(&self, store: &dyn Store, folder: &str) -> Result<(), SqlError> {
+        store.put(folder, FILE, self.encode()?).await
+    }
+
+    /// Writes the partial manifest of a running backup.
+    ///
+    /// # Errors
+    /// The manifest cannot be written.
+    pub async fn write_partial(&self, store: &dyn Store, folder: &str) -> Result<(), SqlError> {
+        store.put(folder, PARTIAL_FILE, self.encode()?).await
+    }
+
+    /// Reads the manifest of a folder; `None` if the backup was interrupted and has none.
+    ///
+    /// # Errors
+    /// The manifest is unreadable, damaged, or from a newer release.
+    pub async fn read(store: &dyn Store, folder: &str) -> Result<Option<Self>, SqlError> {
+        Self::read_file(store, folder, FILE).await
+    }
+
+    /// Like [`Manifest::read`], but falls back to the partial manifest and reports whether it did.
+    ///
+    /// # Errors
+    /// As [`Manifest::read`].
+    pub async fn read_any(
+        store: &dyn Store,
+        folder: &str,
+    ) -> Result<Option<(Self, bool)>, SqlError> {
+        if let Some(whole) = Self::read(store, folder).await? {
+            return Ok(Some((whole, false)));
+        }
+        Ok(Self::read_file(store, folder, PARTIAL_FILE).await?.map(|partial| (partial, true)))
+    }
+
+    /// Whether a folder's manifest is empty. Release fe8622e left such files on a full disk.
+    pub async fn is_empty(store: &dyn Store, folder: &str) -> bool {
+        store.get(folder, FILE).await.is_ok_and(|bytes| bytes.is_empty())
+    }
+
+    /// All files of the backup.
+    pub fn files(&self) -> impl Iterator<Item = &FileInfo> {
+        let tables = self.tables.iter().chain(self.earlier.iter().flat_map(|it| &it.tables));
+        let catalog = self.earlier.iter().map(|earlier| &earlier.catalog);
+        tables.flat_map(|table| &table.files).chain(&self.tokens).chain(catalog)
+    }
+
+    async fn read_file(
+        store: &dyn Store,
+        folder: &str,
+        file: &str,
+    ) -> Result<Option<Self>, SqlError> {
+        match store.get_marked(folder, file).await {
+            Ok((bytes, unauthenticated)) => {
+                let manifest = Self::decode(&bytes, &format!("{folder}/{file}"))?;
+                Ok(Some(Self { unauthenticated, ..manifest }))
+            }
+            Err(error) if error.sqlstate == SqlState::UNDEFINED_FILE => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn encode(&self) -> Result<Bytes, SqlError> {
+        let json = serde_json::to_string(self)
+            .map_err(|error| SqlError::internal(format!("a manifest: {error}")))?;
+        let sum = checksum(json.as_bytes());
+        Ok(format!("{json}\n{sum}\n").into())
+    }
+
+    fn decode(bytes: &[u8], name: &str) -> Result<Self, SqlError> {
+        let text = std::str::from_utf8(bytes).map_err(|_| damaged(name))?;
+        let lines: Vec<&str> = text.split('\n').collect();
+        let json = match lines[..] {
+            [json, sum, ""] if sum == checksum(json.as_bytes()) => json,
+            _ => return Err(damaged(name)),
+        };
+        let Version { format } = serde_json::from_str(json).map_err(|_| damaged(name))?;
+        if format > HISTORY_FORMAT {
+            let message = format!("backup \"{name}\" is of format {format}");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail(format!("This release reads up to format {HISTORY_FORMAT}.")));
+        }
+        serde_json::from_str(json)
+            .map_err(|error| damaged(name).with_detail(format!("It does not parse: {error}.")))
+    }
+
+    /// Checks that a cluster of this format can store the backup's rows (rule N3).
+    ///
+    /// # Errors
+    /// `55000` if the cluster's format is older.
+    pub fn check_cluster(&self, format: u32) -> Result<(), SqlError> {
+        let format = format.max(OLDEST_FORMAT);
+        if self.cluster_format <= format {
+            return Ok(());
+        }
+        let message = format!(
+            "the backup is of a cluster of format {}, this one has format {format}",
+            self.cluster_format
+        );
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Bring all nodes to the newer release first."))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn manifest() -> Manifest {
+        let (name, sha256) = ("f".into(), "00".into());
+        let file = FileInfo { name, rows: 2, bytes: 30, sha256, ..FileInfo::default() };
+        Manifest {
+            format: FORMAT,
+            cluster_format: 1,
+            kind: Kind::Full,
+            timestamp: Timestamp(77),
+            tables: Vec::new(),
+            tokens: vec![file],
+            definitions: Definitions::default(),
+            cluster: String::new(),
+            base: None,
+            schedules: Vec::new(),
+            since: None,
+            earlier: None,
+            unauthenticated: false,
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+        #[test]
+        fn a_manifest_with_any_other_byte_is_damaged(at: prop::sample::Index, bits in 1_u8..) {
+            let mut bytes = manifest().encode().expect("it is written").to_vec();
+            prop_assert_eq!(Manifest::decode(&bytes, "m"), Ok(manifest()));
+            let at = at.index(bytes.len());
+            bytes[at] ^= bits;
+            let state = Manifest::decode(&bytes, "m").map_err(|error| error.sqlstate);
+            prop_assert_eq!(state, Err(SqlState::DATA_CORRUPTED));
+            prop_assert!(Manifest::decode(&bytes[..at], "m").is_err());
+        }
+    }
+
+    /// This is a stored format: later releases must read this text.
+    #[test]
+    fn golden_manifest_of_format_1() {
+        let json = concat!(
+            r#"{"format":1,"cluster_format":1,"kind":"full","timestamp":77,"tables":[],"#,
+            r#""tokens":[{"name":"f","rows":2,"bytes":30,"sha256":"00"}]}"#
+        );
+        let stored = format!("{json}\n{}\n", checksum(json.as_bytes()));
+        assert_eq!(manifest().encode().expect("it is written"), stored);
+        assert_eq!(Manifest::decode(stored.as_bytes(), "m"), Ok(manifest()));
+    }
+
+    #[test]
+    fn what_newer_releases_wrote_is_refused() {
+        let newer =
+            Manifest { format: HISTORY_FORMAT + 1, ..manifest() }.encode().expect("it is written");
+        let state = Manifest::decode(&newer, "m").map_err(|error| error.sqlstate);
+        assert_eq!(state, Err(SqlState::FEATURE_NOT_SUPPORTED));
+        let newer = Manifest { cluster_format: 2, ..manifest() };
+        assert!(newer.check_cluster(0).is_err() && newer.check_cluster(2).is_ok());
+    }
+}

@@ -1,0 +1,85 @@
+//! The timeouts and intervals of the shared services, and the relations between them.
+
+use std::time::Duration;
+
+use quorate_txn::config::MAX_CLOCK_OFFSET_MAX;
+
+// The catalog and schema changes
+
+/// How often an internal transaction is attempted when it conflicts with others.
+pub const CONFLICT_ATTEMPTS_MAX: usize = 20;
+/// How long a catalog version permits commits after it was last read as the newest.
+pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
+/// How often the stored catalog is read again.
+pub const CATALOG_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a barrier lets older transactions run before it revokes their right to commit.
+pub const BARRIER_GRACE: Duration = Duration::from_secs(1);
+/// How often a waiting barrier rechecks older transactions if none of them ends.
+pub const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long one gateway may take to answer a barrier.
+pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a step of an online index change keeps its table lock while it is announced.
+pub const STEP_LOCK_MAX: Duration = Duration::from_secs(1);
+/// A node that has not answered for this long is fenced off.
+pub const FENCE_AFTER: Duration = Duration::from_secs(5);
+/// How often the gateway checks for nodes to fence off.
+pub const FENCE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the client of a committed schema change waits for every gateway to adopt it. Any commit
+/// that begins later uses the change, because older catalog leases have expired.
+pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause before a failed announcement is repeated.
+pub const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often the gateway looks for reference tables to load.
+pub const REFERENCE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A reference table is frozen when it has not been written for this long.
+pub const REFERENCE_REST: Duration = Duration::from_secs(2);
+/// The ranges that clear their share of a span in one round.
+pub const CLEARS_AT_ONCE: usize = 128;
+/// How long work must have been seen in progress before nodes are asked about it: its gateway may
+/// not have registered it yet.
+pub const ABANDONED_AFTER: Duration = Duration::from_secs(15);
+/// A node that has not answered for this long is assumed to have no work in progress.
+pub const BUILDER_TIMEOUT: Duration = Duration::from_secs(120);
+
+const _: () = assert!(
+    CATALOG_LEASE.as_millis() >= 3 * CATALOG_REFRESH_INTERVAL.as_millis(),
+    "two refreshes may fail before a gateway loses the right to commit"
+);
+const _: () = assert!(
+    ANNOUNCE_TIMEOUT.as_millis() > 2 * CATALOG_LEASE.as_millis() + MAX_CLOCK_OFFSET_MAX.as_millis(),
+    "once a change is acknowledged, even after the timeout, no commit may begin without it"
+);
+
+// Cluster administration
+
+/// How long an administrative request to a node or a range may take.
+pub const ADMIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a statement waits for a storage format that the cluster is about to adopt.
+pub const FORMAT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often that statement checks the format.
+pub const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the first sessions of a node wait for the conversion of earlier releases' definitions.
+pub const UPGRADE_WAIT: Duration = Duration::from_secs(45);
+/// How long a manual move of the replicas of one range may take.
+pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a node may take to list its ranges.
+pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a manual split or unsplit of one range may take.
+pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node may take to list its jobs.
+pub const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(3);
+
+// Sequences and statistics
+
+/// How long a gateway may take to discard cached sequence values, so that a dead one blocks no
+/// statement.
+pub const SEQUENCE_INVALIDATE_TIMEOUT: Duration = Duration::from_secs(1);
+/// If a block of sequence values lasts less than this, the next one is larger.
+pub const SEQUENCE_BLOCK_LIFETIME_MIN: Duration = Duration::from_millis(200);
+/// How often the gateway looks for statistics that others have stored, and for tables that need
+/// new ones.
+pub const STATISTICS_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a statement waits for stored statistics before it is planned without them.
+pub const STATISTICS_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least time between two automatic analyses of a table whose size stays about the same.
+pub const ANALYZE_REST_MIN: Duration = Duration::from_secs(60);

@@ -1,0 +1,99 @@
+//! Abandoned table changes, whose gateway died or whose last step had an unknown outcome. Another
+//! gateway resumes an online index build. Other changes block the table's writers, so they are
+//! rolled back.
+//!
+//! Both actions are always safe: two builders write the same entries, and a builder whose change
+//! was rolled back finds out when it tries to finish. So it suffices to ask all gateways whether
+//! they are building, and to assume after a while that a silent node is not.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kvclient::runtime;
+use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::schemas::SchemaOp;
+use quorate_planner::catalog::{DdlOp, IndexState, Link, ObjectId, TableDef, Work};
+use quorate_planner::kv::TableMode;
+
+use super::changer::SchemaChanger;
+use super::step_locks::Locker;
+use crate::config::ABANDONED_AFTER;
+
+/// Since when each unfinished change has been seen without a builder.
+pub type Orphans = BTreeMap<Work, Duration>;
+
+/// The unfinished work on a table.
+fn under_way(table: &TableDef) -> Vec<Work> {
+    if table.before.is_some() {
+        return vec![Work::Table(table.id)];
+    }
+    if table.held {
+        return vec![Work::Held(table.id)];
+    }
+    let building = table.indexes.iter().filter(|index| index.is_being_built());
+    building.map(|index| Work::Index(table.id, index.id)).collect()
+}
+
+/// The change that drops a session's schema.
+pub fn drop_schema(name: &str) -> DdlOp {
+    let names = vec![name.to_owned()];
+    DdlOp::Schema(SchemaOp::Drop { names, if_exists: true, cascade: true })
+}
+
+impl SchemaChanger {
+    /// Checks once for abandoned changes, and resumes them or rolls them back.
+    pub async fn check_abandoned(self: &Arc<Self>, orphans: &mut Orphans) {
+        let catalog = self.catalog.current();
+        let tables = catalog.linked_tables(Link::Unfinished);
+        let under_way: Vec<Work> = tables.flat_map(|table| under_way(table)).collect();
+        orphans.retain(|work, _| under_way.contains(work));
+        let now = self.kv.clock().monotonic();
+        for work in under_way {
+            let since = orphans.entry(work).or_insert(now);
+            let state = self.index_state(work);
+            if state.is_some_and(|state| state == IndexState::WriteOnly || !state.gets_entries()) {
+                let is_due = now.saturating_sub(*since) >= ABANDONED_AFTER;
+                if is_due && self.builds.is_built(work.table()).await != Some(true) {
+                    self.resume(work);
+                }
+            } else if self.builds.is_abandoned(work.table(), since).await {
+                tracing::warn!(?work, "takes back an abandoned change of a table");
+                self.roll_back(work).await;
+            }
+        }
+    }
+
+    /// Resumes an index build, starting with the barrier for the current version (rule D1).
+    fn resume(self: &Arc<Self>, work: Work) {
+        tracing::warn!(?work, "goes on with an abandoned index");
+        let (changer, building) = (self.clone(), self.builds.begin(work.table()));
+        runtime::spawn(async move {
+            let locker = Locker::in_background(&changer.kv);
+            // Other schema changes queue behind this lock. Without it they only find the index.
+            let _lock = locker.lock((work.table(), TableMode::ShareUpdateExclusive)).await;
+            let begun = (changer.catalog.current().version(), locker.guard());
+            if let Err(error) = changer.complete(begun, work, None, &locker).await {
+                tracing::warn!(%error, ?work, "the index was taken back");
+            }
+            drop(building);
+        });
+    }
+
+    /// Drops the temporary objects of sessions whose node died. `seen` records since when each
+    /// schema has been seen without its session.
+    pub async fn check_dead_sessions(self: &Arc<Self>, seen: &mut BTreeMap<ObjectId, Duration>) {
+        let catalog = self.catalog.current();
+        let schemas: Vec<_> = catalog.schemas().filter(|def| is_temporary(&def.name)).collect();
+        seen.retain(|id, _| schemas.iter().any(|def| def.id == *id));
+        let now = self.kv.clock().monotonic();
+        for schema in schemas {
+            let since = seen.entry(schema.id).or_insert(now);
+            if self.builds.is_abandoned(schema.id, since).await
+                && let Err(error) = self.change(drop_schema(&schema.name)).await
+            {
+                tracing::debug!(%error, schema = schema.name, "it is dropped later");
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The commit of a block's schema changes (rule D5). A change is a pure function of its statement
+//! and a catalog. So the block applies its statements again to the newest catalog, and commits if
+//! they give the same rows. It conflicts only with changes that would have altered its result.
+
+use std::sync::Arc;
+
+use quorate_kvclient::Txn;
+use quorate_kvclient::statement_info::StatementInfo;
+use quorate_planner::catalog::codec::{put_table, put_version};
+use quorate_planner::catalog::impact::is_reshaped;
+use quorate_planner::catalog::{
+    CatalogChange, CatalogSnapshot, DdlOp, TableDef, catalog_span, version_key,
+};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};
+use quorate_txn::injected_bugs::Bug;
+
+use super::changer::{Inputs, SchemaChanger};
+use super::holds::Holds;
+use super::in_block::PendingSchema;
+use super::view::{Rows, with_rows};
+
+/// One change of a block, with all that is needed to compute it again.
+#[derive(Debug)]
+pub(super) struct Step {
+    op: DdlOp,
+    /// Whether it applies to the whole catalog rather than to the session's database.
+    is_of_all: bool,
+    inputs: Inputs,
+    /// The rows that it writes, without the version.
+    pub rows: Rows,
+}
+
+fn rows_of(change: &CatalogChange) -> Rows {
+    let (span, version) = (catalog_span(), version_key());
+    let writes =
+        change.writes.iter().filter(|write| span.contains(&write.key) && write.key != version);
+    writes.map(|write| (write.key.clone(), write.value.clone())).collect()
+}
+
+impl Step {
+    pub fn new(op: &DdlOp, is_of_all: bool, inputs: Inputs, change: &CatalogChange) -> Self {
+        Self { op: op.clone(), is_of_all, inputs, rows: rows_of(change) }
+    }
+}
+
+fn conflict(detail: String) -> SqlError {
+    let message = "could not serialize access due to a concurrent schema change";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+        .with_detail(detail)
+        .with_hint("The transaction might succeed if retried.")
+}
+
+/// Checks that a block's changes have the same result in the newest catalog.
+fn replay(
+    pending: &PendingSchema,
+    holds: &Holds,
+    newest: &CatalogSnapshot,
+) -> Result<(), SqlError> {
+    let changed = |name: &str| conflict(format!("\"{name}\" was changed by another transaction."));
+    if let Some(table) =
+        holds.tables().find(|it| newest.table_by_id(it.id).map(Arc::as_ref) != Some(it))
+    {
+        return Err(changed(&table.name));
+    }
+    let mut whole = with_rows(newest, &holds.unheld)?;
+    if let Some((id, then)) =
+        pending.dependencies.iter().find(|(id, then)| is_reshaped(then, &whole, **id))
+    {
+        return Err(changed(then.name_by_id(*id).unwrap_or("a schema")));
+    }
+    for step in &pending.steps {
+        let Step { op, is_of_all, inputs: inputs @ Inputs { has_role, .. }, rows } = &**step;
+        let catalog =
+            if *is_of_all { whole.clone() } else { whole.of(pending.view.catalog.home()) };
+        if *has_role && catalog.access().role(inputs.role).is_none() {
+            return Err(conflict(format!("The role of {} was dropped.", op.tag())));
+        }
+        match inputs.apply(op, &catalog) {
+            Ok(change) if rows_of(&change) == *rows => whole = with_rows(&whole, rows)?,
+            Ok(_) => return Err(conflict(format!("{} would now have another result.", op.tag()))),
+            Err(error) => {
+                return Err(conflict(format!("{} would now fail: {}.", op.tag(), error.message)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the turn to change the catalog. Returns a handle of the transaction that sees all
+/// earlier changes. The lock only makes committers queue: each also writes the row.
+pub(super) async fn take_turn(txn: &Txn, session: u64) -> Result<Txn, SqlError> {
+    let txn = txn.with_info(StatementInfo { session, ..StatementInfo::default() });
+    txn.lock_key(version_key(), RowLock::of_write(LockStrength::Update)).await?;
+    Ok(txn.seeing_now())
+}
+
+impl SchemaChanger {
+    /// Adds a block's schema changes to its writes, right before its commit. Returns the version
+    /// that the catalog will have.
+    ///
+    /// # Errors
+    /// `40001` if a concurrent change conflicts with them.
+    pub async fn write_changes(
+        &self,
+        (txn, session): (&Txn, u64),
+        pending: &PendingSchema,
+        holds: &Holds,
+    ) -> Result<u64, SqlError> {
+        let copy = self.catalog.committed();
+        let txn = take_turn(txn, session).await?;
+        let newest = copy.updated(&txn).await?.catalog;
+        let is_first = !pending.is_rebased
+            && holds.count() == 0
+            && Arc::ptr_eq(&newest, &pending.view.base.catalog);
+        if !is_first && !Bug::ChangesUnreplayed.is_injected() {
+            replay(pending, holds, &newest)?;
+        }
+        for (key, value) in pending.view.written() {
+            txn.write(
+                value.clone().map_or_else(
+                    || WriteOp::delete(key.clone()),
+                    |it| WriteOp::put(key.clone(), it),
+                ),
+            )?;
+        }
+        for held in holds.tables() {
+            // The block has not seen the version that its hold took.
+            if let Some(table) = pending.view.whole.table_by_id(held.id) {
+                let version = table.version.max(held.version + 1);
+                txn.write(put_table(&TableDef { version, ..TableDef::clone(table) })?)?;
+            }
+        }
+        let version = newest.version() + 1;
+        txn.write(put_version(version))?;
+        Ok(version)
+    }
+}

@@ -1,0 +1,90 @@
+//! Long-running work on this gateway that other gateways would otherwise consider abandoned: index
+//! builds, restores, scheduled backups and temporary schemas, each under the id of its object.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_kvclient::KvClient;
+use quorate_planner::catalog::ObjectId;
+
+use crate::cluster::Cluster;
+use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT};
+
+/// Marks work as in progress until dropped.
+#[derive(Debug)]
+pub struct BuildGuard {
+    builds: Arc<Mutex<BTreeMap<ObjectId, usize>>>,
+    table: ObjectId,
+}
+
+impl Drop for BuildGuard {
+    fn drop(&mut self) {
+        let mut builds = self.builds.lock();
+        if let Some(count) = builds.get_mut(&self.table) {
+            *count -= 1;
+            if *count == 0 {
+                builds.remove(&self.table);
+            }
+        }
+    }
+}
+
+/// The work in progress here, and the means to ask other gateways about theirs.
+pub struct Builds {
+    kv: Arc<KvClient>,
+    cluster: Arc<Cluster>,
+    /// The number of live guards for each id.
+    running: Arc<Mutex<BTreeMap<ObjectId, usize>>>,
+}
+
+impl Builds {
+    /// An empty list of work in progress.
+    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), running: Arc::default() })
+    }
+
+    /// Registers work on a table until the guard is dropped.
+    pub fn begin(&self, table: ObjectId) -> BuildGuard {
+        *self.running.lock().entry(table).or_default() += 1;
+        BuildGuard { builds: self.running.clone(), table }
+    }
+
+    /// The ids with work in progress on this gateway.
+    pub fn tables(&self) -> Vec<ObjectId> {
+        self.running.lock().keys().copied().collect()
+    }
+
+    /// Whether no gateway works on this id any more. `since` is the time from which it has been
+    /// seen without a builder.
+    pub async fn is_abandoned(&self, table: ObjectId, since: &mut Duration) -> bool {
+        let now = self.kv.clock().monotonic();
+        let seen_for = now.saturating_sub(*since);
+        if seen_for < ABANDONED_AFTER {
+            return false;
+        }
+        match self.is_built(table).await {
+            Some(true) => {
+                *since = now;
+                false
+            }
+            None => seen_for >= BUILDER_TIMEOUT,
+            Some(false) => true,
+        }
+    }
+
+    /// Whether any gateway works on this id; `None` if none reports it but some do not answer.
+    pub(crate) async fn is_built(&self, table: ObjectId) -> Option<bool> {
+        let nodes = self.cluster.members().await.ok()?;
+        let asked = nodes.into_iter().map(|node| self.cluster.ask_barrier(node, 0));
+        let answers = futures::future::join_all(asked).await;
+        let builds = |answer: &Option<quorate_proto::pb::BarrierResponse>| {
+            answer.as_ref().is_some_and(|answer| answer.building_tables.contains(&table.0))
+        };
+        if self.tables().contains(&table) || answers.iter().any(builds) {
+            return Some(true);
+        }
+        answers.iter().all(Option::is_some).then_some(false)
+    }
+}

@@ -1,0 +1,319 @@
+//! The gateway's copy of the catalog, and its side of the barrier that keeps schema changes and
+//! running transactions apart.
+//!
+//! Some schema changes must not overlap with older transactions: an old writer would not maintain a
+//! new index. Such a change asks every gateway for a *barrier*: adopt the newer version, and answer
+//! when no transaction that is [pinned](super::pins) to an older one can commit writes or take
+//! another snapshot. An unreachable gateway loses those rights on its own, because a version is
+//! only valid for [`CATALOG_LEASE`] after it was last read as the newest.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use quorate_kvclient::copies::TableCopy;
+use quorate_kvclient::errors::check_own_clock;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
+use quorate_planner::catalog::{
+    CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
+};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
+use quorate_proto::{Locality, NodeId};
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::SystemClass;
+use tokio::sync::Notify;
+
+use super::pin_table::PinTable;
+use super::reading::Committed;
+use crate::config::{
+    BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
+    CONFLICT_ATTEMPTS_MAX,
+};
+
+/// The replica placement that a table requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Placement {
+    /// The number of replicas, if the table sets it.
+    pub replicas: Option<u32>,
+    /// The locality that the replicas' nodes must be in.
+    pub within: Locality,
+}
+
+/// The catalog as this gateway knows it.
+///
+/// # Invariants
+/// * The version never decreases.
+/// * A pin with an older version than a finished barrier's commits nothing.
+/// * A snapshot is read with a catalog that has every schema change acknowledged before it.
+/// * A commit begins only while the lease of its pin's version is valid.
+/// * A pin whose commit has begun is open until no copy of that commit can be admitted.
+pub struct CatalogStore {
+    pub(super) kv: Arc<KvClient>,
+    pub(super) gc_window: Duration,
+    /// The same copy as in `pins`, for readers that need no pin.
+    current: RwLock<Committed>,
+    has_groups: AtomicBool,
+    has_references: AtomicBool,
+    pub(super) pins: Mutex<PinTable>,
+    pub(super) unpinned: Notify,
+    refreshing: tokio::sync::Mutex<Refreshed>,
+}
+
+/// The last refresh.
+#[derive(Default)]
+struct Refreshed {
+    /// The start of the refresh.
+    began: Duration,
+    failed: Option<SqlError>,
+}
+
+/// Whether the copy of a table is valid in a catalog.
+fn is_valid(copy: &TableCopy, catalog: &CatalogSnapshot) -> bool {
+    let identity = |table: &TableDef| (table.version, table.storage_id, table.reference);
+    catalog.table_by_id(copy.table.id).is_some_and(|it| identity(it) == identity(&copy.table))
+}
+
+impl CatalogStore {
+    /// Creates a store that knows no table until its first refresh.
+    ///
+    /// Tables without a window of their own keep old versions readable for `gc_window`.
+    pub fn new(kv: Arc<KvClient>, gc_window: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            kv,
+            gc_window,
+            current: RwLock::default(),
+            has_groups: AtomicBool::new(false),
+            has_references: AtomicBool::new(false),
+            pins: Mutex::default(),
+            unpinned: Notify::new(),
+            refreshing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// The newest catalog known here.
+    pub fn current(&self) -> Arc<CatalogSnapshot> {
+        self.current.read().catalog.clone()
+    }
+
+    /// Whether that catalog has a table in a shard group.
+    pub fn has_groups(&self) -> bool {
+        self.has_groups.load(Ordering::SeqCst)
+    }
+
+    /// Whether that catalog has a reference table.
+    pub fn has_references(&self) -> bool {
+        self.has_references.load(Ordering::SeqCst)
+    }
+
+    /// The newest catalog with the time when it was read.
+    pub fn committed(&self) -> Committed {
+        self.current.read().clone()
+    }
+
+    /// Whether a copy is the newest known here.
+    pub fn is_current(&self, copy: &Committed) -> bool {
+        Arc::ptr_eq(&self.current.read().catalog, &copy.catalog)
+    }
+
+    /// Adopts a catalog unless a newer one is known, and renews its lease. Within one version, the
+    /// copy read last has the current storage parameters.
+    fn adopt(&self, copy: Committed, good_until: Duration) {
+        let mut pins = self.pins.lock();
+        if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
+            self.kv.copies.renew(|it| is_valid(it, &copy.catalog), good_until);
+            let has = |link| copy.catalog.linked(link).next().is_some();
+            self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
+            self.has_references.store(has(Link::Reference), Ordering::SeqCst);
+            *self.current.write() = copy;
+        }
+    }
+
+    /// Serves the copy of a reference table, unless the table has changed since it was read.
+    pub(super) fn serve(&self, copy: TableCopy) {
+        let pins = self.pins.lock();
+        if is_valid(&copy, &pins.current.catalog) {
+            self.kv.copies.insert(copy);
+        }
+    }
+
+    /// Reads the stored catalog and renews its lease, counted from before the read. Callers that
+    /// arrive during a read share the result of the next one, including its failure.
+    pub async fn refresh(&self) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let asked = self.kv.clock().monotonic();
+        let mut last = self.refreshing.lock().await;
+        if last.began <= asked {
+            let began = self.kv.clock().monotonic();
+            let mut failed = None;
+            // A schema change that commits between the reads makes them conflict.
+            for _ in 0..CONFLICT_ATTEMPTS_MAX {
+                failed = self.reload(began).await.err();
+                if failed.as_ref().is_none_or(|it| it.sqlstate != SqlState::SERIALIZATION_FAILURE) {
+                    break;
+                }
+            }
+            *last = Refreshed { began, failed };
+        }
+        last.failed.clone().map_or_else(|| Ok(self.current()), Err)
+    }
+
+    async fn reload(&self, asked: Duration) -> Result<(), SqlError> {
+        let mut copy = self.committed();
+        loop {
+            let txn = Txn::begin(self.kv.clone(), true);
+            copy = copy.updated(&txn).await?;
+            let node = self.kv.sender().connector().own();
+            let mark = node.filter(|_| !Bug::AbsenceUnheeded.is_injected()).map(mark_key);
+            let values = txn.get([version_key()].into_iter().chain(mark.clone()).collect()).await?;
+            if decode_version(values[0].as_deref())? != copy.catalog.version() {
+                // A clock beyond its bound can put a commit below an earlier read.
+                copy = Committed::read(&txn).await?;
+            }
+            // Rule N5: while its mark exists, this gateway is not asked for barriers.
+            let Some(mark) = mark.filter(|_| values[1].is_some()) else { break };
+            txn.write(WriteOp::delete(mark))?;
+            txn.commit_writes().await?;
+        }
+        self.adopt(copy, asked + CATALOG_LEASE);
+        Ok(())
+    }
+
+    /// Waits for the first refresh. Until then the store knows no table, which must not look like
+    /// an empty database.
+    ///
+    /// # Errors
+    /// The stored catalog could not be read.
+    pub async fn loaded(&self) -> Result<(), SqlError> {
+        if !self.pins.lock().is_loaded() {
+            self.refresh().await?;
+        }
+        Ok(())
+    }
+
+    /// Whether transactions may commit with this copy now.
+    pub fn is_fresh(&self) -> bool {
+        self.pins.lock().is_fresh(self.kv.clock().monotonic())
+    }
+
+    /// The spans whose retention differs from the cluster's window, in key order and with their
+    /// windows; `None` while the copy is stale. The catalog is retained as long as any table,
+    /// because it records which storage a table had.
+    pub fn gc_windows(&self) -> Option<Vec<(Span, Duration)>> {
+        if !self.is_fresh() {
+            return None;
+        }
+        let catalog = self.current();
+        let windows =
+            catalog.linked_tables(Link::Placed).filter_map(|it| Some((it, it.gc_window_s?)));
+        let spans = windows.flat_map(|(table, seconds)| {
+            table.spans().into_iter().map(move |span| (span, Duration::from_secs(seconds)))
+        });
+        let mut spans: Vec<_> = spans.collect();
+        if let Some(longest) = spans.iter().map(|(_, window)| *window).max() {
+            spans.push((catalog_span(), longest.max(self.gc_window)));
+        }
+        spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        Some(spans)
+    }
+
+    /// The spans whose replica placement differs from the cluster's settings, in key order; `None`
+    /// while the copy is stale.
+    pub fn placements(&self) -> Option<Vec<(Span, Placement)>> {
+        if !self.is_fresh() {
+            return None;
+        }
+        let catalog = self.current();
+        let spans = catalog.linked_tables(Link::Placed);
+        let spans = spans.filter(|t| t.replicas.is_some() || t.constraints.is_some());
+        let mut spans: Vec<_> = spans
+            .flat_map(|table| {
+                let within = table.constraints.as_ref().and_then(|places| places.parse().ok());
+                let placement =
+                    Placement { replicas: table.replicas, within: within.unwrap_or_default() };
+                // The tables of a group share their ranges, and thus one placement.
+                let spans =
+                    [Some(Span::of_prefix(table.prefix())), table.group().map(|it| it.span())];
+                spans.into_iter().flatten().map(move |span| (span, placement.clone()))
+            })
+            .collect();
+        spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        spans.dedup_by(|a, b| a.0 == b.0);
+        Some(spans)
+    }
+
+    /// Refreshes the copy periodically until the caller holds the last reference to the store.
+    pub async fn keep_fresh(self: Arc<Self>) {
+        while Arc::strong_count(&self) > 1 {
+            // While the node's clock is off every refresh would fail, and that was already logged.
+            if check_own_clock(self.kv.clock()).is_ok()
+                && let Err(e) = self.refresh().await
+            {
+                tracing::warn!(error = %e, "cannot refresh the catalog");
+            }
+            runtime::pause(CATALOG_REFRESH_INTERVAL).await;
+        }
+    }
+
+    /// Adopts at least `version` and returns when no older transaction can commit any more.
+    pub async fn barrier(&self, version: u64) -> Result<u64, SqlError> {
+        if self.current().version() < version {
+            self.refresh().await?;
+        }
+        let started = self.kv.clock().monotonic();
+        loop {
+            let unpinned = self.unpinned.notified();
+            let waited = self.kv.clock().monotonic() - started;
+            if !self.pins.lock().older_may_commit(version, waited >= BARRIER_GRACE) {
+                return Ok(self.current().version());
+            }
+            runtime::within(BARRIER_POLL_INTERVAL, unpinned).await;
+        }
+    }
+}
+
+/// The key of a gateway's absence mark.
+pub(crate) fn mark_key(node: NodeId) -> bytes::Bytes {
+    quorate_txn::keys::system_key(SystemClass::AbsentGateways, &node.0.to_be_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_kvclient::internal::write_all;
+    use quorate_kvclient::statement_info::StatementInfo;
+    use quorate_kvclient::testing::{TestClock, cluster_of, node_clock};
+
+    use super::*;
+
+    /// A snapshot from before a schema change stays readable, but cannot advance past the change:
+    /// the rows after it may be in another storage.
+    #[tokio::test]
+    async fn a_snapshot_does_not_move_past_a_schema_change() {
+        let physical = TestClock::new();
+        let nodes = node_clock(physical.ahead(Duration::from_millis(100)));
+        let (_, kv) = cluster_of(node_clock(physical), nodes);
+        write_all(&kv, vec![WriteOp::put("a", "1"), WriteOp::put("b", "1")]).await.unwrap();
+        let store = CatalogStore::new(kv.clone(), Duration::from_secs(60));
+        store.refresh().await.unwrap();
+        let pins = [store.pin(), store.pin()];
+        let [beside, before] = pins.each_ref().map(|pin| {
+            let txn = Txn::begin(kv.clone(), true);
+            txn.use_catalog(pin.right());
+            txn.statement(StatementInfo::default())
+        });
+        let get = async |txn: &Txn, key: &'static str| txn.get(vec![Bytes::from(key)]).await;
+        write_all(&kv, vec![WriteOp::put("b", "2")]).await.unwrap();
+        for txn in [&beside, &before] {
+            get(txn, "a").await.unwrap();
+        }
+        get(&beside, "b").await.unwrap();
+        // Simulate the barrier of a schema change without changing anything.
+        store.barrier(1).await.unwrap();
+        get(&before, "a").await.unwrap();
+        let error = get(&before, "b").await.unwrap_err();
+        assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE, "{error}");
+        assert!(error.message.contains("schema change"), "{error}");
+    }
+}

@@ -1,0 +1,539 @@
+//! Schema changes: a statement's [`DdlOp`] becomes a transaction on the catalog, a barrier on every
+//! gateway, and for a new index a backfill.
+//!
+//! Inside a transaction block the change is part of the block ([`crate::schema::in_block`]).
+//!
+//! # `CREATE INDEX`, step by step (rules D1 and D2)
+//! 1. The index becomes *delete-only*: writers that know it delete the entries of rows they delete
+//!    or change.
+//! 2. Barrier: every gateway knows that state, and transactions that did not can no longer commit.
+//! 3. Steps 1 and 2 are repeated for *write-only*: writers also add entries. Transactions still at
+//!    the previous step delete those entries, so none is left for a deleted row.
+//! 4. Rows are read page by page and locked against changes, and their missing entries are written.
+//! 5. The index becomes *public*: readers use it.
+//!
+//! The index of a large table is first loaded from a snapshot (`index_load`).
+//!
+//! While a node runs an older release, the table's writers are blocked instead (*building*), as
+//! they are by alterations that read rows.
+//!
+//! A change that fails half-way, for example on a duplicate, or is canceled removes the index. If
+//! the gateway dies, another one resumes the build ([`crate::schema::abandoned`]).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
+use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
+use quorate_planner::catalog::foreign_keys;
+use quorate_planner::catalog::formats::ROUNDED_FORMAT;
+use quorate_planner::catalog::grants::settle;
+use quorate_planner::catalog::indexes::NewIndex;
+use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::text_formats::format_of_text;
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
+use quorate_planner::ddl::FIRST_UNUSED_ID;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
+use quorate_planner::kv::{KvTxn, Span};
+use quorate_planner::plan::Planner;
+use quorate_planner::session::activity::IndexProgress;
+use quorate_proto::Timestamp;
+
+use super::backfill::{Author, Backfiller};
+use super::barrier::Barrier;
+use super::block_commit::take_turn;
+use super::builds::Builds;
+use super::catalog::CatalogStore;
+use super::references::Thaws;
+use super::step_locks::{Locker, StepLock, is_online};
+use super::upgrade::Upgrade;
+use crate::cluster::Cluster;
+use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX, STEP_LOCK_MAX};
+use crate::jobs::{self, Jobs};
+use crate::sequences::Sequences;
+
+/// Rolls a change back if its statement is dropped; otherwise another gateway would complete it.
+struct Unfinished(Option<(Arc<SchemaChanger>, Work)>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some((changer, work)) = self.0.take() {
+            runtime::spawn_if_running(async move { changer.roll_back(work).await });
+        }
+    }
+}
+
+/// The description of a change in `SHOW JOBS`.
+fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
+    let Some(table) = catalog.table_by_id(work.table()) else { return String::new() };
+    let name = |name: &str| parts(name).1.to_owned();
+    match work {
+        Work::Index(_, id) if let Some(index) = table.index(id) => {
+            format!("CREATE INDEX {} ON {}", name(&index.name), name(&table.name))
+        }
+        _ => format!("ALTER TABLE {}", name(&table.name)),
+    }
+}
+
+/// The row of a change in `pg_stat_progress_create_index`, if it builds an index.
+fn index_build(catalog: &CatalogSnapshot, work: Work, locker: &Locker) -> Option<IndexProgress> {
+    let Work::Index(table, id) = work else { return None };
+    let table = catalog.table_by_id(table)?;
+    let index = table.index(id)?;
+    Some(IndexProgress {
+        session: locker.locks.session(),
+        command: if index.replaces.is_some() { "REINDEX" } else { "CREATE INDEX" },
+        table: table.id.oid(),
+        index: table.index_oid(index),
+        ..IndexProgress::default()
+    })
+}
+
+/// Whether a statement of this kind usually takes ids.
+fn makes_object(op: &DdlOp) -> bool {
+    use DdlOp::{
+        CreateOf, CreateSequence, CreateTable, CreateType, Database, Role, Routine, Schema,
+        Truncate,
+    };
+    matches!(
+        op,
+        CreateTable { .. }
+            | CreateOf(_)
+            | CreateType { .. }
+            | CreateSequence { .. }
+            | Truncate { .. }
+            | Schema(_)
+            | Routine(_)
+            | Role(_)
+            | Database(_)
+    )
+}
+
+/// What a change depends on besides its statement and the catalog.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Inputs {
+    pub role: ObjectId,
+    /// Whether that role is in the catalog. An open cluster has sessions without one.
+    pub has_role: bool,
+    /// The first id for new objects.
+    first_id: u64,
+    now: Timestamp,
+}
+
+impl Inputs {
+    /// The effect of a statement on the catalog of its database, and the number of ids it takes.
+    fn compute(
+        self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+    ) -> Result<(CatalogChange, u64), SqlError> {
+        let mut used = 0;
+        let mut ids = || {
+            used += 1;
+            self.first_id + used - 1
+        };
+        let change = quorate_planner::ddl::apply(op, catalog, &mut ids, self.now)?;
+        Ok((change, used))
+    }
+
+    /// Gives the new objects of a change their owner, and its writes their stored form.
+    fn settled(
+        self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+        mut change: CatalogChange,
+    ) -> Result<CatalogChange, SqlError> {
+        settle(catalog, op.maker(catalog, self.role)?, &mut change)?;
+        change.writes = kept_in(catalog.home(), change.writes)?;
+        Ok(change)
+    }
+
+    /// The whole effect of a statement.
+    pub fn apply(self, op: &DdlOp, catalog: &CatalogSnapshot) -> Result<CatalogChange, SqlError> {
+        self.settled(op, catalog, self.compute(op, catalog)?.0)
+    }
+}
+
+/// Runs schema changes: commits them, announces them to all gateways, and completes or rolls back
+/// those that have work to do on rows.
+pub struct SchemaChanger {
+    pub(super) kv: Arc<KvClient>,
+    pub(super) catalog: Arc<CatalogStore>,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) barrier: Arc<Barrier>,
+    pub(super) builds: Arc<Builds>,
+    pub(super) jobs: Arc<Jobs>,
+    pub(super) sequences: Arc<Sequences>,
+    pub(super) backfiller: Arc<Backfiller>,
+    pub(super) upgrade: Upgrade,
+    pub(super) thaws: Thaws,
+}
+
+impl SchemaChanger {
+    /// Creates the service of one gateway.
+    pub fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        planner: &Arc<Planner>,
+        cluster: &Arc<Cluster>,
+        builds: &Arc<Builds>,
+        jobs: &Arc<Jobs>,
+        sequences: &Arc<Sequences>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            cluster: cluster.clone(),
+            barrier: Barrier::new(kv, catalog, cluster),
+            builds: builds.clone(),
+            jobs: jobs.clone(),
+            sequences: sequences.clone(),
+            backfiller: Backfiller::new(kv, catalog, planner, cluster, sequences),
+            upgrade: Upgrade::default(),
+            thaws: Thaws::default(),
+        })
+    }
+
+    /// The barrier that schema changes wait on.
+    pub fn barrier(&self) -> &Arc<Barrier> {
+        &self.barrier
+    }
+
+    /// Runs a schema change, and returns notices for the client.
+    ///
+    /// # Errors
+    /// The statement's own errors; `40003` if the outcome of its commit is unknown.
+    pub async fn change(self: &Arc<Self>, op: DdlOp) -> Result<Vec<SqlError>, SqlError> {
+        self.change_as(op, None, FIRST).await
+    }
+
+    /// Like [`Self::change`], with names resolved in the database `home`, or in the whole catalog
+    /// without one. The change runs with the rights and settings of its author.
+    ///
+    /// # Errors
+    /// As for [`Self::change`], and `42501`.
+    pub async fn change_as(
+        self: &Arc<Self>,
+        op: DdlOp,
+        home: Option<&DatabaseName>,
+        author: impl Into<Author>,
+    ) -> Result<Vec<SqlError>, SqlError> {
+        Box::pin(self.change_for(op, home, author.into(), &Locker::in_background(&self.kv))).await
+    }
+
+    /// Like [`Self::change_as`], for a session. The session has the locks of the whole statement,
+    /// and the steps of an index take theirs here.
+    pub async fn change_for(
+        self: &Arc<Self>,
+        mut op: DdlOp,
+        home: Option<&DatabaseName>,
+        author: Author,
+        locker: &Locker,
+    ) -> Result<Vec<SqlError>, SqlError> {
+        let role = author.role;
+        if let DdlOp::CreateIndex(NewIndex { online, .. }) | DdlOp::Rebuild { online, .. } = &mut op
+        {
+            // With nodes of older releases, the build must block writers.
+            *online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
+        }
+        let whole = self.catalog.current();
+        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
+        let step = match is_online(&op) && op.check_rights(&catalog, role).is_ok() {
+            true => locker.lock_step(&op, &catalog).await?,
+            false => locker.guard(),
+        };
+        if let DdlOp::DropIndex { names, .. } = &op {
+            self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
+        }
+        let (change, is_temporary) = self.commit_change_of(&op, home, role).await?;
+        self.sequences.invalidate_everywhere(&change.sequences).await;
+        let mut notices = change.notices;
+        if change.writes.is_empty() {
+            return Ok(notices);
+        }
+        let Some(work) = change.work else {
+            let version = (op.changes_meaning() && !is_temporary).then_some(change.version);
+            notices.extend(
+                step.during(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT)).await,
+            );
+            return Ok(notices);
+        };
+        notices.extend(
+            Box::pin(self.complete((change.version, step), work, Some(author), locker)).await?,
+        );
+        Ok(notices)
+    }
+
+    /// Runs the first step of a `DROP INDEX`, if the statement will succeed (rule D1).
+    async fn withdraw(
+        &self,
+        op: &DdlOp,
+        step: DdlOp,
+        home: Option<&DatabaseName>,
+        role: ObjectId,
+    ) -> Result<(), SqlError> {
+        let whole = self.catalog.refresh().await?;
+        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
+        op.apply(&catalog, &mut || 0, self.kv.clock().now())?;
+        if self.cluster.has_format(step.format()).await? {
+            let (change, _) = self.commit_change_of(&step, home, role).await?;
+            self.announce_once(Some(change.version)).await?;
+        }
+        Ok(())
+    }
+
+    /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
+    /// `begun` has the version of the change so far, and the locks that it was made under.
+    pub(super) async fn complete(
+        self: &Arc<Self>,
+        begun: (u64, StepLock),
+        work: Work,
+        author: Option<Author>,
+        locker: &Locker,
+    ) -> Result<Option<SqlError>, SqlError> {
+        let _building = self.builds.begin(work.table());
+        let mut unfinished = Unfinished(Some((self.clone(), work)));
+        let job = async {
+            let work = self.with_load(work).await?;
+            unfinished.0 = Some((self.clone(), work));
+            let description = describe(&*self.catalog.refresh().await?, work);
+            self.jobs.run(description, self.make_public(begun, work, author, locker)).await
+        };
+        let ended = job.await;
+        if let Some((_, work)) = unfinished.0.as_ref().filter(|_| ended.is_err()) {
+            Box::pin(self.roll_back_for(*work, locker)).await;
+        }
+        unfinished.0 = None;
+        ended
+    }
+
+    /// Does the pending work of a change, and publishes the result.
+    async fn make_public(
+        self: &Arc<Self>,
+        (version, lock): (u64, StepLock),
+        work: Work,
+        author: Option<Author>,
+        locker: &Locker,
+    ) -> Result<Option<SqlError>, SqlError> {
+        if let Some(build) = index_build(&self.catalog.current(), work, locker) {
+            self.jobs.builds_index(build);
+        }
+        jobs::phase("waiting for writers");
+        // Read before the barrier: another builder may take the step in the meantime.
+        let state = self.index_state(work);
+        lock.during(self.barrier.wait_for_all(version.max(self.catalog.current().version())))
+            .await?;
+        if state == Some(IndexState::Loading) {
+            Box::pin(self.load_index(work, locker)).await?;
+        } else {
+            if state == Some(IndexState::DeleteOnly) {
+                self.advance(work, locker).await?;
+            }
+            self.backfiller.run(work, author).await?;
+        }
+        jobs::phase("publishing");
+        let (done, lock) = self.commit_step(&DdlOp::Finish(work), work, locker).await?;
+        Ok(lock.during(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT)).await)
+    }
+
+    /// Takes an index to its next state, and waits until no writer has an earlier one.
+    pub(super) async fn advance(&self, work: Work, locker: &Locker) -> Result<(), SqlError> {
+        jobs::phase("waiting for writers");
+        let (step, lock) = self.commit_step(&DdlOp::Advance(work), work, locker).await?;
+        lock.during(self.announce_once(Some(step.version))).await
+    }
+
+    /// Commits a later step of a change. Other work than on an index keeps its locks throughout.
+    async fn commit_step(
+        &self,
+        step: &DdlOp,
+        work: Work,
+        locker: &Locker,
+    ) -> Result<(CatalogChange, StepLock), SqlError> {
+        let lock = match work {
+            Work::Index(table, _) => {
+                locker.lock_step(step, &self.catalog.current().around(table)).await?
+            }
+            Work::Table(_) | Work::Held(_) => locker.guard(),
+        };
+        Ok((self.commit_change(step).await?, lock))
+    }
+
+    /// The state of the index that this work builds.
+    pub(crate) fn index_state(&self, work: Work) -> Option<IndexState> {
+        let Work::Index(table, index) = work else { return None };
+        Some(self.catalog.current().table_by_id(table)?.index(index)?.state)
+    }
+
+    /// Commits a change as a transaction on the catalog's rows, with retries on conflicts.
+    pub(crate) async fn commit_change(&self, op: &DdlOp) -> Result<CatalogChange, SqlError> {
+        Box::pin(self.commit_change_of(op, None, FIRST)).await.map(|(change, _)| change)
+    }
+
+    /// Also returns whether the change concerns only temporary objects.
+    async fn commit_change_of(
+        &self,
+        op: &DdlOp,
+        home: Option<&DatabaseName>,
+        role: ObjectId,
+    ) -> Result<(CatalogChange, bool), SqlError> {
+        let mut last = None;
+        for _ in 0..CONFLICT_ATTEMPTS_MAX {
+            let copy = self.catalog.committed();
+            let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
+            let whole = copy.updated(&txn).await?.catalog;
+            let catalog = match home.filter(|_| !op.is_of_all()) {
+                Some(home) => whole.of(home),
+                None => whole.clone(),
+            };
+            let (mut change, _) = self.apply(op, &catalog, role).await?;
+            if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {
+                let description = format!("CREATE DATABASE {name} TEMPLATE {from}");
+                let copy = self.copied_database(&txn, (&whole, &change), (from, name));
+                let copied = self.jobs.run(description, copy).await?;
+                change.writes.extend(copied);
+            }
+            if change.writes.is_empty() {
+                return Ok((change, false));
+            }
+            for write in &change.writes {
+                txn.write(write.clone())?;
+            }
+            let intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
+            if self.kv.large.is_large(&intent) {
+                self.cluster.learn_parts_format(intent.bytes).await?;
+            }
+            match self.kv.clone().commit(intent).await {
+                Ok(_) => {
+                    let is_temporary = change.is_temporary(op, &catalog);
+                    return Ok((change, is_temporary));
+                }
+                Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
+                Err(e) => return Err(e),
+            }
+        }
+        Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the schema change")))
+    }
+
+    /// Computes the effect of a role's statement on a catalog, with newly allocated ids.
+    pub(super) async fn apply(
+        &self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+        role: ObjectId,
+    ) -> Result<(CatalogChange, Inputs), SqlError> {
+        // Since planning, a name may have come to refer to another object.
+        op.check_rights(catalog, role)?;
+        // An allocation is a commit of its own, so a change that rarely needs ids first tries
+        // without them.
+        let mut count = if makes_object(op) { IDS_PER_CHANGE } else { 0 };
+        let (change, inputs) = loop {
+            let first_id = match count {
+                0 => FIRST_UNUSED_ID,
+                _ => self.cluster.allocate_storage_ids(count).await?,
+            };
+            let has_role = catalog.access().role(role).is_some();
+            let inputs = Inputs { role, has_role, first_id, now: self.kv.clock().now() };
+            let (change, used) = inputs.compute(op, catalog)?;
+            if used <= count {
+                break (change, inputs);
+            }
+            count = used.max(IDS_PER_CHANGE);
+        };
+        if let Some(format) = change.format_of_keys() {
+            self.cluster.check_format(format).await?;
+        }
+        if change.needs_aggregate_format(catalog) {
+            self.cluster.check_format(quorate_planner::catalog::formats::AGGREGATE_FORMAT).await?;
+        }
+        // A rename or a conversion prints texts again that every node has been able to bind.
+        let texts = if op.writes_texts() { change.new_texts(catalog) } else { Vec::new() };
+        if let Some(format @ 1..) = texts.iter().map(|sql| format_of_text(sql, catalog)).max() {
+            self.cluster.check_format(format).await?;
+        }
+        if foreign_keys::stores_converting_key(catalog, &change) {
+            self.cluster.check_format(foreign_keys::CONVERTING_FORMAT).await?;
+        }
+        Ok((inputs.settled(op, catalog, change)?, inputs))
+    }
+
+    /// Announces a committed change to every gateway, retrying until that succeeds, and then
+    /// deletes its garbage. `version` is the catalog version below which no transaction may commit.
+    ///
+    /// The change is committed, so a failure here must not be reported as an error: the client
+    /// would repeat the change. After the timeout the client gets a warning, and the announcement
+    /// continues.
+    pub async fn announce(
+        self: &Arc<Self>,
+        version: Option<u64>,
+        garbage: Vec<Span>,
+        timeout: Duration,
+    ) -> Option<SqlError> {
+        let (sender, announced) = tokio::sync::oneshot::channel();
+        let changer = Arc::downgrade(self);
+        runtime::spawn(async move {
+            while let Some(changer) = changer.upgrade() {
+                match changer.announce_once(version).await {
+                    Ok(()) => {
+                        changer.collect(garbage);
+                        // The caller may have stopped waiting.
+                        let _ = sender.send(());
+                        return;
+                    }
+                    Err(e) => {
+                        tracing::warn!(error = %e, "not every gateway knows of a schema change");
+                    }
+                }
+                drop(changer);
+                runtime::pause(ANNOUNCE_RETRY_PAUSE).await;
+            }
+        });
+        match runtime::within(timeout, announced).await {
+            Some(Ok(())) => None,
+            Some(Err(_)) | None => Some(SqlError::new(
+                SqlState::WARNING,
+                "the change is committed, but not every node could be told of it yet",
+            )),
+        }
+    }
+
+    async fn announce_once(&self, version: Option<u64>) -> Result<(), SqlError> {
+        self.catalog.refresh().await?;
+        match version {
+            Some(version) => self.barrier.wait_for_all(version).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Rolls back a change that could not be completed, if it is still in progress.
+    pub async fn roll_back(self: &Arc<Self>, work: Work) {
+        self.roll_back_for(work, &Locker::in_background(&self.kv)).await;
+    }
+
+    async fn roll_back_for(self: &Arc<Self>, work: Work, locker: &Locker) {
+        let (op, lock) = (DdlOp::TakeBack(work), locker.guard());
+        let catalog = self.catalog.current().around(work.table());
+        // The change may have failed because of a long transaction, which must not delay this too.
+        let _step = match work {
+            Work::Index(..) => {
+                runtime::within(STEP_LOCK_MAX, locker.lock_step(&op, &catalog)).await
+            }
+            Work::Table(_) | Work::Held(_) => None,
+        };
+        match self.commit_change(&op).await {
+            Ok(change) if change.writes.is_empty() => {}
+            Ok(change) => {
+                if let Err(e) = lock.during(self.barrier.wait_for_all(change.version)).await {
+                    tracing::warn!(error = %e, "a barrier failed");
+                }
+                self.collect(change.garbage);
+            }
+            Err(e) => tracing::warn!(error = %e, "a change that failed could not be taken back"),
+        }
+    }
+}
+
+/// The number of ids allocated for a change before its real need is known.
+const IDS_PER_CHANGE: u64 = 64;

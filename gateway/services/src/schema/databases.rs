@@ -1,0 +1,104 @@
+//! Copies a database: definitions get new ids, and rows get the corresponding keys.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_kvclient::Txn;
+use quorate_planner::catalog::CatalogChange;
+use quorate_planner::catalog::after::after;
+use quorate_planner::catalog::databases::{DatabaseName, MAIN, kept_in, missing};
+use quorate_planner::catalog::definitions::Definitions;
+use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::roles::{AccessDef, On, Sort};
+use quorate_planner::catalog::{
+    CatalogSnapshot, ObjectId, SequenceState, TableDef, codec, sharding,
+};
+use quorate_planner::error::SqlError;
+use quorate_planner::full_name::PUBLIC;
+use quorate_planner::full_name::parts;
+use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
+
+use super::changer::SchemaChanger;
+use crate::jobs;
+use crate::sequences::sequence_state;
+
+impl SchemaChanger {
+    /// Writes the rows of a new database from its template, and returns its definitions.
+    ///
+    /// # Errors
+    /// `3D000` if the template does not exist.
+    pub(crate) async fn copied_database(
+        &self,
+        txn: &Txn,
+        (whole, creation): (&Arc<CatalogSnapshot>, &CatalogChange),
+        (from, to): (&str, &str),
+    ) -> Result<Vec<WriteOp>, SqlError> {
+        let home: DatabaseName = match from {
+            MAIN | "postgres" => None,
+            name if whole.databases().any(|known| known == name) => Some(Arc::from(name)),
+            name => return Err(missing(name)),
+        };
+        let catalog = whole.of(&home);
+        let kept = |name: &str| !is_temporary(parts(name).0);
+        let tables = catalog.tables().filter(|table| kept(&table.name));
+        let before: Vec<TableDef> = tables.map(|table| TableDef::clone(table)).collect();
+        let others = read_definitions(txn, &catalog).await?;
+        let count = before.len() as u64;
+        let storage = self.cluster.allocate_storage_ids(count + others.ids(&before) + 1).await?;
+        let first = ObjectId(storage).unmarked().0;
+        let ids: BTreeMap<ObjectId, ObjectId> =
+            before.iter().map(|table| table.id).zip((storage..).map(ObjectId)).collect();
+        let storage_since = self.kv.clock().now();
+        let new = |table: &TableDef| {
+            let id = ids.get(&table.id).copied().unwrap_or(table.id);
+            TableDef { id: id.unmarked(), storage_id: id, storage_since, ..table.clone() }
+        };
+        let mut tables: Vec<TableDef> = before.iter().map(new).collect();
+        let old_ids: Vec<ObjectId> = before.iter().map(|table| table.id).collect();
+        let empty = CatalogSnapshot::default().with_access(whole.access().clone());
+        let others = others.settle(&empty, first + count, &old_ids, &mut tables)?;
+        sharding::rejoin(&Arc::new(empty), &mut tables)?;
+        let mut definitions = others.writes()?;
+        let public = whole.access().of(catalog.object(Sort::Schema, PUBLIC)?);
+        if let (Some(public), On::Database(id)) =
+            (public, Arc::new(after(whole, creation)?).of(&Some(to.into())).database())
+        {
+            definitions.push(codec::put_access(&AccessDef {
+                on: On::Public(id),
+                ..AccessDef::clone(public)
+            })?);
+        }
+        for table in &tables {
+            definitions.push(codec::put_table(table)?);
+        }
+        let writes = kept_in(&Some(Arc::from(to)), definitions)?;
+        for (old, new) in before.iter().zip(&tables) {
+            let mut left = Unread::new(old.spans());
+            while let Some(span) = left.pop() {
+                let page = txn.scan(ScanRequest::all(span)).await?;
+                left.resume(page.resume);
+                jobs::step(page.rows.len()).await?;
+                for (key, value) in page.rows {
+                    txn.write(WriteOp::put(new.adopted_key(&key), value))?;
+                }
+            }
+        }
+        Ok(writes)
+    }
+}
+
+/// Collects the definitions of a catalog, with the sequence values that `txn` reads.
+///
+/// # Errors
+/// A sequence cannot be read.
+pub async fn read_definitions(
+    txn: &Txn,
+    catalog: &CatalogSnapshot,
+) -> Result<Definitions, SqlError> {
+    let mut definitions = Definitions::of(catalog);
+    for sequence in &mut definitions.sequences {
+        SequenceState { last: sequence.last, called: sequence.called } =
+            sequence_state(txn, &sequence.definition).await?;
+    }
+    Ok(definitions)
+}

@@ -1,0 +1,344 @@
+//! Frees the storage of dropped tables and indexes (rule I3).
+//!
+//! A small span is deleted row by row at once. A larger one is recorded in the system keyspace,
+//! under its first key, with the end of the drop's barrier and its last bound. Every gateway asks
+//! the ranges to clear recorded spans, and deletes a record when all of them have done so.
+//!
+//! A gateway may die before it records a span, and earlier releases recorded none. So each gateway
+//! also searches the keys between the catalog's tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_kvclient::internal::{delete_all, write_all};
+use quorate_kvclient::sender::Outgoing;
+use quorate_kvclient::{Txn, runtime};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, TableDef, version_key};
+use quorate_planner::error::SqlError;
+use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_proto::{PARTS_FORMAT, Timestamp};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::{self, Bucket, GROUP_TAG, SystemClass, TABLE_TAG, prefix_end};
+
+use super::block_commit::take_turn;
+use super::changer::SchemaChanger;
+use crate::config::CLEARS_AT_ONCE;
+
+/// A span with more bytes than this is cleared, however few rows it has.
+const DELETED_BYTES_MAX: usize = 1 << 20;
+
+/// The restores of the cluster, whose tables are not in the catalog yet.
+#[async_trait::async_trait]
+pub trait Restores: Sync {
+    /// The keys that they write.
+    async fn storage(&self) -> Result<Vec<Span>, SqlError>;
+}
+
+fn record_key(span: &Span) -> Bytes {
+    keys::system_key(SystemClass::Garbage, &span.start)
+}
+
+fn decode_record((key, value): (Bytes, Bytes)) -> Result<(Span, Timestamp), SqlError> {
+    let (since, _) = value
+        .split_first_chunk()
+        .ok_or_else(|| SqlError::corrupt("the record of a dropped table is damaged"))?;
+    let start = key.slice(keys::system_prefix(SystemClass::Garbage).len()..);
+    Ok((Span::new(start, value.slice(since.len()..)), Timestamp(u64::from_be_bytes(*since))))
+}
+
+/// A span without the prefix of its bucket.
+fn plain_span(span: &Span) -> Span {
+    Span::new(
+        span.start.slice_ref(keys::plain(&span.start)),
+        span.end.slice_ref(keys::plain(&span.end)),
+    )
+}
+
+/// The plain keys that the catalog and running restores use, or may use later: the end of each span
+/// by its start. They stand for the keys in every bucket too.
+#[derive(Debug, Default)]
+struct Used(BTreeMap<Bytes, Bytes>);
+
+impl Used {
+    fn of(catalog: &CatalogSnapshot) -> Self {
+        let mut used = Self::default();
+        for table in catalog.tables() {
+            std::iter::once(&**table)
+                .chain(table.before.as_deref())
+                .for_each(|it| used.add_table(it));
+        }
+        for sequence in catalog.sequences() {
+            used.add(Span::of_prefix(keys::table_prefix(sequence.id.0)));
+        }
+        used
+    }
+
+    fn add_table(&mut self, table: &TableDef) {
+        for index in &table.indexes {
+            self.add(Span::of_prefix(table.index_prefix(index.id)));
+        }
+        let future = table.index_prefix(IndexId(table.next_index_id));
+        self.add(Span::new(future, prefix_end(&table.prefix())));
+    }
+
+    fn add(&mut self, span: Span) {
+        let mut span = plain_span(&span);
+        while let Some((start, end)) = self.last_met_by(&span) {
+            self.0.remove(&start);
+            span = Span::new(span.start.min(start), span.end.max(end));
+        }
+        self.0.insert(span.start, span.end);
+    }
+
+    /// The last used span that has a key of this one.
+    fn last_met_by(&self, span: &Span) -> Option<(Bytes, Bytes)> {
+        let mut below = self.0.range::<[u8], _>((Unbounded, Excluded(&span.end[..])));
+        let (start, end) = below.next_back().filter(|(_, end)| **end > span.start)?;
+        Some((start.clone(), end.clone()))
+    }
+
+    fn meets(&self, span: &Span) -> bool {
+        self.last_met_by(&plain_span(span)).is_some()
+    }
+
+    /// The other keys of tables, and all keys of groups.
+    fn gaps(&self) -> Vec<Span> {
+        let all = Span::of_prefix(Bytes::from_static(&[TABLE_TAG]));
+        let starts = std::iter::once(&all.start).chain(self.0.values());
+        let gaps = starts.zip(self.0.keys().chain([&all.end]));
+        let gaps = gaps.map(|(start, end)| Span::new(start.clone(), end.clone()));
+        gaps.filter(|gap| !gap.is_empty())
+            .chain([Span::of_prefix(Bytes::from_static(&[GROUP_TAG]))])
+            .collect()
+    }
+
+    /// The span around a row in which all keys are used or none is, and whether they are. An unused
+    /// one is the row's table or else its index.
+    fn around(&self, key: &[u8]) -> Option<(Span, bool)> {
+        let (storage, index) = keys::table_and_index(key)?;
+        let (table, index) = (
+            Span::of_prefix(keys::table_prefix(storage)),
+            Span::of_prefix(keys::index_prefix(storage, index)),
+        );
+        let (span, is_used) = match self.last_met_by(&index) {
+            Some((start, end)) => (Span::new(start, end), true),
+            None => (if self.meets(&table) { index } else { table }, false),
+        };
+        let within = |bucket: Bucket| Span::new(bucket.key(&span.start), bucket.key(&span.end));
+        Some((Bucket::of(key).map_or_else(|| span.clone(), within), is_used))
+    }
+}
+
+impl SchemaChanger {
+    /// Frees spans in the background, after the barrier of the change that dropped them. What a
+    /// failure leaves is found by the next search.
+    pub(super) fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
+        if garbage.is_empty() {
+            return;
+        }
+        let changer = self.clone();
+        runtime::spawn(async move {
+            if let Err(error) = changer.discard_all(garbage).await {
+                tracing::debug!(%error, "dropped storage is freed later");
+            }
+        });
+    }
+
+    /// Frees spans, and lets the ranges of groups merge that have lost their last table.
+    async fn discard_all(&self, spans: Vec<Span>) -> Result<(), SqlError> {
+        let buckets = spans.iter().filter_map(|span| Bucket::of(&span.start));
+        let mut groups: BTreeSet<u32> = buckets.map(|bucket| bucket.group).collect();
+        for span in spans {
+            self.discard(span).await?;
+        }
+        let catalog = self.catalog.current();
+        for group in catalog.linked_tables(Link::Sharded).filter_map(|table| table.group()) {
+            groups.remove(&group.id);
+        }
+        for span in groups.into_iter().map(|group| Span::of_prefix(keys::group_prefix(group))) {
+            self.cluster.unsplit_all(&span.start, &span.end).await?;
+        }
+        Ok(())
+    }
+
+    async fn discard(&self, span: Span) -> Result<(), SqlError> {
+        // An index that the catalog keeps after its build has failed may be built again under the
+        // same id, so its span must not be cleared later.
+        if self.holds_much(&span).await?
+            && !Used::of(&*self.catalog.refresh().await?).meets(&span)
+            && self.cluster.has_format(PARTS_FORMAT).await?
+        {
+            let value = [&self.kv.clock().now().0.to_be_bytes(), &span.end[..]].concat();
+            write_all(&self.kv, vec![WriteOp::put(record_key(&span), value)]).await
+        } else {
+            delete_all(&self.kv, span.clone()).await?;
+            if Bucket::of(&span.start).is_some() && !self.cluster.is_split(&span).await {
+                return Ok(());
+            }
+            self.cluster.unsplit_all(&span.start, &span.end).await
+        }
+    }
+
+    /// Whether a span holds more than one small transaction would delete.
+    async fn holds_much(&self, span: &Span) -> Result<bool, SqlError> {
+        let (txn, rows_max) = (Txn::begin(self.kv.clone(), true), self.kv.large.limits().part_keys);
+        let (mut left, mut rows, mut bytes) = (Some(span.clone()), 0, 0);
+        while let Some(span) = left {
+            let request =
+                ScanRequest { rows_max: Some(rows_max as u64 + 1), ..ScanRequest::all(span) };
+            let page = txn.scan(request).await?;
+            rows += page.rows.len();
+            bytes += page.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+            if rows > rows_max || bytes > DELETED_BYTES_MAX {
+                return Ok(true);
+            }
+            left = page.resume;
+        }
+        Ok(false)
+    }
+
+    /// Clears the recorded spans that are due. With `searches` it also searches for other spans,
+    /// and returns whether the cluster's format has allowed that.
+    pub async fn collect_garbage(
+        &self,
+        restores: &dyn Restores,
+        searches: bool,
+    ) -> Result<bool, SqlError> {
+        self.clear_recorded(restores).await?;
+        if !searches || !self.cluster.has_format(PARTS_FORMAT).await? {
+            return Ok(false);
+        }
+        self.find_leaks(restores).await.map(|()| true)
+    }
+
+    /// The recorded spans, each with the time since which it is unused.
+    async fn recorded(&self) -> Result<Vec<(Span, Timestamp)>, SqlError> {
+        let (txn, mut records) = (Txn::begin(self.kv.clone(), true), Vec::new());
+        let mut left = Some(Span::of_prefix(keys::system_prefix(SystemClass::Garbage)));
+        while let Some(span) = left {
+            let page = txn.scan(ScanRequest::all(span)).await?;
+            records.extend(page.rows);
+            left = page.resume;
+        }
+        records.into_iter().map(decode_record).collect()
+    }
+
+    /// What is used now, and the version of its catalog. The markers are read first: a restore's
+    /// ids pass from its marker to the catalog.
+    async fn used(&self, restores: &dyn Restores) -> Result<(Used, u64), SqlError> {
+        let restored = restores.storage().await?;
+        let catalog = self.catalog.refresh().await?;
+        let mut used = Used::of(&catalog);
+        restored.into_iter().filter(|span| !span.is_empty()).for_each(|span| used.add(span));
+        Ok((used, catalog.version()))
+    }
+
+    /// Asks the ranges to clear each recorded span.
+    async fn clear_recorded(&self, restores: &dyn Restores) -> Result<(), SqlError> {
+        let (mut records, now) = (self.recorded().await?, self.kv.clock().now());
+        // The ranges decide. This only saves asking them during the GC window.
+        let is_due = |since: Timestamp| since.bound_after(self.catalog.gc_window) <= now;
+        records.retain(|(_, since)| is_due(*since) || Bug::ClearedUnderReaders.is_injected());
+        if records.is_empty() {
+            return Ok(());
+        }
+        let (used, _) = self.used(restores).await?;
+        for (span, since) in records {
+            if used.meets(&span) {
+                tracing::error!(key = %keys::Pretty(&span.start), "storage in use was to be freed");
+            } else if self.clear(span.clone(), since).await? {
+                self.cluster.unsplit_all(&span.start, &span.end).await?;
+            } else {
+                continue;
+            }
+            write_all(&self.kv, vec![WriteOp::delete(record_key(&span))]).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether every range has cleared its share of the span.
+    async fn clear(&self, span: Span, since: Timestamp) -> Result<bool, SqlError> {
+        let sender = self.kv.sender();
+        let (mut left, mut is_clear) = (Some(span), true);
+        while let Some(span) = left {
+            let shares;
+            (shares, left) = self.kv.shares_of(span, false, CLEARS_AT_ONCE).await?;
+            let request = |Span { start, end }| {
+                let key = start.clone();
+                let clear = pb::ClearSpanRequest { start, end, unused_since: since.0 };
+                Outgoing { key, body: range_request::Body::ClearSpan(clear) }
+            };
+            let answers = sender.round(shares.into_iter().map(request).collect(), ATTEMPT_TIMEOUT);
+            let answers = answers.await;
+            let done = range_response::Body::ClearSpan(pb::ClearSpanResponse { is_clear: true });
+            let is_done = |answer: &Result<_, _>| answer.as_ref().is_ok_and(|it| *it == done);
+            is_clear &= answers.iter().all(is_done);
+            // If it is too early for all of these ranges, the others can wait for the next round.
+            if answers.iter().all(|answer| answer.is_ok() && !is_done(answer)) {
+                break;
+            }
+        }
+        Ok(is_clear)
+    }
+
+    /// Writes the catalog's version again. A block that has committed rows ahead (rule I1) has read
+    /// the version before that, so it has now committed or never will.
+    async fn end_commits_ahead(&self) -> Result<(), SqlError> {
+        let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
+        let version = txn.get(vec![version_key()]).await?.pop().flatten();
+        txn.write(WriteOp { key: version_key(), value: version, must_be_absent: false })?;
+        txn.commit_writes().await
+    }
+
+    /// Finds storage that has rows, and that neither the catalog nor a record names.
+    async fn find_leaks(&self, restores: &dyn Restores) -> Result<(), SqlError> {
+        let (mut known, _) = self.used(restores).await?;
+        self.recorded().await?.into_iter().for_each(|(span, _)| known.add(span));
+        let (mut gaps, mut found) = (known.gaps(), Vec::new());
+        while !gaps.is_empty() {
+            let some = gaps.split_off(gaps.len().saturating_sub(CLEARS_AT_ONCE));
+            let first_row =
+                |gap: &Span| ScanRequest { rows_max: Some(1), ..ScanRequest::all(gap.clone()) };
+            let txn = Arc::new(Txn::begin(self.kv.clone(), true));
+            for (gap, page) in
+                some.iter().zip(txn.scan_each(some.iter().map(first_row).collect()).await)
+            {
+                let page = page?;
+                // A block may use a sequence that is not in the catalog yet.
+                let row = page.rows.first().filter(|(key, _)| !is_sequence_value(key));
+                let Some((span, is_used)) = row.and_then(|(key, _)| known.around(key)) else {
+                    gaps.extend(page.resume);
+                    continue;
+                };
+                // The next bucket is searched side by side with the rest of this one.
+                let cut =
+                    Bucket::of(&span.end).map_or(gap.end.clone(), Bucket::end).min(gap.end.clone());
+                let rest =
+                    [Span::new(span.end.clone(), cut.clone()), Span::new(cut, gap.end.clone())];
+                gaps.extend(rest.into_iter().filter(|it| !it.is_empty()));
+                found.extend((!is_used).then_some(span));
+            }
+        }
+        if found.is_empty() {
+            return Ok(());
+        }
+        self.end_commits_ahead().await?;
+        // Storage that had a row and is not in a later catalog is never used again.
+        let (used, version) = self.used(restores).await?;
+        self.barrier.wait_for_all(version).await?;
+        for span in found.into_iter().filter(|span| !used.meets(span)) {
+            tracing::info!(key = %keys::Pretty(&span.start), "frees storage that no table uses");
+            self.discard(span).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_sequence_value(key: &[u8]) -> bool {
+    key.get(keys::table_prefix(0).len()..)
+        == Some(quorate_planner::catalog::sequences::VALUE_SUFFIX)
+}

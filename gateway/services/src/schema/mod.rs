@@ -1,0 +1,43 @@
+//! The catalog, and changes to it.
+//!
+//! * [`catalog`]: this gateway's copy of the catalog; [`pins`], `pin_table`: the relations that
+//!   transactions use; `view`: the catalog as one transaction sees it.
+//! * `reading`: reads the catalog, or its changes since an earlier copy.
+//! * [`changer`]: runs a schema change; `step_locks`: the table locks of its steps.
+//! * [`in_block`]: runs one inside a transaction block; [`holds`]: the tables that the block keeps
+//!   writers from; `block_commit`: checks and writes its changes.
+//! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
+//!   that do not answer.
+//! * `backfill`: builds indexes and rewrites tables; `index_load`: builds the index of a large
+//!   table from a snapshot; `online_fill`: completes an index beside writers.
+//! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
+//!   work of dead gateways.
+//! * [`databases`]: copies a template into a new database.
+//! * `references`: freezes, copies and thaws reference tables.
+//! * [`upgrade`]: converts the definitions of earlier releases.
+
+pub mod abandoned;
+mod backfill;
+pub mod barrier;
+mod block_commit;
+pub mod builds;
+pub mod catalog;
+pub mod changer;
+pub mod databases;
+pub mod fencing;
+pub mod garbage;
+pub mod holds;
+pub mod in_block;
+mod index_load;
+pub mod key_names;
+mod online_fill;
+pub mod password;
+mod pin_table;
+pub mod pins;
+pub mod reading;
+mod references;
+pub mod step_locks;
+pub mod upgrade;
+pub mod view;
+
+pub use backfill::Author;

@@ -1,0 +1,135 @@
+//! Converts the definitions of earlier releases once all nodes can read the result, and rebuilds
+//! the indexes whose entries those releases may have computed differently.
+//!
+//! Every gateway does this. Each step is an ordinary schema change that does nothing if another
+//! gateway has been faster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_kvclient::runtime;
+use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::formats::RESOLVED_FORMAT;
+use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, Link, ObjectId};
+use quorate_planner::ddl::reindex;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name;
+
+use super::changer::SchemaChanger;
+use crate::config::{FORMAT_POLL_INTERVAL, UPGRADE_WAIT};
+
+/// The state of the upgrade on one gateway.
+#[derive(Debug, Default)]
+pub struct Upgrade {
+    /// The indexes that this gateway could not rebuild. The lock is held while it upgrades.
+    failed: tokio::sync::Mutex<BTreeSet<(ObjectId, IndexId)>>,
+    /// New sessions no longer wait for the upgrade.
+    is_awaited: AtomicBool,
+}
+
+/// Whether a catalog has work left for the upgrade, beside the indexes that have failed.
+fn is_pending(catalog: &CatalogSnapshot, failed: &BTreeSet<(ObjectId, IndexId)>) -> bool {
+    let tables = catalog.linked_tables(Link::Unfinished);
+    let mut indexes = tables.flat_map(|table| table.indexes.iter().map(|it| (table.id, it)));
+    !catalog.is_resolved()
+        || indexes.any(|(table, index)| index.stale && !failed.contains(&(table, index.id)))
+}
+
+impl SchemaChanger {
+    /// Does what is left of the upgrade, if the cluster's format permits it. Returns a warning for
+    /// each definition that stays as it was; these are logged too.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub async fn upgrade(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
+        let (mut failed, mut warnings) = (self.upgrade.failed.lock().await, Vec::new());
+        if !is_pending(&self.catalog.current(), &failed)
+            || !self.cluster.has_format(RESOLVED_FORMAT).await?
+        {
+            return Ok(warnings);
+        }
+        let whole = self.catalog.refresh().await?;
+        let others = whole.databases().map(|name| Some(Arc::from(name)));
+        for home in std::iter::once(None).chain(others).collect::<Vec<DatabaseName>>() {
+            let known = warnings.len();
+            if !whole.of(&home).is_resolved() {
+                warnings.extend(self.change_as(DdlOp::Convert, Some(&home), FIRST).await?);
+            }
+            warnings.extend(self.rebuild_stale(&home, &mut failed).await?);
+            for warning in &warnings[known..] {
+                let (message, detail) = (&warning.message, &warning.detail);
+                tracing::warn!(
+                    database = home.as_deref(),
+                    detail,
+                    "{}",
+                    full_name::shown(message.clone())
+                );
+            }
+        }
+        Ok(warnings)
+    }
+
+    async fn rebuild_stale(
+        self: &Arc<Self>,
+        home: &DatabaseName,
+        failed: &mut BTreeSet<(ObjectId, IndexId)>,
+    ) -> Result<Vec<SqlError>, SqlError> {
+        let (catalog, mut warnings) = (self.catalog.refresh().await?.of(home), Vec::new());
+        for table in catalog.tables() {
+            for index in
+                table.indexes.iter().filter(|index| index.stale && index.replaces.is_none())
+            {
+                if failed.contains(&(table.id, index.id)) {
+                    continue;
+                }
+                let op =
+                    DdlOp::Rebuild { index: index.name.clone(), online: false, if_stale: true };
+                match self.change_as(op, Some(home), FIRST).await {
+                    // The rows themselves are at fault: a duplicate, or an expression that fails.
+                    Err(error)
+                        if ["0A", "22", "23"]
+                            .iter()
+                            .any(|class| error.sqlstate.code().starts_with(class)) =>
+                    {
+                        failed.insert((table.id, index.id));
+                        let name = full_name::sql(&index.name);
+                        let message = format!("index {name} cannot be rebuilt: {}", error.message);
+                        let warning = SqlError::new(SqlState::WARNING, message);
+                        let warning = warning.with_detail(error.detail.clone().unwrap_or_default());
+                        warnings.push(warning.with_hint("Correct the rows, and run REINDEX."));
+                    }
+                    Err(error) => tracing::debug!(%error, index.name, "the index is rebuilt later"),
+                    Ok(_) => {}
+                }
+                if let Some(op) =
+                    reindex::clean_up(&self.catalog.refresh().await?.of(home), table.id)
+                {
+                    self.change_as(op, Some(home), FIRST).await?;
+                }
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// Lets a new session wait a little for an upgrade that is about to happen, whose schema
+    /// changes would fail its first transactions.
+    pub async fn await_upgrade(self: &Arc<Self>) {
+        if self.upgrade.is_awaited.load(Ordering::Relaxed) {
+            return;
+        }
+        let upgraded = async {
+            while is_pending(&self.catalog.current(), &*self.upgrade.failed.lock().await)
+                && self.cluster.will_have_format(RESOLVED_FORMAT).await
+            {
+                let changer = self.clone();
+                // It goes on if the session stops waiting.
+                let _ = runtime::spawn(async move { changer.upgrade().await }).await;
+                runtime::pause(FORMAT_POLL_INTERVAL).await;
+            }
+        };
+        runtime::within(UPGRADE_WAIT, upgraded).await;
+        self.upgrade.is_awaited.store(true, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,465 @@
+//! Sequence values. A sequence's position is a stored row that rollbacks do not undo. A gateway
+//! reserves values in blocks, so most need no round trip.
+//!
+//! A value is returned at most once, unless the sequence is set back. The rest of a block is lost
+//! when the node stops. When a sequence is set, every reachable gateway discards its block. A
+//! transaction that restarts a sequence keeps the position in its own writes; others see the
+//! restart, and the values taken since, when it commits.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
+use quorate_planner::catalog::privileges::check_schema;
+use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
+use quorate_planner::catalog::{
+    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, object_named,
+};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::local;
+use quorate_planner::keyenc::Datum;
+use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::rows::Reply;
+use quorate_planner::session::sequences::{SequenceAccess, SequenceName};
+use quorate_proto::pb::{self, node_request};
+
+use crate::config::{
+    CONFLICT_ATTEMPTS_MAX, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT,
+};
+
+/// Either right allows `nextval`.
+const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
+/// The size of a sequence's first block.
+const BLOCK: i64 = 32;
+/// The largest block size.
+const BLOCK_MAX: i64 = 8192;
+/// The values that a recovery skips, unless they are more than a hundredth of those left.
+const LOST_VALUES: i128 = 100_000;
+
+#[derive(Debug, Clone, Copy)]
+struct Block {
+    next: i64,
+    left: i64,
+    increment: i64,
+    size: i64,
+    taken_at: Duration,
+}
+
+/// The blocks of sequence values that this gateway has reserved.
+pub struct Sequences {
+    kv: Arc<KvClient>,
+    blocks: Mutex<HashMap<ObjectId, Block>>,
+    /// Serializes the reservation of blocks.
+    taking: tokio::sync::Mutex<()>,
+}
+
+impl Sequences {
+    /// Creates the service of one gateway, without reserved values.
+    pub fn new(kv: &Arc<KvClient>) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            blocks: Mutex::default(),
+            taking: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// The next reserved value, if the block has one left.
+    fn next(&self, id: ObjectId) -> Option<i64> {
+        let mut blocks = self.blocks.lock();
+        let block = blocks.get_mut(&id).filter(|block| block.left > 0)?;
+        let value = block.next;
+        block.left -= 1;
+        block.next = value.wrapping_add(block.increment);
+        Some(value)
+    }
+
+    /// The value that this gateway returned last.
+    fn last(&self, id: ObjectId) -> Option<i64> {
+        let blocks = self.blocks.lock();
+        blocks.get(&id).map(|block| block.next.wrapping_sub(block.increment))
+    }
+
+    /// The size of the next block.
+    fn wanted(&self, def: &SequenceDef, now: Duration) -> i64 {
+        if def.cache > 1 {
+            return def.cache;
+        }
+        match self.blocks.lock().get(&def.id) {
+            Some(block) if now.saturating_sub(block.taken_at) < SEQUENCE_BLOCK_LIFETIME_MIN => {
+                (block.size * 2).min(BLOCK_MAX)
+            }
+            _ => BLOCK,
+        }
+    }
+
+    /// Discards the blocks of these sequences.
+    pub fn forget(&self, ids: &[u64]) {
+        self.blocks.lock().retain(|id, _| !ids.contains(&id.0));
+    }
+
+    async fn next_value(&self, def: &SequenceDef) -> Result<i64, SqlError> {
+        let _one = self.taking.lock().await;
+        if let Some(value) = self.next(def.id) {
+            return Ok(value);
+        }
+        let now = self.kv.clock().monotonic();
+        let size = self.wanted(def, now);
+        let run = self.move_sequence(def, |state| def.take(state, size)).await?;
+        let increment = def.increment;
+        let next = run.first.wrapping_add(increment);
+        let block = Block { next, left: run.count - 1, increment, size, taken_at: now };
+        self.blocks.lock().insert(def.id, block);
+        Ok(run.first)
+    }
+
+    /// The next value of a sequence that a transaction has restarted.
+    async fn next_in(&self, txn: &Txn, def: &SequenceDef) -> Result<i64, SqlError> {
+        let (run, after) = def.take(sequence_state(txn, def).await?, 1)?;
+        txn.write(WriteOp::put(def.key(), after.encode()))?;
+        Ok(run.first)
+    }
+
+    /// Updates the stored position of a sequence, with retries on conflicts.
+    async fn move_sequence<T>(
+        &self,
+        def: &SequenceDef,
+        step: impl Fn(SequenceState) -> Result<(T, SequenceState), SqlError>,
+    ) -> Result<T, SqlError> {
+        let mut last = None;
+        for _ in 0..CONFLICT_ATTEMPTS_MAX {
+            let txn = Txn::begin(self.kv.clone(), true);
+            let stored = txn.get(vec![def.key()]).await?.pop().flatten();
+            let state = stored.map(|bytes| SequenceState::decode(&bytes)).transpose()?;
+            let (answer, after) = step(state.unwrap_or_else(|| def.beginning()))?;
+            txn.write(WriteOp::put(def.key(), after.encode()))?;
+            let intent = txn.intent().ok_or_else(|| SqlError::internal("nothing is written"))?;
+            match self.kv.clone().commit(intent).await {
+                Ok(_) => return Ok(answer),
+                Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
+                Err(e) => return Err(e),
+            }
+        }
+        Err(last.unwrap_or_else(|| SqlError::internal("no attempt at a sequence")))
+    }
+
+    async fn set_value(&self, def: &SequenceDef, state: SequenceState) -> Result<(), SqlError> {
+        self.move_sequence(def, |_| Ok(((), state))).await?;
+        self.invalidate_everywhere(&[def.id]).await;
+        Ok(())
+    }
+
+    /// Moves a sequence past the reservations that a recovery may have lost, and past a value that
+    /// is known to be in use (rule U1).
+    pub async fn skip_lost_values(
+        &self,
+        def: &SequenceDef,
+        used: Option<i64>,
+    ) -> Result<(), SqlError> {
+        let (increment, end) =
+            (i128::from(def.increment), if def.increment > 0 { def.max } else { def.min });
+        let skip = |state: SequenceState| {
+            let last = i128::from(state.last);
+            let left = (i128::from(end) - last) / increment;
+            let behind = used.map_or(0, |used| (i128::from(used) - last) / increment + 1);
+            let steps = (behind.max(0) + LOST_VALUES.min(left / 100)).min(left);
+            let last = i64::try_from(last + steps * increment).unwrap_or(end);
+            Ok(((), SequenceState { last, called: state.called || steps > 0 }))
+        };
+        self.move_sequence(def, skip).await?;
+        self.invalidate_everywhere(&[def.id]).await;
+        Ok(())
+    }
+
+    /// Makes every reachable gateway discard its blocks of these sequences.
+    pub(crate) async fn invalidate_everywhere(&self, ids: &[ObjectId]) {
+        if ids.is_empty() {
+            return;
+        }
+        let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
+        self.forget(&ids);
+        let request = pb::BarrierRequest { forgotten_sequences: ids, ..Default::default() };
+        let sender = self.kv.sender();
+        let asked = self.kv.sender().connector().nodes().into_iter().map(|node| {
+            let body = node_request::Body::Barrier(request.clone());
+            sender.call(node, Vec::new(), Some(body), SEQUENCE_INVALIDATE_TIMEOUT)
+        });
+        join_all(asked).await;
+    }
+}
+
+/// The stored position of a sequence, as `txn` sees it.
+pub(crate) async fn sequence_state(
+    txn: &Txn,
+    def: &SequenceDef,
+) -> Result<SequenceState, SqlError> {
+    let stored = txn.get(vec![def.key()]).await?.pop().flatten();
+    stored.map_or_else(|| Ok(def.beginning()), |bytes| SequenceState::decode(&bytes))
+}
+
+/// A session's last values, for `currval` and `lastval`.
+#[derive(Debug, Default)]
+pub struct SessionSequences(Mutex<Last>);
+
+impl SessionSequences {
+    /// Keeps the values while statements run that may be undone and run again (rule W4).
+    pub fn begin_tentative(&self) {
+        let mut last = self.0.lock();
+        last.before = Some(Box::new(last.clone()));
+    }
+
+    /// Forgets the values, and returns them with that of `lastval` at the end.
+    pub fn take(&self) -> Vec<pb::SequenceValue> {
+        let Last { of, values, .. } = std::mem::take(&mut *self.0.lock());
+        let mut values = Vec::from_iter(values);
+        values.sort_by_key(|(id, _)| (Some(*id) == of, *id));
+        values
+            .into_iter()
+            .map(|(id, value)| pb::SequenceValue { sequence_id: id.0, value })
+            .collect()
+    }
+
+    /// Adds the values that a forwarded statement has drawn.
+    pub fn absorb(&self, drawn: &[pb::SequenceValue]) {
+        let mut last = self.0.lock();
+        for pb::SequenceValue { sequence_id, value } in drawn {
+            last.of = Some(ObjectId(*sequence_id));
+            last.values.insert(ObjectId(*sequence_id), *value);
+        }
+    }
+
+    /// Ends the tentative statements. Unless they are kept, the earlier values come back.
+    pub fn end_tentative(&self, keeps: bool) {
+        let mut last = self.0.lock();
+        if let Some(before) = last.before.take().filter(|_| !keeps) {
+            *last = *before;
+        }
+    }
+}
+
+#[derive(Debug, Default, Clone)]
+struct Last {
+    /// The values before the tentative statements that are running.
+    before: Option<Box<Last>>,
+    of: Option<ObjectId>,
+    values: HashMap<ObjectId, i64>,
+}
+
+/// A statement's access to the sequences of its catalog.
+#[derive(Clone)]
+pub struct Access {
+    sequences: Arc<Sequences>,
+    catalog: Arc<CatalogSnapshot>,
+    /// The node's catalog, if it is newer.
+    newer: Option<Arc<CatalogSnapshot>>,
+    session: Arc<SessionSequences>,
+    role: ObjectId,
+    /// The statement's transaction, and the sequences that it has restarted.
+    restarted: Option<(Arc<Txn>, Vec<ObjectId>)>,
+}
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Access")
+    }
+}
+
+impl Access {
+    /// Creates the access for a statement of a session.
+    pub fn new(
+        sequences: Arc<Sequences>,
+        catalog: Arc<CatalogSnapshot>,
+        session: Arc<SessionSequences>,
+        role: ObjectId,
+    ) -> Self {
+        Self { sequences, catalog, newer: None, session, role, restarted: None }
+    }
+
+    /// Also checks rights in a newer catalog.
+    pub fn with_rights_of(self, newer: Option<Arc<CatalogSnapshot>>) -> Self {
+        Self { newer, ..self }
+    }
+
+    /// Uses the writes of a transaction for the sequences that it has restarted.
+    pub fn after_restarts(self, txn: &Arc<Txn>, ids: &[ObjectId]) -> Self {
+        Self { restarted: (!ids.is_empty()).then(|| (txn.clone(), ids.to_vec())), ..self }
+    }
+
+    /// The transaction whose writes hold the position of a sequence, if it was restarted.
+    fn keeper(&self, def: &SequenceDef) -> Option<&Txn> {
+        self.restarted.as_ref().filter(|(_, ids)| ids.contains(&def.id)).map(|(txn, _)| &**txn)
+    }
+
+    /// Finds a sequence on which the role has one of these rights.
+    fn find_for(&self, name: SequenceName<'_>, wanted: Rights) -> Result<&SequenceDef, SqlError> {
+        let def = self.find(name)?;
+        if matches!(name, SequenceName::Text(..)) && !self.catalog.access().is_superuser(self.role)
+        {
+            check_schema(&self.catalog, self.role, &def.name)?;
+        }
+        // A `REVOKE` applies at once. The newest catalog lacks sequences that the transaction
+        // created.
+        let newer = self.newer.as_ref().filter(|newer| newer.sequence(&def.name).is_some());
+        match self.may(&self.catalog, def, wanted)
+            && newer.is_none_or(|newer| self.may(newer, def, wanted))
+        {
+            true => Ok(def),
+            false => Err(denied("sequence", local(&def.name))),
+        }
+    }
+
+    fn may(&self, catalog: &CatalogSnapshot, def: &SequenceDef, wanted: Rights) -> bool {
+        let access = catalog.access();
+        if access.is_superuser(self.role) {
+            return true;
+        }
+        let rights = access.rights(self.role, On::Object(def.id), Sort::Sequence);
+        rights.0 & wanted.0 != 0
+    }
+
+    fn find(&self, name: SequenceName<'_>) -> Result<&SequenceDef, SqlError> {
+        match name {
+            SequenceName::Oid(oid) => {
+                let id = ObjectId::of_oid(oid);
+                id.and_then(|id| self.catalog.sequence_by_id(id)).ok_or_else(|| {
+                    let table = id.and_then(|id| self.catalog.table_by_id(id));
+                    match table {
+                        Some(table) => not_a_sequence(&table.name),
+                        None => undefined(&oid.to_string()),
+                    }
+                })
+            }
+            SequenceName::Text(text, names) => {
+                let name = object_named(text, names)?;
+                self.catalog.sequence(&name).ok_or_else(|| match self.catalog.is_taken(&name) {
+                    true => not_a_sequence(&name),
+                    false => undefined(text),
+                })
+            }
+        }
+    }
+}
+
+fn undefined(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+}
+
+fn not_a_sequence(name: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence"))
+}
+
+fn no_value(message: String) -> SqlError {
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
+impl Access {
+    /// Records a value for `currval` and `lastval`.
+    fn given(&self, sequence: ObjectId, value: i64) -> Datum<'static> {
+        let mut last = self.session.0.lock();
+        last.of = Some(sequence);
+        last.values.insert(sequence, value);
+        Datum::Int(value)
+    }
+}
+
+/// Work on a shared sequence runs in a task of its own. It may hold a lock that other sessions wait
+/// for, while its statement is a portal that the client does not fetch from.
+fn later(
+    is_shared: bool,
+    work: impl Future<Output = Result<Datum<'static>, SqlError>> + Send + 'static,
+) -> Reply {
+    if !is_shared {
+        return Reply::Later(work.boxed());
+    }
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    runtime::spawn_if_running(async move { drop(sender.send(work.await)) });
+    Reply::Later(
+        receiver
+            .map(|own| {
+                own.unwrap_or_else(|_| Err(SqlError::internal("a sequence's task has ended")))
+            })
+            .boxed(),
+    )
+}
+
+impl SequenceAccess for Access {
+    fn as_role(&self, role: ObjectId) -> Arc<dyn SequenceAccess> {
+        Arc::new(Self { role, ..self.clone() })
+    }
+
+    fn next(self: Arc<Self>, of: SequenceName<'_>, is_identity: bool) -> Result<Reply, SqlError> {
+        let def = if is_identity { self.find(of)? } else { self.find_for(of, NEXT)? };
+        if self.keeper(def).is_none()
+            && let Some(value) = self.sequences.next(def.id)
+        {
+            return Ok(Reply::Ready(self.given(def.id, value)));
+        }
+        let def = def.clone();
+        Ok(later(self.keeper(&def).is_none(), async move {
+            let value = match self.keeper(&def) {
+                Some(txn) => self.sequences.next_in(txn, &def).await?,
+                None => self.sequences.next_value(&def).await?,
+            };
+            Ok(self.given(def.id, value))
+        }))
+    }
+
+    fn current(&self, of: SequenceName<'_>) -> Result<i64, SqlError> {
+        let def = self.find_for(of, Rights::USAGE.and(Rights::SELECT))?;
+        let value = self.session.0.lock().values.get(&def.id).copied();
+        value.ok_or_else(|| {
+            let name = &def.name;
+            no_value(format!("currval of sequence \"{name}\" is not yet defined in this session"))
+        })
+    }
+
+    fn last(&self) -> Result<i64, SqlError> {
+        let last = self.session.0.lock();
+        let value = last.of.and_then(|of| last.values.get(&of)).copied();
+        value.ok_or_else(|| no_value("lastval is not yet defined in this session".into()))
+    }
+
+    fn place(
+        self: Arc<Self>,
+        of: SequenceName<'_>,
+    ) -> Result<BoxFuture<'static, Result<(i64, bool), SqlError>>, SqlError> {
+        let def = self.find(of)?.clone();
+        Ok(Box::pin(async move {
+            let keeper = self.keeper(&def);
+            if let Some(last) = self.sequences.last(def.id).filter(|_| keeper.is_none()) {
+                return Ok((last, true));
+            }
+            let txn = Txn::begin(self.sequences.kv.clone(), true);
+            let state = sequence_state(keeper.unwrap_or(&txn), &def).await?;
+            Ok((state.last, state.called))
+        }))
+    }
+
+    fn set(
+        self: Arc<Self>,
+        of: SequenceName<'_>,
+        value: i64,
+        called: bool,
+    ) -> Result<Reply, SqlError> {
+        if self.session.0.lock().before.is_some() {
+            return Err(SqlError::internal("setval cannot be undone"));
+        }
+        let def = self.find_for(of, Rights::UPDATE)?.clone();
+        def.check(value)?;
+        let state = SequenceState { last: value, called };
+        Ok(later(self.keeper(&def).is_none(), async move {
+            match self.keeper(&def) {
+                Some(txn) => txn.write(WriteOp::put(def.key(), state.encode()))?,
+                None => self.sequences.set_value(&def, state).await?,
+            }
+            Ok(if called { self.given(def.id, value) } else { Datum::Int(value) })
+        }))
+    }
+}

@@ -1,0 +1,427 @@
+//! Schema changes with concurrent transactions: which nodes are asked, waited for or fenced off,
+//! and what happens to an abandoned index.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_kvclient::runtime;
+use quorate_kvclient::sender::{Failure, Outgoing};
+use quorate_kvclient::testing::{Book, FakeNode, FaultKind, TestClock};
+use quorate_kvclient::{History, SqlSide, Txn};
+use quorate_planner::catalog::{DdlOp, KeyDescription, catalog_span};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::{KvTxn, ScanProgram, TableMode, WriteOp};
+use quorate_planner::parse::StatementKind;
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::pb::range_request::Body;
+use quorate_proto::{NodeId, Timestamp, TxnId, pb};
+use quorate_services::config::CATALOG_LEASE;
+use quorate_services::schema::abandoned::Orphans;
+use quorate_services::schema::fencing;
+use quorate_services::schema::pins::Pin;
+use quorate_services::schema::reading::read;
+use quorate_txn::clock::NodeClock;
+use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+use quorate_txn::injected_bugs::Bug;
+
+use crate::Gateway;
+
+struct NoSql;
+
+impl SqlSide for NoSql {
+    fn describe(&self, _: &[u8]) -> Option<KeyDescription> {
+        None
+    }
+
+    fn history(&self, _: &[u8]) -> Option<History> {
+        None
+    }
+
+    fn had_storage(&self, _: &[u8], _: Option<&[u8]>) -> Result<bool, SqlError> {
+        Ok(true)
+    }
+
+    fn run_program(
+        &self,
+        program: &ScanProgram,
+        rows: &[(Bytes, Bytes)],
+    ) -> Result<(Bytes, bool), SqlError> {
+        quorate_services::schema::key_names::run_bytes(program.bytes(), rows)
+    }
+}
+
+struct Cluster {
+    physical: Arc<TestClock>,
+    nodes: BTreeMap<u64, Arc<FakeNode>>,
+    gateway: Arc<Gateway>,
+}
+
+/// The first node leads all ranges; the gateway's address book has only the `known` nodes.
+fn cluster(count: u64, known: &[u64]) -> Cluster {
+    let physical = TestClock::new();
+    let clock = Arc::new(NodeClock::new(physical.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = |id| (id, FakeNode::new(clock.clone(), Arc::new(NoSql)));
+    let nodes: BTreeMap<u64, Arc<FakeNode>> = (1..=count).map(node).collect();
+    *nodes[&1].registered.lock() = (1..=count).collect();
+    let gateway = gateway_of(1, &nodes, known, clock);
+    Cluster { physical, nodes, gateway }
+}
+
+fn gateway_of(
+    own: u64,
+    nodes: &BTreeMap<u64, Arc<FakeNode>>,
+    known: &[u64],
+    clock: Arc<NodeClock>,
+) -> Arc<Gateway> {
+    let book = Book {
+        own: Some(NodeId(own)),
+        nodes: nodes.iter().map(|(id, node)| (NodeId(*id), node.clone())).collect(),
+        known: Mutex::new(known.iter().map(|id| NodeId(*id)).collect()),
+    };
+    Gateway::new(Arc::new(book), clock, Bytes::new(), SAFE_POINT_LAG)
+}
+
+fn ddl(sql: &str) -> DdlOp {
+    let statement = quorate_planner::parse::parse(sql).unwrap().remove(0);
+    match statement.kind {
+        StatementKind::Ddl(op) => op,
+        other => panic!("{other:?}"),
+    }
+}
+
+impl Cluster {
+    /// Commits a catalog change like a gateway that dies right afterwards.
+    async fn change_and_die(&self, op: &DdlOp) {
+        let kv = self.gateway.kv();
+        let txn = Txn::begin(kv.clone(), true);
+        let catalog = read(&txn).await.unwrap();
+        let mut next = 900;
+        let mut ids = || {
+            next += 1;
+            next
+        };
+        let change = op.apply(&catalog, &mut ids, Timestamp(1));
+        for write in change.unwrap().writes {
+            txn.write(write).unwrap();
+        }
+        kv.clone().commit(txn.intent().unwrap()).await.unwrap();
+    }
+
+    fn writer(&self, key: &'static str) -> Txn {
+        let txn = Txn::begin(self.gateway.kv().clone(), true);
+        txn.write(WriteOp::put([b"\x03", key.as_bytes()].concat(), "1")).unwrap();
+        txn
+    }
+
+    /// The pin of a transaction that writes a table.
+    fn writer_of(&self, table: &str) -> Pin {
+        let store = self.gateway.catalog();
+        let (pin, id) = (store.pin(), store.current().table(table).unwrap().id);
+        assert!(pin.right().add_uses(&store.committed(), &[(id, TableMode::RowExclusive)]));
+        pin
+    }
+
+    fn building(&self) -> usize {
+        let catalog = self.gateway.catalog().current();
+        let indexes = catalog.tables().flat_map(|table| table.indexes.clone());
+        indexes.filter(|index| index.is_being_built()).count()
+    }
+}
+
+/// The barrier asks every node that the meta range has registered, also one the gateway's own
+/// address book does not hold yet.
+#[tokio::test]
+async fn a_node_that_has_just_joined_is_asked_too() {
+    let cluster = cluster(2, &[1]);
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    assert_eq!(*cluster.nodes[&2].barriers.lock(), [1]);
+}
+
+/// A commit begun with an older catalog may still be in a log while its gateway is unreachable.
+/// After the barrier the ranges refuse it (P6), but not commits that began later.
+#[tokio::test]
+async fn a_gateway_that_does_not_answer_is_fenced_off() {
+    let cluster = cluster(2, &[1, 2]);
+    cluster.nodes[&1].split(b"\x03m");
+    cluster.nodes[&2].answers_barriers.store(false, Ordering::SeqCst);
+    let start = cluster.gateway.kv().clock().now();
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let away = [NodeId(2)].into();
+    assert_eq!(fencing::fenced(cluster.gateway.kv(), &away).await.unwrap(), away);
+    for key in ["a", "z"] {
+        let key = Bytes::from([b"\x03", key.as_bytes()].concat());
+        let commit = pb::CommitRequest {
+            txn: Some(pb::TxnMeta {
+                txn_id: TxnId(77).to_bytes(),
+                anchor: key.clone(),
+                commit_start: start.0,
+            }),
+            writes: vec![pb::Write { key: key.clone(), read_at: start.0, ..Default::default() }],
+            checks: Vec::new(),
+            lock_owner: Bytes::new(),
+            who: None,
+        };
+        let request = Outgoing { key, body: Body::Commit(commit) };
+        let answer = cluster.gateway.kv().sender().settle(request, ATTEMPT_TIMEOUT).await;
+        let Err(Failure::Range(error)) = answer else { panic!("{answer:?}") };
+        assert!(matches!(error.kind, Some(Kind::TooOld(_))), "{error:?}");
+    }
+    cluster.gateway.catalog().refresh().await.unwrap();
+    let pin = cluster.gateway.catalog().pin();
+    cluster.gateway.commit(&cluster.writer("a"), &pin).await.unwrap();
+}
+
+/// A node is fenced off after one change, misses the next, and then may commit again. Returns
+/// whether it is asked for the third barrier.
+async fn is_asked_after_its_absence() -> bool {
+    let cluster = cluster(2, &[1, 2]);
+    let away = &cluster.nodes[&2];
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let marks = fencing::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
+    fencing::confirm(cluster.gateway.kv(), &marks).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table u (a int)")).await.unwrap();
+    assert!(!away.barriers.lock().contains(&2), "nobody waits for it a second time");
+    let back = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
+    assert_eq!(back.catalog().refresh().await.unwrap().version(), 2);
+    back.catalog().pin().begin_commit().unwrap();
+    cluster.gateway.schema.change(ddl("create table v (a int)")).await.unwrap();
+    away.barriers.lock().contains(&3)
+}
+
+/// N5
+#[tokio::test]
+async fn a_gateway_that_is_fenced_off_is_not_asked_until_it_is_back() {
+    assert!(is_asked_after_its_absence().await);
+    Bug::AbsenceUnheeded.inject();
+    assert!(!is_asked_after_its_absence().await, "the planted mistake is found");
+}
+
+/// N5: the node got new leases after the first mark, which the fence for that mark does not end.
+#[tokio::test]
+async fn a_fence_does_not_count_for_a_later_mark() {
+    let cluster = cluster(2, &[1, 2]);
+    let (kv, nodes) = (cluster.gateway.kv(), [NodeId(2)].into());
+    let first = fencing::mark(kv, &nodes).await.unwrap();
+    gateway_of(2, &cluster.nodes, &[1], kv.clock().clone()).catalog().refresh().await.unwrap();
+    let second = fencing::mark(kv, &nodes).await.unwrap();
+    fencing::confirm(kv, &first).await.unwrap();
+    assert!(fencing::fenced(kv, &nodes).await.unwrap().is_empty());
+    fencing::confirm(kv, &second).await.unwrap();
+    assert_eq!(fencing::fenced(kv, &nodes).await.unwrap(), nodes);
+}
+
+/// D1
+#[tokio::test]
+async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
+    let cluster = cluster(1, &[1]);
+    let gateway = &cluster.gateway;
+    gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let DdlOp::CreateIndex(mut index) = ddl("create index i on t (a)") else { panic!() };
+    index.online = true;
+    cluster.change_and_die(&DdlOp::CreateIndex(index)).await;
+    gateway.catalog().refresh().await.unwrap();
+    let mut orphans = Orphans::new();
+    gateway.schema.check_abandoned(&mut orphans).await;
+    cluster.physical.advance(Duration::from_secs(60));
+    gateway.schema.check_abandoned(&mut orphans).await;
+    while !gateway.builds.tables().is_empty() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(cluster.building(), 0);
+    assert!(gateway.catalog().current().index("i").is_some());
+}
+
+/// A table's earlier storage can be determined for as long as its rows are kept.
+#[tokio::test]
+async fn the_catalog_is_kept_for_as_long_as_any_table() {
+    let cluster = cluster(1, &[1]);
+    let windows = async || {
+        cluster.gateway.catalog().refresh().await.unwrap();
+        cluster.gateway.catalog().gc_windows().unwrap()
+    };
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    assert!(windows().await.is_empty(), "it has the cluster's window");
+    for (name, window) in [("u", "2 hours"), ("v", "1 hour")] {
+        let table = format!("create table {name} (a int) with (gc_window = '{window}')");
+        cluster.gateway.schema.change(ddl(&table)).await.unwrap();
+    }
+    let windows = windows().await;
+    assert_eq!(windows.len(), 3);
+    let hours = |hours: u64| Duration::from_secs(hours * 3600);
+    assert!(windows.contains(&(catalog_span(), hours(2))), "{windows:?}");
+    assert!(windows.iter().any(|(_, window)| *window == hours(1)), "{windows:?}");
+}
+
+/// D6: a refresh reads and decodes only what has changed, deletes included.
+#[tokio::test]
+async fn only_the_changes_of_the_catalog_are_read() {
+    let cluster = cluster(1, &[1]);
+    let (store, changer) = (cluster.gateway.catalog(), &cluster.gateway.schema);
+    for sql in ["create table kept (a int)", "create table dropped (a int)"] {
+        changer.change(ddl(sql)).await.unwrap();
+    }
+    let before = store.refresh().await.unwrap();
+    assert!(Arc::ptr_eq(&before, &store.refresh().await.unwrap()));
+    cluster.change_and_die(&ddl("drop table dropped")).await;
+    let after = store.refresh().await.unwrap();
+    assert!(after.table("dropped").is_none());
+    assert!(Arc::ptr_eq(before.table("kept").unwrap(), after.table("kept").unwrap()));
+}
+
+const NOT_YET: Duration = Duration::from_secs(3);
+const SOON: Duration = Duration::from_secs(20);
+
+/// P6: after `40003` a copy of the commit may still be admitted, so the barrier waits until the
+/// anchor has reported the outcome.
+#[tokio::test]
+async fn a_commit_that_ended_unknown_holds_off_a_schema_change_until_it_is_settled() {
+    let cluster = cluster(1, &[1]);
+    let store = cluster.gateway.catalog();
+    store.refresh().await.unwrap();
+    let pin = store.pin();
+    let txn = cluster.writer("a");
+    cluster.nodes[&1].set_fault(Some(Box::new(|body| match body {
+        Body::Read(_) | Body::Scan(_) => FaultKind::Pass,
+        _ => FaultKind::LoseRequest,
+    })));
+    let error = cluster.gateway.commit(&txn, &pin).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::STATEMENT_COMPLETION_UNKNOWN);
+    drop(pin);
+    assert!(runtime::within(NOT_YET, store.barrier(1)).await.is_none(), "a copy may come");
+    cluster.nodes[&1].set_fault(None);
+    runtime::within(SOON, store.barrier(1)).await.expect("it is settled").unwrap();
+}
+
+/// The barrier also waits if the client disconnected in the middle of the commit.
+#[tokio::test]
+async fn a_commit_that_nobody_waits_for_holds_off_a_schema_change() {
+    let cluster = cluster(1, &[1]);
+    let store = cluster.gateway.catalog();
+    store.refresh().await.unwrap();
+    let pin = store.pin();
+    let txn = cluster.writer("a");
+    cluster.nodes[&1].hold_answers(Box::new(|body| matches!(body, Body::Commit(_))));
+    let commit = cluster.gateway.commit(&txn, &pin);
+    assert!(runtime::within(Duration::from_millis(200), commit).await.is_none());
+    assert!(cluster.nodes[&1].log.lock().contains(&"commit"));
+    drop(pin);
+    assert!(runtime::within(NOT_YET, store.barrier(1)).await.is_none(), "it is under way");
+    cluster.nodes[&1].release();
+    runtime::within(SOON, store.barrier(1)).await.expect("it has ended").unwrap();
+}
+
+/// A gateway that no barrier reaches may still read the newest catalog, which must not extend the
+/// rights of its older transactions.
+#[tokio::test]
+async fn a_newer_catalog_does_not_prolong_the_right_of_an_older_pin() {
+    let cluster = cluster(1, &[1]);
+    let store = cluster.gateway.catalog();
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let pin = cluster.writer_of("t");
+    cluster.change_and_die(&ddl("alter table t add b int")).await;
+    pin.begin_commit().unwrap();
+    store.refresh().await.unwrap();
+    assert_eq!(store.current().version(), 2);
+    cluster.physical.advance(CATALOG_LEASE + Duration::from_secs(1));
+    store.refresh().await.unwrap();
+    let error = pin.begin_commit().unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
+    store.pin().begin_commit().unwrap();
+}
+
+/// Whether a writer of `t` may commit after a change that took no lock.
+async fn outlasts(change: &str) -> bool {
+    let cluster = cluster(1, &[1]);
+    let tables = "create table p (a int primary key); create table t (a int primary key) \
+        partition by list (a); create table t1 partition of t default; create table u (a int)";
+    for sql in tables.split(';') {
+        cluster.gateway.schema.change(ddl(sql)).await.unwrap();
+    }
+    let pin = cluster.writer_of("t");
+    cluster.gateway.schema.change(ddl(change)).await.unwrap();
+    pin.begin_commit().is_ok()
+}
+
+/// D4
+#[tokio::test]
+async fn a_barrier_revokes_only_the_pins_that_its_change_disturbs() {
+    for change in ["create table v (a int)", "drop table u", "alter table p add b int"] {
+        assert!(outlasts(change).await, "{change}");
+    }
+    let foreign_key = "alter table u add foreign key (a) references t not valid";
+    for change in ["alter table t add b int", "truncate t1", foreign_key] {
+        assert!(!outlasts(change).await, "{change}");
+    }
+    Bug::PinsCarriedOver.inject();
+    assert!(outlasts("truncate t1").await, "the planted mistake is found");
+}
+
+/// D4: a gateway without a lease may have missed a change that was already acknowledged.
+#[tokio::test]
+async fn a_pin_does_not_move_over_a_gap_in_the_lease() {
+    let cluster = cluster(1, &[1]);
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let pin = cluster.writer_of("t");
+    cluster.change_and_die(&ddl("create table u (a int)")).await;
+    cluster.physical.advance(CATALOG_LEASE + Duration::from_secs(1));
+    cluster.gateway.catalog().refresh().await.unwrap();
+    assert!(!pin.forget_reads());
+    assert_eq!(pin.begin_commit().unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE);
+}
+
+/// An index whose builder is gone would block writers forever unless it is rolled back.
+#[tokio::test]
+async fn an_index_that_nobody_builds_is_taken_back() {
+    let cluster = cluster(2, &[1, 2]);
+    let gateway = &cluster.gateway;
+    gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let table = gateway.catalog().current().table("t").unwrap().id;
+    cluster.change_and_die(&ddl("create index on t (a)")).await;
+    gateway.catalog().refresh().await.unwrap();
+    let mut orphans = Orphans::new();
+    gateway.schema.check_abandoned(&mut orphans).await;
+    assert_eq!(cluster.building(), 1, "its builder may not have said so yet");
+    let minute = Duration::from_secs(60);
+    // The index stays while any gateway is building it.
+    let here = gateway.builds.begin(table);
+    cluster.physical.advance(minute);
+    gateway.schema.check_abandoned(&mut orphans).await;
+    drop(here);
+    cluster.nodes[&2].building.lock().push(table.0);
+    cluster.physical.advance(minute);
+    gateway.schema.check_abandoned(&mut orphans).await;
+    assert_eq!(cluster.building(), 1, "it is being built");
+    cluster.nodes[&2].building.lock().clear();
+    cluster.physical.advance(minute);
+    gateway.schema.check_abandoned(&mut orphans).await;
+    assert_eq!(cluster.building(), 0);
+    gateway.schema.change(ddl("create index on t (a)")).await.unwrap();
+    assert_eq!(cluster.building(), 0, "it is public");
+    assert!(gateway.builds.tables().is_empty());
+}
+
+/// D1: a transaction that still reads an index must not meet rows of writers that no longer
+/// maintain it.
+#[tokio::test]
+async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
+    let cluster = cluster(1, &[1]);
+    let (gateway, barriers) = (&cluster.gateway, &cluster.nodes[&1].barriers);
+    for sql in ["create table t (a int)", "create index i on t (a)", "create index j on t (a)"] {
+        gateway.schema.change(ddl(sql)).await.unwrap();
+    }
+    barriers.lock().clear();
+    gateway.schema.change(ddl("drop index i, none")).await.unwrap_err();
+    gateway.schema.change(ddl("drop index i")).await.unwrap();
+    assert_eq!(barriers.lock().len(), 2);
+    cluster.change_and_die(&DdlOp::Withdraw(vec!["j".into()])).await;
+    assert!(!gateway.catalog().refresh().await.unwrap().index("j").unwrap().1.is_complete());
+    let mut orphans = Orphans::new();
+    gateway.schema.check_abandoned(&mut orphans).await;
+    cluster.physical.advance(Duration::from_secs(60));
+    gateway.schema.check_abandoned(&mut orphans).await;
+    assert!(gateway.catalog().current().index("j").is_none());
+}
