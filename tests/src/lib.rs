@@ -2,6 +2,9 @@
 //! sqllogictest files and of anomaly scripts, a cluster of real processes, and a simulator.
 //!
 //! The tests themselves are in `tests/all`, one binary with a module per subject.
+
+// The compiler proves the futures of whole sessions to be `Send`.
+#![recursion_limit = "256"]
 #![allow(
     clippy::disallowed_methods,
     reason = "tests run real processes in real time; the simulation denies it for itself"

@@ -17,7 +17,7 @@ use super::runtime;
 use super::trace::Trace;
 
 /// The number of clients.
-pub const CLIENTS: u64 = 4;
+pub const CLIENTS: usize = 4;
 /// The longest pause of a client between two transactions.
 const PAUSE_MAX_MS: u64 = 60;
 /// One in this many transactions is an audit.

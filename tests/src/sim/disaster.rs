@@ -19,6 +19,7 @@ use super::client::Client;
 use super::faults::Faults;
 use super::machine::Machine;
 use super::run::{everywhere, start, until};
+use super::scenario::Fault;
 use super::{runtime, system, watch};
 
 /// The machines that are lost, and those that replace them.
@@ -116,7 +117,7 @@ pub(super) async fn run(
     survivors.shuffle(&mut faults.rng);
     let lost = survivors.split_off(survivors.len() - LOST);
     survivors.sort_by_key(|machine| machine.number);
-    faults.move_leads(ends - lasts / 8).await;
+    faults.inject(&[(Fault::MoveLead, 1)], ends - lasts / 8).await;
     if faults.rng.random() {
         // This survivor misses the last splits and merges.
         lost.iter().for_each(|machine| faults.net.cut(machine.number, survivors[0].number));

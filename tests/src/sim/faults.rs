@@ -12,12 +12,14 @@ use quorate_shard::incarnations;
 use quorate_shard::range::META_RANGE;
 use rand::Rng as _;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 
 use super::bank::Bank;
 use super::clock::OFFSET_MAX;
 use super::machine::{Machine, Up};
 use super::net::{Net, Weather};
 use super::runtime;
+use super::scenario::Fault;
 use super::system;
 use super::trace::Trace;
 
@@ -67,44 +69,41 @@ pub struct Faults {
     pub trace: Arc<Trace>,
     /// The generator that draws the faults.
     pub rng: StdRng,
-    /// Clocks also leave the bound.
-    pub wild: bool,
 }
 
 impl Faults {
-    /// Injects faults until that time.
-    pub async fn rage(&mut self, until: Duration) {
+    /// Injects faults until that time, each as often as its weight says.
+    pub async fn inject(&mut self, weights: &[(Fault, u32)], until: Duration) {
         while system::now() < until {
             let gap = self.rng.random_range(1..GAP_MAX_MS);
             runtime::pause(Duration::from_millis(gap)).await;
-            match self.rng.random_range(0..100) {
-                0..=24 => self.cut_links(),
-                25..=38 => self.change_weather(),
-                39..=46 => self.crash_soon(),
-                47..=49 => self.crash_now(),
-                50 => self.crash_all(),
-                51..=54 => self.restart(),
-                55..=57 => self.restart_beside_a_cut(),
-                58..=59 => self.rest(),
-                60..=71 => self.move_lead(),
-                72..=84 if self.wild && self.rng.random_range(0..3) == 0 => self.leap_clock(),
-                72..=84 => self.jump_clock(),
-                85..=88 => self.split(),
-                89..=91 => self.merge(),
-                92 => self.move_replicas(),
-                93..=94 => self.slow_disk(),
-                95 if !self.wild => self.put_an_older_copy_back().await,
-                96..=97 => drop(runtime::spawn(self.bank.clone().change_schema())),
-                _ => runtime::pause(CALM).await,
+            if let Ok((fault, _)) = weights.choose_weighted(&mut self.rng, |(_, weight)| *weight) {
+                self.strike(*fault).await;
             }
         }
     }
 
-    /// Moves leaderships until that time.
-    pub async fn move_leads(&mut self, until: Duration) {
-        while system::now() < until {
-            runtime::pause(Duration::from_millis(self.rng.random_range(1..GAP_MAX_MS))).await;
-            self.move_lead();
+    async fn strike(&mut self, fault: Fault) {
+        match fault {
+            Fault::CutLinks => self.cut_links(),
+            Fault::CutOff => self.cut_off().await,
+            Fault::Weather => self.change_weather(),
+            Fault::CrashSoon => self.crash_soon(),
+            Fault::CrashNow => self.crash_now(),
+            Fault::CrashAll => self.crash_all(),
+            Fault::Restart => self.restart(),
+            Fault::RestartBesideACut => self.restart_beside_a_cut(),
+            Fault::Rest => self.rest(),
+            Fault::MoveLead => self.move_lead(),
+            Fault::JumpClock => self.jump_clock(),
+            Fault::LeapClock => self.leap_clock(),
+            Fault::Split => self.split(),
+            Fault::Merge => self.merge(),
+            Fault::MoveReplicas => self.move_replicas(),
+            Fault::SlowDisk => self.slow_disk(),
+            Fault::OlderCopy => self.put_an_older_copy_back().await,
+            Fault::SchemaChange => drop(runtime::spawn(self.bank.clone().change_schema())),
+            Fault::Calm => runtime::pause(CALM).await,
         }
     }
 
@@ -152,6 +151,15 @@ impl Faults {
             _ => self.rng.random_range(CUT_SHORT_MS..CUT_LONG_MS),
         };
         self.cut_for(links, cut_ms);
+    }
+
+    /// Cuts a machine off. No other fault strikes meanwhile, so that the others can elect leaders.
+    async fn cut_off(&mut self) {
+        let one = self.draw_machine().number;
+        let others = self.machines.iter().map(|m| m.number).filter(|other| *other != one);
+        let links = others.flat_map(|other| [(one, other), (other, one)]).collect();
+        self.cut_for(links, CUT_LONG_MS);
+        runtime::pause(Duration::from_millis(CUT_LONG_MS)).await;
     }
 
     fn cut_for(&self, links: Vec<(usize, usize)>, cut_ms: u64) {

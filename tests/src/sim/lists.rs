@@ -64,19 +64,21 @@ pub struct Figures {
 }
 
 impl Lists {
-    /// Lists at a level drawn from the seed. Their clients rest and stop with those of the bank.
+    /// Lists at a level, or else at one drawn from the seed. Their clients rest and stop with those
+    /// of the bank.
     pub fn new(
         machines: &[Arc<Machine>],
         bank: &Arc<Bank>,
+        level: Option<Isolation>,
         seed: u64,
         trace: &Arc<Trace>,
     ) -> Arc<Self> {
         let mut rng = StdRng::seed_from_u64(seed);
-        let level = match rng.random_range(0..3) {
+        let level = level.unwrap_or_else(|| match rng.random_range(0..3) {
             0 => Isolation::ReadCommitted,
             1 => Isolation::RepeatableRead,
             _ => Isolation::Serializable,
-        };
+        });
         Arc::new(Self {
             machines: machines.to_vec(),
             bank: bank.clone(),

@@ -5,7 +5,8 @@
 //! # The life of a run
 //! 1. [`main`] starts a process per seed, without address randomisation and with an empty
 //!    environment ([`process`]).
-//! 2. The process moves into simulated time ([`system`]), and [`run::run`] brings a cluster up.
+//! 2. The process moves into simulated time ([`system`]), and [`run::run`] brings up the cluster
+//!    of a [`scenario`].
 //! 3. [`bank`] and [`lists`] run workloads on it, and [`past`] reads historical data. [`faults`]
 //!    injects faults into [`net`], [`disk`] and [`clock`].
 //! 4. [`watch`] inspects the cluster whenever time is about to pass; [`checks`] define what must
@@ -23,6 +24,7 @@ pub mod client;
 pub mod clock;
 mod comparisons;
 pub mod constraints;
+mod counters;
 mod disaster;
 pub mod disk;
 mod drops;
@@ -40,16 +42,18 @@ pub mod process;
 mod references;
 pub mod run;
 pub mod runtime;
+pub mod scenario;
+pub mod streams;
 pub mod system;
 mod tenants;
 pub mod trace;
 pub mod watch;
+mod workloads;
 
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use options::{Options, Task};
-use run::Setup;
 use trace::Trace;
 
 /// A property was violated.
@@ -97,7 +101,7 @@ fn inside(seed: u64, options: &Options) -> i32 {
         eprintln!("{why}");
         return EXIT_BROKEN;
     }
-    let setup = Setup { seed, faults: options.faults };
+    let setup = options.setup(seed);
     let report = match runtime::run(run::run(setup, &dir, &trace)) {
         Ok(report) => report,
         Err(error) => {

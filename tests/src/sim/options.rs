@@ -4,6 +4,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::plants::Plant;
+use super::run::Setup;
+use super::scenario::Scenario;
+use super::streams::Streams;
 
 /// The usage text.
 pub const USAGE: &str = "\
@@ -11,15 +14,14 @@ usage: simulate [--seed N | --seeds N,N,… | --from N --count K] [--fresh K]
   --seed, --seeds, --from … --count   seeds to run; without any: one fresh seed
   --fresh K        and K fresh seeds, printed
   --jobs K         so many processes at a time (default 1)
-  --seconds S      how long things go wrong, in simulated time (default 30)
-  --plant NAME     a mistake to be found (an unknown name lists them)
+  --seconds S      how long things go wrong, in simulated time (default 30, or the scenario's)
+  --plant NAME     a mistake to be found, in its scenario (an unknown name lists them)
+  --scenario NAME  the scenario of a plant, without its mistake
   --tail K         lines of the trace shown after a violation (default 80)
   --trace          show the tail of the trace in any case, with the Raft messages
   --log LEVEL      what the nodes log goes to standard error: error, warn, info, debug or trace
   --help           this text";
 
-/// The default duration of faults.
-const FAULTS_DEFAULT: Duration = Duration::from_secs(30);
 /// The longest time that things may go wrong: what its six digits can say to a process.
 const SECONDS_MAX: u64 = 999_999;
 /// Seeds in one go: they are listed before the first is run.
@@ -43,10 +45,12 @@ pub struct Options {
     pub task: Task,
     /// Processes at a time.
     pub jobs: usize,
-    /// How long things go wrong.
-    pub faults: Duration,
-    /// A bug to inject.
-    pub plant: Option<Plant>,
+    /// For how many seconds things go wrong, if not as the scenario says.
+    pub seconds: Option<u64>,
+    /// The plant whose bugs are injected.
+    pub plant: Option<&'static Plant>,
+    /// The plant whose scenario runs, if not that of `plant` or of the seed.
+    pub scenario: Option<&'static Plant>,
     /// Lines of the trace shown after a violation.
     pub tail: usize,
     /// Show them in any case.
@@ -74,7 +78,7 @@ fn size(of: &str, number: u64) -> Result<usize, String> {
     usize::try_from(number).map_err(|e| format!("{of}: {e}"))
 }
 
-fn plant(of: &str, text: Option<&String>) -> Result<Plant, String> {
+fn plant(of: &str, text: Option<&String>) -> Result<&'static Plant, String> {
     let name = text.ok_or_else(|| format!("{of} needs a value"))?;
     let known = || Plant::all().map(|plant| plant.name).collect::<Vec<_>>().join(", ");
     Plant::of_name(name).ok_or_else(|| format!("{name}: not among {}", known()))
@@ -124,8 +128,9 @@ impl Options {
         let mut options = Self {
             task: Task::Seeds(Vec::new()),
             jobs: 1,
-            faults: FAULTS_DEFAULT,
+            seconds: None,
             plant: None,
+            scenario: None,
             tail: 80,
             show_trace: false,
             log: None,
@@ -152,13 +157,13 @@ impl Options {
                     options.jobs = size(of, number_within(of, rest.next(), 1..=SEEDS_MAX)?)?;
                 }
                 "--seconds" => {
-                    let seconds = number_within(of, rest.next(), 0..=SECONDS_MAX)?;
-                    options.faults = Duration::from_secs(seconds);
+                    options.seconds = Some(number_within(of, rest.next(), 0..=SECONDS_MAX)?);
                 }
                 "--tail" => options.tail = size(of, number(of, rest.next())?)?,
                 "--trace" => options.show_trace = true,
                 "--log" => options.log = Some(level(of, rest.next())?),
                 "--plant" => options.plant = Some(plant(of, rest.next())?),
+                "--scenario" => options.scenario = Some(plant(of, rest.next())?),
                 "--help" | "-h" => {
                     options.task = Task::Help;
                     return Ok(options);
@@ -173,6 +178,25 @@ impl Options {
         Ok(options)
     }
 
+    /// What the run of a seed is made with.
+    pub fn setup(&self, seed: u64) -> Setup {
+        let named = self.scenario.or(self.plant);
+        let scenario = named.and_then(|plant| plant.scenario.clone());
+        let scenario = scenario.unwrap_or_else(|| Scenario::of_seed(seed));
+        Setup {
+            streams: Streams::new(named.map(|plant| plant.name), seed),
+            faults: Duration::from_secs(self.seconds.unwrap_or(scenario.seconds)),
+            scenario,
+        }
+    }
+
+    /// The options that name a plant or a scenario.
+    fn names(&self) -> impl Iterator<Item = String> {
+        let options = [("--plant", self.plant), ("--scenario", self.scenario)].into_iter();
+        let given = options.filter_map(|(option, plant)| Some([option, plant?.name]));
+        given.flatten().map(String::from)
+    }
+
     /// The arguments that make a process run one of the seeds; as long for every seed, so that the
     /// stack lies in the same place.
     pub fn for_process(&self, seed: u64) -> Vec<String> {
@@ -180,13 +204,11 @@ impl Options {
             String::from("--inside"),
             format!("{seed:020}"),
             String::from("--seconds"),
-            format!("{:06}", self.faults.as_secs()),
+            format!("{:06}", self.setup(seed).faults.as_secs()),
             String::from("--tail"),
             format!("{:06}", self.tail),
         ];
-        if let Some(plant) = self.plant {
-            arguments.extend([String::from("--plant"), plant.name.to_owned()]);
-        }
+        arguments.extend(self.names());
         if self.show_trace {
             arguments.push(String::from("--trace"));
         }
@@ -198,13 +220,10 @@ impl Options {
 
     /// The command that repeats the run of a seed. What is only shown of a run does not change it.
     pub fn again(&self, seed: u64) -> String {
-        let mut arguments = Vec::new();
-        if self.faults != FAULTS_DEFAULT {
-            arguments.push(format!("--seconds {}", self.faults.as_secs()));
-        }
-        if let Some(plant) = self.plant {
-            arguments.push(format!("--plant {}", plant.name));
-        }
+        let usual = Self { seconds: None, ..self.clone() }.setup(seed).faults.as_secs();
+        let seconds = self.seconds.filter(|seconds| *seconds != usual);
+        let mut arguments = Vec::from_iter(seconds.map(|seconds| format!("--seconds {seconds}")));
+        arguments.extend(self.names());
         match arguments.is_empty() {
             true => format!("make simulate SEED={seed}"),
             false => format!("make simulate SEED={seed} ARGS=\"{}\"", arguments.join(" ")),
@@ -235,7 +254,7 @@ mod tests {
         let options = parse("--seed 7 --seconds 5 --plant log-without-sync --tail 9").unwrap();
         let inner = Options::parse(&options.for_process(7)).unwrap();
         assert_eq!(inner.task, Task::Inside(7));
-        assert_eq!((inner.plant, inner.faults), (options.plant, options.faults));
+        assert_eq!((inner.plant, inner.seconds), (options.plant, options.seconds));
         assert_eq!(inner.tail, 9);
         let options = parse("--seed 7 --log debug --trace").unwrap();
         let inner = Options::parse(&options.for_process(7)).unwrap();
@@ -257,6 +276,14 @@ mod tests {
             again("--plant log-without-sync --seconds 0"),
             "make simulate SEED=7 ARGS=\"--seconds 0 --plant log-without-sync\""
         );
+    }
+
+    #[test]
+    fn a_plant_runs_in_its_own_scenario_whatever_the_seed() {
+        let scenario = |text: &str, seed| parse(text).unwrap().setup(seed).scenario;
+        assert!(scenario("--plant lost-node-let-in", 1).loses_majority);
+        assert_eq!(scenario("--plant copies-kept", 1), scenario("--scenario copies-kept", 2));
+        assert_eq!(scenario("", 30), Scenario::of_seed(30));
     }
 
     #[test]
@@ -292,7 +319,7 @@ mod tests {
     #[test]
     fn an_option_without_its_value_is_refused() {
         let with_value = ["seed", "seeds", "from", "count", "fresh", "jobs", "seconds", "plant"];
-        for of in with_value.into_iter().chain(["tail", "log", "inside"]) {
+        for of in with_value.into_iter().chain(["tail", "log", "inside", "scenario"]) {
             assert_eq!(parse(&format!("--{of}")), Err(format!("--{of} needs a value")));
         }
     }

@@ -1,14 +1,33 @@
 //! Injected bugs that a simulation must find: rules of the protocol, removed one at a time.
 
+use std::sync::LazyLock;
+
+use quorate_benches::args::Isolation;
 use quorate_txn::injected_bugs::Bug;
 
-/// A rule, the bugs that break it, and how soon it must be found. (Those of the transaction
+use super::scenario::Fault::{
+    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, MoveLead, OlderCopy, Restart, SlowDisk,
+    Weather,
+};
+use super::scenario::Stress::{Merges, Splits};
+use super::scenario::Workload::{
+    Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, IndexLoads, Lists,
+    Migrations, PastReads, References, Tenants, Transfers,
+};
+use super::scenario::{Scenario, Storage};
+use super::watch::COPIES;
+
+/// A plant must be found within so many seeds. Its scenario finds it with most seeds, so this does
+/// not depend on the trace that a seed happens to give.
+pub const SEEDS_MAX: u64 = 30;
+
+/// A rule, the bugs that break it, and the scenario that shows it. (Those of the transaction
 /// protocol that need many lost and repeated messages are planted in `txn/src/chaos_tests`, those
 /// of a place that no simulation reaches under the tests of that place.)
 ///
 /// Some rules guard each other: without one of them alone nothing can be seen from outside. Then
 /// the guards are taken away together, and the plant says so.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Plant {
     /// On the command line.
     pub name: &'static str,
@@ -16,82 +35,304 @@ pub struct Plant {
     pub rules: &'static str,
     /// The bugs to inject.
     pub mistakes: &'static [Bug],
-    /// The bug is found within this many seeds, starting from 1.
-    pub seeds: u64,
+    /// The workloads and faults under which the bugs do harm. Without one, each seed has its own.
+    pub scenario: Option<Scenario>,
 }
 
-const fn plant(
+fn plant(
     name: &'static str,
     rules: &'static str,
     mistakes: &'static [Bug],
-    seeds: u64,
+    scenario: Scenario,
 ) -> Plant {
-    Plant { name, rules, mistakes, seeds }
+    Plant { name, rules, mistakes, scenario: Some(scenario) }
+}
+
+/// Old versions are collected soon.
+fn collecting() -> Storage {
+    Storage {
+        gc_window_ms: Some(500),
+        flush_per_mille: Some(200),
+        compact_per_mille: Some(20),
+        ..Storage::default()
+    }
 }
 
 /// All plants that must be found.
-pub const PLANTS: &[Plant] = &[
-    plant("future-timestamps", "T1, T4", &[Bug::TimestampInvented, Bug::CommitWaitSkipped], 5),
-    plant("clock-bound-forgotten", "T3", &[Bug::ClockBoundForgotten], 30),
-    plant("leases-unguarded", "L1, L2", &[Bug::LeaseTooLong, Bug::LeaderWithoutWait], 40),
-    plant("locks-not-rebuilt", "L2", &[Bug::LocksNotRebuilt], 10),
-    plant("quiet-lease-unheard", "L6, L2", &[Bug::QuietLeaseUnheard, Bug::LeaderWithoutWait], 40),
-    plant("thawed-unasked", "L5", &[Bug::ThawedUnasked], 40),
-    plant("flights-overlooked", "P1", &[Bug::FlightsOverlooked], 10),
-    plant("resolved-before-verdict", "P4", &[Bug::ResolvedBeforeVerdict], 5),
-    plant("verdict-guessed", "P10", &[Bug::VerdictGuessed], 20),
-    plant("reads-unchecked", "P9", &[Bug::ReadsUnchecked], 30),
-    plant("conflicts-forgotten", "P14", &[Bug::ConflictsForgotten, Bug::RowLocksForgotten], 5),
-    plant("locks-overlooked", "R2", &[Bug::LocksOverlooked], 5),
-    plant("safe-point-unheeded", "R4", &[Bug::SafePointUnheeded], 40),
-    plant("watermark-unheeded", "R5", &[Bug::WatermarkUnheeded], 20),
-    plant("follower-ahead", "R6", &[Bug::FollowerAhead], 60),
-    plant("family-not-flushed", "S2", &[Bug::FamilyNotFlushed], 10),
-    plant("log-cut-too-far", "S3", &[Bug::LogCutTooFar], 60),
-    plant("older-copy-let-in", "N1", &[Bug::OlderCopyLetIn], 40),
-    plant("parent-unchecked", "K1", &[Bug::ParentUnchecked, Bug::RowLocksForgotten], 40),
-    plant("restart-keeps-writes", "K4", &[Bug::RestartKeepsWrites], 40),
-    plant("neighbors-unchecked", "K5", &[Bug::NeighborsUnchecked], 59),
-    plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], 30),
-    plant("locks-left-behind", "W3", &[Bug::LocksLeftBehind], 30),
-    plant("tables-unlocked", "W2", &[Bug::TablesUnlocked], 30),
-    plant("pins-carried-over", "D4", &[Bug::PinsCarriedOver, Bug::TablesUnlocked], 60),
-    plant("changes-unreplayed", "D5", &[Bug::ChangesUnreplayed, Bug::TablesUnlocked], 26),
-    plant("drops-unreported", "D6", &[Bug::DropsUnreported], 30),
-    plant("parts-overlooked", "B2", &[Bug::PartsOverlooked, Bug::RowLocksForgotten], 30),
-    plant("spilled-writes-kept", "B3", &[Bug::SpilledWritesKept], 30),
-    plant("load-untested", "I1", &[Bug::LoadUntested], 30),
-    plant("entries-uncounted", "D3", &[Bug::EntriesUncounted], 120),
-    plant("seal-unheeded", "B4", &[Bug::SealUnheeded], 30),
-    plant("stale-entries-kept", "I2", &[Bug::StaleEntriesKept], 120),
-    plant("cleared-under-readers", "I3", &[Bug::ClearedUnderReaders], 60),
-    plant("buckets-overlooked", "G1", &[Bug::BucketsOverlooked], 20),
-    plant("copies-kept", "G2", &[Bug::CopiesKept], 60),
-    plant("forwarded-twice", "G3", &[Bug::ForwardedTwice], 60),
-    plant("summed-unwritten", "C1", &[Bug::SummedUnwritten], 20),
-    plant("lost-node-let-in", "U1", &[Bug::LostNodeLetIn], 181),
-    plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),
-    plant("replay-uncompared", "sessions", &[Bug::ReplayUncompared], 30),
-    plant("retried-after-sending", "sessions", &[Bug::RetriedAfterSending], 30),
-];
+pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
+    vec![
+        plant(
+            "future-timestamps",
+            "T1, T4",
+            &[Bug::TimestampInvented, Bug::CommitWaitSkipped],
+            Scenario::new(&[Transfers, Audits], &[]),
+        ),
+        plant(
+            "clock-bound-forgotten",
+            "T3",
+            &[Bug::ClockBoundForgotten],
+            Scenario::new(&[Transfers], &[JumpClock, Restart]),
+        ),
+        plant(
+            "leases-unguarded",
+            "L1, L2",
+            &[Bug::LeaseTooLong, Bug::LeaderWithoutWait],
+            Scenario::new(&[Transfers], &[CutOff]),
+        ),
+        plant(
+            "locks-not-rebuilt",
+            "L2",
+            &[Bug::LocksNotRebuilt],
+            Scenario::new(&[Transfers, Audits], &[MoveLead, Weather, CrashNow]),
+        ),
+        plant(
+            "quiet-lease-unheard",
+            "L6, L2",
+            &[Bug::QuietLeaseUnheard, Bug::LeaderWithoutWait],
+            Scenario::new(&[], &[CutOff]),
+        ),
+        plant(
+            "thawed-unasked",
+            "L5",
+            &[Bug::ThawedUnasked],
+            Scenario::new(&[Transfers, Audits], &[Weather, SlowDisk]).stressed(&[Splits, Merges]),
+        ),
+        plant(
+            "flights-overlooked",
+            "P1",
+            &[Bug::FlightsOverlooked],
+            Scenario::new(&[Transfers, Audits], &[Weather, SlowDisk]),
+        ),
+        plant(
+            "resolved-before-verdict",
+            "P4",
+            &[Bug::ResolvedBeforeVerdict],
+            Scenario::new(&[Transfers, Audits], &[Weather, CrashSoon, CutLinks, MoveLead, Calm]),
+        ),
+        plant(
+            "verdict-guessed",
+            "P10",
+            &[Bug::VerdictGuessed],
+            Scenario::new(
+                &[Transfers, Audits, PastReads],
+                &[MoveLead, JumpClock, Weather, SlowDisk],
+            ),
+        ),
+        plant(
+            "reads-unchecked",
+            "P9",
+            &[Bug::ReadsUnchecked],
+            Scenario {
+                level: Some(Isolation::Serializable),
+                ..Scenario::new(&[Lists], &[Weather, MoveLead]).lasting(40)
+            },
+        ),
+        plant(
+            "conflicts-forgotten",
+            "P14",
+            &[Bug::ConflictsForgotten, Bug::RowLocksForgotten],
+            Scenario::new(&[Transfers, Audits], &[]),
+        ),
+        plant(
+            "locks-overlooked",
+            "R2",
+            &[Bug::LocksOverlooked],
+            Scenario::new(&[Transfers, Audits], &[]),
+        ),
+        plant(
+            "safe-point-unheeded",
+            "R4",
+            &[Bug::SafePointUnheeded],
+            Scenario::new(&[Transfers, PastReads], &[]).stored(collecting()),
+        ),
+        plant(
+            "watermark-unheeded",
+            "R5",
+            &[Bug::WatermarkUnheeded],
+            Scenario::new(&[Transfers, Audits, PastReads], &[]),
+        ),
+        plant(
+            "follower-ahead",
+            "R6",
+            &[Bug::FollowerAhead],
+            Scenario::new(&[Transfers, PastReads], &[Weather, SlowDisk, CutLinks]).stored(
+                Storage {
+                    follower_read_age_ms: Some(0),
+                    gc_window_ms: Some(600_000),
+                    ..Storage::default()
+                },
+            ),
+        ),
+        plant(
+            "family-not-flushed",
+            "S2",
+            &[Bug::FamilyNotFlushed],
+            Scenario::new(&[Transfers, Audits, Comparisons], &[CrashNow, Calm, Calm, Calm])
+                .stored(Storage { flush_per_mille: Some(200), ..Storage::default() }),
+        ),
+        plant(
+            "log-cut-too-far",
+            "S3",
+            &[Bug::LogCutTooFar],
+            Scenario::new(&[Transfers, Audits], &[CrashNow, Calm, Calm, Calm])
+                .stored(Storage { flush_per_mille: Some(0), ..Storage::default() }),
+        ),
+        plant(
+            "older-copy-let-in",
+            "N1",
+            &[Bug::OlderCopyLetIn],
+            Scenario::new(&[Transfers], &[OlderCopy]),
+        ),
+        plant(
+            "parent-unchecked",
+            "K1",
+            &[Bug::ParentUnchecked, Bug::RowLocksForgotten],
+            Scenario::new(&[Families], &[]),
+        ),
+        plant(
+            "restart-keeps-writes",
+            "K4",
+            &[Bug::RestartKeepsWrites],
+            Scenario::new(&[Constraints], &[]),
+        ),
+        plant(
+            "neighbors-unchecked",
+            "K5",
+            &[Bug::NeighborsUnchecked],
+            Scenario::new(&[Bookings], &[]),
+        ),
+        plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], Scenario::healthy(&[Counters])),
+        plant(
+            "locks-left-behind",
+            "W3",
+            &[Bug::LocksLeftBehind],
+            Scenario::healthy(&[Counters]).stressed(&[Merges]),
+        ),
+        plant("tables-unlocked", "W2", &[Bug::TablesUnlocked], Scenario::healthy(&[Migrations])),
+        plant(
+            "pins-carried-over",
+            "D4",
+            &[Bug::PinsCarriedOver, Bug::TablesUnlocked],
+            Scenario::new(&[Migrations], &[]),
+        ),
+        plant(
+            "changes-unreplayed",
+            "D5",
+            &[Bug::ChangesUnreplayed, Bug::TablesUnlocked],
+            Scenario::new(&[Migrations], &[]),
+        ),
+        plant("drops-unreported", "D6", &[Bug::DropsUnreported], Scenario::healthy(&[]).lasting(0)),
+        plant(
+            "parts-overlooked",
+            "B2",
+            &[Bug::PartsOverlooked, Bug::RowLocksForgotten],
+            Scenario::new(&[Transfers, Audits], &[]).in_parts(),
+        ),
+        plant(
+            "spilled-writes-kept",
+            "B3",
+            &[Bug::SpilledWritesKept],
+            Scenario::new(&[IndexLoads], &[]).in_parts(),
+        ),
+        plant(
+            "load-untested",
+            "I1",
+            &[Bug::LoadUntested],
+            Scenario::new(&[IndexLoads], &[]).in_parts(),
+        ),
+        plant(
+            "entries-uncounted",
+            "D3",
+            &[Bug::EntriesUncounted],
+            Scenario::new(&[IndexLoads], &[]).in_parts(),
+        ),
+        plant(
+            "seal-unheeded",
+            "B4",
+            &[Bug::SealUnheeded],
+            Scenario::new(&[Transfers, Audits], &[]).in_parts(),
+        ),
+        plant(
+            "stale-entries-kept",
+            "I2",
+            &[Bug::StaleEntriesKept],
+            Scenario::new(&[IndexLoads], &[]).in_parts(),
+        ),
+        plant(
+            "cleared-under-readers",
+            "I3",
+            &[Bug::ClearedUnderReaders],
+            Scenario::new(&[Drops], &[]).in_parts(),
+        ),
+        plant(
+            "buckets-overlooked",
+            "G1",
+            &[Bug::BucketsOverlooked],
+            Scenario::new(&[Tenants], &[]),
+        ),
+        plant("copies-kept", "G2", &[Bug::CopiesKept], Scenario::new(&[References], &[])),
+        plant(
+            "forwarded-twice",
+            "G3",
+            &[Bug::ForwardedTwice],
+            Scenario::new(&[Tenants], &[Weather]),
+        ),
+        plant(
+            "summed-unwritten",
+            "C1",
+            &[Bug::SummedUnwritten],
+            Scenario::new(&[Transfers, Comparisons], &[Weather, SlowDisk]),
+        ),
+        plant(
+            "lost-node-let-in",
+            "U1",
+            &[Bug::LostNodeLetIn],
+            Scenario::disaster(COPIES).lasting(6),
+        ),
+        plant(
+            "log-without-sync",
+            "X2",
+            &[Bug::SyncForgotten],
+            Scenario::new(&[Transfers, Audits], &[CrashNow, CrashSoon, Calm, Calm]).stored(
+                Storage { flush_per_mille: Some(0), sync_per_mille: Some(0), ..Storage::default() },
+            ),
+        ),
+        plant(
+            "replay-uncompared",
+            "sessions",
+            &[Bug::ReplayUncompared],
+            Scenario::new(&[Transfers, Audits], &[]),
+        ),
+        plant(
+            "retried-after-sending",
+            "sessions",
+            &[Bug::RetriedAfterSending],
+            Scenario::new(&[Transfers, Audits], &[Weather]),
+        ),
+    ]
+});
 
-/// Mechanisms that are not rules and whose removal does no harm: their seeds find nothing.
-pub const HARMLESS: &[Plant] =
-    &[plant("row-locks-forgotten", "none", &[Bug::RowLocksForgotten, Bug::TablesUnlocked], 6)];
+/// A mechanism that is not a rule: its removal does no harm, and no seed finds anything.
+pub static HARMLESS: Plant = Plant {
+    name: "row-locks-forgotten",
+    rules: "none",
+    mistakes: &[Bug::RowLocksForgotten, Bug::TablesUnlocked],
+    scenario: None,
+};
 
 impl Plant {
     /// The plants that must be found, and those that must not.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        PLANTS.iter().chain(HARMLESS)
+        PLANTS.iter().chain([&HARMLESS])
     }
 
     /// The one of this name.
-    pub fn of_name(name: &str) -> Option<Self> {
-        Self::all().find(|plant| plant.name == name).copied()
+    pub fn of_name(name: &str) -> Option<&'static Self> {
+        Self::all().find(|plant| plant.name == name)
     }
 
     /// Injects the bugs.
-    pub fn make(self) {
+    pub fn make(&self) {
         self.mistakes.iter().for_each(|mistake| mistake.inject());
     }
 }

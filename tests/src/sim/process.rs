@@ -74,7 +74,7 @@ impl Run {
 /// Runs all seeds, some at a time.
 pub fn run_all(seeds: &[u64], options: &Options) -> i32 {
     handle_signals();
-    let limit = wall_limit(options.faults);
+    let limit = wall_limit(options.setup(0).faults);
     let mut waiting = seeds.iter().copied();
     let mut running: Vec<Run> = Vec::new();
     let (mut worst, mut done, mut failed) = (0, 0, Vec::new());

@@ -8,13 +8,10 @@ use futures::future::join_all;
 use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until};
 use quorate_tests::sim::options::USAGE;
-use quorate_tests::sim::plants::{HARMLESS, PLANTS, Plant};
+use quorate_tests::sim::plants::{HARMLESS, PLANTS, Plant, SEEDS_MAX};
 
 /// Seconds of fault injection in the runs that check a trace.
 const SECONDS: &str = "15";
-/// Faults that must occur when a seed is compared with itself.
-const FAULTS: [&str; 3] =
-    ["ranges split all the time", "ranges are merged all the time", "syncs of m"];
 
 async fn simulate(arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_simulate"));
@@ -29,22 +26,29 @@ fn line_of(seed: &str, output: &Output) -> String {
     line.unwrap_or_else(|| panic!("no line of seed {seed} in {text}\n{error}")).to_owned()
 }
 
+/// The line of a clean run in which these faults occur.
+async fn line_with(faults: &[&str], seed: &str, options: &[&str]) -> String {
+    let _permit = permit::busy().await;
+    let arguments = ["--seed", seed, "--seconds", SECONDS, "--trace", "--tail", "100000"];
+    let output = simulate(&[&arguments[..], options].concat()).await;
+    let trace = [&output.stdout[..], &output.stderr[..]].concat();
+    let trace = String::from_utf8_lossy(&trace);
+    assert!(output.status.success(), "{trace}");
+    for fault in faults {
+        assert!(trace.contains(fault), "{fault:?} is not in the trace of {seed}");
+    }
+    line_of(seed, &output)
+}
+
 /// X1: two processes with one seed do the same, event by event; another seed does something else.
 #[tokio::test]
 async fn the_same_seed_gives_the_same_trace_twice() {
-    let run = async |seed: &str| {
-        let _permit = permit::busy().await;
-        let output =
-            simulate(&["--seed", seed, "--seconds", SECONDS, "--trace", "--tail", "100000"]).await;
-        let trace = [&output.stdout[..], &output.stderr[..]].concat();
-        let trace = String::from_utf8_lossy(&trace);
-        assert!(output.status.success(), "{trace}");
-        for fault in FAULTS {
-            assert!(trace.contains(fault), "{fault:?} is not in the trace of {seed}");
-        }
-        line_of(seed, &output)
-    };
-    let (first, again, other) = tokio::join!(run("18"), run("18"), run("22"));
+    let mixed = || line_with(&["ranges split all the time", "are merged all the time"], "18", &[]);
+    // Time passes in the middle of a slow sync. This scenario has many.
+    let slow = |seed| line_with(&["syncs of m"], seed, &["--scenario", "flights-overlooked"]);
+    let (first, again) = tokio::join!(mixed(), mixed());
+    assert_eq!(first, again);
+    let (first, again, other) = tokio::join!(slow("1"), slow("1"), slow("2"));
     assert_eq!(first, again);
     let hash = |line: &str| line.split_whitespace().nth(3).map(str::to_owned);
     assert_ne!(hash(&first), hash(&other));
@@ -53,13 +57,7 @@ async fn the_same_seed_gives_the_same_trace_twice() {
 /// S5: replicas that fell behind because of full disks catch up, and nothing is lost.
 #[tokio::test]
 async fn full_disks_lose_nothing() {
-    let _permit = permit::busy().await;
-    let output =
-        simulate(&["--seed", "31", "--seconds", SECONDS, "--trace", "--tail", "100000"]).await;
-    let trace = [&output.stdout[..], &output.stderr[..]].concat();
-    let trace = String::from_utf8_lossy(&trace);
-    assert!(output.status.success(), "{trace}");
-    assert!(trace.contains("the disk of m"), "no disk ran full");
+    line_with(&["the disk of m"], "31", &[]).await;
 }
 
 /// W1 and W3: while ranges split and merge and leaders move, READ COMMITTED waits and never fails.
@@ -79,7 +77,8 @@ async fn a_recovery_keeps_what_the_survivors_had_applied() {
 }
 
 /// Violations that do not count as finding a plant: delays and panics.
-const NO_HARM: [&str; 4] = [" is stuck", "waited too long", "does not answer", "panicked at"];
+const NO_HARM: [&str; 5] =
+    [" is stuck", "waited too long", "does not answer", "no acknowledged", "panicked at"];
 /// The exception: for this plant, a panic of Raft about lost entries counts.
 const LOST_ENTRIES: (&str, &str) = ("log-without-sync", "raft_log.rs");
 
@@ -88,53 +87,11 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
     lost_entries || !NO_HARM.iter().any(|words| violation.contains(words))
 }
 
-/// Tried first, to save time. If one no longer finds its plant, the others are tried.
-const LIKELY_SEEDS: &[(&str, u64)] = &[
-    ("buckets-overlooked", 12),
-    ("changes-unreplayed", 6),
-    ("cleared-under-readers", 11),
-    ("clock-bound-forgotten", 6),
-    ("copies-kept", 52),
-    ("drops-unreported", 30),
-    ("entries-uncounted", 23),
-    ("family-not-flushed", 2),
-    ("flights-overlooked", 9),
-    ("follower-ahead", 13),
-    ("forwarded-twice", 12),
-    ("keys-unclaimed", 30),
-    ("leases-unguarded", 3),
-    ("load-untested", 23),
-    ("locks-left-behind", 30),
-    ("locks-not-rebuilt", 7),
-    ("log-cut-too-far", 23),
-    ("log-without-sync", 2),
-    ("lost-node-let-in", 121),
-    ("lost-node-let-in", 181),
-    ("neighbors-unchecked", 19),
-    ("older-copy-let-in", 7),
-    ("parent-unchecked", 14),
-    ("parts-overlooked", 8),
-    ("pins-carried-over", 31),
-    ("quiet-lease-unheard", 3),
-    ("reads-unchecked", 10),
-    ("restart-keeps-writes", 10),
-    ("retried-after-sending", 4),
-    ("safe-point-unheeded", 10),
-    ("seal-unheeded", 8),
-    ("spilled-writes-kept", 23),
-    ("stale-entries-kept", 23),
-    ("tables-unlocked", 30),
-    ("thawed-unasked", 5),
-    ("verdict-guessed", 6),
-];
-
-/// Whether some seed finds the harm of a planted mistake.
+/// Whether a run of the plant's scenario finds its harm.
 async fn is_found(plant: &Plant) -> bool {
     let _permit = permit::busy().await;
-    let mut seeds: Vec<u64> = (1..=plant.seeds).collect();
-    seeds.sort_by_key(|seed| !LIKELY_SEEDS.contains(&(plant.name, *seed)));
-    for (misses, seed) in seeds.iter().map(u64::to_string).enumerate() {
-        let output = simulate(&["--seed", &seed, "--plant", plant.name, "--seconds", "30"]).await;
+    for seed in (1..=SEEDS_MAX).map(|seed| seed.to_string()) {
+        let output = simulate(&["--seed", &seed, "--plant", plant.name]).await;
         let error = String::from_utf8_lossy(&output.stderr);
         let Some(violation) = error.lines().find(|line| line.contains("VIOLATION")) else {
             continue;
@@ -147,35 +104,29 @@ async fn is_found(plant: &Plant) -> bool {
         let again = format!("make simulate SEED={seed} ARGS=\"--plant {}\"\n", plant.name);
         assert!(text.contains(&again), "{again} is not in {text}");
         println!("{}: seed {seed}: {violation}", plant.name);
-        if misses > 0 {
-            println!("hint: (\"{}\", {seed}) in LIKELY_SEEDS saves {misses} runs", plant.name);
-        }
         return true;
     }
     false
 }
 
-/// Removing any rule causes a violation, within the number of seeds that its plant states.
+/// Removing any rule causes a violation in the scenario of its plant.
 #[tokio::test]
 async fn planted_mistakes_are_found() {
     let search = async |plant: &Plant| (!is_found(plant).await).then_some(plant.name);
     let unseen: Vec<&str> =
         join_all(PLANTS.iter().map(search)).await.into_iter().flatten().collect();
-    assert!(unseen.is_empty(), "not found within the seeds stated: {unseen:?}");
+    assert!(unseen.is_empty(), "their scenarios do not find these plants: {unseen:?}");
 }
 
 /// Row locks only reduce conflicts: without them transactions abort more often, and stay correct.
 #[tokio::test]
 async fn safety_does_not_lean_on_locks() {
-    let run = async |(name, seed): (&str, u64)| {
+    let run = async |seed: u64| {
         let _permit = permit::busy().await;
-        let seed = seed.to_string();
-        let output = simulate(&["--seed", &seed, "--plant", name, "--seconds", "30"]).await;
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{name}: {error}");
+        let output = simulate(&["--seed", &seed.to_string(), "--plant", HARMLESS.name]).await;
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
-    let runs = HARMLESS.iter().flat_map(|plant| (1..=plant.seeds).map(|seed| (plant.name, seed)));
-    join_all(runs.map(run)).await;
+    join_all((1..=6).map(run)).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,262 @@
+//! What a run consists of: its cluster, its workloads and its faults. A plant names its scenario;
+//! any other run derives one from its seed.
+
+use quorate_benches::args::Isolation;
+
+use super::disaster;
+use super::watch::COPIES;
+
+/// A group of clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// Clients move money between accounts.
+    Transfers,
+    /// Auditors read the whole bank.
+    Audits,
+    /// Readers read the bank as of some seconds ago.
+    PastReads,
+    /// Clients append to lists and read them.
+    Lists,
+    /// Parents are deleted while children are inserted.
+    Families,
+    /// The workload of constraints of `quorate verify`.
+    Constraints,
+    /// Indexes are loaded beside a writer.
+    IndexLoads,
+    /// Tables are dropped under a reader.
+    Drops,
+    /// Rules and columns come and go beside slow writers.
+    Migrations,
+    /// Money and rows move between the tenants of a shard group.
+    Tenants,
+    /// A reference table is read, and written now and then.
+    References,
+    /// Rooms are booked under an exclusion constraint.
+    Bookings,
+    /// Clients queue for counters. Only for a healthy cluster.
+    Counters,
+    /// An operator compares the replicas.
+    Comparisons,
+}
+
+/// A fault that strikes once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// Some links of a machine are cut, in one direction or both.
+    CutLinks,
+    /// A machine is cut off from all others for longer than an election takes.
+    CutOff,
+    /// The delays and losses of messages change.
+    Weather,
+    /// A machine crashes within its next operations.
+    CrashSoon,
+    /// A machine crashes.
+    CrashNow,
+    /// All machines crash.
+    CrashAll,
+    /// A node is drained and restarted.
+    Restart,
+    /// A node restarts while two others cannot reach each other.
+    RestartBesideACut,
+    /// The clients pause, so that Raft groups go quiet.
+    Rest,
+    /// A leadership moves.
+    MoveLead,
+    /// A clock jumps within the bound.
+    JumpClock,
+    /// A clock leaves the bound for a while.
+    LeapClock,
+    /// A range splits.
+    Split,
+    /// Two ranges merge.
+    Merge,
+    /// Replicas move.
+    MoveReplicas,
+    /// A disk is slow for a while.
+    SlowDisk,
+    /// A node starts from an older copy of its disk. Not with [`Fault::LeapClock`].
+    OlderCopy,
+    /// An index of the ledger is created or dropped.
+    SchemaChange,
+    /// Nothing happens for a while.
+    Calm,
+}
+
+/// A fault that lasts throughout a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stress {
+    /// Ranges split all the time.
+    Splits,
+    /// Ranges merge all the time.
+    Merges,
+    /// Disks fill up again and again.
+    FullDisks,
+}
+
+/// The faults of a seed's own scenario and their weights, except those of clocks and old copies.
+const MIXED_FAULTS: [(Fault, u32); 15] = [
+    (Fault::CutLinks, 25),
+    (Fault::Weather, 14),
+    (Fault::CrashSoon, 8),
+    (Fault::CrashNow, 3),
+    (Fault::CrashAll, 1),
+    (Fault::Restart, 4),
+    (Fault::RestartBesideACut, 3),
+    (Fault::Rest, 2),
+    (Fault::MoveLead, 12),
+    (Fault::Split, 4),
+    (Fault::Merge, 3),
+    (Fault::MoveReplicas, 1),
+    (Fault::SlowDisk, 2),
+    (Fault::SchemaChange, 2),
+    (Fault::Calm, 2),
+];
+
+/// The storage settings that a scenario fixes. The seed draws the others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Storage {
+    /// How long old versions are kept.
+    pub gc_window_ms: Option<u64>,
+    /// The age from which followers serve reads.
+    pub follower_read_age_ms: Option<u64>,
+    /// Engine writes per thousand that are followed by a flush.
+    pub flush_per_mille: Option<u32>,
+    /// Engine writes per thousand that are followed by a compaction.
+    pub compact_per_mille: Option<u32>,
+    /// Unsynced log writes per thousand that reach the disk anyway.
+    pub sync_per_mille: Option<u32>,
+}
+
+/// What a run consists of.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Scenario {
+    /// The clients. The bank exists, and is audited at the end, without any.
+    pub workloads: Vec<Workload>,
+    /// The faults, each with its weight. One is drawn every half second on average.
+    pub faults: Vec<(Fault, u32)>,
+    /// The faults that last.
+    pub stresses: Vec<Stress>,
+    /// How long the faults go on, unless the command line says otherwise.
+    pub seconds: u64,
+    /// The number of machines, including those that join later.
+    pub machines: usize,
+    /// The last machine joins while clients work, and the one with this index leaves.
+    pub leaver: Option<usize>,
+    /// Machines are lost for good, in place of all workloads and faults.
+    pub loses_majority: bool,
+    /// Nothing fails, so a conflict under `READ COMMITTED` is a violation.
+    pub is_healthy: bool,
+    /// Nearly every transaction spills and commits in parts, and every index is loaded in bulk.
+    pub has_tiny_limits: bool,
+    /// The isolation level of the lists, if the seed does not draw it.
+    pub level: Option<Isolation>,
+    /// The storage settings.
+    pub storage: Storage,
+}
+
+impl Scenario {
+    /// Three machines with these clients, and with these faults. Each mention of a fault
+    /// has the same weight.
+    pub fn new(workloads: &[Workload], faults: &[Fault]) -> Self {
+        Self {
+            workloads: workloads.to_vec(),
+            faults: faults.iter().map(|fault| (*fault, 1)).collect(),
+            stresses: Vec::new(),
+            seconds: 30,
+            machines: COPIES,
+            leaver: None,
+            loses_majority: false,
+            is_healthy: false,
+            has_tiny_limits: false,
+            level: None,
+            storage: Storage::default(),
+        }
+    }
+
+    /// A cluster in which only leaderships move.
+    pub fn healthy(workloads: &[Workload]) -> Self {
+        Self { is_healthy: true, ..Self::new(workloads, &[Fault::MoveLead]) }
+    }
+
+    /// A cluster of so many machines loses two for good.
+    pub fn disaster(founders: usize) -> Self {
+        Self { machines: founders + disaster::LOST, loses_majority: true, ..Self::new(&[], &[]) }
+    }
+
+    /// The same scenario with these lasting faults.
+    pub fn stressed(self, stresses: &[Stress]) -> Self {
+        Self { stresses: stresses.to_vec(), ..self }
+    }
+
+    /// The same scenario with tiny limits of transactions.
+    pub fn in_parts(self) -> Self {
+        Self { has_tiny_limits: true, ..self }
+    }
+
+    /// The same scenario with these storage settings.
+    pub fn stored(self, storage: Storage) -> Self {
+        Self { storage, ..self }
+    }
+
+    /// The same scenario with faults for so many seconds.
+    pub fn lasting(self, seconds: u64) -> Self {
+        Self { seconds, ..self }
+    }
+
+    /// Whether these clients run.
+    pub fn has(&self, workload: Workload) -> bool {
+        self.workloads.contains(&workload)
+    }
+
+    /// The scenario of a seed. Consecutive seeds cover all workloads and many of their
+    /// combinations.
+    pub fn of_seed(seed: u64) -> Self {
+        if seed > 120 && seed % 20 == 1 {
+            return Self::disaster(COPIES + (seed / 20 % 3) as usize);
+        }
+        let is_healthy = seed % 40 == 30;
+        let has_tenants = matches!(seed % 20, 12 | 17);
+        let workloads = chosen([
+            (Workload::Transfers, true),
+            (Workload::Audits, true),
+            (Workload::PastReads, true),
+            (Workload::Lists, true),
+            (Workload::Families, seed % 5 == 4),
+            (Workload::Constraints, seed.is_multiple_of(5)),
+            (Workload::IndexLoads, seed % 30 == 23),
+            (Workload::Drops, seed % 6 == 5 && seed % 30 != 23),
+            (Workload::Migrations, seed % 5 == 1 || is_healthy),
+            (Workload::Tenants, has_tenants),
+            (Workload::References, has_tenants),
+            (Workload::Bookings, seed % 20 == 19),
+            (Workload::Comparisons, seed % 4 == 1),
+        ]);
+        let stresses = chosen([
+            (Stress::Splits, seed % 8 == 5 || seed % 4 == 2),
+            (Stress::Merges, seed % 4 == 2),
+            (Stress::FullDisks, seed % 16 == 15),
+        ]);
+        let clock_faults = match seed % 7 {
+            0 | 4 => [(Fault::JumpClock, 9), (Fault::LeapClock, 4)],
+            _ => [(Fault::JumpClock, 13), (Fault::OlderCopy, 1)],
+        };
+        let faults = match is_healthy {
+            true => vec![(Fault::MoveLead, 1)],
+            false => [&MIXED_FAULTS[..], &clock_faults].concat(),
+        };
+        let leaver = (seed % 6 == 3).then_some((seed / 6) as usize % COPIES);
+        Self {
+            faults,
+            stresses,
+            machines: COPIES + usize::from(seed % 3 == 1 || leaver.is_some()),
+            leaver,
+            is_healthy,
+            has_tiny_limits: seed % 3 == 2,
+            ..Self::new(&workloads, &[])
+        }
+    }
+}
+
+fn chosen<T>(all: impl IntoIterator<Item = (T, bool)>) -> Vec<T> {
+    all.into_iter().filter_map(|(item, is_chosen)| is_chosen.then_some(item)).collect()
+}
