@@ -3,7 +3,7 @@
 #   make demo     build, start a three-node cluster in one process and open a SQL shell on it
 #                 (development profile, whose first build takes half as long; RELEASE=1 for speed;
 #                 ARGS="--nodes 5 --no-shell" is handed to `quorate demo`)
-#   make check    clippy
+#   make check    clippy alone, without generating code
 #   make t        the tests whose names contain T=name, in the crates that have them; or all
 #                 tests of the crate in the folder P=planner/functions
 #   make sql      one SQL or sqllogictest file, F=file, on a database in memory
@@ -24,18 +24,11 @@
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := test
-.PHONY: demo test verify fix setup setup-lint setup-postgres fmt-check clippy doc tidy build tests
-.PHONY: check t sql bench-build reference
-.PHONY: simulate simulation compare prune package clients setup-python setup-browser
+.PHONY: demo test verify fix setup setup-lint setup-postgres fmt-check tidy build
+.PHONY: check t sql bench-build
+.PHONY: simulate compare package clients setup-python setup-browser
 MAKEFLAGS += --no-print-directory
 
-# In continuous integration the build outlives the checkout. The dependencies do; the workspace's own
-# crates get other names in each checkout, so those of the one before only fill the disk.
-ifdef CI
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/quorate/target
-export CARGO_INCREMENTAL := 0
-PRUNE := prune
-endif
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 
 # RocksDB is compiled in a few large units.
@@ -55,7 +48,7 @@ ifdef RELEASE
 BUILD := $(CARGO) build --locked --release -p quorate-cli
 QUORATE := $(TARGET_DIR)/release/quorate
 else
-BUILD := $(CARGO) build --locked --workspace --bins
+BUILD := $(CARGO) build --locked -p quorate-cli $(UNIFIED)
 QUORATE := $(TARGET_DIR)/debug/quorate
 endif
 
@@ -91,13 +84,12 @@ package: setup
 	$(STEP) "build" $(CARGO) build --locked --release -p quorate-cli
 	@scripts/package $(TARGET_DIR)/release/quorate $(TARGET_DIR)/package
 
+# The tests, the simulator's seeds, the clients and the reference, side by side.
+test: verify setup-postgres setup-python setup-browser
+	$(STEP) "tests" env QUORATE_BIN=$(abspath $(TARGET_DIR))/debug/quorate scripts/tests
+
 # Cheapest first, and one after the other: they share the build directory.
-test: $(PRUNE) verify reference simulation clients tests
-
-prune: setup
-	$(STEP) "remove earlier builds" $(CARGO) clean --locked --workspace
-
-verify: fmt-check tidy clippy doc
+verify: fmt-check tidy build
 
 fix: setup setup-lint setup-postgres
 	$(STEP) "format" $(CARGO) fmt --all
@@ -126,30 +118,10 @@ fmt-check: setup setup-lint
 tidy: setup
 	$(STEP) "tidy" $(CARGO) test --locked --quiet -p quorate-tidy $(UNIFIED) --test repository
 
-clippy: fmt-check tidy
-	$(STEP) "clippy" $(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-
-doc: clippy
-	$(STEP) "rustdoc" env RUSTDOCFLAGS="-D warnings" \
-		$(CARGO) doc --locked --workspace --no-deps --document-private-items
-
-build: doc
-	$(STEP) "build tests" $(CARGO) test --locked --workspace --no-run
-	$(STEP) "build quorate" $(CARGO) build --locked --workspace --bins
-
-reference: build setup-python
-	$(STEP) "reference" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/reference --check
+build: fmt-check tidy
+	$(STEP) "build, clippy and rustdoc" scripts/build
 
 # Unmodified clients: what PostgreSQL passes, Quorate has to.
-clients: build setup-postgres setup-python
-	$(STEP) "clients" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate \
-		scripts/clients --ci --quick $(if $(CI),--install)
-
-# A few seeds that always run, so that a failure is seen by whoever causes it, and a few fresh ones,
-# so that each run looks somewhere new. What a fresh one finds is no accident: its seed is printed.
-simulation: build
-	$(STEP) "simulation" $(TARGET_DIR)/debug/simulate --from 1 --count 10 --fresh 10 --jobs 2 --seconds 15
-
-# What `cargo test --workspace` runs, side by side; leaves the time of each test in test-logs.
-tests: build setup-postgres setup-python setup-browser
-	$(STEP) "tests" env QUORATE_BIN=$(abspath $(TARGET_DIR))/debug/quorate scripts/tests
+clients: setup setup-postgres setup-python
+	$(STEP) "build" $(CARGO) build --locked -p quorate-cli $(UNIFIED)
+	$(STEP) "clients" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/clients --ci --quick

@@ -3,7 +3,6 @@
 //! [`parse`] cuts a text into tokens once. Commands that sqlparser lacks, or that need no plan, are
 //! read from the tokens ([`commands`]), and DDL is parsed at once. Any other statement is parsed
 //! only when it is planned, which a known fingerprint spares.
-#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 mod binder;
 pub mod commands;

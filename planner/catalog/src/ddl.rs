@@ -24,7 +24,7 @@ use crate::{alter_table, codec, like};
 /// Columns a table may have (PostgreSQL's own limit).
 const COLUMNS_MAX: usize = 1600;
 /// Name of the row id of tables without a primary key.
-const HIDDEN_KEY: &str = "_rowid";
+pub const HIDDEN_KEY: &str = "_rowid";
 
 /// `CREATE TABLE`, from a time on.
 pub(super) fn create_table(
@@ -144,7 +144,8 @@ pub(super) fn set_options(
     Ok(())
 }
 
-pub(super) fn new_table(
+/// The definition of a table with these columns, this primary key and these unique keys.
+pub fn new_table(
     catalog: &CatalogSnapshot,
     name: &str,
     columns: &[NewColumn],
@@ -385,7 +386,3 @@ pub(super) fn missing(
     change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping"));
     Ok(())
 }
-
-#[cfg(test)]
-#[path = "ddl_tests.rs"]
-mod tests;

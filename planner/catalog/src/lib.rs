@@ -34,7 +34,6 @@
 //! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
 //!   that change them; [`row_types`], `reshaping`: the columns that follow a composite type or a
 //!   table.
-#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod after;
 mod alter_parse;

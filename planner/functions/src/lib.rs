@@ -7,7 +7,6 @@
 //! * [`aggregates`]: accumulators; [`sets`]: functions that return rows.
 //! * [`terms`]: what inverted indexes store of a value, and look up for a condition.
 //! * The other modules hold the code, by subject.
-#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod advisory;
 pub mod aggregates;
@@ -72,6 +71,3 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     text::trigrams::define,
     extensions::define,
 ];
-
-#[cfg(test)]
-mod tests;

@@ -30,7 +30,8 @@ impl Inference {
         Some(Self { parts: parts.collect(), condition })
     }
 
-    fn name(&self) -> String {
+    /// The name that [`Self::of_name`] reads back.
+    pub fn name(&self) -> String {
         let condition = self.condition.clone().unwrap_or_default();
         let parts = std::iter::once(&condition).chain(&self.parts);
         let parts: Vec<&str> = parts.map(String::as_str).collect();
@@ -72,19 +73,4 @@ pub fn named<'a>(
     ];
     let constraint = constraint.map(|token| TokenWithSpan::new(token, place));
     Ok(Cow::Owned([&tokens[..at + 2], &constraint, &tokens[reader.at..]].concat()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_tells_what_was_asked_for() {
-        let parts = vec![String::from("lower(\"a b\")"), String::from("c")];
-        for condition in [None, Some(String::from("d = 'x,\u{e4}'"))] {
-            let inference = Inference { parts: parts.clone(), condition };
-            assert_eq!(Inference::of_name(&inference.name()), Some(inference));
-        }
-        assert_eq!(Inference::of_name("t_pkey"), None);
-    }
 }

@@ -12,7 +12,6 @@
 //!   after `ONLY`; `balanced` builds shallow trees from long lists.
 //! * `operators` splits operators as PostgreSQL does; `offsets` converts token positions;
 //!   `assignments` rewrites assignments to elements and fields; `lacking` names unsupported syntax.
-#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod asof;
 pub mod assignments;
@@ -33,7 +32,7 @@ pub mod names;
 pub mod objects;
 pub mod offsets;
 pub mod only;
-mod operators;
+pub mod operators;
 pub mod print;
 pub mod reader;
 pub mod regroup;

@@ -14,6 +14,7 @@ pub mod lengths;
 pub mod rules;
 pub mod source;
 pub mod text;
+pub mod unrun;
 
 use std::fmt;
 use std::io;

@@ -6,7 +6,7 @@ use quorate_tidy::documents::KnownTests;
 use quorate_tidy::source::{RustFile, rust_files};
 use quorate_tidy::{
     ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, fields,
-    lengths, root, rules, sources, text,
+    lengths, root, rules, sources, text, unrun,
 };
 
 static SOURCES: LazyLock<Vec<Source>> =
@@ -32,6 +32,11 @@ fn files_begin_with_what_they_are_for() {
 #[test]
 fn nothing_is_left_over() {
     assert_none(&text::leftovers(&RUST));
+}
+
+#[test]
+fn every_test_is_run() {
+    assert_none(&unrun::unrun_tests(&SOURCES));
 }
 
 #[test]

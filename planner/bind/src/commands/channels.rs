@@ -52,20 +52,3 @@ pub(super) fn command(verb: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind
     r.end()?;
     Ok(StatementKind::Channel(command))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::parse;
-
-    #[test]
-    fn channels_are_names() {
-        let kind = |text: &str| parse(text).map(|mut all| all.remove(0).kind);
-        let notify = ChannelCommand::Notify("orders".into(), "it's 7".into());
-        assert_eq!(kind("NOTIFY Orders, 'it''s 7'"), Ok(StatementKind::Channel(notify)));
-        let listen = ChannelCommand::Listen("Orders".into());
-        assert_eq!(kind("listen \"Orders\""), Ok(StatementKind::Channel(listen)));
-        assert_eq!(kind("UNLISTEN *"), Ok(StatementKind::Channel(ChannelCommand::Unlisten(None))));
-        assert!(kind("NOTIFY orders, 7").is_err() && kind("LISTEN").is_err());
-    }
-}

@@ -313,6 +313,3 @@ fn read_columns<'a>(
     }
     if rest.is_empty() { Ok(()) } else { Err(corrupt("bytes are left over")) }
 }
-
-#[cfg(test)]
-mod tests;

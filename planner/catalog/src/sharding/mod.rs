@@ -13,8 +13,6 @@ mod keys;
 mod options;
 pub(crate) mod reference;
 pub(crate) mod stored_key;
-#[cfg(test)]
-mod tests;
 
 pub use quorate_txn::keys::Bucket;
 use serde::{Deserialize, Serialize};

@@ -7,8 +7,6 @@
 //! * Terms are stored. A change to how they are made needs a new storage format.
 
 mod documents;
-#[cfg(test)]
-mod tests;
 
 use quorate_types::array::element_of;
 use quorate_types::error::SqlResult;

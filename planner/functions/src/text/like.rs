@@ -12,8 +12,10 @@ pub(crate) fn define(all: &mut Registry) {
     });
 }
 
+/// Whether a text matches a pattern of `LIKE`.
+///
 /// Only the last `%` is ever retried, so the time is at most the product of the lengths.
-fn matches(text: &[u8], pattern: &[u8], is_utf8: bool) -> SqlResult<bool> {
+pub fn matches(text: &[u8], pattern: &[u8], is_utf8: bool) -> SqlResult<bool> {
     let after_character = |at: usize| {
         let continues = |byte: &&u8| is_utf8 && **byte & 0xC0 == 0x80;
         at + 1 + text[at + 1..].iter().take_while(continues).count()
@@ -40,30 +42,4 @@ fn matches(text: &[u8], pattern: &[u8], is_utf8: bool) -> SqlResult<bool> {
         }
     }
     Ok(pattern[p..].iter().all(|byte| *byte == b'%'))
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn by_definition(text: &[char], pattern: &[char]) -> bool {
-        match (text, pattern) {
-            (_, []) => text.is_empty(),
-            (_, ['%', rest @ ..]) => (0..=text.len()).any(|at| by_definition(&text[at..], rest)),
-            ([_, text @ ..], ['_', rest @ ..]) => by_definition(text, rest),
-            ([a, text @ ..], [b, rest @ ..]) => a == b && by_definition(text, rest),
-            ([], _) => false,
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn matching_follows_the_definition(text in "[abäö]{0,7}", pattern in "[abä%_]{0,6}") {
-            let letters = |own: &str| Vec::from_iter(own.chars());
-            let expected = by_definition(&letters(&text), &letters(&pattern));
-            prop_assert_eq!(matches(text.as_bytes(), pattern.as_bytes(), true), Ok(expected));
-        }
-    }
 }

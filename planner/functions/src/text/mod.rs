@@ -1,6 +1,6 @@
 //! Functions of strings, bytes and bits, and formatting as text.
 
-mod base64;
+pub mod base64;
 pub(crate) mod bits;
 pub(crate) mod bytes;
 pub(crate) mod collations;

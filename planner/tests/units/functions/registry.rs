@@ -1,16 +1,15 @@
 //! The registry is consistent, and its functions can be resolved and called without a plan.
 
+use quorate_functions::call::{Arg, Call};
+use quorate_functions::registry::{Code, Volatility};
+use quorate_functions::{REGISTRY, cast, resolve};
 use quorate_types::PgType;
 use quorate_types::error::{SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::text::{from_text, to_text};
 
-use crate::call::{Arg, Call};
-use crate::registry::{Code, Volatility};
-use crate::{REGISTRY, cast, resolve};
-
 /// Calls a function on arguments written as `value::type`, and returns the result in that form.
-pub(crate) fn call(name: &str, args: &[&str]) -> SqlResult<String> {
+fn call(name: &str, args: &[&str]) -> SqlResult<String> {
     let name = REGISTRY.known(name).expect("a function of the registry");
     let (mut given, mut values) = (Vec::new(), Vec::new());
     for arg in args {

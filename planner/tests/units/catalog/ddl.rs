@@ -3,20 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::*;
-use crate::kv::Span;
-use crate::{codec, ddl_parse};
 use bytes::Bytes;
+use quorate_catalog::IndexState;
+use quorate_catalog::Work;
+use quorate_catalog::ddl::HIDDEN_KEY;
+use quorate_catalog::describe_key;
+use quorate_catalog::kv::Span;
+use quorate_catalog::named::{Names, public_alone};
+use quorate_catalog::row;
+use quorate_catalog::{
+    CatalogChange, CatalogSnapshot, ColumnId, DdlOp, IndexId, TableDef, TableOptions,
+};
+use quorate_catalog::{codec, ddl_parse};
+use quorate_proto::Timestamp;
 use quorate_txn::keys::prefix_end;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlState};
 use quorate_types::keyenc::Datum;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
-
-use crate::IndexState;
-use crate::Work;
-use crate::describe_key;
-use crate::named::{Names, public_alone};
-use crate::row;
 
 const NOW: Timestamp = Timestamp(7);
 
@@ -29,7 +34,7 @@ struct Store {
 
 impl Store {
     fn catalog(&self) -> CatalogSnapshot {
-        crate::decode_catalog(self.rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref())))
+        quorate_catalog::decode_catalog(self.rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref())))
             .expect("own rows")
     }
 
@@ -314,7 +319,7 @@ fn types_of_users_are_part_of_the_tables_that_have_them() {
     }
     let drop = |cascade| DdlOp::DropType {
         names: vec!["mood".into()],
-        mode: crate::type_ddl::DropMode { if_exists: false, domain: false, cascade },
+        mode: quorate_catalog::type_ddl::DropMode { if_exists: false, domain: false, cascade },
     };
     assert_eq!(store.apply(&drop(false)).err().as_deref(), Some("2BP01"));
     store.apply(&drop(true)).expect("dropped");

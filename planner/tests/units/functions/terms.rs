@@ -1,13 +1,13 @@
 //! No row for which a condition holds is missed by its query.
 
 use proptest::prelude::*;
-use quorate_types::Element;
+use quorate_functions::REGISTRY;
+use quorate_functions::call::Call;
+use quorate_functions::registry::Code;
+use quorate_functions::terms::*;
+use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
-
-use super::*;
-use crate::REGISTRY;
-use crate::call::Call;
-use crate::registry::Code;
+use quorate_types::{Element, PgType, Simple};
 
 fn holds(query: &Query, terms: &[Vec<u8>]) -> bool {
     match query {

@@ -4,12 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::AsArray;
+use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_catalog::row::*;
+use quorate_catalog::{CatalogSnapshot, DdlOp, NewColumn, NewKey, TableOptions, decode_catalog};
+use quorate_catalog::{ColumnId, TableDef};
 use quorate_proto::Timestamp;
+use quorate_types::PgType;
+use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
-
-use super::*;
-use crate::{CatalogSnapshot, DdlOp, NewColumn, NewKey, TableOptions, decode_catalog};
 
 fn table() -> std::sync::Arc<TableDef> {
     let column =
@@ -127,7 +130,7 @@ fn the_key_stands_in_for_a_bpchar_that_is_not_in_the_value() {
     let (key, value) = entry(&table, &row);
     let mut decoder = decoder_of(RowLayout::new(&table, &[id]).expect("a layout"));
     decoder.append(&key, &value).expect("own bytes");
-    decoder.append(&key, &[VERSION, 0]).expect("a value without columns");
+    decoder.append(&key, &[value[0], 0]).expect("a value without columns");
     let batch = decoder.finish().expect("a batch");
     let read: Vec<_> = batch.column(0).as_string::<i64>().iter().flatten().collect();
     assert_eq!(read, ["a  ", "a"]);

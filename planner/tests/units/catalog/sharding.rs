@@ -1,15 +1,13 @@
 //! The buckets of values, and the spans that hold the keys of a plain span.
 
 use proptest::prelude::*;
+use quorate_catalog::kv::Span;
+use quorate_catalog::sharding::{Buckets, ShardGroup, Sharding};
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, NewColumn, NewKey, ObjectId, TableDef};
 use quorate_txn::keys::{plain, prefix_end};
 use quorate_types::PgType;
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::text::from_text;
-
-use super::group::comparable;
-use super::{Buckets, ShardGroup, Sharding};
-use crate::kv::Span;
-use crate::{CatalogSnapshot, ColumnId, IndexId, NewColumn, NewKey, ObjectId, TableDef};
 
 fn group(buckets: Buckets) -> ShardGroup {
     ShardGroup { id: 9, name: None, buckets }
@@ -40,6 +38,13 @@ fn equal_values_have_one_bucket() {
     }
 }
 
+/// An integer as a bound of a bucket.
+fn comparable(value: i64) -> Vec<u8> {
+    let mut key = Vec::new();
+    keyenc::encode(&Datum::Int(value), PgType::Int8, &mut key).unwrap();
+    key
+}
+
 /// A table with the primary key `(a, b)`.
 fn table(key: u32, is_hashed: bool) -> TableDef {
     let columns = ["a", "b"].map(|name| NewColumn::of(name.into(), PgType::Int4));
@@ -47,8 +52,9 @@ fn table(key: u32, is_hashed: bool) -> TableDef {
     let primary =
         NewKey { name, columns: vec!["a".into(), "b".into()], include, nulls_equal, deferred };
     let (catalog, keys) = (CatalogSnapshot::default(), (Some(&primary), &[][..]));
-    let table = crate::ddl::new_table(&catalog, "t", &columns, keys, ObjectId(7)).unwrap();
-    let keys = [254, 256].map(|it| comparable(&Datum::Int(it), PgType::Int4).unwrap()).to_vec();
+    let table =
+        quorate_catalog::ddl::new_table(&catalog, "t", &columns, keys, ObjectId(7)).unwrap();
+    let keys = [254, 256].map(comparable).to_vec();
     let ranges = Buckets::Ranges { text: String::new(), keys };
     let group = group(if is_hashed { Buckets::Hash(5) } else { ranges });
     TableDef { sharding: Some(Sharding { key: ColumnId(key), group }), ..table }

@@ -1,0 +1,35 @@
+//! Authentication rules.
+
+use proptest::prelude::*;
+use quorate_catalog::hba::{Client, Method, Rules};
+use quorate_catalog::roles::Access;
+
+#[test]
+fn the_first_rule_that_fits_decides() {
+    let text = "\u{feff}# ours\r\nlocal all all peer\r\n\
+        host all \"a #b\",bob 10.0.0.0/8 cert\r\n\
+                host\tsameuser all ::1/128 trust # tests\r\nhostssl shop all all md5";
+    let rules = Rules::parse(text).expect("they are rules");
+    for (database, user, address, wanted) in [
+        ("shop", "a #b", "10.1.2.3", Method::Certificate),
+        ("shop", "bob", "::ffff:10.1.2.3", Method::Certificate),
+        ("shop", "bob", "11.1.2.3", Method::Password),
+        ("bob", "bob", "::1", Method::Trust),
+        ("bank", "bob", "::1", Method::Reject),
+    ] {
+        let client = Client { database, user, address: address.parse().ok() };
+        assert_eq!(rules.method(client, &Access::default()), wanted, "{client:?}");
+    }
+    let wrong = Rules::parse("\nhost all all db.example cert").expect_err("no network");
+    assert!(wrong.message.starts_with("line 2 of hba"), "{wrong}");
+}
+
+proptest! {
+    #[test]
+    fn nothing_but_trust_trusts(text in "(host |all |,|\"|#|\\+|é|\n|cert |::/0 ){0,24}") {
+        let client = Client { database: "d", user: "u", address: "::1".parse().ok() };
+        if let Ok(rules) = Rules::parse(&text) {
+            prop_assert_ne!(rules.method(client, &Access::default()), Method::Trust);
+        }
+    }
+}

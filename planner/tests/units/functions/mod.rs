@@ -1,0 +1,9 @@
+//! The tests of `planner/functions`.
+
+mod base64;
+mod common_types;
+mod like;
+mod postgres;
+mod prefixes;
+mod registry;
+mod terms;

@@ -1,0 +1,7 @@
+//! The tests of `planner/syntax`.
+
+mod chains;
+mod inference;
+mod operators;
+mod print;
+mod table_modes;
