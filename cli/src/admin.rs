@@ -256,13 +256,17 @@ fn to_text(seen: &Seen, with_ranges: bool, with_metrics: bool) -> String {
                 bytes(status.disk_used),
                 bytes(status.disk_free),
                 format!("{} s", status.uptime_ms / 1000),
+                status.version.clone(),
+                status.commit.clone(),
             ]),
             Err(_) => row.push(String::from("down")),
         }
         rows.push(row);
     }
-    let head =
-        ["node", "rpc", "sql", "state", "clock", "replicas", "leads", "used", "free", "uptime"];
+    let head = [
+        "node", "rpc", "sql", "state", "clock", "replicas", "leads", "used", "free", "uptime",
+        "release", "commit",
+    ];
     let mut out = table(&head, rows);
     let without_leader = ranges.iter().filter(|r| !r.leader).count();
     out += &format!("\n{} ranges, {without_leader} without a leader\n", ranges.len());
@@ -322,6 +326,8 @@ pub fn node_json(
     match answer {
         Ok(status) => {
             value["up"] = true.into();
+            value["release"] = status.version.clone().into();
+            value["commit"] = Some(status.commit.clone()).filter(|it| !it.is_empty()).into();
             value["disk_used"] = status.disk_used.into();
             value["disk_free"] = status.disk_free.into();
             value["uptime_ms"] = status.uptime_ms.into();

@@ -13,7 +13,7 @@ use crate::sizes::parse_size;
 
 /// A sharded SQL database that speaks the Postgres protocol.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, about, max_term_width = 100)]
+#[command(name = "quorate", version = crate::release::VERSION, about, max_term_width = 100)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -45,7 +45,7 @@ pub enum Command {
     Drill(DrillArgs),
     /// Check isolation guarantees against any Postgres URL, with or without server failures
     Verify(Box<quorate_benches::verify::VerifyArgs>),
-    /// Print the version, and the storage formats that it reads
+    /// Print the release, its commit, and the storage formats that it reads
     Version,
     /// Print completions for a shell, for instance into /etc/bash_completion.d/quorate
     Completions {

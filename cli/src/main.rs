@@ -16,6 +16,7 @@ mod output;
 mod process;
 mod recover;
 mod recycling;
+mod release;
 mod serving;
 mod sizes;
 mod start;
@@ -107,7 +108,7 @@ async fn run(command: Command) -> u8 {
         Command::Verify(args) => verify(*args).await.map_err(|e| (USAGE, e.to_string())),
         Command::Version => {
             let (oldest, newest) = (quorate_proto::OLDEST_FORMAT, quorate_proto::NEWEST_FORMAT);
-            output::say!("quorate {}", env!("CARGO_PKG_VERSION"));
+            output::say!("quorate {}", release::VERSION);
             output::say!("storage formats: {oldest} to {newest}");
             Ok(0)
         }

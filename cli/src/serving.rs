@@ -202,7 +202,7 @@ impl Serving {
             Storage::Folder(folder) => Some(folder.join(SPILL)),
             _ => None,
         };
-        let node = Node::open(config).await?;
+        let node = Node::open(NodeConfig { commit: crate::release::COMMIT, ..config }).await?;
         // The folder is this process's now: another node cannot be using its files.
         if let Some(Err(error)) = spill.map(quorate_planner::memory::spill_into) {
             tracing::warn!(%error, "queries spill into the system's temporary folder");

@@ -43,6 +43,7 @@ function nodeTable(rows) {
     ["State", state],
     ["SQL address", (node) => node.sql],
     ["Locality", (node) => node.locality],
+    ["Release", (node) => (node.commit ? `${node.release} (${node.commit})` : node.release)],
     ["Replicas", (node) => count(node.replicas), "number"],
     ["Leads", (node) => count(node.leads), "number"],
     ["Data", (node) => bytes(node.bytes), "number"],

@@ -64,6 +64,8 @@ pub const UPGRADE_WAIT: Duration = Duration::from_secs(45);
 pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a node may take to list its ranges.
 pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node may take to report its release.
+pub const BRIEF_STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a manual split or unsplit of one range may take.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to list its jobs.

@@ -296,6 +296,8 @@ pub struct NodeConfig {
     pub workers_as_tasks: bool,
     /// The newest format that the node knows; less than its release does in tests alone.
     pub newest_format: u32,
+    /// The commit that the program was built from, for the node's status.
+    pub commit: &'static str,
 }
 
 impl NodeConfig {
@@ -330,6 +332,7 @@ impl NodeConfig {
             cache: None,
             workers_as_tasks: false,
             newest_format: NEWEST_FORMAT,
+            commit: "",
         }
     }
 }

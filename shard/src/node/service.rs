@@ -404,6 +404,7 @@ impl Node {
             node: Some(self.info()),
             cluster_id: self.cluster_id(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: self.config.commit.to_owned(),
             uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX),
             disk_used,
             disk_free,

@@ -75,7 +75,8 @@ async fn watch_a_node_fill_and_drain_it(browser: &Browser, cluster: &mut Cluster
     browser.see("//dialog//button[.='Start']").await;
     browser.screenshot("rebalance").await;
     browser.click("//dialog//button[.='Start']").await;
-    browser.see(&format!("{fourth}[td[5] > 2]")).await;
+    let release = env!("CARGO_PKG_VERSION");
+    browser.see(&format!("{fourth}[contains(td[5], '{release}') and td[6] > 2]")).await;
     browser.see("//body[@id='arrived']").await;
     browser.see("//*[@class='map']//*[@class='follower node3']").await;
     browser.see("//*[@aria-label='Statements per second']/*[@class='line node2']").await;

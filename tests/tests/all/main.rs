@@ -40,6 +40,7 @@ mod placement;
 mod quoting;
 mod recovery;
 mod references;
+mod releases;
 mod security;
 mod sessions;
 mod simulation;

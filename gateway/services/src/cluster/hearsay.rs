@@ -2,13 +2,14 @@
 //! may be stale.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_proto::NodeId;
 use quorate_proto::pb::{self, node_request, node_response};
 
 use super::Cluster;
 use super::placement::PlacedRange;
-use crate::config::RANGE_STATUS_TIMEOUT;
+use crate::config::{BRIEF_STATUS_TIMEOUT, RANGE_STATUS_TIMEOUT};
 
 /// The status of each node that has answered.
 pub struct Hearsay(BTreeMap<u64, pb::StatusResponse>);
@@ -16,8 +17,22 @@ pub struct Hearsay(BTreeMap<u64, pb::StatusResponse>);
 impl Cluster {
     /// The status of a node with its ranges; `None` if it does not answer.
     pub(crate) async fn status_of(&self, node: NodeId) -> Option<pb::StatusResponse> {
-        let body = node_request::Body::Status(pb::StatusRequest { ranges: true });
-        let reply = self.kv.sender().call(node, Vec::new(), Some(body), RANGE_STATUS_TIMEOUT).await;
+        self.ask_status(node, pb::StatusRequest { ranges: true }, RANGE_STATUS_TIMEOUT).await
+    }
+
+    /// The status of a node without its ranges; `None` unless it answers promptly.
+    pub async fn brief_status_of(&self, node: NodeId) -> Option<pb::StatusResponse> {
+        self.ask_status(node, pb::StatusRequest { ranges: false }, BRIEF_STATUS_TIMEOUT).await
+    }
+
+    async fn ask_status(
+        &self,
+        node: NodeId,
+        request: pb::StatusRequest,
+        timeout: Duration,
+    ) -> Option<pb::StatusResponse> {
+        let body = node_request::Body::Status(request);
+        let reply = self.kv.sender().call(node, Vec::new(), Some(body), timeout).await;
         match reply.ok()?.node?.body? {
             node_response::Body::Status(status) => Some(status),
             _ => None,

@@ -11,10 +11,10 @@ use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::reports::{MOVES, columns_of_cluster};
 use quorate_planner::parse::{ClusterCommand, SplitTarget, key_span};
 use quorate_planner::types::PgType;
-use quorate_proto::Timestamp;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::range_move::State;
 use quorate_proto::pb::{self, range_request::Body};
+use quorate_proto::{NodeId, Timestamp};
 use quorate_services::cluster::placement::PlacedRange;
 use quorate_txn::keys::Pretty;
 
@@ -50,7 +50,14 @@ fn text(text: impl Into<String>) -> Datum<'static> {
     Datum::from(text.into())
 }
 
-fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<Datum<'static>> {
+/// The row of a node in `SHOW NODES`. It has no `status` if it does not answer.
+fn node_row(
+    node: &pb::NodeInfo,
+    load: &pb::NodeLoad,
+    status: Option<&pb::StatusResponse>,
+) -> Vec<Datum<'static>> {
+    let reported =
+        |value: Option<&String>| value.filter(|it| !it.is_empty()).map_or(Datum::Null, text);
     let state = match (load.up, node.standing()) {
         (_, pb::NodeStanding::Leaving) => String::from("leaving"),
         (_, pb::NodeStanding::Drained) => String::from("drained"),
@@ -71,6 +78,8 @@ fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<Datum<'static>> {
         int8(load.replicas),
         int8(load.leaders),
         int8(load.bytes),
+        reported(status.map(|status| &status.version)),
+        reported(status.map(|status| &status.commit)),
     ]
 }
 
@@ -317,16 +326,21 @@ impl Admin<'_> {
             let hearsay = self.gateway.cluster.hearsay().await;
             let ranges = hearsay.ranges();
             let row = |(node, status): (&pb::NodeInfo, Option<_>)| {
-                node_row(node, &load_of(node.node_id, status.is_some(), &ranges))
+                node_row(node, &load_of(node.node_id, status.is_some(), &ranges), status)
             };
             return Ok(hearsay.nodes().into_iter().map(row).collect());
         };
         let stay = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
-        let row = |node: &pb::NodeInfo| {
+        let row = async |node: &pb::NodeInfo| {
             let load = report.loads.iter().find(|load| load.node_id == node.node_id);
-            node_row(node, &load.copied().unwrap_or_default())
+            let load = load.copied().unwrap_or_default();
+            let status = match Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER {
+                true => self.gateway.cluster.brief_status_of(NodeId(node.node_id)).await,
+                false => None,
+            };
+            node_row(node, &load, status.as_ref())
         };
-        Ok(stay.map(row).collect())
+        Ok(futures::future::join_all(stay.map(row)).await)
     }
 
     async fn range_rows(

@@ -23,6 +23,8 @@ pub const NODES: Columns = &[
     ("replicas", Int8),
     ("leads", Int8),
     ("bytes", Int8),
+    ("release", Text),
+    ("commit", Text),
 ];
 /// The columns of `SHOW RANGES`.
 pub const RANGES: Columns = &[

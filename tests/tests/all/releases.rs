@@ -1,0 +1,43 @@
+//! The release and the commit of each node are shown wherever nodes are listed.
+
+use std::process::Command;
+use std::time::Duration;
+
+use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::process::wait_until_async;
+use quorate_tests::{bank, permit};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn output_of(arguments: &[&str]) -> String {
+    let output = Command::new(cluster::binary()).args(arguments).output().expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_that_answers_shows_its_release_and_commit() {
+    let _permit = permit::light().await;
+    let release = env!("CARGO_PKG_VERSION");
+    let version = output_of(&["--version"]);
+    let commit = version.strip_prefix(&format!("quorate {release} (")).expect(&version);
+    let commit = commit.strip_suffix(")\n").expect(&version);
+    let is_hash = commit.len() == 8 && commit.chars().all(|digit| digit.is_ascii_hexdigit());
+    assert!(is_hash || !quorate_tests::root().join(".git").exists(), "{version}");
+
+    let mut cluster = Cluster::three().await;
+    let status = output_of(&["admin", "status", "--rpc-addr", cluster.rpc_addr(0)]);
+    let shows = |line: &&str| line.contains(release) && line.contains(commit);
+    assert_eq!(status.lines().filter(shows).count(), 3, "{status}");
+
+    cluster.kill(2);
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let shown = Some(format!("{release} {commit}"));
+    wait_until_async("SHOW NODES has the two that are left", PATIENCE, async || {
+        let sql = "SELECT release || ' ' || commit FROM (SHOW NODES) ORDER BY node";
+        let rows = client.query(sql, &[]).await.expect(sql);
+        let found: Vec<Option<String>> = rows.iter().map(|row| row.get(0)).collect();
+        found == [shown.clone(), shown.clone(), None]
+    })
+    .await;
+}
