@@ -54,7 +54,7 @@ use quorate_planner::catalog::version_key;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::Span;
 use quorate_planner::plan::{Planner, PlannerConfig};
-use quorate_proto::{Connector, Timestamp, tls};
+use quorate_proto::{Connector, Feature, Timestamp, tls};
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::abandoned::Orphans;
@@ -304,10 +304,7 @@ impl Gateway {
             Box::pin(self.schema.thaw_written((txn, pin), has_turn)).await?;
         }
         if self.kv.large.is_large(&intent) {
-            let has_parts = Box::pin(self.cluster.learn_parts_format(intent.bytes)).await?;
-            if !has_parts && intent.bytes > large::ENTRY_BYTES_MAX {
-                intent = Box::pin(txn.commit_ahead(intent)).await?;
-            }
+            Box::pin(self.cluster.require(Feature::Parts)).await?;
             intent.right = Some(Arc::new(pin.right()));
         } else if has_references && !intent.checks.is_empty() {
             self.schema.drop_proven_checks(&mut intent, pin);

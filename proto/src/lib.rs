@@ -2,6 +2,7 @@
 //! trait through which a gateway reaches a node's storage, in the same process or over tonic.
 //!
 //! * [`ids`]: newtypes for what travels as plain numbers and bytes.
+//! * [`features`]: what each storage format adds.
 //! * [`locality`]: the locations of nodes.
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
@@ -12,6 +13,7 @@
 
 pub mod client;
 pub mod error;
+pub mod features;
 pub mod ids;
 pub mod locality;
 mod one_task;
@@ -28,20 +30,10 @@ pub mod pb {
 
 pub use client::RemoteNode;
 pub use error::{CallError, RetryClass};
+pub use features::{Feature, MIXED_FORMAT_MIN, NEWEST_FORMAT, OLDEST_FORMAT};
 pub use ids::{NodeId, PeerId, RangeId, Timestamp, TxnId};
 pub use locality::{Locality, NoLocality};
 pub use service::{CallServer, Connector, KeyRead, NodeService};
-
-/// The format of the first release: what is on disk and on the wire.
-pub const OLDEST_FORMAT: u32 = 1;
-
-/// The newest format that this release knows. A cluster upgrades to it when all of its nodes know
-/// it (rule N3 of `docs/protocol.md`); `docs/storage-format.md` lists the formats.
-pub const NEWEST_FORMAT: u32 = 23;
-/// The first format in which one lock holds many writes (rule B2).
-pub const PARTS_FORMAT: u32 = 20;
-/// The first format with short keys for new storage, and with differences in `history`.
-pub const COMPACT_FORMAT: u32 = 21;
 
 impl pb::StatementResponse {
     /// The answer for a statement that may have been committed.

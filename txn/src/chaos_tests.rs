@@ -17,7 +17,7 @@ use self::oracle::Oracle;
 use self::readers::Reader;
 use crate::clock::Hlc;
 use crate::config::{LEASE_WAIT, MAX_CLOCK_OFFSET, TXN_FLOOR_LAG, TXN_TTL};
-use crate::coordinator::{Coordinator, Outcome, Parts, Plan};
+use crate::coordinator::{Coordinator, Outcome, Plan};
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
 use crate::leader::{Admission, LeaderState, ReadSet, ReadStart, Ticket, Window};
@@ -130,12 +130,7 @@ struct World {
     held: Vec<(Duration, Message)>,
     /// A request that must wait does so, instead of being retried.
     patient: bool,
-    /// Some transactions commit in parts.
-    in_parts: bool,
 }
-
-/// From this seed on some transactions commit in parts.
-const IN_PARTS_FROM: u64 = 1_500;
 
 /// Ended versions are kept this long. Some transactions have read before that.
 const VERSIONS_KEPT: Duration = Duration::from_millis(300);
@@ -201,7 +196,6 @@ impl World {
             unheard,
             held: Vec::new(),
             patient: false,
-            in_parts: seed >= IN_PARTS_FROM,
         }
     }
 
@@ -273,15 +267,7 @@ impl World {
             TxnMeta { id: TxnId(id), anchor: writes[0].key.clone(), commit_start: self.clock() };
         let plan = Plan { txn, writes, checks, lock_owner: None, who: None };
         self.plans.insert(plan.txn.id, plan.clone());
-        let mut coordinator = Coordinator::new(plan);
-        if self.in_parts && self.rng.percent(40) {
-            // As if they were many (B1).
-            let (whole_keys, keys) = (self.rng.below(3), 1 + self.rng.below(2));
-            let at_once = 1 + self.rng.below(3);
-            let parts = Parts { whole_keys, keys, at_once, ..Parts::default() };
-            coordinator = coordinator.in_parts(parts);
-        }
-        self.machines.push(Machine::Commit(coordinator));
+        self.machines.push(Machine::Commit(Coordinator::new(plan)));
         self.input(self.machines.len() - 1, Input::Start);
     }
 

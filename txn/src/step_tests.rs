@@ -15,7 +15,7 @@ use quorate_proto::{pb, pb::range_error::Kind};
 use test_each_file::test_each_path;
 
 use crate::apply::tests::{Args, list, meta};
-use crate::coordinator::{Coordinator, Parts, Plan};
+use crate::coordinator::{Coordinator, Plan};
 use crate::recovery::Recovery;
 use crate::state::Verdict;
 use crate::step::{Action, CallId, Group, Input, TimerId};
@@ -164,13 +164,7 @@ impl StepRunner {
             self.checks = args.checks()?;
             let (writes, checks) = (args.writes()?, self.checks.clone());
             let plan = Plan { txn, writes, checks, lock_owner: None, who: None };
-            let coordinator = Coordinator::new(plan);
-            // As if a transaction of three keys had many.
-            let parts = Parts { whole_keys: 2, keys: 2, at_once: 2, ..Parts::default() };
-            Machine::Commit(match args.has("large") {
-                true => Box::new(coordinator.in_parts(parts)),
-                false => Box::new(coordinator),
-            })
+            Machine::Commit(Box::new(Coordinator::new(plan)))
         } else if let Some(verdict) = args.verdict()?.filter(|_| args.has("record")) {
             let verdict = Verdict::from_pb(&verdict);
             Machine::Recover(Box::new(Recovery::of_record(txn, args.keys("keys"), verdict)))

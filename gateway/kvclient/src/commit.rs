@@ -29,11 +29,10 @@ use quorate_txn::state::{TxnMeta, Verdict};
 use quorate_txn::step::{Action, CallId, Group, Input, TimerId};
 use quorate_types::error::{SqlError, SqlState};
 
-use super::buffer::SpilledWrites;
 use super::costs::add_micros;
 use super::intent::{Hold, Intent, since_first_read};
 use super::sender::{Failure, Outgoing};
-use super::{KvClient, errors, large};
+use super::{KvClient, errors};
 use crate::config::{DECIDING_GRACE, DECIDING_POLL_INTERVAL, READ_TIMEOUT};
 use crate::runtime;
 
@@ -366,18 +365,14 @@ impl KvClient {
     /// `40001`, `23505`, `53100`, … when nothing was committed; `40003` when that is not known.
     pub async fn commit(self: Arc<Self>, intent: Intent) -> Result<Committed, SqlError> {
         let _waited_for = self.commits_waited_for.token();
-        if self.large.has_format() && self.large.is_large(&intent) {
+        if self.large.is_large(&intent) {
             let counters = intent.counters.clone();
             let outcome = Box::pin(self.commit_in_parts(intent)).await?;
             add_micros(&counters.clock_wait_us, self.report(outcome).await?);
             self.commits.in_ranges.fetch_add(1, Ordering::Relaxed);
             return Ok(Committed::InRanges);
         }
-        large::check_whole(intent.bytes)?;
         let Intent { id, anchor, mut writes, mut checks, start, lock_owner, who, .. } = intent;
-        if intent.spilled.is_some() {
-            writes = SpilledWrites::merged(intent.spilled, writes).collect::<Result<_, _>>()?;
-        }
         since_first_read(&mut writes, &mut checks);
         let (counters, hold, rows) =
             (intent.counters, intent.hold, super::written::rows_in(&writes));

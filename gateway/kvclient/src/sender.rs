@@ -147,6 +147,7 @@ impl Sender {
             from_node: self.connector.own().map_or(0, |node| node.0),
             relay: false,
             traceparent: String::new(),
+            known_format: quorate_proto::NEWEST_FORMAT,
         }
     }
 

@@ -111,8 +111,6 @@ pub(super) struct Own {
     reader: Option<Reader>,
     /// The memory at which the buffer spills.
     buffer_bytes_max: usize,
-    /// The storages that the transaction has copied in order to commit ahead.
-    pub(super) replaced: Vec<u64>,
     /// How many new unique keys the statements have asked for.
     added_keys: usize,
     /// The locks that a pipeline takes later.
@@ -138,7 +136,6 @@ impl Own {
             right: None,
             reader: None,
             buffer_bytes_max: kv.large.limits().buffer_bytes,
-            replaced: Vec::new(),
             charge: Ledger::shared().charge(),
         }
     }

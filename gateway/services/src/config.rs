@@ -55,7 +55,9 @@ const _: () = assert!(
 /// How long an administrative request to a node or a range may take.
 pub const ADMIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a statement waits for a storage format that the cluster is about to adopt.
-pub const FORMAT_TIMEOUT: Duration = Duration::from_secs(5);
+pub const FORMAT_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long it waits while a node, which may be starting, does not answer.
+pub const FORMAT_TIMEOUT_WHILE_SILENT: Duration = Duration::from_secs(5);
 /// How often that statement checks the format.
 pub const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the first sessions of a node wait for the conversion of earlier releases' definitions.

@@ -181,23 +181,6 @@ fn no_constraint(table: &TableDef, name: &str) -> SqlError {
 }
 
 impl Alteration {
-    /// Whether the alteration is unknown to nodes of format 6.
-    pub(super) fn is_new(&self) -> bool {
-        match self {
-            Self::AddColumn { column, computed, .. } => {
-                *computed || column.sequence.is_some() || column.generated.is_some()
-            }
-            Self::AddUnique(key) => key.nulls_equal || !key.include.is_empty(),
-            Self::SetType(..)
-            | Self::DropExpression(_)
-            | Self::AddPrimaryKey(_)
-            | Self::UseIndex(_)
-            | Self::DropConstraint { .. }
-            | Self::DropColumn { .. } => true,
-            _ => false,
-        }
-    }
-
     fn apply(
         &self,
         catalog: &CatalogSnapshot,

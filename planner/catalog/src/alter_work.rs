@@ -29,24 +29,6 @@ pub(super) fn hold(
     changed(table, change)
 }
 
-/// Gives a table new storage, into which its rows are then copied.
-pub(super) fn rewrite(
-    catalog: &CatalogSnapshot,
-    id: ObjectId,
-    storage: ObjectId,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let before = table_of(catalog, id)?;
-    let building = before.indexes.iter().any(IndexDef::is_being_built);
-    if building || before.before.is_some() || before.held {
-        return Err(under_way(&before.name));
-    }
-    let mut table = TableDef { storage_id: storage, ..before.clone() };
-    table.before = Some(Box::new(before));
-    change.work = Some(Work::Table(id));
-    changed(table, change)
-}
-
 /// Gives an index that no writer adds to yet new storage, to be loaded from the start (rule I2).
 /// An earlier builder loses its index, and whatever it still writes is garbage.
 pub(super) fn load(

@@ -42,9 +42,6 @@ impl DdlOp {
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
             DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,
             DdlOp::SetFrozen(table, to) => set_frozen(catalog, (*table, *to), &mut change)?,
-            DdlOp::Rewrite(table) => {
-                alter_work::rewrite(catalog, *table, ObjectId(ids()), &mut change)?;
-            }
             DdlOp::Load(work) => alter_work::load(catalog, *work, &mut change)?,
             DdlOp::TakeBack(work) => alter_work::take_back(catalog, *work, &mut change)?,
             DdlOp::DropIndex { names, if_exists } => {

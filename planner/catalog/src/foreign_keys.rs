@@ -1,13 +1,10 @@
 //! Foreign keys: their catalog entries, and the checks that keep definitions consistent.
 
-use std::collections::BTreeMap;
-
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
-use crate::codec::{Definition, definition_in};
 use crate::ddl::{changed, short_name};
 use crate::defs::{
     Action, ColumnId, ForeignKeyDef, IndexDef, IndexId, IndexState, ObjectId, TableDef,
@@ -99,30 +96,6 @@ fn next_position(catalog: &CatalogSnapshot, table: &TableDef, parent: ObjectId) 
     let unsaved = table.foreign_keys.iter().filter(|key| key.parent == parent);
     let keys = referring(catalog, parent).map(|(_, key)| key).chain(unsaved);
     keys.map(|key| key.position).max().unwrap_or(0).saturating_add(1)
-}
-
-/// The format of foreign keys between types of different kinds.
-pub const CONVERTING_FORMAT: u32 = 16;
-
-/// Whether a change stores either end of a foreign key that needs [`CONVERTING_FORMAT`].
-pub fn stores_converting_key(catalog: &CatalogSnapshot, change: &CatalogChange) -> bool {
-    let mut written = BTreeMap::new();
-    for write in &change.writes {
-        if let Ok(Some(Definition::Table(table))) = definition_in(write) {
-            written.insert(table.id, table);
-        }
-    }
-    let table = |id| written.get(&id).map(|table| -> &TableDef { table });
-    let table = |id| table(id).or_else(|| catalog.table_by_id(id).map(AsRef::as_ref));
-    let converts = |child: &TableDef, key: &ForeignKeyDef| {
-        let is_changed = written.contains_key(&child.id) || written.contains_key(&key.parent);
-        let parent = table(key.parent).filter(|_| is_changed);
-        let types = parent.and_then(|parent| KeyTypes::of(key, child, parent).ok());
-        types.into_iter().flatten().any(KeyTypes::crosses_kinds)
-    };
-    let children = written.keys().flat_map(|id| catalog.linked(Link::RefersTo(*id)));
-    let ids = written.keys().copied().chain(children);
-    ids.filter_map(table).any(|child| child.foreign_keys.iter().any(|key| converts(child, key)))
 }
 
 impl NewForeignKey {

@@ -140,21 +140,6 @@ impl NewIndex {
         parts.chain(&mut self.predicate).filter(move |_| kept)
     }
 
-    /// Whether nodes of format 6 could not read its definition.
-    pub fn is_new(&self) -> bool {
-        let plain = |part: &NewPart| {
-            matches!(part.of, PartOf::Column(_))
-                && part.nulls_first.is_none()
-                && part.class.is_none()
-        };
-        !self.parts.iter().all(plain)
-            || !self.include.is_empty()
-            || self.predicate.is_some()
-            || self.nulls_equal
-            || self.hash
-            || self.noted.is_some()
-    }
-
     pub(super) fn names(&self) -> String {
         let name = |part: &NewPart| match &part.of {
             PartOf::Column(name) | PartOf::Expression(_, name) => name.clone(),

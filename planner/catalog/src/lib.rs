@@ -11,11 +11,10 @@
 //! * [`ddl`]: creates, drops and truncates tables; `like`: `CREATE TABLE … LIKE`.
 //! * [`alter_table`]: alterations of tables; `alter_work`: their scans of existing rows;
 //!   `alter_relation`, `alter_type`: alterations of other objects; `comments`: `COMMENT ON`.
-//! * [`formats`]: the cluster format that a change needs.
+//! * [`features`]: what a change or a value needs of the cluster's format.
 //! * `steps`: statements that are several changes; [`rebuilds`]: `REINDEX`.
 //! * [`texts`]: where definitions have SQL text; [`expressions`]: what such a text names;
-//!   `dependents`: the texts that name a dropped object; [`text_formats`]: the releases that can
-//!   bind a text.
+//!   `dependents`: the texts that name a dropped object.
 //! * [`indexes`]: indexes and keys; [`use_index`]: turns an index into a constraint.
 //! * [`foreign_keys`]: references between tables; [`key_types`]: how their columns are compared.
 //! * [`sequences`] has the sequences.
@@ -58,8 +57,8 @@ mod dependents;
 pub mod describe;
 pub mod exclusions;
 pub mod expressions;
+pub mod features;
 pub mod foreign_keys;
-pub mod formats;
 pub mod grants;
 pub mod hba;
 pub mod impact;
@@ -94,7 +93,6 @@ pub mod sequences;
 pub mod sharding;
 pub mod snapshot;
 mod steps;
-pub mod text_formats;
 pub mod texts;
 pub mod triggers;
 pub mod type_ddl;

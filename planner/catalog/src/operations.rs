@@ -303,8 +303,6 @@ pub enum DdlOp {
     Hold(ObjectId),
     /// Freezes a reference table, or thaws it.
     SetFrozen(ObjectId, bool),
-    /// Copies a table unchanged to new storage.
-    Rewrite(ObjectId),
     /// Begins the bulk load of a new index, or begins it again (rule I2).
     Load(Work),
     /// `DROP INDEX`
@@ -477,7 +475,7 @@ impl DdlOp {
             DdlOp::Rebuild { .. } | DdlOp::Convert => "REINDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
-            DdlOp::Hold(_) | DdlOp::Rewrite(_) | DdlOp::SetFrozen(..) => "ALTER TABLE",
+            DdlOp::Hold(_) | DdlOp::SetFrozen(..) => "ALTER TABLE",
             DdlOp::AlterRelation { tag, .. } => tag,
             DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
             DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",

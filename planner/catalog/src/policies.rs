@@ -110,12 +110,6 @@ impl PolicyOp {
         }
     }
 
-    /// Whether the statement gives a table something that older releases do not enforce.
-    pub(crate) fn adds(&self) -> bool {
-        use PolicyAction::{Create, Enable, Force};
-        matches!(self.action, Create(..) | Enable(true) | Force(true))
-    }
-
     /// Applies the statement. `id` is for a new policy.
     pub(crate) fn apply(
         &self,

@@ -613,7 +613,7 @@ impl DdlOp {
             Self::Access(op) => checked.rights(op),
             // These are steps of a statement that was checked already.
             Self::Advance(_) | Self::Finish(_) | Self::TakeBack(_) | Self::SetFrozen(..) => Ok(()),
-            Self::Hold(_) | Self::Rewrite(_) | Self::Load(_) | Self::Convert => Ok(()),
+            Self::Hold(_) | Self::Load(_) | Self::Convert => Ok(()),
         }
     }
 }

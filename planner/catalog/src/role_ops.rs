@@ -194,16 +194,6 @@ impl RoleOp {
         }
     }
 
-    /// Whether the statement makes a role a member of a predefined one.
-    pub(super) fn joins_predefined(&self) -> bool {
-        match self {
-            Self::Create { member_of: roles, .. } | Self::Members { roles, .. } => {
-                roles.iter().any(|name| name.starts_with("pg_"))
-            }
-            _ => false,
-        }
-    }
-
     /// Whether the statement sets a password.
     pub fn has_password(&self) -> bool {
         match self {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_bind::tree::{Col, RoutineCall, SystemTable, Trigger};
 use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::features::Feature;
 use quorate_catalog::kv::{KvTxn, ScanProgram};
 use quorate_catalog::rules::TriggerEvent;
 use quorate_functions::call::Call;
@@ -162,8 +163,11 @@ pub trait Session: Debug + Send + Sync {
     /// The transaction's deferred checks. Without them, every constraint is checked at once.
     fn deferred(&self) -> Option<&Deferred>;
 
-    /// Fails with `55000` unless all nodes support a format.
-    fn require_format(&self, format: u32) -> BoxFuture<'static, SqlResult<()>>;
+    /// Whether the cluster is known to have the newest format, so that nothing needs a check.
+    fn has_every_feature(&self) -> bool;
+
+    /// Fails with `55000` unless the cluster's format has a feature.
+    fn require(&self, feature: Feature) -> BoxFuture<'static, SqlResult<()>>;
 }
 
 /// Which executor runs the subtrees that both can run.

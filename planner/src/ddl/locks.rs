@@ -43,7 +43,6 @@ fn subjects(op: &DdlOp, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
         DdlOp::DropTable { names, .. }
         | DdlOp::DropIndex { names, .. }
         | DdlOp::Truncate { names, .. } => names,
-        DdlOp::Rewrite(table) => return vec![*table],
         _ => &[],
     };
     let table = |name: &String| catalog.table(name).or_else(|| Some(catalog.index(name)?.0));
@@ -57,7 +56,7 @@ impl Trial {
         let (tried, dependencies) = Dependencies::record(catalog, || trial.run(op, catalog, role));
         trial.add_dependencies(catalog, dependencies.objects());
         // Queries go on while a table is filled anew.
-        if matches!(op, DdlOp::Refresh { .. } | DdlOp::Rewrite(_)) {
+        if matches!(op, DdlOp::Refresh { .. }) {
             trial.locks.limit(TableMode::Exclusive);
         }
         trial.error = tried.err();

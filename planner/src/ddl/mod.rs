@@ -10,6 +10,7 @@ pub mod backfill;
 mod bounds;
 mod conversion;
 pub mod locks;
+mod new_texts;
 mod policies;
 pub mod reindex;
 mod renames;
@@ -141,10 +142,8 @@ pub fn apply(
         DdlOp::Convert => conversion::convert(catalog, &mut change)?,
         _ if op.is_of_all() => {}
         _ => {
-            if op.writes_texts() {
-                let notices = texts::settings_notices(&change.new_texts(catalog));
-                change.notices.extend(notices);
-            }
+            let notices = texts::settings_notices(&new_texts::new_texts(op, &change, catalog));
+            change.notices.extend(notices);
             policies::protect_columns(op, catalog, &mut change)?;
             renames::follow(catalog, &mut change)?;
         }

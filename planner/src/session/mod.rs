@@ -32,6 +32,7 @@ use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
 use quorate_functions::cast::string;
 use quorate_functions::session::{self as names, SessionValue};
+use quorate_proto::Feature;
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
 use quorate_rows::{Demands, Firing, Reply, Returned, Run, Session};
@@ -135,9 +136,13 @@ fn rows<T>(all: &[T], table: &SystemTable, value: impl Fn(&T, &str) -> Datum<'st
 }
 
 impl Session for SessionValues {
-    fn require_format(&self, format: u32) -> BoxFuture<'static, SqlResult<()>> {
+    fn has_every_feature(&self) -> bool {
+        self.node.as_ref().is_none_or(|node| node.has_every_feature())
+    }
+
+    fn require(&self, feature: Feature) -> BoxFuture<'static, SqlResult<()>> {
         match self.node.clone() {
-            Some(node) => node.require_format(format),
+            Some(node) => node.require_feature(feature),
             None => Box::pin(std::future::ready(Ok(()))),
         }
     }

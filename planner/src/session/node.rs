@@ -9,6 +9,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
+use quorate_proto::Feature;
 use quorate_rows::{Reply, Session as _};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -25,8 +26,11 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// The bytes that one replica stores for some spans of keys.
     fn bytes_in(self: Arc<Self>, spans: Vec<Span>) -> BoxFuture<'static, SqlResult<u64>>;
 
-    /// Fails with `55000` unless all nodes support a format.
-    fn require_format(self: Arc<Self>, format: u32) -> BoxFuture<'static, SqlResult<()>>;
+    /// Whether the cluster is known to have the newest format, so that nothing needs a check.
+    fn has_every_feature(&self) -> bool;
+
+    /// Fails with `55000` unless the cluster's format has a feature.
+    fn require_feature(self: Arc<Self>, feature: Feature) -> BoxFuture<'static, SqlResult<()>>;
 }
 
 /// The role and the place in which a `SHOW` command runs.

@@ -87,6 +87,7 @@ async fn call(
         cluster_id,
         timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         node: Some(pb::NodeRequest { body: Some(body) }),
+        known_format: quorate_proto::NEWEST_FORMAT,
         ..pb::Call::default()
     };
     let service = dial(node).ok_or_else(|| silent("it is not running"))?;

@@ -110,6 +110,7 @@ impl Node {
                     None => Err(String::from("the folder has no identity")),
                 }
             });
-        written.await.unwrap_or_else(|| Err("writing panicked".into())).map_err(errors::unavailable)
+        let written = written.await.unwrap_or_else(|| Err("writing panicked".into()));
+        written.map(|()| self.folder_has_format(format)).map_err(errors::unavailable)
     }
 }

@@ -10,12 +10,11 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::{Connector as _, NodeId, Timestamp, pb, trace};
+use quorate_proto::{Connector as _, Feature, NEWEST_FORMAT, NodeId, Timestamp, pb, trace};
 use tokio::time::Instant;
 
 use super::config::{META_RETRY, RANGES_AT_ONCE, STEP_TIMEOUT};
 use super::merges::located_at;
-use super::mover::STANDINGS_FORMAT;
 use super::{Node, runtime};
 use crate::engine::KeySpan;
 use crate::range::{Cluster, META_RANGE, Replica, errors, format_of, meta};
@@ -188,6 +187,7 @@ impl Node {
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1),
             node: request.map(|body| pb::NodeRequest { body: Some(body) }),
             direct: true,
+            known_format: NEWEST_FORMAT,
             traceparent: trace::traceparent(&trace::current()),
             ..pb::Call::default()
         }
@@ -333,7 +333,7 @@ impl Node {
         reported: &pb::NodeInfo,
     ) -> Result<bool, pb::RangeError> {
         let mut reported = reported.clone();
-        if format_of(&replica.state()) < STANDINGS_FORMAT {
+        if !Feature::Standings.is_in(format_of(&replica.state())) {
             reported.locality.clear();
         }
         Ok(self.stored_nodes()?.iter().any(|stored| {
@@ -367,7 +367,7 @@ impl Node {
     ) -> Result<u64, pb::RangeError> {
         let mut node = node;
         if let Some(node) = &mut node
-            && format_of(&replica.state()) < STANDINGS_FORMAT
+            && !Feature::Standings.is_in(format_of(&replica.state()))
         {
             node.locality.clear();
         }

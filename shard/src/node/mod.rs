@@ -44,6 +44,7 @@ mod pinger;
 mod placement;
 mod recovery;
 mod rejoin;
+mod releases;
 mod runtime;
 pub mod server;
 mod service;
@@ -307,6 +308,8 @@ pub struct Node {
     /// Rounds of cleaning up old locks only.
     pub(crate) asking: maintenance::Rounds,
     pub(crate) stopping: AtomicBool,
+    /// The log already says that a peer runs a release that is not accepted.
+    has_refused_a_release: AtomicBool,
     /// The node is about to stop and must get no more leadership.
     pub(crate) leaving: AtomicBool,
     pub(crate) in_flight: AtomicUsize,

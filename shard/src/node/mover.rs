@@ -13,7 +13,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_move::State;
-use quorate_proto::{NodeId, RangeId, pb};
+use quorate_proto::{Feature, NodeId, RangeId, pb};
 use tokio::time::Instant;
 
 use super::config::{
@@ -24,11 +24,6 @@ use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View, Why}
 use super::{Node, Placement, runtime};
 use crate::engine::KeySpan;
 use crate::range::{META_RANGE, Replica, errors, format_of, meta, span_of};
-
-/// The first format that knows standings and localities.
-pub(super) const STANDINGS_FORMAT: u32 = 2;
-/// The first format that knows cluster settings.
-const SETTINGS_FORMAT: u32 = 4;
 
 /// What the leader of the meta range knows of moves.
 #[derive(Debug, Default)]
@@ -457,11 +452,7 @@ impl Node {
         meta: &Arc<Replica>,
         request: &pb::StandingRequest,
     ) -> Result<Answer, pb::RangeError> {
-        let format = format_of(&meta.state());
-        if format < STANDINGS_FORMAT {
-            let why = "some nodes of the cluster run an older release, which does not know this";
-            return Err(errors::invalid(why));
-        }
+        errors::require(Feature::Standings, format_of(&meta.state()))?;
         let node = NodeId(request.node_id);
         let stored = self.stored_nodes()?.into_iter().find(|n| n.node_id == node.0);
         let standing = stored.map(|stored| stored.standing());
@@ -515,11 +506,7 @@ impl Node {
             Pause::Resume => false,
         };
         if moves_paused != settings.moves_paused {
-            if format_of(&meta.state()) < SETTINGS_FORMAT {
-                let why =
-                    "some nodes of the cluster run an older release, which does not know this";
-                return Err(errors::invalid(why));
-            }
+            errors::require(Feature::PausedMoves, format_of(&meta.state()))?;
             let settings = Some(pb::ClusterSettings { moves_paused });
             let command = Command::SetCluster(pb::SetClusterCommand { settings });
             meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await?;

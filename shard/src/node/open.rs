@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::pb::{node_request, node_response};
-use quorate_proto::{NodeId, NodeService, OLDEST_FORMAT, RemoteNode, Timestamp, pb};
+use quorate_proto::{NEWEST_FORMAT, NodeId, NodeService, OLDEST_FORMAT, RemoteNode, Timestamp, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{CLOCK_BOUND_AHEAD, MAX_CLOCK_OFFSET, check_max_clock_offset};
 use quorate_txn::injected_bugs::Bug;
@@ -21,7 +21,7 @@ use super::connector::NodeConnector;
 use super::identity::{self, Identity};
 use super::maintenance::Rounds;
 use super::membership::Membership;
-use super::{Events, Node, OpenError, data_dir, doubles, runtime};
+use super::{Events, Node, OpenError, data_dir, doubles, releases, runtime};
 use crate::disk::{DiskGuard, FolderSpace};
 use crate::engine::{Engine, EngineError, RocksConfig, RocksEngine};
 use crate::incarnations::Incarnations;
@@ -219,6 +219,7 @@ impl Node {
             format: AtomicU32::new(OLDEST_FORMAT),
             sweeping: Rounds::default(),
             asking: Rounds::default(),
+            has_refused_a_release: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             leaving: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
@@ -228,6 +229,7 @@ impl Node {
             restart: Notify::new(),
             saving: tokio::sync::Mutex::default(),
         });
+        node.folder_has_format(node.identity.format);
         node.connector.adopt(&[node.info()]);
         let weak: Weak<Self> = Arc::downgrade(&node);
         node.connector.set_own(weak.clone());
@@ -447,6 +449,10 @@ async fn join(
     loop {
         let mut whys = Vec::new();
         for (name, node) in seed_nodes(config, seeds) {
+            if let Err(why) = releases::check_seed(&name, &*node).await? {
+                whys.push(format!("{name}: {why}"));
+                continue;
+            }
             match ask_to_join(config, &*node, &info, clock).await {
                 Ok(joined) if joined.node_id != 0 => return Ok(joined),
                 Ok(refused) => {
@@ -476,6 +482,7 @@ async fn ask_to_join(
         clock: clock.now().0,
         timeout_ms: u32::try_from(JOIN_TIMEOUT.as_millis() / 3).unwrap_or(u32::MAX),
         node: Some(pb::NodeRequest { body: Some(node_request::Body::Join(request)) }),
+        known_format: NEWEST_FORMAT,
         ..pb::Call::default()
     };
     let reply = node.call(call).await.map_err(|e| e.to_string())?;

@@ -130,6 +130,9 @@ impl Node {
             tracing::debug!(%node, found = reply.node_id, "another node answers at its address");
             return None;
         }
+        if !self.accepts_release_of(node, &reply) {
+            return None;
+        }
         // In this order a pause between the two counts as a longer round trip.
         let own = clock.physical();
         let at = clock.monotonic();

@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Whether any replica participates in a range that has other replicas.
-    fn takes_part(&self) -> bool {
+    pub(super) fn takes_part(&self) -> bool {
         let mut replicas = self.ranges.replicas().into_iter();
         replicas.any(|r| self.raft.takes_part(r.range) && is_shared(&r.descriptor()))
     }

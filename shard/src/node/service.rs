@@ -14,7 +14,8 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
 use quorate_proto::trace::Instrument as _;
 use quorate_proto::{
-    CallError, KeyRead, Locality, NodeId, NodeService, Timestamp, TxnId, child_span, pb,
+    CallError, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp, TxnId, child_span,
+    pb,
 };
 use tokio::time::Instant;
 
@@ -69,7 +70,8 @@ impl NodeService for Node {
             Some(_) => self.refuse(&call),
             None => Some(errors::unavailable("the node is stopping")),
         };
-        let mut reply = pb::Reply { node_id: self.id().0, ..pb::Reply::default() };
+        let mut reply =
+            pb::Reply { node_id: self.id().0, known_format: NEWEST_FORMAT, ..pb::Reply::default() };
         if refused.is_some() {
             // Rule T3: a node whose clock is off learns that from the clocks in the refusals.
             let skewed = matches!(&refused, Some(e) if matches!(e.kind, Some(Kind::ClockSkew(_))));
@@ -166,13 +168,17 @@ impl Node {
         }
     }
 
-    /// Whether the whole call is refused: another cluster, or a clock too far ahead (T3).
+    /// Whether the whole call is refused: another cluster, a release that is not accepted (N6), or
+    /// a clock too far ahead (T3).
     fn refuse(&self, call: &pb::Call) -> Option<pb::RangeError> {
         let own = &self.identity.cluster_id;
         let stranger = call.cluster_id.is_empty() && call.requests.is_empty();
         if !stranger && call.cluster_id != own[..] {
             let kind = Kind::WrongCluster(pb::WrongCluster { cluster_id: self.cluster_id() });
             return Some(pb::RangeError::new(kind, "the node belongs to another cluster"));
+        }
+        if let Some(refusal) = self.refuse_release(call) {
+            return Some(refusal);
         }
         let from = NodeId(call.from_node);
         if self.membership.is_removed(from) || self.incarnations.is_banned(from) {

@@ -30,6 +30,7 @@ mod incarnations;
 mod merging;
 mod moving;
 mod relay;
+mod releases;
 mod row_locks;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -160,6 +161,7 @@ impl Cluster {
             cluster_id: self.any().cluster_id(),
             timeout_ms: 5000,
             requests,
+            known_format: quorate_proto::NEWEST_FORMAT,
             ..pb::Call::default()
         }
     }

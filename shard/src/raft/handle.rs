@@ -204,6 +204,8 @@ pub(crate) struct NodeShared {
     pub groups: RwLock<HashMap<RangeId, Arc<GroupShared>>>,
     pub bounds: Mutex<Bounds>,
     pub may_lead: AtomicBool,
+    /// Frames of release 0.1.0 and earlier ones are accepted (rule N6).
+    admits_earlier_releases: AtomicBool,
     /// Replicas that start now wait until they are admitted (rule N1).
     pub outside: AtomicBool,
     pub snapshots_sending: Mutex<usize>,
@@ -236,6 +238,7 @@ impl NodeShared {
             groups: RwLock::default(),
             bounds: Mutex::default(),
             may_lead: AtomicBool::new(true),
+            admits_earlier_releases: AtomicBool::new(false),
             outside,
             snapshots_sending: Mutex::new(0),
             last_flush: Mutex::default(),
@@ -480,6 +483,16 @@ impl RaftHandle {
         self.shared.disks.read().clone()
     }
 
+    /// Accepts release 0.1.0 and earlier ones from now on (rule N6).
+    pub fn admit_earlier_releases(&self) {
+        self.shared.admits_earlier_releases.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether a sender that reports this `known_format` runs a release that is accepted.
+    pub fn admits_release(&self, known_format: u32) -> bool {
+        known_format != 0 || self.shared.admits_earlier_releases.load(Ordering::SeqCst)
+    }
+
     /// A frame from another node: refused if it is of another cluster or its clock is too far
     /// ahead (rule T3). Never blocks.
     pub fn receive(&self, frame: pb::RaftFrame) {
@@ -489,6 +502,10 @@ impl RaftHandle {
             return;
         }
         let from = NodeId(frame.from_node);
+        if !self.admits_release(frame.known_format) {
+            tracing::debug!(%from, "a Raft frame of an earlier release was refused");
+            return;
+        }
         if let Some(incarnations) = &shared.deps.incarnations
             && !incarnations.observe_frame(from, frame.life)
         {

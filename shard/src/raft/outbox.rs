@@ -121,6 +121,7 @@ impl Outbox {
                 frame.cluster_id = of.config.cluster_id.clone();
                 frame.from_node = of.config.node.0;
                 frame.life = life;
+                frame.known_format = quorate_proto::NEWEST_FORMAT;
                 of.deps.transport.send(*to, frame);
             }
         }

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{NodeId, PARTS_FORMAT, PeerId, Timestamp, pb};
+use quorate_proto::{Feature, NodeId, PeerId, Timestamp, pb};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use tokio::time::Instant;
 
 use super::config::CHANGE_RETRY;
 use super::errors::{self, Outcome};
-use super::merge::MERGES_FORMAT;
 use super::replica::{Replica, format_of, version_of};
 use super::requests::now;
 use crate::engine::KeySpan;
@@ -100,8 +99,10 @@ impl Replica {
                 key: request.key.clone(),
                 right_range_id: first,
                 right_peer_ids: (first + 1..=first + peers).collect(),
-                apart: !request.by_itself && format_of(&core.state) >= MERGES_FORMAT,
-                right_bytes: (format_of(&core.state) >= PARTS_FORMAT).then_some(right_bytes),
+                apart: !request.by_itself && Feature::Merges.is_in(format_of(&core.state)),
+                right_bytes: Feature::MeasuredSplits
+                    .is_in(format_of(&core.state))
+                    .then_some(right_bytes),
                 left_bytes,
             });
             let proposed = self.propose(&mut core, term, None, body);

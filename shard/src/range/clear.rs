@@ -2,7 +2,7 @@
 
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{PARTS_FORMAT, Timestamp, pb};
+use quorate_proto::{Feature, Timestamp, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{TABLE_TAG, plain};
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ impl Replica {
         let is_due = self.cluster()?.safe_point_max(&self.span())
             >= Timestamp(request.unused_since)
             || Bug::ClearedUnderReaders.is_injected();
-        if !is_due || format_of(&self.state()) < PARTS_FORMAT {
+        if !is_due || !Feature::ClearedSpans.is_in(format_of(&self.state())) {
             return answer(false);
         }
         // No lock arrives after the drop's barrier. So without locks no row can follow either.

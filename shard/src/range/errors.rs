@@ -2,7 +2,7 @@
 
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body;
-use quorate_proto::{NodeId, RangeId, Timestamp, pb};
+use quorate_proto::{Feature, NodeId, RangeId, Timestamp, pb};
 
 use super::config::{RETRY_AFTER_MS, RETRY_NO_LEASE_MS};
 use crate::raft::{ChangeError, ProposeError};
@@ -65,6 +65,15 @@ pub fn too_old_a_release(format: u32, known: u32) -> pb::RangeError {
         "the cluster's data has format {format}, the release of the node knows up to {known}: \
          join with a newer release"
     ))
+}
+
+/// Rule N3: refuses what needs a feature that a range of this format lacks.
+///
+/// # Errors
+/// The range lacks it.
+pub fn require(feature: Feature, format: u32) -> Result<(), pb::RangeError> {
+    let why = || format!("the cluster does not have format {} yet: {feature}", feature.format());
+    feature.is_in(format).then_some(()).ok_or_else(|| invalid(why()))
 }
 
 /// Rule R4.

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{PARTS_FORMAT, Timestamp, pb};
+use quorate_proto::{Feature, Timestamp, pb};
 use quorate_txn::apply::{Floors, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::leader::{Admission, LeaderState};
@@ -51,9 +51,6 @@ type Touched<'a> = (&'a [&'a Bytes], &'a [pb::ReadCheck], bool);
 /// The most keys of a write that is tested without a snapshot.
 const SHORT_KEYS_MAX: usize = 100;
 
-/// The first format whose checks may ask for a key's presence alone.
-const PRESENCE_FORMAT: u32 = 12;
-
 /// Rule P10: no client waits for the resolve of a few rows, so it rides on the next proposal.
 pub(super) fn urgency_of(command: &pb::Command, core: &Core) -> Urgency {
     let Some(Command::Resolve(pb::ResolveCommand { keys, .. })) = &command.body else {
@@ -78,7 +75,7 @@ impl Replica {
         self.check_disk(&request.writes)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         if request.is_part {
-            if format_of(&self.core.lock().state) < PARTS_FORMAT {
+            if !Feature::Parts.is_in(format_of(&self.core.lock().state)) {
                 return Err(errors::unavailable("the range has not adopted the format of parts"));
             }
             // Admission checks that the other keys lie between these two.
@@ -105,7 +102,9 @@ impl Replica {
         mut request: pb::CommitRequest,
         deadline: Instant,
     ) -> Outcome {
-        if !request.checks.is_empty() && format_of(&self.core.lock().state) < PRESENCE_FORMAT {
+        if !request.checks.is_empty()
+            && !Feature::PresenceChecks.is_in(format_of(&self.core.lock().state))
+        {
             // Replicas of an older release would decide otherwise (rule N3).
             request.checks.iter_mut().for_each(|check| check.present = false);
         }

@@ -7,8 +7,7 @@
 //! leaders of its keys get hints, on which correctness does not depend (P10). Then the verdict is
 //! replicated and resolves the locks in the anchor's range, then the other locks are resolved, then
 //! the record may be dropped at any later time. *Something left to check* (P9): the record is
-//! preparing, checks follow, the verdict is replicated before the answer. The same applies to *many
-//! writes* (B1), which are prepared and resolved in parts, a few at a time.
+//! preparing, checks follow, the verdict is replicated before the answer.
 //!
 //! # Invariants
 //! * *Keys, values, start and anchor of the id never change* (P12): requests are made from one
@@ -26,7 +25,6 @@
 //!   which counts for nothing: its minimum is not the verdict's.
 
 mod finish;
-mod parts;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,13 +36,10 @@ use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
 
 use crate::config::{
     ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, FINISH_DEADLINE, HEARTBEAT_INTERVAL, HINT_TIME,
-    LARGE_COMMIT_DEADLINE,
 };
 use crate::injected_bugs::Bug;
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Calls, Group, Input, Repeat, TimerId, repeat_after};
-
-pub use parts::Parts;
 
 /// What is to be committed; never changes (P12).
 #[derive(Debug, Clone, PartialEq)]
@@ -128,9 +123,6 @@ pub struct Coordinator {
     answered: bool,
     /// The commit was acknowledged to the client.
     acknowledged: bool,
-    parts: Parts,
-    /// The transaction commits in parts.
-    is_large: bool,
     /// The keys without a lock, and where they are in the plan.
     unlocked: BTreeMap<Bytes, usize>,
     /// The keys that have their locks, as they lay in ranges when they got them.
@@ -164,13 +156,11 @@ impl Coordinator {
         );
         let places = plan.writes.iter().enumerate();
         let unlocked = places.map(|(at, write)| (write.key.clone(), at)).collect();
-        let coordinator = Self {
+        Self {
             plan,
             phase: Phase::OneRange,
             calls: Calls::default(),
             many: false,
-            parts: Parts::default(),
-            is_large: false,
             answered: false,
             acknowledged: false,
             unlocked,
@@ -183,8 +173,7 @@ impl Coordinator {
             prepared_since: Duration::ZERO,
             rerouted_at: None,
             deadline_passed: false,
-        };
-        coordinator.in_parts(Parts::default())
+        }
     }
 
     /// The transaction.
@@ -215,17 +204,13 @@ impl Coordinator {
             Input::Timer(timer) => self.timer(now, timer, &mut out),
             Input::Cleared(call, verdict) => self.cleared(now, call, verdict, &mut out),
         }
-        while let Some(work) = self.calls.turn(self.parts.at_once) {
-            self.add_and_send(work, &mut out);
-        }
         out
     }
 
     fn start(&mut self, now: Duration, out: &mut Vec<Action>) {
         let call = self.calls.add(Work::Begin);
         self.route(call, out);
-        let deadline = if self.is_large { LARGE_COMMIT_DEADLINE } else { COMMIT_RETRY_DEADLINE };
-        out.push(Action::SetTimer { timer: TimerId::Deadline, at: now + deadline });
+        out.push(Action::SetTimer { timer: TimerId::Deadline, at: now + COMMIT_RETRY_DEADLINE });
     }
 
     fn routed(&mut self, now: Duration, call: CallId, groups: Vec<Group>, out: &mut Vec<Action>) {
@@ -241,7 +226,7 @@ impl Coordinator {
             return;
         }
         match work {
-            Work::Begin | Work::Commit if groups.len() == 1 && !self.is_large => {
+            Work::Begin | Work::Commit if groups.len() == 1 => {
                 self.calls.remove(call);
                 self.add_and_send(Work::Commit, out);
             }
@@ -266,25 +251,13 @@ impl Coordinator {
             Work::Check(_) => {
                 self.calls.remove(call);
                 for group in groups.into_iter().filter(|g| !g.checks.is_empty()) {
-                    if !self.is_large {
-                        self.add_and_send(Work::Check(group.checks), out);
-                        continue;
-                    }
-                    for checks in group.checks.chunks(self.parts.keys) {
-                        self.calls.wait(Work::Check(checks.to_vec()));
-                    }
+                    self.add_and_send(Work::Check(group.checks), out);
                 }
             }
             Work::Resolve(_, verdict) => {
                 self.calls.remove(call);
                 for group in groups.into_iter().filter(|g| !g.keys.is_empty()) {
-                    if !self.is_large {
-                        self.add_and_send(Work::Resolve(group.keys, verdict), out);
-                        continue;
-                    }
-                    for keys in self.parts.cut(group.keys, Bytes::len) {
-                        self.calls.wait(Work::Resolve(keys, verdict));
-                    }
+                    self.add_and_send(Work::Resolve(group.keys, verdict), out);
                 }
             }
             Work::Verdict(_) => {
@@ -301,12 +274,7 @@ impl Coordinator {
 
     fn prepare_all(&mut self, groups: Vec<Group>, out: &mut Vec<Action>) {
         for group in groups.into_iter().filter(|g| !g.keys.is_empty()) {
-            for keys in self.to_prepare(group.keys) {
-                match self.is_large {
-                    true => self.calls.wait(Work::Prepare(keys)),
-                    false => self.add_and_send(Work::Prepare(keys), out),
-                }
-            }
+            self.add_and_send(Work::Prepare(group.keys), out);
         }
     }
 

@@ -112,7 +112,7 @@ impl Coordinator {
 
     /// Whether all locks together are the commit: nothing else is left to be done for it.
     pub(super) fn is_staging(&self) -> bool {
-        self.plan.checks.is_empty() && !self.is_large
+        self.plan.checks.is_empty()
     }
 
     fn lock_owner(&self) -> Bytes {

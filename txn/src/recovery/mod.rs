@@ -25,9 +25,9 @@ use quorate_proto::{Timestamp, pb, pb::range_request::Body};
 
 use crate::apply::close::Closed;
 use crate::config::{
-    COMMIT_RETRY_DEADLINE, FINISH_DEADLINE, LOOKUP_WAIT, PARTS_AT_ONCE, RETRY_PAUSE_MIN,
+    COMMIT_RETRY_DEADLINE, FINISH_DEADLINE, LOOKUP_WAIT, PART_BYTES_MAX, PART_KEYS_MAX,
+    PARTS_AT_ONCE, RETRY_PAUSE_MIN,
 };
-use crate::coordinator::Parts;
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Calls, Input, Repeat, TimerId, repeat_after};
 
@@ -119,7 +119,7 @@ impl Recovery {
                 }
                 self.calls.remove(call);
                 for group in groups.into_iter().filter(|g| !g.keys.is_empty()) {
-                    for keys in Parts::default().cut(group.keys, Bytes::len) {
+                    for keys in in_parts(group.keys) {
                         self.calls.wait(Work::Resolve(keys, verdict));
                     }
                 }
@@ -405,5 +405,40 @@ impl fmt::Display for Recovery {
             write!(f, " {call}")?;
         }
         Ok(())
+    }
+}
+
+/// Cuts the keys of a record into those of single requests (rule B1).
+fn in_parts(keys: Vec<Bytes>) -> Vec<Vec<Bytes>> {
+    let mut parts: Vec<Vec<Bytes>> = Vec::new();
+    let mut bytes = 0;
+    for key in keys {
+        match parts.last_mut() {
+            Some(part) if part.len() < PART_KEYS_MAX && bytes < PART_BYTES_MAX => {
+                bytes += key.len();
+                part.push(key);
+            }
+            _ => {
+                bytes = key.len();
+                parts.push(vec![key]);
+            }
+        }
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_cut_by_number_and_weight() {
+        let lengths = |count: usize, bytes: usize| {
+            let parts = in_parts(vec![Bytes::from(vec![0; bytes]); count]);
+            Vec::from_iter(parts.iter().map(Vec::len))
+        };
+        assert_eq!(lengths(PART_KEYS_MAX + 2, 1), [PART_KEYS_MAX, 2]);
+        assert_eq!(lengths(5, PART_BYTES_MAX / 2), [2, 2, 1]);
+        assert!(lengths(0, 1).is_empty());
     }
 }

@@ -1,23 +1,19 @@
 //! Large transactions: their limits, and their commit in parts (rules B2 to B4 in
 //! docs/protocol.md). Index builds, rewrites and restores write their rows this way too.
 
-mod ahead;
 mod commit;
 mod parts;
 mod pushes;
 mod ranges;
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use parking_lot::Mutex;
-use quorate_proto::{PARTS_FORMAT, pb};
+use quorate_proto::pb;
 use quorate_txn::config::{PART_KEYS_MAX, WHOLE_BYTES_MAX, WHOLE_KEYS_MAX};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::errors;
 
-/// The most bytes that fit into one message and one log entry: the limit of a row, and of a whole
-/// transaction until the cluster has the format of parts.
+/// The most bytes that fit into one message and one log entry: the limit of a row.
 pub const ENTRY_BYTES_MAX: usize = 48 << 20;
 const _: () = assert!(ENTRY_BYTES_MAX <= quorate_proto::client::MESSAGE_BYTES_MAX / 4 * 3);
 
@@ -55,7 +51,6 @@ impl Default for Limits {
 #[derive(Debug, Default)]
 pub struct Large {
     limits: Mutex<Limits>,
-    has_format: AtomicBool,
 }
 
 impl Large {
@@ -67,16 +62,6 @@ impl Large {
     /// Sets the limits of future transactions.
     pub fn set_limits(&self, limits: Limits) {
         *self.limits.lock() = limits;
-    }
-
-    /// Notes a format that the cluster has.
-    pub fn note_format(&self, format: u32) {
-        self.has_format.fetch_or(format >= PARTS_FORMAT, Ordering::Relaxed);
-    }
-
-    /// Whether the cluster is known to have the format of parts.
-    pub fn has_format(&self) -> bool {
-        self.has_format.load(Ordering::Relaxed)
     }
 
     /// Whether a transaction should commit in parts.
@@ -112,17 +97,6 @@ pub(crate) fn check_spilled(bytes: u64) -> SqlResult<()> {
     match bytes <= SPILLED_BYTES_MAX {
         true => Ok(()),
         false => Err(too_large(message()).with_hint("Split it into several transactions.")),
-    }
-}
-
-/// Checks the size of a transaction that cannot commit in parts.
-pub(crate) fn check_whole(bytes: usize) -> SqlResult<()> {
-    let message =
-        || format!("the transaction writes and locks more than {} MiB", ENTRY_BYTES_MAX >> 20);
-    match bytes <= ENTRY_BYTES_MAX {
-        true => Ok(()),
-        false => Err(too_large(message())
-            .with_hint("Upgrade all nodes, or split it into several transactions.")),
     }
 }
 

@@ -18,7 +18,6 @@ const KEYS: [&str; 7] = ["a", "c", "e", "g", "n", "p", "r"];
 fn small_limits() -> (Arc<FakeNode>, Arc<KvClient>) {
     let (node, kv) = cluster();
     node.split(b"m");
-    kv.large.note_format(PARTS_FORMAT);
     kv.large.set_limits(Limits {
         buffer_bytes: 200,
         whole_keys: 2,
@@ -125,19 +124,6 @@ async fn a_duplicate_in_a_late_part_leaves_nothing() {
     }
     assert_eq!(txn.commit_writes().await.unwrap_err().sqlstate, SqlState::UNIQUE_VIOLATION);
     assert_eq!((node.locks(), read(&kv, "a").await), (0, None));
-}
-
-#[tokio::test]
-async fn without_the_format_a_spilled_transaction_commits_whole() {
-    let (node, kv) = cluster();
-    kv.large.set_limits(Limits { buffer_bytes: 200, whole_keys: 2, ..Limits::default() });
-    write(&kv, &KEYS, "new").await.unwrap();
-    assert_eq!((count(&node, "commit"), count(&node, "seal")), (1, 0));
-    assert_eq!(read(&kv, "a").await, Some(Bytes::from("new")));
-    assert_eq!(
-        check_whole(ENTRY_BYTES_MAX + 1).unwrap_err().sqlstate,
-        SqlState::PROGRAM_LIMIT_EXCEEDED
-    );
 }
 
 #[tokio::test]

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -95,8 +94,6 @@ pub struct TableLocks {
     waiter: Locks,
     state: Mutex<State>,
     releases: Arc<Releases>,
-    /// A node has answered that it does not know table locks.
-    has_old_node: AtomicBool,
     this: Weak<Self>,
 }
 
@@ -126,7 +123,6 @@ impl TableLocks {
             waiter: Locks::new(kv),
             state: Mutex::default(),
             releases: Arc::default(),
-            has_old_node: AtomicBool::new(false),
             this: this.clone(),
         })
     }
@@ -373,16 +369,10 @@ impl TableLocks {
             return None;
         };
         silent.ended(node, true);
-        if let node_response::Body::TableLocks(answer) = answer {
-            return Some(answer);
+        match answer {
+            node_response::Body::TableLocks(answer) => Some(answer),
+            _ => None,
         }
-        self.has_old_node.store(true, Ordering::Relaxed);
-        None
-    }
-
-    /// Whether a node has refused a request since the last call, because it runs an older release.
-    pub fn has_met_old_node(&self) -> bool {
-        self.has_old_node.swap(false, Ordering::Relaxed)
     }
 
     /// Sends the strong locks to the other gateways at intervals, for as long as there are any.

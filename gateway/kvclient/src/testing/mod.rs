@@ -331,6 +331,13 @@ impl FakeNode {
                 let report = pb::ReportResponse { nodes, format, ..Default::default() };
                 node_response::Body::Report(report)
             }
+            node_request::Body::Status(_) => {
+                let newest_format = self.format.load(std::sync::atomic::Ordering::Relaxed);
+                node_response::Body::Status(pb::StatusResponse {
+                    newest_format,
+                    ..Default::default()
+                })
+            }
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
@@ -358,7 +365,6 @@ impl FakeNode {
                 node_response::Body::ListLocks(pb::ListLocksResponse { locks })
             }
             node_request::Body::Join(_)
-            | node_request::Body::Status(_)
             | node_request::Body::Standing(_)
             | node_request::Body::Jobs(_)
             | node_request::Body::Sessions(_)

@@ -8,12 +8,12 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn, tokens};
-use quorate_planner::catalog::formats::RESOLVED_FORMAT;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, sharding};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::parse::Restored;
 use quorate_planner::plan::Planner;
+use quorate_proto::Feature;
 use quorate_proto::Timestamp;
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
@@ -118,6 +118,7 @@ impl Restores {
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
+        self.cluster.require(Feature::Parts).await?;
         manifest.check_cluster(self.cluster.report().await?.format)?;
         rewind(&mut manifest, (&*store, &folder), timestamp).await?;
         select(&mut manifest, wanted, &*self.catalog.refresh().await?)?;
@@ -132,7 +133,7 @@ impl Restores {
             Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
-        self.postpone_expression_indexes(&mut definitions).await;
+        postpone_expression_indexes(&mut definitions);
         let before = Vec::from_iter(tables.iter().map(|table| table.definition.id));
         let next = ObjectId(first).unmarked().0 + count.max(1);
         let others = others.settle(&catalog, next, &before, &mut definitions)?;
@@ -180,25 +181,6 @@ impl Restores {
         Ok((summary, warnings))
     }
 
-    /// Leaves an earlier release's indexes over expressions to the upgrade. Under settings other
-    /// than its writers', one may fail or give duplicates, which must not fail the restore.
-    async fn postpone_expression_indexes(&self, tables: &mut [TableDef]) {
-        let is_unresolved = |table: &&mut TableDef| !table.resolved && !table.computed.is_empty();
-        let unresolved: Vec<_> = tables.iter_mut().filter(is_unresolved).collect();
-        if unresolved.is_empty()
-            || !self.cluster.will_have_format(RESOLVED_FORMAT).await
-            || self.cluster.check_format(RESOLVED_FORMAT).await.is_err()
-        {
-            return;
-        }
-        for TableDef { indexes, computed, .. } in unresolved {
-            for index in indexes.iter_mut().filter(|index| index.has_entries()) {
-                let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
-                index.stale = parts.any(|id| computed.iter().any(|part| part.id == id));
-            }
-        }
-    }
-
     /// Stores the statistics of the restored tables, whose ids begin with `first`.
     async fn restore_statistics(&self, tables: &[TableBackup], first: u64) -> Result<(), SqlError> {
         for (table, id) in tables.iter().zip(first..) {
@@ -207,6 +189,17 @@ impl Restores {
             }
         }
         Ok(())
+    }
+}
+
+/// Leaves an earlier release's indexes over expressions to the upgrade. Under settings other than
+/// its writers', one may fail or give duplicates, which must not fail the restore.
+fn postpone_expression_indexes(tables: &mut [TableDef]) {
+    for TableDef { indexes, computed, .. } in tables.iter_mut().filter(|table| !table.resolved) {
+        for index in indexes.iter_mut().filter(|index| index.has_entries()) {
+            let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+            index.stale |= parts.any(|id| computed.iter().any(|part| part.id == id));
+        }
     }
 }
 
@@ -296,8 +289,6 @@ impl Import {
         let (catalog, _) = self.catalog.beside(&table.name);
         let backfill = self.restores.planner.backfill(table, &catalog)?;
         let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
-        // Nodes of older releases need small transactions.
-        let is_one_commit = self.restores.kv.large.has_format();
         let (mut left, mut writes) = (rows, Vec::new());
         while !left.is_empty() {
             let (now, later) = left.split_at(batch(left));
@@ -311,7 +302,7 @@ impl Import {
                 writes.extend(backfill.entries(None, index, &rows, &txn).await?);
             }
             writes.extend(rows.into_iter().map(|(key, value)| WriteOp::put(key, value)));
-            if !is_one_commit || left.is_empty() || writes.len() >= COMMIT_WRITES {
+            if left.is_empty() || writes.len() >= COMMIT_WRITES {
                 self.commit(std::mem::take(&mut writes)).await?;
             }
             self.written.fetch_add(now.len() as u64, Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! Requests to the cluster about its nodes and ranges.
 
 pub mod events;
+mod features;
 pub mod hearsay;
 pub mod placement;
 mod sizes;
@@ -8,23 +9,22 @@ mod splits;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use quorate_kvclient::KvClient;
-use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::PARTS_FORMAT;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
-use quorate_proto::{COMPACT_FORMAT, Connector, NodeId};
+use quorate_proto::{Connector, Feature, NodeId, OLDEST_FORMAT};
 use quorate_txn::keys::SHORT_KEYS;
 
-use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT};
+use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT};
 
 /// The client for requests about the cluster as a whole: membership, format, ids and placement.
 pub struct Cluster {
     kv: Arc<KvClient>,
-    has_short_keys: AtomicBool,
+    /// A format that the cluster is known to have. It only rises.
+    format: AtomicU32,
     /// The changes of nodes that this gateway has observed.
     pub events: events::Events,
 }
@@ -34,7 +34,7 @@ impl Cluster {
     pub fn new(kv: &Arc<KvClient>) -> Arc<Self> {
         let events = events::Events::default();
         events.add(kv.clock().physical(), "", "the node has started");
-        Arc::new(Self { kv: kv.clone(), has_short_keys: AtomicBool::new(false), events })
+        Arc::new(Self { kv: kv.clone(), format: AtomicU32::new(OLDEST_FORMAT), events })
     }
 
     /// The connections to the nodes.
@@ -81,9 +81,7 @@ impl Cluster {
 
     /// Like [`Self::allocate_ids`], with the mark of short keys if the cluster has their format.
     pub async fn allocate_storage_ids(&self, count: u64) -> Result<u64, SqlError> {
-        let is_short =
-            self.has_short_keys.load(Ordering::Relaxed) || self.has_format(COMPACT_FORMAT).await?;
-        self.has_short_keys.fetch_or(is_short, Ordering::Relaxed);
+        let is_short = self.has(Feature::ShortKeys).await?;
         Ok(self.allocate_ids(count).await? | if is_short { SHORT_KEYS } else { 0 })
     }
 
@@ -92,7 +90,7 @@ impl Cluster {
         let body = node_request::Body::Report(pb::ReportRequest::default());
         match self.ask_any_node(body).await? {
             node_response::Body::Report(report) => {
-                self.kv.large.note_format(report.format);
+                self.format.fetch_max(report.format, Ordering::Relaxed);
                 self.events.observe(self.kv.clock().physical(), self.connector().own(), &report);
                 Ok(report)
             }
@@ -111,52 +109,6 @@ impl Cluster {
         let mut nodes: BTreeSet<_> = registered.chain(self.connector().nodes()).collect();
         nodes.retain(|node| !removed_nodes(report).contains(node));
         nodes
-    }
-
-    /// Whether all nodes support a format (rule N3).
-    pub async fn has_format(&self, format: u32) -> Result<bool, SqlError> {
-        Ok(self.report().await?.format >= format)
-    }
-
-    /// Finds out whether transactions can commit in parts. For one of `bytes` that cannot commit
-    /// otherwise, it waits briefly: a new cluster adopts the format within its first seconds.
-    pub async fn learn_parts_format(&self, bytes: usize) -> Result<bool, SqlError> {
-        if !self.kv.large.has_format()
-            && !self.has_format(PARTS_FORMAT).await?
-            && bytes > quorate_kvclient::large::ENTRY_BYTES_MAX
-        {
-            // The commit reports its own limit.
-            let _ = self.check_format(PARTS_FORMAT).await;
-        }
-        Ok(self.kv.large.has_format())
-    }
-
-    /// Whether every node answers that its release knows a format.
-    pub async fn will_have_format(&self, format: u32) -> bool {
-        let Ok(nodes) = self.members().await else { return false };
-        let knows = async |node| {
-            let body = node_request::Body::Status(pb::StatusRequest::default());
-            let reply = self.kv.sender().call(node, Vec::new(), Some(body), BARRIER_TIMEOUT).await;
-            matches!(reply.ok().and_then(|reply| reply.node?.body),
-                Some(node_response::Body::Status(status)) if status.newest_format >= format)
-        };
-        !futures::future::join_all(nodes.into_iter().map(knows)).await.contains(&false)
-    }
-
-    /// Waits briefly for a format: a new cluster adopts the newest one within its first seconds.
-    ///
-    /// # Errors
-    /// `55000` if a node runs an older release.
-    pub async fn check_format(&self, format: u32) -> Result<(), SqlError> {
-        let clock = self.kv.clock();
-        let ends = clock.monotonic() + FORMAT_TIMEOUT;
-        while !self.has_format(format).await? {
-            if clock.monotonic() >= ends {
-                return Err(lacks_format(format));
-            }
-            runtime::pause(FORMAT_POLL_INTERVAL).await;
-        }
-        Ok(())
     }
 
     /// Sends a barrier request to a node's gateway; `None` if it does not answer.
@@ -182,10 +134,4 @@ impl Cluster {
 pub(crate) fn removed_nodes(report: &pb::ReportResponse) -> BTreeSet<NodeId> {
     let left = report.nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
     left.map(|node| NodeId(node.node_id)).collect()
-}
-
-fn lacks_format(format: u32) -> SqlError {
-    let message = format!("the cluster does not have format {format} yet");
-    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_hint("Bring all nodes to the newer release first.")
 }

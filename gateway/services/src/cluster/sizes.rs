@@ -7,6 +7,7 @@ use quorate_kvclient::Txn;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span};
 use quorate_planner::session::node::NodeAccess;
+use quorate_proto::Feature;
 
 use super::Cluster;
 
@@ -34,8 +35,15 @@ impl NodeAccess for Cluster {
         })
     }
 
-    fn require_format(self: Arc<Self>, format: u32) -> BoxFuture<'static, Result<(), SqlError>> {
-        Box::pin(async move { self.check_format(format).await })
+    fn has_every_feature(&self) -> bool {
+        Self::has_every_feature(self)
+    }
+
+    fn require_feature(
+        self: Arc<Self>,
+        feature: Feature,
+    ) -> BoxFuture<'static, Result<(), SqlError>> {
+        Box::pin(async move { self.require(feature).await })
     }
 }
 

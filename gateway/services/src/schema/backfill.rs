@@ -14,6 +14,7 @@ use quorate_planner::kv::{KvTxn, ScanRequest, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
 use quorate_planner::types::FormatSettings;
+use quorate_proto::Feature;
 use quorate_txn::injected_bugs::Bug;
 
 use super::catalog::CatalogStore;
@@ -170,7 +171,7 @@ impl Backfiller {
     }
 
     /// Writes what `source` makes of each page of rows. `reader` gives the transaction that reads
-    /// a page. All pages share one commit, unless the cluster has nodes of older releases.
+    /// a page. All pages share one commit.
     async fn write_pages(
         &self,
         (rows, reader): (Unread, impl Fn() -> Arc<Txn>),
@@ -178,8 +179,7 @@ impl Backfiller {
     ) -> Result<(), SqlError> {
         jobs::phase("reading rows");
         // A fixed snapshot holds back the safe point, which the commit must not be below (S1).
-        let (mut left, mut writer) = (rows, Txn::begin_fixed(self.kv.clone()));
-        let mut is_one_commit = None;
+        let (mut left, writer) = (rows, Txn::begin_fixed(self.kv.clone()));
         while let Some(span) = left.pop() {
             let txn = reader();
             let page =
@@ -190,12 +190,8 @@ impl Backfiller {
                 entry.must_be_absent &= !Bug::LoadUntested.is_injected();
                 writer.write(entry).map_err(cannot_be_unique)?;
             }
-            if !left.is_empty() && is_one_commit.is_none() {
-                is_one_commit = Some(self.cluster.learn_parts_format(0).await?);
-            }
-            if is_one_commit == Some(false) {
-                writer.commit_writes().await.map_err(cannot_be_unique)?;
-                writer = Txn::begin_fixed(self.kv.clone());
+            if !left.is_empty() {
+                self.cluster.require(Feature::Parts).await?;
             }
         }
         jobs::phase("writing");

@@ -35,7 +35,7 @@ use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use quorate_txn::keys;
 
 use super::catalog::CatalogStore;
-use super::fencing::{self, FENCING_FORMAT};
+use super::fencing;
 use crate::cluster::{Cluster, removed_nodes};
 use crate::config::{
     ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER, FENCE_CHECK_INTERVAL,
@@ -97,10 +97,7 @@ impl Barrier {
         silent: &BTreeSet<NodeId>,
         report: &pb::ReportResponse,
     ) -> Result<(), SqlError> {
-        let marks = match report.format >= FENCING_FORMAT {
-            true => fencing::mark(&self.kv, silent).await.unwrap_or_default(),
-            false => fencing::Marks::new(),
-        };
+        let marks = fencing::mark(&self.kv, silent).await.unwrap_or_default();
         let clock = self.kv.clock();
         let lease = CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100;
         runtime::pause(lease + clock.max_offset()).await;
@@ -133,7 +130,7 @@ impl Barrier {
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(removed_nodes(&report)).collect();
         let is_own = first.map(NodeId) == self.cluster.connector().own();
-        if silent.is_empty() || !is_own || report.format < FENCING_FORMAT {
+        if silent.is_empty() || !is_own {
             return Ok(());
         }
         let silent = &silent - &fencing::fenced(&self.kv, &silent).await?;

@@ -14,9 +14,6 @@
 //!
 //! The index of a large table is first loaded from a snapshot (`index_load`).
 //!
-//! While a node runs an older release, the table's writers are blocked instead (*building*), as
-//! they are by alterations that read rows.
-//!
 //! A change that fails half-way, for example on a duplicate, or is canceled removes the index. If
 //! the gateway dies, another one resumes the build ([`crate::schema::abandoned`]).
 
@@ -26,12 +23,9 @@ use std::time::Duration;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
-use quorate_planner::catalog::foreign_keys;
-use quorate_planner::catalog::formats::ROUNDED_FORMAT;
 use quorate_planner::catalog::grants::settle;
 use quorate_planner::catalog::indexes::NewIndex;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::text_formats::format_of_text;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
 use quorate_planner::ddl::FIRST_UNUSED_ID;
 use quorate_planner::error::{SqlError, SqlState};
@@ -39,7 +33,7 @@ use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
-use quorate_proto::Timestamp;
+use quorate_proto::{Feature, Timestamp};
 
 use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
@@ -235,8 +229,7 @@ impl SchemaChanger {
         let role = author.role;
         if let DdlOp::CreateIndex(NewIndex { online, .. }) | DdlOp::Rebuild { online, .. } = &mut op
         {
-            // With nodes of older releases, the build must block writers.
-            *online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
+            *online = true;
         }
         let whole = self.catalog.current();
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
@@ -277,11 +270,8 @@ impl SchemaChanger {
         let whole = self.catalog.refresh().await?;
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
         op.apply(&catalog, &mut || 0, self.kv.clock().now())?;
-        if self.cluster.has_format(step.format()).await? {
-            let (change, _) = self.commit_change_of(&step, home, role).await?;
-            self.announce_once(Some(change.version)).await?;
-        }
-        Ok(())
+        let (change, _) = self.commit_change_of(&step, home, role).await?;
+        self.announce_once(Some(change.version)).await
     }
 
     /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
@@ -403,7 +393,7 @@ impl SchemaChanger {
             }
             let intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
             if self.kv.large.is_large(&intent) {
-                self.cluster.learn_parts_format(intent.bytes).await?;
+                self.cluster.require(Feature::Parts).await?;
             }
             match self.kv.clone().commit(intent).await {
                 Ok(_) => {
@@ -442,21 +432,14 @@ impl SchemaChanger {
             }
             count = used.max(IDS_PER_CHANGE);
         };
-        if let Some(format) = change.format_of_keys() {
-            self.cluster.check_format(format).await?;
+        let change = inputs.settled(op, catalog, change)?;
+        // Every change of the catalog passes here, inside a block too.
+        if !self.cluster.has_every_feature()
+            && let Some(feature) = change.needs(catalog)?
+        {
+            self.cluster.require(feature).await?;
         }
-        if change.needs_aggregate_format(catalog) {
-            self.cluster.check_format(quorate_planner::catalog::formats::AGGREGATE_FORMAT).await?;
-        }
-        // A rename or a conversion prints texts again that every node has been able to bind.
-        let texts = if op.writes_texts() { change.new_texts(catalog) } else { Vec::new() };
-        if let Some(format @ 1..) = texts.iter().map(|sql| format_of_text(sql, catalog)).max() {
-            self.cluster.check_format(format).await?;
-        }
-        if foreign_keys::stores_converting_key(catalog, &change) {
-            self.cluster.check_format(foreign_keys::CONVERTING_FORMAT).await?;
-        }
-        Ok((inputs.settled(op, catalog, change)?, inputs))
+        Ok((change, inputs))
     }
 
     /// Announces a committed change to every gateway, retrying until that succeeds, and then

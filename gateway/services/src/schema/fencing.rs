@@ -16,9 +16,6 @@ use quorate_proto::NodeId;
 
 use super::catalog::mark_key;
 
-/// The first format whose gateways respect their marks.
-pub const FENCING_FORMAT: u32 = 12;
-
 /// The value of a mark whose gateway is fenced off. Until then the value is a random number that
 /// distinguishes it from later marks.
 const FENCED: &[u8] = b"fenced";

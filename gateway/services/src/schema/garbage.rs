@@ -19,7 +19,7 @@ use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, TableDef, version
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_proto::{PARTS_FORMAT, Timestamp};
+use quorate_proto::{Feature, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, Bucket, GROUP_TAG, SystemClass, TABLE_TAG, prefix_end};
@@ -170,7 +170,7 @@ impl SchemaChanger {
         // same id, so its span must not be cleared later.
         if self.holds_much(&span).await?
             && !Used::of(&*self.catalog.refresh().await?).meets(&span)
-            && self.cluster.has_format(PARTS_FORMAT).await?
+            && self.cluster.has(Feature::ClearedSpans).await?
         {
             let value = [&self.kv.clock().now().0.to_be_bytes(), &span.end[..]].concat();
             write_all(&self.kv, vec![WriteOp::put(record_key(&span), value)]).await
@@ -209,7 +209,7 @@ impl SchemaChanger {
         searches: bool,
     ) -> Result<bool, SqlError> {
         self.clear_recorded(restores).await?;
-        if !searches || !self.cluster.has_format(PARTS_FORMAT).await? {
+        if !searches || !self.cluster.has(Feature::ClearedSpans).await? {
             return Ok(false);
         }
         self.find_leaks(restores).await.map(|()| true)

@@ -203,17 +203,11 @@ impl SchemaChanger {
         }
         // Until the commit, a transaction that deletes a parent does not look for the new children.
         let mut tables = new_parents((catalog, &after(catalog, change)?), change);
-        let format = DdlOp::Hold(ObjectId::default()).format();
-        if !tables.is_empty() && !self.cluster.has_format(format).await? {
-            tables.clear();
-        }
         let worked_on = change.work.map(Work::table);
         tables.extend(worked_on.filter(|table| !block.pending.validates_online(op, *table)));
         let mut version = None;
         for table in tables {
             if block.pending.is_shared(table) && !block.holds.has(table) {
-                // Nodes of older releases would keep writing.
-                self.cluster.check_format(format).await?;
                 version = Some(block.holds.add(self, table, (block.pin, block.releases)).await?);
             }
         }

@@ -28,9 +28,7 @@ impl SchemaChanger {
         let catalog = self.catalog.refresh().await?;
         let loads = match (self.index_state(work), catalog.table_by_id(work.table())) {
             (Some(IndexState::Loading | IndexState::Loaded), _) => true,
-            (Some(IndexState::DeleteOnly), Some(table)) => {
-                self.is_large(table).await? && self.cluster.learn_parts_format(0).await?
-            }
+            (Some(IndexState::DeleteOnly), Some(table)) => self.is_large(table).await?,
             _ => false,
         };
         if !loads {

@@ -44,7 +44,6 @@ impl SchemaChanger {
         let password = Some(NewPassword::Proof(scram::proof_of(password)?));
         let options = RoleOptions { password, ..RoleOptions::default() };
         let op = DdlOp::Role(RoleOp::Alter { name: FIRST_NAME.to_owned(), options });
-        self.cluster.check_format(op.format()).await?;
         self.change(op).await?;
         Ok(true)
     }

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::formats::RESOLVED_FORMAT;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, Link, ObjectId};
 use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
+use quorate_proto::Feature;
 
 use super::changer::SchemaChanger;
 use crate::config::{FORMAT_POLL_INTERVAL, UPGRADE_WAIT};
@@ -46,7 +46,7 @@ impl SchemaChanger {
     pub async fn upgrade(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
         let (mut failed, mut warnings) = (self.upgrade.failed.lock().await, Vec::new());
         if !is_pending(&self.catalog.current(), &failed)
-            || !self.cluster.has_format(RESOLVED_FORMAT).await?
+            || !self.cluster.has(Feature::ResolvedDefinitions).await?
         {
             return Ok(warnings);
         }
@@ -121,7 +121,7 @@ impl SchemaChanger {
         }
         let upgraded = async {
             while is_pending(&self.catalog.current(), &*self.upgrade.failed.lock().await)
-                && self.cluster.will_have_format(RESOLVED_FORMAT).await
+                && self.cluster.will_have(Feature::ResolvedDefinitions).await
             {
                 let changer = self.clone();
                 // It goes on if the session stops waiting.

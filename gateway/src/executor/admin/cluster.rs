@@ -295,12 +295,7 @@ impl Admin<'_> {
         };
         self.may_change_the_cluster(verb)?;
         let request = pb::MovesRequest { pause: asked.into(), ..pb::MovesRequest::default() };
-        // A node of an older release ignores the request and answers normally.
-        if self.gateway.cluster.moves(request).await?.paused != pause {
-            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
-            let message = "moves cannot be paused while nodes run an older release";
-            return Err(SqlError::new(state, message));
-        }
+        self.gateway.cluster.moves(request).await?;
         Ok(tag(verb))
     }
 

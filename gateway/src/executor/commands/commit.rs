@@ -318,7 +318,7 @@ impl Executor {
         if !self.temporary.on_commit.is_empty() {
             Box::pin(self.empty_temporary()).await?;
         }
-        self.rewrite_loaded().await
+        Ok(())
     }
 
     /// `SET CONSTRAINTS`

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use quorate_planner::catalog::attach::missing_indexes;
 use quorate_planner::catalog::databases::DatabaseOp;
 use quorate_planner::catalog::expressions::quoted;
-use quorate_planner::catalog::formats::INVERTED_FORMAT;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::roles::{FIRST, On, Sort};
 use quorate_planner::catalog::rules::Timing;
@@ -23,7 +22,6 @@ use quorate_planner::rows::write::triggers::of_statement;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
-use quorate_proto::OLDEST_FORMAT;
 use quorate_services::schema::Author;
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
@@ -77,22 +75,12 @@ impl Executor {
     }
 
     async fn run_steps(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        let (notice, mut op) =
-            (password::notice(op), self.privileges().issued(&self.settings, op)?);
-        if let DdlOp::CreateIndex(new) = &mut op
-            && new.inverted.is_some()
-            && !self.gateway.cluster.has_format(INVERTED_FORMAT).await?
-        {
-            new.inverted = None;
-        }
+        let (notice, op) = (password::notice(op), self.privileges().issued(&self.settings, op)?);
         let op = &op;
         notice.iter().for_each(|notice| self.notices.note(notice));
         if let DdlOp::Database(database) = op {
             self.restrictions().outside_a_block(op.tag())?;
             self.refuse_own(database)?;
-        }
-        if op.format() > OLDEST_FORMAT {
-            self.gateway.cluster.check_format(op.format()).await?;
         }
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
         let before = self.txn.catalog();
@@ -104,9 +92,6 @@ impl Executor {
                     self.begin_implicit();
                 }
                 for step in &ops {
-                    if step.format() > op.format() {
-                        self.gateway.cluster.check_format(step.format()).await?;
-                    }
                     let step = self.privileges().issued(&self.settings, step)?;
                     let triggers = self.gateway.planner().truncate_triggers(
                         &step,

@@ -110,7 +110,6 @@ impl Executor {
             return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         let Locker { locks, info } = self.locker(text);
-        locks.has_met_old_node();
         for name in &lock.tables {
             if self.txn.catalog().id_of_relation(name).is_none() {
                 self.txn.catch_up();
@@ -137,11 +136,6 @@ impl Executor {
                 // No write shows that this mode was lost, and earlier releases know only this lock.
                 self.advisory.lock_table(table.id, info.clone(), lock.nowait).await?;
             }
-        }
-        if lock.mode >= TableMode::Share && locks.has_met_old_node() {
-            let message = "a node of the cluster does not know this mode of LOCK TABLE";
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint("Bring all nodes to the newer release first."));
         }
         Ok(tag("LOCK TABLE"))
     }

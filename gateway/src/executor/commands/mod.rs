@@ -4,7 +4,6 @@ mod commit;
 mod ddl;
 mod declare;
 mod locks;
-mod older_format;
 
 mod set;
 

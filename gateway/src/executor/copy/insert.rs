@@ -85,7 +85,6 @@ impl BulkInsert {
         let check =
             async |run: Run| supervised(&*run.session, insert.end_statement(events, &run)).await;
         executor.with_routines(&self.plan.demands(), check).await?;
-        executor.note_load(self.plan.table());
         Ok(self.rows)
     }
 }

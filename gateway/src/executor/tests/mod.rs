@@ -1,9 +1,9 @@
 //! Sessions over a cluster in memory.
 
 mod altering;
+mod features;
 mod garbage;
 mod implicit;
-mod older_format;
 mod privileges;
 mod statistics;
 

@@ -109,7 +109,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::Comment { .. } => GUARDED,
             // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
-            D::Withdraw(_) | D::Rebuild { .. } | D::Rewrite(_) | D::Convert => return None,
+            D::Withdraw(_) | D::Rebuild { .. } | D::Convert => return None,
             D::SetFrozen(..) => return None,
         },
         // `EXECUTE` runs as the statement that was prepared.

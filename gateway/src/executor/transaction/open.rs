@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_kvclient::Txn;
 use quorate_kvclient::table_locks::TableLocks;
 use quorate_kvclient::txn::Ended;
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::rows::write::queue::Deferred;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::holds::Holds;
@@ -31,8 +31,6 @@ pub(crate) struct Open {
     pub(crate) usage: Usage,
     /// Releases the table locks when dropped.
     pub(crate) table_locks: LocksOfTransaction,
-    /// The tables of large loads.
-    pub(crate) loaded: Vec<ObjectId>,
     /// The savepoints, oldest first.
     pub(crate) savepoints: Vec<Savepoint>,
     /// The constraints to check at commit.
@@ -86,7 +84,6 @@ impl Open {
             table_locks: LocksOfTransaction(locks.clone()),
             schema: PendingSchema::new(view),
             holds: Holds::default(),
-            loaded: Vec::new(),
             savepoints: Vec::new(),
             deferred,
             token: None,

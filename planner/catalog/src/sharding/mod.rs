@@ -22,9 +22,6 @@ pub(crate) use self::options::check_type_change;
 pub use self::options::{ShardOptions, rejoin};
 use crate::defs::ColumnId;
 
-/// The first format with shard groups and reference tables.
-pub const GROUP_FORMAT: u32 = 22;
-
 /// A table's place in a group. It does not change while the table keeps its storage.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Sharding {

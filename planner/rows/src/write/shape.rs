@@ -5,13 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_bind::tree::{CheckKind, RowShape};
 use quorate_catalog::TableDef;
-use quorate_catalog::formats::{POLICY_FORMAT, RESOLVED_FORMAT};
-use quorate_types::array::PgArray;
+use quorate_catalog::features::needed_by_value;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::numeric::{DECIMAL_NAN, is_long};
 use quorate_types::text::to_text;
-use quorate_types::{Element, PgType};
 
 use crate::eval::Program;
 use crate::ops::{Builder, Reset, slots};
@@ -19,20 +16,6 @@ use crate::{Frame, Slot};
 
 /// A row of a table: its columns, and after [`Shape::add_parts`] the expressions of its indexes.
 pub type Row = Vec<Datum<'static>>;
-
-/// The format that a cluster needs to store a value, if older nodes know its type but would misread
-/// it.
-fn format_of(value: &Datum<'_>, ty: PgType) -> Option<u32> {
-    match (value, ty) {
-        (Datum::Decimal(DECIMAL_NAN), _) => Some(RESOLVED_FORMAT),
-        (Datum::Bytes(bytes), PgType::Numeric(None)) => is_long(bytes).then_some(POLICY_FORMAT),
-        (Datum::Bytes(bytes), PgType::Array(element @ Element::Numeric(None))) => {
-            let array = PgArray::from_bytes(bytes, element.ty()).ok()?;
-            array.items.iter().filter_map(|item| format_of(item, element.ty())).max()
-        }
-        _ => None,
-    }
-}
 
 /// The compiled expressions of a table.
 pub struct Shape {
@@ -42,8 +25,6 @@ pub struct Shape {
     checks: Vec<(Program, Slot, String, CheckKind)>,
     parts: (Program, Vec<Slot>),
     bound: Option<(Program, Slot)>,
-    /// A format that the cluster is known to have. Asking for it costs a call.
-    cluster_format: u32,
 }
 
 impl Shape {
@@ -65,7 +46,6 @@ impl Shape {
             checks,
             parts: builder.program(&shape.parts)?,
             bound,
-            cluster_format: 0,
         })
     }
 
@@ -99,14 +79,16 @@ impl Shape {
         Ok(())
     }
 
-    /// Refuses a row that violates `NOT NULL` or a `CHECK`.
+    /// Refuses a row that violates `NOT NULL` or a `CHECK`, or that some node could not read.
     pub async fn check(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
         check_not_null(&self.def, row)?;
-        let values = self.def.columns.iter().zip(&*row);
-        let needed = values.filter_map(|(column, value)| format_of(value, column.ty)).max();
-        if let Some(format) = needed.filter(|format| *format > self.cluster_format) {
-            frame.run()?.session.require_format(format).await?;
-            self.cluster_format = format;
+        let session = &frame.run()?.session;
+        if !session.has_every_feature() {
+            for (column, value) in self.def.columns.iter().zip(&*row) {
+                if let Some(feature) = needed_by_value(value, column.ty)? {
+                    session.require(feature).await?;
+                }
+            }
         }
         if self.checks.is_empty() {
             return Ok(());

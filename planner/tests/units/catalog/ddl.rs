@@ -15,7 +15,7 @@ use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnId, DdlOp, IndexId, TableDef, TableOptions,
 };
 use quorate_catalog::{codec, ddl_parse};
-use quorate_proto::Timestamp;
+use quorate_proto::{Feature, Timestamp};
 use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlState};
@@ -266,7 +266,9 @@ fn a_table_that_is_held_is_altered_by_nobody_else() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let id = store.catalog().table("t").expect("the table").id;
-    assert_eq!(DdlOp::Hold(id).format(), 7, "older nodes would write on");
+    let hold = DdlOp::Hold(id).apply(&store.catalog(), &mut || 0, NOW).expect("held");
+    let needed = hold.needs(&store.catalog());
+    assert_eq!(needed, Ok(Some(Feature::Rewrites)), "older nodes would write on");
     let held = applied(&mut store, &DdlOp::Hold(id));
     assert!(held.held);
     for other in ["alter table t add b int", "create index on t (a)", "drop table t"] {

@@ -2,10 +2,10 @@
 
 mod bounds;
 mod ddl;
+mod features;
 mod hba;
 mod options;
 mod roles;
 mod row;
 mod sequences;
 mod sharding;
-mod text_formats;

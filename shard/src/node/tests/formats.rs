@@ -5,7 +5,7 @@ use crate::node::OpenError;
 use crate::range::format_of;
 
 impl Cluster {
-    async fn open_knowing(&mut self, i: usize, start: Start, newest_format: u32) {
+    pub(super) async fn open_knowing(&mut self, i: usize, start: Start, newest_format: u32) {
         let config = NodeConfig { newest_format, ..self.config(i, start) };
         self.nodes[i] = Some(Node::open(config).await.expect("it opens"));
     }

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_request::Body as Ask;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{NodeId, Timestamp, pb};
+use quorate_proto::{Feature, NodeId, Timestamp, pb};
 use tokio::time::Instant;
 
-use super::MERGES_FORMAT;
 use super::apply::has_taken;
 use crate::engine::{Cf, EngineError, EngineSnapshot, KeySpan};
 use crate::range::config::MERGED_BYTES_MAX;
@@ -49,10 +48,7 @@ impl Core {
         if self.is_meta() {
             return Err(errors::invalid("the meta range is not merged"));
         }
-        if format_of(&self.state) < MERGES_FORMAT {
-            let why = "some nodes of the cluster run an older release, which does not know this";
-            return Err(errors::invalid(why));
-        }
+        errors::require(Feature::Merges, format_of(&self.state))?;
         match self.splitting.is_some() || self.state.taking.is_some() {
             true => Err(errors::unavailable("the range is being split or merged")),
             false => Ok(()),
@@ -263,7 +259,7 @@ impl Replica {
 
     /// Sets whether the range is excluded from automatic merges with its left neighbour.
     pub(crate) async fn keep_apart(&self, apart: bool, deadline: Instant) -> Outcome {
-        if format_of(&self.state()) < MERGES_FORMAT {
+        if !Feature::Merges.is_in(format_of(&self.state())) {
             return Ok(Answer::KeepApart(pb::KeepApartResponse {}));
         }
         let command = Command::KeepApart(pb::KeepApartCommand { apart });

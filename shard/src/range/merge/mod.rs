@@ -24,6 +24,3 @@
 
 pub(crate) mod apply;
 mod leader;
-
-/// The first format with merges (rule N3).
-pub(crate) const MERGES_FORMAT: u32 = 3;

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_proto::{COMPACT_FORMAT, Timestamp, TxnId};
+use quorate_proto::{Feature, Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::state::{
@@ -382,7 +382,7 @@ pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
             Mutation::PutInterval { key, interval } => {
                 let shortened = match mutations.get(place + 1) {
                     Some(Mutation::PutLatest { key: next, version })
-                        if format >= COMPACT_FORMAT
+                        if Feature::Differences.is_in(format)
                             && (next, version.commit_ts) == (key, interval.end) =>
                     {
                         difference::shortened(interval, &version.value)

@@ -1,0 +1,94 @@
+//! The gateway's one check of the cluster's format (rule N3): nothing is stored that some node
+//! could not read.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_kvclient::runtime;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::{Feature, NEWEST_FORMAT, NodeId};
+
+use super::Cluster;
+use crate::config::{FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT, FORMAT_TIMEOUT_WHILE_SILENT};
+
+/// Why a node keeps the cluster from taking a format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    OlderRelease(NodeId),
+    Silent(NodeId),
+}
+
+impl Obstacle {
+    /// How long a statement waits for the obstacle to go away.
+    fn patience(self) -> Duration {
+        match self {
+            Self::OlderRelease(_) => Duration::ZERO,
+            Self::Silent(_) => FORMAT_TIMEOUT_WHILE_SILENT,
+        }
+    }
+
+    fn hint(self) -> String {
+        match self {
+            Self::OlderRelease(NodeId(node)) => {
+                format!("Node {node} runs an older release. Upgrade all nodes first.")
+            }
+            Self::Silent(NodeId(node)) => {
+                format!("Node {node} does not answer. Start it, or decommission it.")
+            }
+        }
+    }
+}
+
+impl Cluster {
+    /// Whether the cluster is known to have the newest format, so that nothing needs a check.
+    pub fn has_every_feature(&self) -> bool {
+        self.format.load(Ordering::Relaxed) >= NEWEST_FORMAT
+    }
+
+    /// Whether the cluster's format has a feature now.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub async fn has(&self, feature: Feature) -> Result<bool, SqlError> {
+        Ok(feature.is_in(self.format.load(Ordering::Relaxed))
+            || feature.is_in(self.report().await?.format))
+    }
+
+    /// Returns once the cluster's format has a feature. It waits if the format is about to rise,
+    /// as it is in the first seconds after the last node was upgraded.
+    ///
+    /// # Errors
+    /// `55000` if some node keeps the cluster at an older format.
+    pub async fn require(&self, feature: Feature) -> Result<(), SqlError> {
+        let clock = self.kv.clock();
+        let began = clock.monotonic();
+        while !self.has(feature).await? {
+            let obstacle = self.obstacle_to(feature).await?;
+            if clock.monotonic() >= began + obstacle.map_or(FORMAT_TIMEOUT, Obstacle::patience) {
+                let message = format!("the cluster does not have format {} yet", feature.format());
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_detail(format!("That format is needed for {feature}."))
+                    .with_hint(obstacle.map_or(String::from("Try again."), Obstacle::hint)));
+            }
+            runtime::pause(FORMAT_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Whether every node answers that it takes the format of a feature.
+    pub(crate) async fn will_have(&self, feature: Feature) -> bool {
+        matches!(self.obstacle_to(feature).await, Ok(None))
+    }
+
+    async fn obstacle_to(&self, feature: Feature) -> Result<Option<Obstacle>, SqlError> {
+        let ask = async |node| match self.brief_status_of(node).await {
+            None => Some(Obstacle::Silent(node)),
+            Some(status) if !feature.is_in(status.newest_format) => {
+                Some(Obstacle::OlderRelease(node))
+            }
+            Some(_) => None,
+        };
+        Ok(join_all(self.members().await?.into_iter().map(ask)).await.into_iter().flatten().min())
+    }
+}

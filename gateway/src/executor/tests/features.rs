@@ -1,0 +1,51 @@
+//! Each feature of the storage format is refused below its format, and accepted at it (rule N3).
+
+use std::sync::atomic::Ordering;
+
+use quorate_proto::{Feature, OLDEST_FORMAT};
+
+use super::*;
+
+const STATEMENTS: &str = include_str!("../../../../tests/upgrade/statements.sql");
+
+/// The blocks that have a format: that format, the names of their features, and their statements.
+fn blocks() -> impl Iterator<Item = (u32, &'static str, Vec<&'static str>)> {
+    STATEMENTS.split("\n\n").filter_map(|block| {
+        let (heading, statements) = block.strip_prefix("-- format ")?.split_once('\n')?;
+        let (format, features) = heading.split_once(':')?;
+        Some((format.parse().expect(heading), features, statements.lines().collect()))
+    })
+}
+
+#[test]
+fn every_feature_has_statements() {
+    let of_nodes = STATEMENTS.lines().find_map(|line| line.strip_prefix("-- nodes:")).unwrap();
+    for feature in Feature::ALL {
+        let is_in = |names: &str| names.split(' ').any(|name| name == format!("{feature:?}"));
+        let has_block =
+            blocks().any(|(format, names, _)| is_in(names) && format == feature.format());
+        assert!(has_block || is_in(of_nodes), "{feature:?} has no block in statements.sql");
+    }
+}
+
+#[tokio::test]
+async fn a_statement_is_refused_below_its_format_and_accepted_at_it() {
+    let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    for (format, _, statements) in blocks() {
+        // A gateway remembers the newest format that it has seen.
+        let mut client = session(&gateway(&node, &clock));
+        if format > OLDEST_FORMAT {
+            node.format.store(format - 1, Ordering::Relaxed);
+            let sql = statements[0];
+            let refused = run(&mut client, sql).await.expect_err(sql);
+            let message = format!("the cluster does not have format {format} yet");
+            assert_eq!((refused.sqlstate.code(), &refused.message), ("55000", &message), "{sql}");
+            client = session(&gateway(&node, &clock));
+        }
+        node.format.store(format, Ordering::Relaxed);
+        for sql in statements {
+            run(&mut client, sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The features that the definitions other than tables need.
+
+use quorate_types::full_name::database_of;
+use quorate_types::pseudo::Pseudo;
+
+use super::{Feature, Needs};
+use crate::defs::{SchemaDef, SequenceDef, ViewDef};
+use crate::predefined;
+use crate::roles::{
+    AccessDef, Attributes, DatabaseSetting, DefaultGrant, Grant, Membership, On, RoleDef, Sort,
+};
+use crate::routines::aggregates::{AggregateDef, SupportFunction};
+use crate::routines::{
+    Argument, Language, Mode, Parallel, Properties, RoutineDef, RoutineKind, RoutineType,
+    Volatility,
+};
+use crate::rules::CheckOption;
+use crate::user_types::{DomainDef, TypeDef, TypeKind};
+
+impl Needs<'_> {
+    pub(super) fn user_type(&mut self, def: &TypeDef) {
+        let TypeDef { id: _, name: _, kind } = def;
+        match kind {
+            TypeKind::Enum(_) => self.add(Feature::UserTypes),
+            TypeKind::Domain(DomainDef { ty, nullable: _, default, checks, resolved: _, base }) => {
+                self.add(if base.is_some() { Feature::NestedTypes } else { Feature::UserTypes });
+                self.ty(*ty);
+                self.default_value(default.as_ref());
+                self.checks(checks);
+                base.iter().for_each(|base| self.domain(base));
+            }
+            TypeKind::Composite(row) => self.ty(row.ty()),
+            TypeKind::Collation(_) => self.add(Feature::Collations),
+        }
+    }
+
+    pub(super) fn sequence(&mut self, sequence: &SequenceDef) {
+        #[rustfmt::skip]
+        let SequenceDef {
+            id: _, name: _, ty, start: _, increment: _, min: _, max: _, cycle: _, cache: _,
+            owner: _,
+        } = sequence;
+        self.add(Feature::Sequences);
+        self.ty(*ty);
+    }
+
+    pub(super) fn view(&mut self, view: &ViewDef) {
+        #[rustfmt::skip]
+        let ViewDef {
+            id: _, name: _, columns, sql, reads: _, uses: _, comment: _, security_invoker,
+            security_barrier, check_option, rules,
+        } = view;
+        self.add(Feature::Views);
+        columns.iter().for_each(|column| self.column(column));
+        self.text(sql);
+        self.add_if(*security_invoker, Feature::InvokerViews);
+        self.add_if(*security_barrier, Feature::WritableViews);
+        match check_option {
+            None => {}
+            Some(CheckOption::Local | CheckOption::Cascaded) => self.add(Feature::WritableViews),
+        }
+        self.rules(rules);
+    }
+
+    pub(super) fn schema(&mut self, schema: &SchemaDef) {
+        let SchemaDef { id: _, name, comment: _ } = schema;
+        self.add(if database_of(name).is_some() { Feature::Databases } else { Feature::Schemas });
+    }
+
+    /// The body is not looked at. A node that cannot compile it fails the call.
+    pub(super) fn routine(&mut self, routine: &RoutineDef) {
+        #[rustfmt::skip]
+        let RoutineDef {
+            id: _, name: _, overload: _, kind, arguments, result, returns_set: _,
+            language: Language::Sql | Language::PlPgSql, body: _, properties, comment: _, aggregate,
+        } = routine;
+        #[rustfmt::skip]
+        let Properties {
+            volatility: Volatility::Immutable | Volatility::Stable | Volatility::Volatile,
+            is_strict: _, is_security_definer: _, is_leakproof: _,
+            parallel: Parallel::Unsafe | Parallel::Restricted | Parallel::Safe, cost: _, rows: _,
+            settings: _,
+        } = properties;
+        self.add(match kind {
+            RoutineKind::Function | RoutineKind::Procedure => Feature::Routines,
+            RoutineKind::Aggregate => Feature::Aggregates,
+        });
+        for Argument { name: _, mode, ty, default } in arguments {
+            let (Mode::In | Mode::Out | Mode::InOut | Mode::Variadic | Mode::Table) = mode;
+            self.routine_type(ty);
+            self.texts(default);
+        }
+        self.routine_type(result);
+        if let Some(aggregate) = aggregate {
+            let AggregateDef { state, initial: _, step, finish: _, has_extra_arguments: _ } =
+                &**aggregate;
+            let (SupportFunction::Routine(_) | SupportFunction::BuiltIn(_)) = step;
+            self.routine_type(state);
+        }
+    }
+
+    fn routine_type(&mut self, ty: &RoutineType) {
+        match ty {
+            RoutineType::BuiltIn(ty) => self.ty(*ty),
+            RoutineType::Pseudo(
+                Pseudo::Trigger
+                | Pseudo::Record
+                | Pseudo::RefCursor
+                | Pseudo::AnyElement
+                | Pseudo::AnyArray
+                | Pseudo::AnyNonArray
+                | Pseudo::AnyEnum
+                | Pseudo::AnyCompatible
+                | Pseudo::AnyCompatibleArray,
+            )
+            | RoutineType::Defined { id: _, is_array: _ } => {}
+        }
+    }
+
+    pub(super) fn role(&mut self, role: &RoleDef) {
+        #[rustfmt::skip]
+        let RoleDef {
+            id: _, name: _, can, sessions_max: _, password: _, valid_until_us: _, member_of,
+            defaults, hides_routines, settings: _,
+        } = role;
+        #[rustfmt::skip]
+        let Attributes {
+            superuser: _, inherit: _, create_role: _, create_db: _, login: _, replication: _,
+            bypass_rls: _,
+        } = can;
+        self.add(if *hides_routines { Feature::Routines } else { Feature::Roles });
+        for Membership { of, admin: _ } in member_of {
+            self.add_if(predefined::oid(*of).is_some(), Feature::PredefinedRoles);
+        }
+        for DefaultGrant { schema: _, sort, grant } in defaults {
+            self.grant(grant);
+            match sort {
+                Sort::Table | Sort::Sequence | Sort::Type | Sort::Schema | Sort::Database => {}
+                Sort::Routine => self.add(Feature::Routines),
+            }
+        }
+    }
+
+    pub(super) fn access(&mut self, access: &AccessDef) {
+        let AccessDef { on, owner: _, grants, columns, settings } = access;
+        let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
+        self.add(Feature::Roles);
+        let on_columns = columns.iter().flat_map(|(_, grants)| grants);
+        grants.iter().flatten().chain(on_columns).for_each(|grant| self.grant(grant));
+        for DatabaseSetting { role: _, name: _, value: _ } in settings {
+            self.add(Feature::DatabaseSettings);
+        }
+    }
+
+    fn grant(&mut self, grant: &Grant) {
+        let Grant { to: _, by: _, rights: _, options: _ } = grant;
+        self.add(Feature::Roles);
+    }
+}

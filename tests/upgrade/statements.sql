@@ -1,0 +1,205 @@
+-- Statements that use each feature of the storage format (proto/src/features.rs), one in each line.
+-- The first statement of a block needs the block's format. Later blocks may use its objects.
+-- The gateway's tests run each block below and at its format, and scripts/upgrade in a mixed cluster.
+
+-- format 1:
+CREATE TABLE plain (id int PRIMARY KEY, n numeric, d numeric(9, 2), t text UNIQUE)
+INSERT INTO plain VALUES (1, 1e75, 1.5, 'one'), (2, -2, 0, 'two')
+
+-- format 5: JsonAndArrays
+CREATE TABLE documents (id int PRIMARY KEY, body jsonb, list numeric[], at time)
+INSERT INTO documents VALUES (1, '{"a": [1e75]}', '{-1e75}', '12:00')
+
+-- format 6: UserTypes
+CREATE TYPE mood AS ENUM ('sad', 'happy')
+CREATE DOMAIN positive AS int CHECK (value > 0)
+CREATE TABLE typed (id int PRIMARY KEY, m mood, p positive)
+INSERT INTO typed VALUES (1, 'happy', 7)
+
+-- format 6: Sequences
+CREATE TABLE counted (id serial PRIMARY KEY, n int)
+INSERT INTO counted (n) VALUES (1), (2)
+
+-- format 6: Constraints
+CREATE TABLE child (id int PRIMARY KEY CHECK (id > 0), parent int REFERENCES plain)
+INSERT INTO child VALUES (1, 1)
+
+-- format 6: AlteredTables
+ALTER TABLE plain ADD COLUMN late int NOT NULL DEFAULT 7
+
+-- format 7: Views
+CREATE VIEW first_rows AS SELECT id, t FROM plain WHERE id = 1
+CREATE MATERIALIZED VIEW kept AS SELECT id FROM plain
+
+-- format 7: Expressions
+CREATE TABLE doubled (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED)
+INSERT INTO doubled VALUES (21)
+
+-- format 7: Rewrites
+ALTER TABLE counted ALTER n TYPE text USING n || '!'
+
+-- format 8: Schemas
+CREATE SCHEMA shop
+
+-- format 8: SimpleTypes
+CREATE TABLE hosts (id int PRIMARY KEY, address inet, words tsvector)
+INSERT INTO hosts VALUES (1, '10.0.0.1', 'a b')
+
+-- format 9: Databases
+CREATE DATABASE other
+
+-- format 9: RoundedTimes
+CREATE TABLE moments (id int PRIMARY KEY, at timestamp(3))
+INSERT INTO moments VALUES (1, '2026-01-01 10:00:00.12345')
+
+-- format 9: OnlineIndexes
+CREATE INDEX by_late ON plain (late)
+CREATE INDEX by_lower ON plain (lower(t)) WHERE id > 0
+
+-- format 10: Partitions
+CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id)
+CREATE TABLE parted_low PARTITION OF parted FOR VALUES FROM (0) TO (10)
+INSERT INTO parted VALUES (3)
+
+-- format 10: RegClass
+CREATE TABLE pointers (id int PRIMARY KEY, relation regclass)
+
+-- format 11: Roles
+CREATE ROLE clerk
+GRANT SELECT (id) ON plain TO clerk
+
+-- format 12: StructuredTypes
+CREATE TYPE pair AS (a numeric, b text)
+CREATE TABLE structured (id int PRIMARY KEY, p pair, r numrange, b bit(2))
+INSERT INTO structured VALUES (1, (1.5, 'x'), '[1,2)', '01')
+
+-- format 12: MoreKeys
+CREATE TABLE by_interval (span interval PRIMARY KEY)
+INSERT INTO by_interval VALUES ('1 day')
+
+-- format 12: MoreKeys
+CREATE TABLE deferred_keys (id int PRIMARY KEY, n int UNIQUE DEFERRABLE)
+
+-- format 12: SystemSettings
+ALTER SYSTEM SET extra_float_digits = 1
+
+-- format 12: WithdrawnIndexes
+DROP INDEX by_late
+
+-- format 13: InvokerViews
+CREATE VIEW invoked WITH (security_invoker) AS SELECT id FROM plain
+
+-- format 14: DatabaseSettings
+ALTER DATABASE other SET timezone = 'UTC'
+
+-- format 14: PredefinedRoles
+GRANT pg_read_all_stats TO clerk
+
+-- format 14: CatalogArrays
+CREATE TABLE type_lists (id int PRIMARY KEY, types regtype[])
+
+-- format 15: InvertedIndexes
+CREATE INDEX by_body ON documents USING gin (body)
+SELECT id FROM documents WHERE body ? 'a'
+
+-- format 16: ConvertingKeys
+CREATE TABLE converted (id numeric PRIMARY KEY, parent int REFERENCES converted)
+INSERT INTO converted VALUES (1.0, 1)
+
+-- format 17: ResolvedDefinitions
+REINDEX INDEX by_lower
+SELECT id FROM plain WHERE lower(t) = 'two' AND id > 0
+
+-- format 17: DecimalNan
+UPDATE plain SET d = 'NaN' WHERE id = 2
+
+-- format 18: Routines
+CREATE FUNCTION plus(a int, b int) RETURNS int LANGUAGE sql AS 'SELECT a + b'
+CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'
+CREATE TRIGGER after_rows AFTER INSERT ON child FOR EACH ROW EXECUTE FUNCTION nothing()
+SELECT plus(1, 2)
+
+-- format 19: Aggregates
+CREATE AGGREGATE total(int) (sfunc = plus, stype = int, initcond = '0')
+SELECT total(id) FROM plain
+
+-- format 19: TransitionTables
+CREATE TRIGGER after_all AFTER INSERT ON child REFERENCING NEW TABLE AS added EXECUTE FUNCTION nothing()
+
+-- format 19: NestedTypes
+CREATE DOMAIN small AS positive CHECK (value < 10)
+
+-- format 19: NestedTypes
+CREATE TABLE nested (id int PRIMARY KEY, inner_row doubled)
+INSERT INTO nested VALUES (1, (2, 4))
+
+-- format 19: PartitionedParents
+CREATE TABLE below_parted (id int PRIMARY KEY REFERENCES parted)
+INSERT INTO below_parted VALUES (3)
+
+-- format 20: Parts
+INSERT INTO doubled SELECT generate_series(100, 5000)
+
+-- format 22: ShardGroups
+CREATE TABLE tenant (id int PRIMARY KEY) WITH (shard_key = id, shard_group = shops)
+INSERT INTO tenant VALUES (1), (2), (3)
+
+-- format 22: ShardGroups
+CREATE TABLE country (code text PRIMARY KEY) WITH (reference = true)
+INSERT INTO country VALUES ('at')
+
+-- format 23: RowSecurity
+CREATE POLICY first_only ON plain USING (id = 1)
+ALTER TABLE plain ENABLE ROW LEVEL SECURITY
+
+-- format 23: WritableViews
+CREATE VIEW checked AS SELECT id FROM typed WHERE id < 10 WITH CHECK OPTION
+
+-- format 23: WritableViews
+CREATE TRIGGER instead INSTEAD OF INSERT ON first_rows FOR EACH ROW EXECUTE FUNCTION nothing()
+
+-- format 23: Exclusions
+CREATE TABLE booking (id int PRIMARY KEY, stay int4range, EXCLUDE USING gist (stay WITH &&))
+INSERT INTO booking VALUES (1, '[1,3)')
+
+-- format 23: Collations
+CREATE TABLE names (name text COLLATE "de-x-icu" PRIMARY KEY)
+INSERT INTO names VALUES ('Ärger'), ('Bär'), ('apfel')
+SELECT name FROM names ORDER BY name
+
+-- format 23: LongNumerics
+INSERT INTO plain (id, n) VALUES (3, 1e76)
+
+-- format 23: LongNumerics
+UPDATE documents SET list[2] = list[1] * 10
+
+-- format 23: LongNumerics
+UPDATE documents SET body = '{"a": [1e90]}'
+
+-- format 23: LongNumerics
+UPDATE structured SET p = (1e90, 'x')
+
+-- format 23: LongNumerics
+UPDATE structured SET r = numrange(1, 1e90)
+
+-- format 23: LongNumerics
+CREATE TABLE squares AS SELECT n * n AS square FROM plain WHERE id = 1
+
+-- format 23: ExtensionTypes
+CREATE TABLE tagged (id int PRIMARY KEY, tags hstore, at vector(2))
+INSERT INTO tagged VALUES (1, 'a=>1', '[1,2]')
+
+-- format 23: ExtensionTypes
+CREATE VIEW depth AS SELECT nlevel('a.b')
+
+-- The ranges decide about these features, so only scripts/upgrade runs the block.
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences
+PAUSE MOVES
+RESUME MOVES
+CREATE TABLE wide (id int PRIMARY KEY, parent int REFERENCES typed, body text)
+INSERT INTO wide SELECT g, 1, repeat('x', 500) FROM generate_series(1, 2000) g
+ALTER TABLE wide SPLIT AT VALUES (1000)
+UPDATE wide SET body = body || 'y' WHERE id < 50
+ALTER TABLE wide UNSPLIT ALL
+CREATE TABLE dropped AS SELECT * FROM wide
+DROP TABLE dropped
