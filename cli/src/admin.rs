@@ -270,6 +270,7 @@ fn to_text(seen: &Seen, with_ranges: bool, with_metrics: bool) -> String {
     let mut out = table(&head, rows);
     let without_leader = ranges.iter().filter(|r| !r.leader).count();
     out += &format!("\n{} ranges, {without_leader} without a leader\n", ranges.len());
+    out += &format_line(seen);
     if with_ranges {
         out += &format!("\n{}", ranges_table(&ranges));
     }
@@ -282,6 +283,18 @@ fn to_text(seen: &Seen, with_ranges: bool, with_metrics: bool) -> String {
         }
     }
     out
+}
+
+/// The cluster's storage format, and the nodes that hold it back.
+fn format_line(seen: &Seen) -> String {
+    let answers =
+        || seen.nodes.iter().filter_map(|(info, answer)| Some((info, answer.as_ref().ok()?)));
+    let format = answers().map(|(_, status)| status.format).max().unwrap_or_default();
+    let holding = answers().filter(|(_, status)| status.format_max != 0);
+    let holding = holding.map(|(info, status)| {
+        format!("; node {} has --max-format {}", info.node_id, status.format_max)
+    });
+    format!("storage format {format}{}\n", holding.collect::<String>())
 }
 
 fn ranges_table(ranges: &[&pb::RangeStatus]) -> String {
@@ -328,6 +341,8 @@ pub fn node_json(
             value["up"] = true.into();
             value["release"] = status.version.clone().into();
             value["commit"] = Some(status.commit.clone()).filter(|it| !it.is_empty()).into();
+            value["format"] = status.format.into();
+            value["max_format"] = Some(status.format_max).filter(|it| *it != 0).into();
             value["disk_used"] = status.disk_used.into();
             value["disk_free"] = status.disk_free.into();
             value["uptime_ms"] = status.uptime_ms.into();

@@ -236,6 +236,10 @@ pub struct StartArgs {
     #[arg(long, env = "QUORATE_MAX_CLOCK_OFFSET", value_name = "TIME",
           value_parser = parse_duration)]
     pub max_clock_offset: Option<Duration>,
+    /// Keep the cluster from taking a newer storage format, so that this release can be taken back
+    /// [default: the newest that all nodes know]
+    #[arg(long, env = "QUORATE_MAX_FORMAT", value_name = "FORMAT")]
+    pub max_format: Option<u32>,
 }
 
 /// `quorate admin`

@@ -84,6 +84,8 @@ pub struct StartConfig {
     pub range_requests_max: u64,
     /// The maximum clock offset; `None` uses the cluster's.
     pub max_clock_offset: Option<Duration>,
+    /// The newest storage format that the cluster may take.
+    pub max_format: Option<u32>,
     /// The settings file's `log` and `log_format`, which the global flags override.
     pub log: (Option<String>, Option<LogFormat>),
 }
@@ -158,6 +160,7 @@ struct File {
     range_bytes_max: Option<u64>,
     range_requests_max: Option<u64>,
     max_clock_offset: Option<String>,
+    max_format: Option<u32>,
     log: Option<String>,
     log_format: Option<LogFormat>,
 }
@@ -246,6 +249,7 @@ impl StartConfig {
                 .or(file.range_requests_max)
                 .unwrap_or(RANGE_REQUESTS_MAX_DEFAULT),
             max_clock_offset,
+            max_format: args.max_format.or(file.max_format),
             log: (file.log, file.log_format),
         };
         config.check()?;
@@ -307,6 +311,9 @@ impl StartConfig {
         if self.gc_window < quorate_txn::config::TXN_FLOOR_LAG {
             let least = quorate_txn::config::TXN_FLOOR_LAG.as_secs();
             return invalid("gc-window-s", &format!("at least {least}"));
+        }
+        if self.max_format == Some(0) {
+            return invalid("max-format", "at least 1");
         }
         check_clock_offset(self.max_clock_offset)
     }

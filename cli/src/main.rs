@@ -129,7 +129,11 @@ async fn run(command: Command) -> u8 {
 /// A setting may also turn out to be wrong when it is compared with the cluster's.
 fn exit_code(error: &ServeError) -> u8 {
     match error {
-        ServeError::Open(OpenError::OtherClockOffset { .. } | OpenError::ClockOffset(_)) => USAGE,
+        ServeError::Open(
+            OpenError::OtherClockOffset { .. }
+            | OpenError::ClockOffset(_)
+            | OpenError::FormatPassed { .. },
+        ) => USAGE,
         _ => FAILED,
     }
 }

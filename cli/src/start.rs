@@ -106,6 +106,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     node.range_bytes_max = config.range_bytes_max;
     node.range_requests_max = config.range_requests_max;
     node.max_clock_offset = config.max_clock_offset;
+    node.format_max = config.max_format;
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }

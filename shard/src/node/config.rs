@@ -296,6 +296,8 @@ pub struct NodeConfig {
     pub workers_as_tasks: bool,
     /// The newest format that the node knows; less than its release does in tests alone.
     pub newest_format: u32,
+    /// The operator holds the cluster at this format or below, so that a release can be taken back.
+    pub format_max: Option<u32>,
     /// The commit that the program was built from, for the node's status.
     pub commit: &'static str,
 }
@@ -332,7 +334,13 @@ impl NodeConfig {
             cache: None,
             workers_as_tasks: false,
             newest_format: NEWEST_FORMAT,
+            format_max: None,
             commit: "",
         }
+    }
+
+    /// The newest format that the node lets the cluster take.
+    pub fn accepted_format(&self) -> u32 {
+        self.newest_format.min(self.format_max.unwrap_or(u32::MAX))
     }
 }

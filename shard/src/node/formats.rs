@@ -4,6 +4,8 @@
 //! The leader of the meta range raises it by one when every node reports that its release knows the
 //! next. First each node writes the new format into its folder, so that no older release opens it
 //! any more. Then the leaders of the other ranges follow, one range after the other.
+//!
+//! A node that is started with `--max-format` reports no newer format than that one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +18,7 @@ use tokio::time::Instant;
 
 use super::config::{PING_TIMEOUT, STEP_TIMEOUT};
 use super::identity::Identity;
-use super::{Node, runtime};
+use super::{Node, releases, runtime};
 use crate::range::{META_RANGE, Replica, errors, format_of};
 
 impl Node {
@@ -36,7 +38,7 @@ impl Node {
     pub(super) async fn raise_formats(&self) {
         if let Some(meta) = self.meta_leader_here() {
             // A new cluster has all steps before it, and its first statements need the last.
-            for _ in format_of(&meta.state())..self.config.newest_format {
+            for _ in format_of(&meta.state())..self.config.accepted_format() {
                 if let Err(why) = self.raise_cluster(&meta).await {
                     tracing::debug!(why = why.message, "the cluster's format stays as it is");
                     break;
@@ -58,7 +60,7 @@ impl Node {
     /// Raises the cluster's format by one if all nodes there are know the next.
     async fn raise_cluster(&self, meta: &Arc<Replica>) -> Result<(), pb::RangeError> {
         let next = format_of(&meta.state()) + 1;
-        if next > self.config.newest_format {
+        if next > self.config.accepted_format() {
             return Ok(());
         }
         let nodes = self.stored_nodes()?;
@@ -66,7 +68,7 @@ impl Node {
         let node_ids: Vec<u64> = stay.map(|node| node.node_id).collect();
         let others = || node_ids.iter().map(|node| NodeId(*node)).filter(|node| *node != self.id());
         if let Some(node) = others().find(|node| !self.knows_format(*node, next)) {
-            let why = format!("{node} is away, or its release does not know format {next}");
+            let why = format!("{node} is away, or does not take format {next}");
             return Err(errors::unavailable(why));
         }
         self.write_format(next).await?;
@@ -95,9 +97,9 @@ impl Node {
 
     /// Marks the folder so that older releases refuse it. Durable on return.
     pub(super) async fn write_format(&self, format: u32) -> Result<(), pb::RangeError> {
-        if format > self.config.newest_format {
-            let newest = self.config.newest_format;
-            return Err(errors::invalid(format!("the node's release knows format {newest}")));
+        if format > self.config.accepted_format() {
+            let newest = self.config.accepted_format();
+            return Err(errors::invalid(format!("the node takes formats up to {newest}")));
         }
         let log = self.log.clone();
         let written =
@@ -111,6 +113,8 @@ impl Node {
                 }
             });
         let written = written.await.unwrap_or_else(|| Err("writing panicked".into()));
-        written.map(|()| self.folder_has_format(format)).map_err(errors::unavailable)
+        written
+            .map(|()| releases::folder_has_format(&self.raft, format))
+            .map_err(errors::unavailable)
     }
 }

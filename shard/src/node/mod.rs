@@ -98,6 +98,17 @@ pub enum OpenError {
         /// The newest this release knows.
         known: u32,
     },
+    /// The format cannot be held, because it has already risen.
+    #[error(
+        "the data folder has format {found}, so --max-format {held} comes too late: a release of \
+         format {held} cannot open it any more. Leave the setting out, or say {found}"
+    )]
+    FormatPassed {
+        /// In the folder.
+        found: u32,
+        /// The value that the node was started with.
+        held: u32,
+    },
     /// Another process already runs as this node: one of the two folders is a copy.
     #[error(
         "{node} runs already, at {addr}: one of the two folders is a copy of the other. Stop one \
@@ -308,8 +319,6 @@ pub struct Node {
     /// Rounds of cleaning up old locks only.
     pub(crate) asking: maintenance::Rounds,
     pub(crate) stopping: AtomicBool,
-    /// The log already says that a peer runs a release that is not accepted.
-    has_refused_a_release: AtomicBool,
     /// The node is about to stop and must get no more leadership.
     pub(crate) leaving: AtomicBool,
     pub(crate) in_flight: AtomicUsize,

@@ -129,6 +129,11 @@ impl Node {
         let opened = opened.ok_or_else(|| OpenError::System("opening panicked".into()))??;
         let log = opened.log.clone();
         let known = Identity::open(&*log, config.newest_format)?;
+        if let Some(found) = known.as_ref().map(|identity| identity.format)
+            && found > config.accepted_format()
+        {
+            return Err(OpenError::FormatPassed { found, held: config.accepted_format() });
+        }
         // Rule T3: what was served before the restart is below this bound.
         let floor = match Bug::ClockBoundForgotten.is_injected() {
             true => Timestamp::ZERO,
@@ -219,7 +224,6 @@ impl Node {
             format: AtomicU32::new(OLDEST_FORMAT),
             sweeping: Rounds::default(),
             asking: Rounds::default(),
-            has_refused_a_release: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             leaving: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
@@ -229,7 +233,6 @@ impl Node {
             restart: Notify::new(),
             saving: tokio::sync::Mutex::default(),
         });
-        node.folder_has_format(node.identity.format);
         node.connector.adopt(&[node.info()]);
         let weak: Weak<Self> = Arc::downgrade(&node);
         node.connector.set_own(weak.clone());
@@ -264,7 +267,7 @@ impl Node {
             };
             let state = pb::RangeState {
                 descriptor: Some(descriptor),
-                format: Some(self.config.newest_format)
+                format: Some(self.config.accepted_format())
                     .filter(|format| *format > OLDEST_FORMAT)
                     .unwrap_or_default(),
                 ..pb::RangeState::default()
@@ -330,6 +333,7 @@ fn start_driver(
         true => driver.run_as_tasks(),
         false => driver.run_on_threads(&runtime).map_err(|e| OpenError::System(e.to_string()))?,
     };
+    releases::folder_has_format(&running.handle(), identity.format);
     if let Some(disk) = &opened.disk {
         running.handle().watch_disk(disk.clone());
     }
@@ -370,7 +374,7 @@ async fn begin(
         Start::Restart => return Err(OpenError::NoNode(opened.name.clone())),
         Start::Bootstrap => {
             let cluster_id = runtime::cluster_id(config.seed);
-            let format = config.newest_format;
+            let format = config.accepted_format();
             Identity::new(format, &cluster_id, BOOTSTRAP_NODE, true, clock.max_offset())
         }
         Start::Join(seeds) => {
@@ -475,7 +479,7 @@ async fn ask_to_join(
     let request = pb::JoinRequest {
         node: Some(info.clone()),
         format_version: OLDEST_FORMAT,
-        newest_format: config.newest_format,
+        newest_format: config.accepted_format(),
         max_clock_offset_us: config.max_clock_offset.map_or(0, identity::clock_offset_us),
     };
     let call = pb::Call {

@@ -267,7 +267,7 @@ impl Node {
             physical: clock.physical().0,
             does_not_lead,
             oldest_read: oldest_read.unwrap_or_default().0,
-            newest_format: self.config.newest_format,
+            newest_format: self.config.accepted_format(),
             lives: Some(self.own_incarnations()),
             refusal,
             disk_full: self.disk_shortage(),

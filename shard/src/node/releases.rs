@@ -1,8 +1,8 @@
 //! Which releases may run beside this one (rule N6).
 //!
-//! Release 0.1.0 and earlier ones put no `known_format` into their calls, replies and frames. A node
-//! accepts them once its folder has the format of 0.1.0, which no earlier release has. Below that
-//! format it works only with later releases.
+//! Release 0.1.0 and earlier ones put no `known_format` into their calls, replies and frames. A
+//! node accepts them once its folder has the format of 0.1.0, which no earlier release has. Below
+//! that format it works only with later releases.
 
 use std::fmt::Display;
 use std::sync::atomic::Ordering;
@@ -11,6 +11,7 @@ use quorate_proto::pb::{node_request, node_response};
 use quorate_proto::{MIXED_FORMAT_MIN, NodeId, NodeService, pb};
 
 use super::{Node, OpenError, data_dir};
+use crate::raft::RaftHandle;
 use crate::range::errors;
 
 /// Why the two releases do not run together, and the ways out.
@@ -22,14 +23,14 @@ fn refusal(other: impl Display) -> String {
     )
 }
 
-impl Node {
-    /// Notes the format that this node's folder has.
-    pub(super) fn folder_has_format(&self, format: u32) {
-        if format >= MIXED_FORMAT_MIN {
-            self.raft.admit_earlier_releases();
-        }
+/// Notes the format that this node's folder has.
+pub(super) fn folder_has_format(raft: &RaftHandle, format: u32) {
+    if format >= MIXED_FORMAT_MIN {
+        raft.admit_earlier_releases();
     }
+}
 
+impl Node {
     /// Refuses the call of a member, or of a node that wants to become one, whose release is not
     /// accepted. `quorate admin status` of any release gets its answer.
     pub(super) fn refuse_release(&self, call: &pb::Call) -> Option<pb::RangeError> {
@@ -48,7 +49,7 @@ impl Node {
         }
         if !self.takes_part() {
             self.fail(&refusal(peer));
-        } else if !self.has_refused_a_release.swap(true, Ordering::Relaxed) {
+        } else if !self.rejoin.has_refused_a_release.swap(true, Ordering::Relaxed) {
             tracing::error!("{}", refusal(peer));
         }
         false

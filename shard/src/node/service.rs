@@ -422,6 +422,7 @@ impl Node {
             clock_offsets: self.clock_offsets(),
             format: self.format(),
             newest_format: self.config.newest_format,
+            format_max: self.config.format_max.unwrap_or_default(),
         }
     }
 

@@ -62,8 +62,8 @@ pub fn unknown(why: impl Into<String>) -> pb::RangeError {
 /// Rule N3: a release that does not know the cluster's format cannot join.
 pub fn too_old_a_release(format: u32, known: u32) -> pb::RangeError {
     invalid(format!(
-        "the cluster's data has format {format}, the release of the node knows up to {known}: \
-         join with a newer release"
+        "the cluster's data has format {format}, the node takes formats up to {known}: \
+         join with a newer release, or without --max-format"
     ))
 }
 

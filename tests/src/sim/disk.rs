@@ -45,6 +45,8 @@ pub struct Habits {
     pub fills_up: bool,
     /// The sizes at which transactions spill and commit in parts.
     pub limits: Limits,
+    /// The node holds the cluster at this format until it first restarts.
+    pub format_max: Option<u32>,
 }
 
 /// One incarnation of a node, from its start to its crash.
@@ -400,6 +402,7 @@ mod tests {
     fn life(dir: &tempfile::TempDir, forgets: u32) -> Arc<Life> {
         let dir = dir.path().join("m1");
         let habits = Habits {
+            format_max: None,
             limits: Limits::default(),
             fills_up: false,
             flush_per_mille: 0,

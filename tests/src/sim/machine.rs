@@ -109,6 +109,8 @@ pub struct Up {
     pub node: Arc<Node>,
     /// Where sessions are opened.
     pub gateway: Arc<Gateway>,
+    /// The format that this incarnation holds the cluster at.
+    pub format_max: Option<u32>,
 }
 
 /// A machine.
@@ -281,7 +283,8 @@ impl Machine {
     /// From the start of a node to its crash.
     async fn live(&self, life: &Arc<Life>, how: Start) {
         self.trace.event(format_args!("m{} starts", self.number));
-        let opening = Node::open(self.config(life, how));
+        let format_max = self.habits.format_max.filter(|_| how != Start::Restart);
+        let opening = Node::open(NodeConfig { format_max, ..self.config(life, how) });
         let node = match runtime::unless(life.over.cancelled(), opening).await {
             None => return,
             Some(Ok(node)) => node,
@@ -300,7 +303,7 @@ impl Machine {
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
         let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());
         let copies = runtime::spawn(gateway.schema.clone().keep_copies());
-        let up = Up { life: life.clone(), node: node.clone(), gateway };
+        let up = Up { life: life.clone(), node: node.clone(), gateway, format_max };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
         let leaves = async {

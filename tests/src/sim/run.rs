@@ -24,7 +24,7 @@ use super::streams::Streams;
 use super::trace::Trace;
 use super::watch::COPIES;
 use super::workloads::Load;
-use super::{disaster, lists, runtime, system, watch};
+use super::{disaster, formats, lists, runtime, system, watch};
 
 /// How long the cluster may take to come up, and to be well again after the faults.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
@@ -73,7 +73,10 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     let machines = machines(&setup, dir, &net, trace);
     let (watched, watching) = (machines.clone(), trace.clone());
     let mut untiled = watch::Untiled::default();
-    let look = move || watch::look(&watched, &watching, &mut untiled);
+    let look = move || {
+        watch::look(&watched, &watching, &mut untiled);
+        formats::check_holds(&watched).unwrap_or_else(|why| watching.violation(why));
+    };
     system::before_time_passes(Some(Box::new(look)));
     let load = Load::new(&setup, &machines, trace);
     let faults = Faults {
@@ -122,6 +125,9 @@ async fn live(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), Stri
     if scenario.is_healthy {
         drop_is_seen(&members).await?;
     }
+    if scenario.raises_format {
+        formats::have_risen(&members).await?;
+    }
     settle(&members, load, &trace).await?;
     match load.has_idle_workload() && setup.faults >= LONG_ENOUGH {
         true => Err(String::from("a workload had no acknowledged transaction")),
@@ -152,6 +158,7 @@ fn machines(setup: &Setup, dir: &Path, net: &Arc<Net>, trace: &Arc<Trace>) -> Ve
             follower_read_age: Duration::from_millis(read_age_ms),
             fills_up: scenario.stresses.contains(&Stress::FullDisks),
             limits: if scenario.has_tiny_limits { TINY_LIMITS } else { Limits::default() },
+            format_max: scenario.raises_format.then_some(formats::HELD),
             forgets_sync_per_mille: if Bug::SyncForgotten.is_injected() { 500 } else { 0 },
         };
         Machine::new(number, rng.random(), habits, clock, dir, net, trace)
@@ -230,6 +237,9 @@ async fn work(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), Stri
         start(&faults.machines[COPIES]).await?;
         let after = setup.faults.mul_f64(streams.of("leaver").random_range(0.0..0.5));
         runtime::spawn(decommission(faults.machines[leaver].clone(), load.bank.clone(), after));
+    }
+    if scenario.raises_format {
+        runtime::spawn(formats::release_holds(faults.machines.clone(), setup.faults / 2));
     }
     let ends = system::now() + setup.faults;
     for stress in &scenario.stresses {

@@ -148,6 +148,8 @@ pub struct Scenario {
     pub is_healthy: bool,
     /// Nearly every transaction spills and commits in parts, and every index is loaded in bulk.
     pub has_tiny_limits: bool,
+    /// The nodes hold an older format until they restart.
+    pub raises_format: bool,
     /// The isolation level of the lists, if the seed does not draw it.
     pub level: Option<Isolation>,
     /// The storage settings.
@@ -168,6 +170,7 @@ impl Scenario {
             loses_majority: false,
             is_healthy: false,
             has_tiny_limits: false,
+            raises_format: false,
             level: None,
             storage: Storage::default(),
         }
@@ -252,6 +255,7 @@ impl Scenario {
             leaver,
             is_healthy,
             has_tiny_limits: seed % 3 == 2,
+            raises_format: seed % 20 == 7,
             ..Self::new(&workloads, &[])
         }
     }

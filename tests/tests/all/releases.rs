@@ -1,9 +1,10 @@
-//! The release and the commit of each node are shown wherever nodes are listed.
+//! The release and the commit of each node are shown wherever nodes are listed, and an operator
+//! can hold the format back.
 
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::{self, Cluster, Options};
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, permit};
 
@@ -40,4 +41,29 @@ async fn every_node_that_answers_shows_its_release_and_commit() {
         found == [shown.clone(), shown.clone(), None]
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_held_format_refuses_newer_features_until_the_node_restarts_without_it() {
+    let _permit = permit::light().await;
+    let mut options = Options::replicated(1, 1);
+    let plain = options.args.clone();
+    options.args.extend(["--max-format", "22"].map(String::from));
+    let mut cluster = Cluster::start(options).await;
+    let status = output_of(&["admin", "status", "--rpc-addr", cluster.rpc_addr(0)]);
+    assert!(status.contains("storage format 22; node 1 has --max-format 22"), "{status}");
+
+    let policy = "CREATE POLICY p ON t USING (n > 0)";
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    client.batch_execute("CREATE TABLE t (n int)").await.expect("format 1 has tables");
+    let refused = client.batch_execute(policy).await.expect_err(policy);
+    let refused = refused.as_db_error().expect("the server's error");
+    assert_eq!(refused.code().code(), "55000");
+    assert_eq!(refused.detail(), Some("That format is needed for row-level security."));
+    assert!(refused.hint().is_some_and(|hint| hint.contains("without --max-format")));
+
+    assert!(cluster.terminate(0).success());
+    cluster.restart_with(0, plain);
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    client.batch_execute(policy).await.expect("it waits for the format");
 }

@@ -296,6 +296,11 @@ fn decided(lookup: &pb::LookupResponse) -> bool {
 }
 
 impl FakeNode {
+    fn status(&self) -> pb::StatusResponse {
+        let newest_format = self.format.load(std::sync::atomic::Ordering::Relaxed);
+        pb::StatusResponse { newest_format, ..Default::default() }
+    }
+
     fn node_answer(&self, body: &node_request::Body) -> node_response::Body {
         match body {
             node_request::Body::Locate(locate) => {
@@ -331,13 +336,7 @@ impl FakeNode {
                 let report = pb::ReportResponse { nodes, format, ..Default::default() };
                 node_response::Body::Report(report)
             }
-            node_request::Body::Status(_) => {
-                let newest_format = self.format.load(std::sync::atomic::Ordering::Relaxed);
-                node_response::Body::Status(pb::StatusResponse {
-                    newest_format,
-                    ..Default::default()
-                })
-            }
+            node_request::Body::Status(_) => node_response::Body::Status(self.status()),
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }

@@ -105,6 +105,7 @@ impl Restores {
         url: &str,
         upto: Option<Timestamp>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        self.cluster.require(Feature::Parts).await?;
         self.restore_from(store::open(url)?, wanted, url, upto).await
     }
 
@@ -118,7 +119,6 @@ impl Restores {
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
-        self.cluster.require(Feature::Parts).await?;
         manifest.check_cluster(self.cluster.report().await?.format)?;
         rewind(&mut manifest, (&*store, &folder), timestamp).await?;
         select(&mut manifest, wanted, &*self.catalog.refresh().await?)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::{Feature, NEWEST_FORMAT, NodeId};
+use quorate_proto::{Feature, NEWEST_FORMAT, NodeId, pb};
 
 use super::Cluster;
 use crate::config::{FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT, FORMAT_TIMEOUT_WHILE_SILENT};
@@ -16,6 +16,7 @@ use crate::config::{FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT, FORMAT_TIMEOUT_WHILE_S
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
     OlderRelease(NodeId),
+    Held(NodeId),
     Silent(NodeId),
 }
 
@@ -23,7 +24,7 @@ impl Obstacle {
     /// How long a statement waits for the obstacle to go away.
     fn patience(self) -> Duration {
         match self {
-            Self::OlderRelease(_) => Duration::ZERO,
+            Self::OlderRelease(_) | Self::Held(_) => Duration::ZERO,
             Self::Silent(_) => FORMAT_TIMEOUT_WHILE_SILENT,
         }
     }
@@ -32,6 +33,9 @@ impl Obstacle {
         match self {
             Self::OlderRelease(NodeId(node)) => {
                 format!("Node {node} runs an older release. Upgrade all nodes first.")
+            }
+            Self::Held(NodeId(node)) => {
+                format!("Node {node} holds the format back. Restart it without --max-format.")
             }
             Self::Silent(NodeId(node)) => {
                 format!("Node {node} does not answer. Start it, or decommission it.")
@@ -82,13 +86,18 @@ impl Cluster {
     }
 
     async fn obstacle_to(&self, feature: Feature) -> Result<Option<Obstacle>, SqlError> {
-        let ask = async |node| match self.brief_status_of(node).await {
-            None => Some(Obstacle::Silent(node)),
-            Some(status) if !feature.is_in(status.newest_format) => {
-                Some(Obstacle::OlderRelease(node))
-            }
-            Some(_) => None,
-        };
+        let request = pb::StatusRequest { ranges: false };
+        let ask =
+            async |node| match self.ask_status(node, request, FORMAT_TIMEOUT_WHILE_SILENT).await {
+                None => Some(Obstacle::Silent(node)),
+                Some(status) if !feature.is_in(status.newest_format) => {
+                    Some(Obstacle::OlderRelease(node))
+                }
+                Some(status) if status.format_max != 0 && !feature.is_in(status.format_max) => {
+                    Some(Obstacle::Held(node))
+                }
+                Some(_) => None,
+            };
         Ok(join_all(self.members().await?.into_iter().map(ask)).await.into_iter().flatten().min())
     }
 }

@@ -25,7 +25,7 @@ impl Cluster {
         self.ask_status(node, pb::StatusRequest { ranges: false }, BRIEF_STATUS_TIMEOUT).await
     }
 
-    async fn ask_status(
+    pub(super) async fn ask_status(
         &self,
         node: NodeId,
         request: pb::StatusRequest,

@@ -32,16 +32,21 @@ fn every_feature_has_statements() {
 async fn a_statement_is_refused_below_its_format_and_accepted_at_it() {
     let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
     let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    // A gateway remembers the newest format that it has seen, so each step takes a new one.
+    let connect = async || {
+        let gateway = gateway(&node, &clock);
+        gateway.catalog().refresh().await.unwrap();
+        session(&gateway)
+    };
     for (format, _, statements) in blocks() {
-        // A gateway remembers the newest format that it has seen.
-        let mut client = session(&gateway(&node, &clock));
+        let mut client = connect().await;
         if format > OLDEST_FORMAT {
             node.format.store(format - 1, Ordering::Relaxed);
             let sql = statements[0];
             let refused = run(&mut client, sql).await.expect_err(sql);
             let message = format!("the cluster does not have format {format} yet");
             assert_eq!((refused.sqlstate.code(), &refused.message), ("55000", &message), "{sql}");
-            client = session(&gateway(&node, &clock));
+            client = connect().await;
         }
         node.format.store(format, Ordering::Relaxed);
         for sql in statements {

@@ -114,3 +114,44 @@ async fn a_format_is_not_raised_behind_the_back_of_a_node_that_has_just_joined()
     drop((leader, meta));
     cluster.stop().await;
 }
+
+/// One node that holds the format is enough, and no folder is marked meanwhile.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_that_is_tried_with_a_held_format_can_be_taken_back() {
+    let (old, new) = (quorate_proto::NEWEST_FORMAT, quorate_proto::NEWEST_FORMAT + 1);
+    let mut cluster = Cluster::start(3).await;
+    let held = |cluster: &Cluster| NodeConfig {
+        newest_format: new,
+        format_max: Some(old),
+        ..cluster.config(0, Start::Restart)
+    };
+    cluster.kill(0).await;
+    cluster.nodes[0] = Some(Node::open(held(&cluster)).await.expect("it opens"));
+    for i in 1..3 {
+        cluster.kill(i).await;
+        cluster.open_knowing(i, Start::Restart, new).await;
+    }
+    until("every node has heard the newest state of the others", || async {
+        let knows = |node: &Arc<Node>| {
+            let seen = node.seen.lock();
+            let wanted = |id: &NodeId| if id.0 == 1 { old } else { new };
+            seen.len() == 2 && seen.iter().all(|(id, seen)| seen.newest_format == wanted(id))
+        };
+        cluster.live().all(knows).then_some(())
+    })
+    .await;
+    cluster.serving(META_RANGE).await.raise_formats().await;
+    assert_eq!(cluster.formats(), [old]);
+    cluster.kill(1).await;
+    cluster.open_knowing(1, Start::Restart, old).await;
+
+    for i in 0..2 {
+        cluster.kill(i).await;
+        cluster.open_knowing(i, Start::Restart, new).await;
+    }
+    cluster.wait_for_format(new).await;
+    cluster.kill(0).await;
+    let refused = Node::open(held(&cluster)).await.expect_err("it is too late");
+    assert_eq!(refused, OpenError::FormatPassed { found: new, held: old });
+    cluster.stop().await;
+}

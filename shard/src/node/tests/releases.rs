@@ -74,7 +74,7 @@ async fn below_the_format_of_0_1_0_earlier_releases_are_refused() {
 
     // The nodes that serve go on without one that runs an earlier release.
     let third = cluster.answer_as_earlier(2);
-    let has_refused = |node: &Arc<Node>| node.has_refused_a_release.load(Ordering::Relaxed);
+    let has_refused = |node: &Arc<Node>| node.rejoin.has_refused_a_release.load(Ordering::Relaxed);
     until("both have refused it", || async {
         cluster.live().take(2).all(has_refused).then_some(())
     })
