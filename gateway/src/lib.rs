@@ -42,6 +42,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorate_kvclient::commit::Committed;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
@@ -183,31 +184,33 @@ impl Gateway {
 
     /// Cleans up after dead gateways and starts scheduled backups and checks, until the caller
     /// holds the last reference to this gateway.
-    pub async fn run_maintenance(self: Arc<Self>) {
-        let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
-        let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
-        let (mut upgrading, mut checks) = (None, consistency::Schedule::default());
-        let _collecting =
-            AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
-        while Arc::strong_count(&self) > 1 {
-            runtime::pause(MAINTENANCE_INTERVAL).await;
-            self.schema.check_abandoned(&mut orphans).await;
-            self.schema.check_dead_sessions(&mut sessions).await;
-            self.markers.check_dead_restores(&mut restores).await;
-            scheduler.check().await;
-            let interval = executor::check_interval(&self.catalog.current());
-            checks.look(&self.checker, &self.jobs, interval).await;
-            // Rebuilding an index takes long, and must not delay the other checks.
-            upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
-            let schema = self.schema.clone();
-            upgrading.get_or_insert_with(|| {
-                runtime::spawn(async move {
-                    if let Err(error) = schema.upgrade().await {
-                        tracing::debug!(%error, "earlier definitions are converted later");
-                    }
-                })
-            });
-        }
+    pub fn run_maintenance(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
+            let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
+            let (mut upgrading, mut checks) = (None, consistency::Schedule::default());
+            let _collecting =
+                AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
+            while Arc::strong_count(&self) > 1 {
+                runtime::pause(MAINTENANCE_INTERVAL).await;
+                self.schema.check_abandoned(&mut orphans).await;
+                self.schema.check_dead_sessions(&mut sessions).await;
+                self.markers.check_dead_restores(&mut restores).await;
+                scheduler.check().await;
+                let interval = executor::check_interval(&self.catalog.current());
+                checks.look(&self.checker, &self.jobs, interval).await;
+                // Rebuilding an index takes long, and must not delay the other checks.
+                upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
+                let schema = self.schema.clone();
+                upgrading.get_or_insert_with(|| {
+                    runtime::spawn(async move {
+                        if let Err(error) = schema.upgrade().await {
+                            tracing::debug!(%error, "earlier definitions are converted later");
+                        }
+                    })
+                });
+            }
+        })
     }
 
     async fn collect_on(gateway: Weak<Self>) {
@@ -229,8 +232,8 @@ impl Gateway {
     ///
     /// # Errors
     /// A range or a gateway does not answer; the next call continues.
-    pub async fn collect_garbage(&self, searches: bool) -> Result<bool, SqlError> {
-        self.schema.collect_garbage(&*self.markers, searches).await
+    pub fn collect_garbage(&self, searches: bool) -> BoxFuture<'_, Result<bool, SqlError>> {
+        Box::pin(self.schema.collect_garbage(&*self.markers, searches))
     }
 
     fn scheduler(&self) -> Scheduler {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_kvclient::internal::write_all;
 use quorate_maintenance::backup::recovery_key;
 use quorate_planner::catalog::{CatalogSnapshot, SequenceDef};
@@ -18,28 +19,36 @@ impl Gateway {
     ///
     /// # Errors
     /// A range does not answer.
-    pub async fn finish_recovery(self: &Arc<Self>, spans: &[Span]) -> Result<(), SqlError> {
-        self.ready().await?;
-        let catalog = self.catalog.refresh().await?;
-        let tables = catalog.tables().flat_map(|table| [table.id, table.storage_id.unmarked()]);
-        let others = (catalog.sequences().map(|it| it.id))
-            .chain(catalog.views().map(|it| it.id))
-            .chain(catalog.types().map(|it| it.id))
-            .chain(catalog.routines().map(|it| it.id));
-        let (largest, mut count) = (tables.chain(others).map(|id| id.0).max().unwrap_or(0), 1);
-        while let Some(behind) = largest.checked_sub(self.cluster.allocate_ids(count).await?) {
-            count = behind + 1;
-        }
-        for sequence in catalog.sequences().filter(|sequence| !sequence.cycle) {
-            let key = sequence.key();
-            if spans.iter().any(|span| span.start <= key && (span.end.is_empty() || key < span.end))
-            {
-                let used = self.last_value_used(&catalog, sequence).await?;
-                self.sequences.skip_lost_values(sequence, used).await?;
+    pub fn finish_recovery<'a>(
+        self: &'a Arc<Self>,
+        spans: &'a [Span],
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            self.ready().await?;
+            let catalog = self.catalog.refresh().await?;
+            let tables = catalog.tables().flat_map(|table| [table.id, table.storage_id.unmarked()]);
+            let others = (catalog.sequences().map(|it| it.id))
+                .chain(catalog.views().map(|it| it.id))
+                .chain(catalog.types().map(|it| it.id))
+                .chain(catalog.routines().map(|it| it.id));
+            let (largest, mut count) = (tables.chain(others).map(|id| id.0).max().unwrap_or(0), 1);
+            while let Some(behind) = largest.checked_sub(self.cluster.allocate_ids(count).await?) {
+                count = behind + 1;
             }
-        }
-        let now = self.kv.clock().now().bound_after(self.kv.clock().max_offset());
-        write_all(&self.kv, vec![WriteOp::put(recovery_key(), now.0.to_be_bytes().to_vec())]).await
+            for sequence in catalog.sequences().filter(|sequence| !sequence.cycle) {
+                let key = sequence.key();
+                if spans
+                    .iter()
+                    .any(|span| span.start <= key && (span.end.is_empty() || key < span.end))
+                {
+                    let used = self.last_value_used(&catalog, sequence).await?;
+                    self.sequences.skip_lost_values(sequence, used).await?;
+                }
+            }
+            let now = self.kv.clock().now().bound_after(self.kv.clock().max_offset());
+            write_all(&self.kv, vec![WriteOp::put(recovery_key(), now.0.to_be_bytes().to_vec())])
+                .await
+        })
     }
 
     /// The furthest value of a sequence in the integer column that owns it.

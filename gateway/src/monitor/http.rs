@@ -10,6 +10,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
+use futures::future::BoxFuture;
 use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::incoming::{Guests, Incoming};
@@ -70,25 +71,28 @@ impl Connected<IncomingStream<'_, TcpListener>> for Peer {
 
 /// Serves until dropped, with the routes of the console. In a closed cluster only `/health` is
 /// public.
-pub async fn serve(
+pub fn serve(
     listener: TcpListener,
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeService>,
     console: Option<Router>,
-) {
-    let app = Router::new().route("/health", get(health)).route("/metrics", get(guarded_metrics));
-    let app = app.with_state(Shared { gateway, node }).merge(console.unwrap_or_default());
-    let service = app.into_make_service_with_connect_info::<Peer>();
-    let ended = match tls::own() {
-        None => axum::serve(listener, service).await,
-        Some(certs) => match Incoming::new(listener, certs.clone(), Guests::All) {
-            Ok(incoming) => axum::serve(Encrypted(incoming), service).await,
-            Err(error) => Err(error),
-        },
-    };
-    if let Err(e) = ended {
-        tracing::error!(error = %e, "the HTTP server ended");
-    }
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let app =
+            Router::new().route("/health", get(health)).route("/metrics", get(guarded_metrics));
+        let app = app.with_state(Shared { gateway, node }).merge(console.unwrap_or_default());
+        let service = app.into_make_service_with_connect_info::<Peer>();
+        let ended = match tls::own() {
+            None => axum::serve(listener, service).await,
+            Some(certs) => match Incoming::new(listener, certs.clone(), Guests::All) {
+                Ok(incoming) => axum::serve(Encrypted(incoming), service).await,
+                Err(error) => Err(error),
+            },
+        };
+        if let Err(e) = ended {
+            tracing::error!(error = %e, "the HTTP server ended");
+        }
+    })
 }
 
 /// The token that a scraper without a certificate must send: `Authorization: Bearer …`.

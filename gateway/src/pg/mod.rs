@@ -16,6 +16,7 @@ pub mod wire;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::link::{begins_encrypted, encrypt_for_client};
@@ -41,12 +42,14 @@ use wire::{Wire, WireError};
 pub const SESSIONS_MAX: usize = 10_000;
 
 /// Serves until the node stops ([`Gateway::end_sessions`]) and the last session has ended.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) {
-    let sessions = TaskTracker::new();
-    tokio::select! {
-        () = accept(&gateway, &listener, &sessions) => {}
-        () = ended(&gateway, &sessions) => {}
-    }
+pub fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let sessions = TaskTracker::new();
+        tokio::select! {
+            () = accept(&gateway, &listener, &sessions) => {}
+            () = ended(&gateway, &sessions) => {}
+        }
+    })
 }
 
 /// Accepts connections forever. During shutdown a client may still cancel a statement, and new

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_kvclient::runtime;
 use quorate_planner::error::SqlError;
@@ -56,19 +57,24 @@ impl Guests {
     }
 
     /// Runs a statement at most once, in a task of its own.
-    pub async fn run(self: &Arc<Self>, request: pb::StatementRequest) -> pb::StatementResponse {
-        if !self.is_new(&request) {
-            return pb::StatementResponse::unknown();
-        }
-        if self.gateway.stop.has_begun() {
-            return pb::StatementResponse::default();
-        }
-        let guests = self.clone();
-        let task =
-            runtime::spawn_in_trace(
-                async move { guests.serve(&request).await.unwrap_or_default() },
-            );
-        task.await.unwrap_or_else(|_| pb::StatementResponse::unknown())
+    pub fn run<'a>(
+        self: &'a Arc<Self>,
+        request: pb::StatementRequest,
+    ) -> BoxFuture<'a, pb::StatementResponse> {
+        Box::pin(async move {
+            if !self.is_new(&request) {
+                return pb::StatementResponse::unknown();
+            }
+            if self.gateway.stop.has_begun() {
+                return pb::StatementResponse::default();
+            }
+            let guests = self.clone();
+            let task =
+                runtime::spawn_in_trace(
+                    async move { guests.serve(&request).await.unwrap_or_default() },
+                );
+            task.await.unwrap_or_else(|_| pb::StatementResponse::unknown())
+        })
     }
 
     fn is_new(&self, request: &pb::StatementRequest) -> bool {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use quorate_planner::error::SqlError;
 
+use super::Session;
 use super::output::{Buffer, Given};
-use super::portals::Failure;
-use super::{Request, Session};
 use crate::Gateway;
 use crate::executor::Hello;
 
@@ -58,11 +57,7 @@ impl LocalSession {
     /// The error of the statement that failed.
     pub async fn query(&mut self, text: &str) -> Result<Table, SqlError> {
         let mut out = Buffer::new(usize::MAX);
-        match Box::pin(self.0.execute(Request::Text(text), &mut out)).await {
-            Ok(()) => {}
-            Err(Failure::Sql(error)) => return Err(error),
-            Err(Failure::Output(error)) => return Err(SqlError::internal(error.to_string())),
-        }
+        self.0.execute_buffered(text, &mut out).await?;
         let mut table = Table { columns: std::mem::take(&mut out.columns), ..Table::default() };
         for given in out.into_given()? {
             match given {

@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
@@ -219,6 +220,24 @@ impl Session {
             true => Box::pin(self.answer_in_span(request, out)).await,
             false => self.answer(request, out).await,
         }
+    }
+
+    /// Executes a query text into a buffer. The future is boxed, so that other crates do not
+    /// compile the session again.
+    ///
+    /// # Errors
+    /// The error of the statement that failed.
+    pub fn execute_buffered<'a>(
+        &'a mut self,
+        text: &'a str,
+        out: &'a mut output::Buffer,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            self.execute(Request::Text(text), out).await.map_err(|failure| match failure {
+                Failure::Sql(error) => error,
+                Failure::Output(error) => SqlError::internal(error.to_string()),
+            })
+        })
     }
 
     async fn answer_in_span<O: Output>(

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use quorate_benches::verify::session::{self as verify, Attempt, ClientOutcome};
 use quorate_gateway::Gateway;
 use quorate_gateway::executor::Hello;
+use quorate_gateway::session::Session;
 use quorate_gateway::session::output::{Buffer, Given};
-use quorate_gateway::session::portals::Failure;
-use quorate_gateway::session::{Request, Session};
 use quorate_planner::error::SqlError;
 
 use super::machine::Up;
@@ -135,11 +134,7 @@ type Answer = (Vec<Vec<Option<String>>>, u64);
 
 async fn run(session: &mut Session, text: &str) -> Result<Answer, SqlError> {
     let mut out = Buffer::new(SENT_AT);
-    match session.execute(Request::Text(text), &mut out).await {
-        Ok(()) => {}
-        Err(Failure::Sql(error)) => return Err(error),
-        Err(Failure::Output(error)) => return Err(SqlError::internal(error.to_string())),
-    }
+    session.execute_buffered(text, &mut out).await?;
     let (mut rows, mut touched) = (Vec::new(), 0);
     for given in out.into_given()? {
         match given {
