@@ -10,12 +10,15 @@
 
 use std::io::Write as _;
 use std::sync::LazyLock;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Names a file to which each permit appends its test and the seconds for which it was held.
 const TIMES_VARIABLE: &str = "QUORATE_TEST_TIMES";
+
+/// How often an exclusive test checks whether all permits are free.
+const EXCLUSIVE_POLL: Duration = Duration::from_millis(200);
 
 static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
@@ -48,8 +51,17 @@ pub async fn heavy() -> Permit {
 }
 
 /// For much work within one of the product's own deadlines. Only light tests run beside it.
+///
+/// It does not queue: in the queue it would keep free permits from other tests until the longest
+/// running test ends. So these tests run last, one after the other.
 pub async fn exclusive() -> Permit {
-    Permit::take(&BUSY, u32::try_from(*CORES + 1).expect("a machine has few cores")).await
+    let all = u32::try_from(*CORES + 1).expect("a machine has few cores");
+    loop {
+        tokio::time::sleep(EXCLUSIVE_POLL).await;
+        if let Ok(held) = BUSY.try_acquire_many(all) {
+            return Permit { _held: held, since: Instant::now() };
+        }
+    }
 }
 
 impl Permit {
