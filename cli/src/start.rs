@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_planner::catalog::roles::FIRST_NAME;
+use quorate_proto::MIXED_FORMAT_MIN;
 use quorate_proto::tls::{self, Certs};
 use quorate_shard::disk::Reserve;
 use quorate_shard::engine::BlockCache;
@@ -107,6 +108,12 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     node.range_requests_max = config.range_requests_max;
     node.max_clock_offset = config.max_clock_offset;
     node.format_max = config.max_format;
+    if config.max_format.is_some_and(|format| format < MIXED_FORMAT_MIN) {
+        tracing::warn!(
+            "--max-format is below {MIXED_FORMAT_MIN}: many statements are refused, and all nodes \
+             must be stopped before an earlier release is started"
+        );
+    }
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }

@@ -26,8 +26,8 @@ pub(super) struct Rejoin {
     announcing: AtomicBool,
     /// Signalled when the dry run ends.
     pub(super) announced: Notify,
-    /// The log already says that a peer runs a release that is not accepted.
-    pub(super) has_refused_a_release: AtomicBool,
+    /// The peers whose release is not accepted (rule N6).
+    pub(super) refused_releases: Mutex<HashSet<NodeId>>,
 }
 
 impl Rejoin {

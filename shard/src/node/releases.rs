@@ -5,7 +5,6 @@
 //! that format it works only with later releases.
 
 use std::fmt::Display;
-use std::sync::atomic::Ordering;
 
 use quorate_proto::pb::{node_request, node_response};
 use quorate_proto::{MIXED_FORMAT_MIN, NodeId, NodeService, pb};
@@ -18,8 +17,8 @@ use crate::range::errors;
 fn refusal(other: impl Display) -> String {
     format!(
         "{other} runs release 0.1.0 or an earlier one, and the cluster does not have format \
-         {MIXED_FORMAT_MIN} yet. Upgrade every node to 0.1.0 first, or stop all nodes and then \
-         start them with the newer release"
+         {MIXED_FORMAT_MIN} yet. Run 0.1.0 on every node until it has, or stop all nodes and \
+         then start them all with the newer release"
     )
 }
 
@@ -41,15 +40,21 @@ impl Node {
         (!is_admitted).then(|| errors::invalid(refusal("this node")))
     }
 
-    /// Whether the release of a peer is accepted. If not, a node that has only just started stops,
-    /// and one that serves goes on without the peer.
+    /// Whether the release of a peer is accepted. A node goes on without such peers, unless it has
+    /// only just started and the others are no majority: then it stops.
     pub(super) fn accepts_release_of(&self, peer: NodeId, reply: &pb::Reply) -> bool {
         if self.raft.admits_release(reply.known_format) {
+            self.rejoin.refused_releases.lock().remove(&peer);
             return true;
         }
-        if !self.takes_part() {
+        let (is_new, refused) = {
+            let mut refused = self.rejoin.refused_releases.lock();
+            (refused.insert(peer), refused.len())
+        };
+        let peers = self.connector.nodes().into_iter().filter(|node| *node != self.id()).count();
+        if 2 * refused > peers && !self.takes_part() {
             self.fail(&refusal(peer));
-        } else if !self.rejoin.has_refused_a_release.swap(true, Ordering::Relaxed) {
+        } else if is_new {
             tracing::error!("{}", refusal(peer));
         }
         false

@@ -260,7 +260,7 @@ impl Manifest {
             self.cluster_format
         );
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .with_hint("Bring all nodes to the newer release first."))
+            .with_hint("Bring all nodes to the newer release first, without --max-format."))
     }
 }
 

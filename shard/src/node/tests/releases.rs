@@ -5,7 +5,7 @@ use quorate_proto::{CallError, MIXED_FORMAT_MIN};
 use super::*;
 use crate::node::{Fabric as _, OpenError};
 
-const WAY_OUT: &str = "Upgrade every node to 0.1.0 first, or stop all nodes";
+const WAY_OUT: &str = "Run 0.1.0 on every node until it has, or stop all nodes";
 
 /// A node as the caller sees one of an earlier release.
 struct Earlier(Arc<Node>);
@@ -74,9 +74,16 @@ async fn below_the_format_of_0_1_0_earlier_releases_are_refused() {
 
     // The nodes that serve go on without one that runs an earlier release.
     let third = cluster.answer_as_earlier(2);
-    let has_refused = |node: &Arc<Node>| node.rejoin.has_refused_a_release.load(Ordering::Relaxed);
+    let has_refused = |node: &Arc<Node>| !node.rejoin.refused_releases.lock().is_empty();
     until("both have refused it", || async {
         cluster.live().take(2).all(has_refused).then_some(())
+    })
+    .await;
+    // They can be restarted, too.
+    cluster.kill(0).await;
+    cluster.open(0, Start::Restart).await;
+    until("it takes part again", || async {
+        cluster.live().take(2).all(|node| has_refused(node) && node.takes_part()).then_some(())
     })
     .await;
     assert!(cluster.live().all(|node| node.events.failed.borrow().is_none()));
