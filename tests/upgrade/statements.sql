@@ -147,6 +147,11 @@ INSERT INTO tenant VALUES (1), (2), (3)
 -- format 22: ShardGroups
 CREATE TABLE country (code text PRIMARY KEY) WITH (reference = true)
 INSERT INTO country VALUES ('at')
+CREATE TABLE grown (id int PRIMARY KEY, n numeric, t text)
+INSERT INTO grown VALUES (1, 1e70, '[1e90]')
+CREATE TABLE listed (n numeric PRIMARY KEY) PARTITION BY LIST (n)
+CREATE TABLE squared (id int PRIMARY KEY, n numeric)
+CREATE INDEX ON squared ((n * n))
 
 -- format 23: RowSecurity
 CREATE POLICY first_only ON plain USING (id = 1)
@@ -184,6 +189,26 @@ UPDATE structured SET r = numrange(1, 1e90)
 
 -- format 23: LongNumerics
 CREATE TABLE squares AS SELECT n * n AS square FROM plain WHERE id = 1
+
+-- format 23: LongNumerics
+INSERT INTO squared VALUES (1, 1e70)
+
+-- format 23: LongNumerics
+CREATE INDEX by_square ON grown ((n * n))
+DROP INDEX by_square
+
+-- format 23: LongNumerics
+ALTER TABLE grown ADD COLUMN late numeric DEFAULT '1e90'
+ALTER TABLE grown DROP COLUMN late
+
+-- format 23: LongNumerics
+ALTER TABLE grown ALTER t TYPE jsonb USING t::jsonb
+
+-- format 23: LongNumerics
+CREATE TABLE listed_long PARTITION OF listed FOR VALUES IN (1e90)
+
+-- format 23: Collations
+CREATE VIEW sorted AS SELECT 'a' < 'B' COLLATE "de-x-icu" AS is_less
 
 -- format 23: ExtensionTypes
 CREATE TABLE tagged (id int PRIMARY KEY, tags hstore, at vector(2))

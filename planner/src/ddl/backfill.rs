@@ -25,6 +25,7 @@ use quorate_types::{FormatSettings, style};
 use super::Build;
 use crate::plan::Planner;
 use crate::session::SessionValues;
+use crate::session::node::NodeAccess;
 
 /// A page of stored rows.
 pub type Page = [(Bytes, Bytes)];
@@ -81,6 +82,7 @@ pub struct Backfill {
     catalog: Arc<CatalogSnapshot>,
     decoder: Decoder,
     shape: Definition<RowShape>,
+    node: Option<Arc<dyn NodeAccess>>,
 }
 
 impl Planner {
@@ -94,7 +96,12 @@ impl Planner {
         catalog: &Arc<CatalogSnapshot>,
     ) -> SqlResult<Backfill> {
         let shape = index_shape(catalog, table)?;
-        Ok(Backfill { catalog: Arc::clone(catalog), decoder: Decoder::new(table)?, shape })
+        Ok(Backfill {
+            catalog: Arc::clone(catalog),
+            decoder: Decoder::new(table)?,
+            shape,
+            node: None,
+        })
     }
 
     /// What copies the rows of a table that is altered. `finished` is its definition afterwards.
@@ -112,6 +119,12 @@ impl Planner {
 }
 
 impl Backfill {
+    /// Refuses entries that the format of the node's cluster does not have yet.
+    #[must_use]
+    pub fn within_format_of(self, node: Arc<dyn NodeAccess>) -> Self {
+        Self { node: Some(node), ..self }
+    }
+
     /// The entries of an index for a page of rows. Those of a unique index must be absent: one that
     /// is there already, or twice in the page, is a violation, which `catalog` has words for.
     ///
@@ -124,7 +137,8 @@ impl Backfill {
         rows: &Page,
         txn: &Arc<dyn KvTxn>,
     ) -> SqlResult<Vec<WriteOp>> {
-        let session = SessionValues::of_owner(&self.catalog, self.shape.bound.def.id);
+        let mut session = SessionValues::of_owner(&self.catalog, self.shape.bound.def.id);
+        session.node.clone_from(&self.node);
         let run = background_run(Arc::clone(txn), Arc::new(session), &self.catalog);
         let (mut detached, mut shape) = compiled(&self.shape, &run)?;
         let (mut seen, mut ops) = (HashSet::new(), Vec::with_capacity(rows.len()));
@@ -132,6 +146,7 @@ impl Backfill {
             for pair in rows {
                 let mut row = self.decoder.row(pair)?;
                 shape.add_parts(&mut row, &mut detached.frame).await?;
+                shape.check_parts(&row, &mut detached.frame).await?;
                 let entry = entry_of(&self.shape.bound.def, index, &row)?;
                 let unique = entry.pair.as_ref().filter(|_| entry.is_unique);
                 if let Some((key, _)) = unique.filter(|(key, _)| !seen.insert(key.clone())) {
@@ -279,6 +294,7 @@ impl Copying {
                     .await
                     .map_err(|error| of_column(error, &self.finished.def))?;
                 shape.add_parts(&mut row, &mut new.frame).await?;
+                shape.check_parts(&row, &mut new.frame).await?;
                 ops.extend(entries_of(&self.finished, &row)?.into_iter().flat_map(Entry::into_ops));
             }
             Ok(ops)

@@ -7,7 +7,7 @@
 use std::fmt::Display;
 
 use quorate_proto::pb::{node_request, node_response};
-use quorate_proto::{MIXED_FORMAT_MIN, NodeId, NodeService, pb};
+use quorate_proto::{Connector as _, MIXED_FORMAT_MIN, NodeId, NodeService, pb};
 
 use super::{Node, OpenError, data_dir};
 use crate::raft::RaftHandle;

@@ -92,7 +92,7 @@ impl Source<'_> {
 pub(crate) struct Backfiller {
     kv: Arc<KvClient>,
     catalog: Arc<CatalogStore>,
-    pub(super) planner: Arc<Planner>,
+    planner: Arc<Planner>,
     cluster: Arc<Cluster>,
     sequences: Arc<Sequences>,
 }
@@ -114,6 +114,15 @@ impl Backfiller {
         })
     }
 
+    /// What makes the entries of a table's new indexes.
+    pub(super) fn backfill(
+        &self,
+        table: &Arc<TableDef>,
+        catalog: &Arc<CatalogSnapshot>,
+    ) -> Result<Backfill, SqlError> {
+        Ok(self.planner.backfill(table, catalog)?.within_format_of(self.cluster.clone()))
+    }
+
     /// The session values for evaluating expressions over rows.
     fn values(&self, catalog: &Arc<CatalogSnapshot>, author: Author) -> Arc<SessionValues> {
         let Author { role, style } = author;
@@ -122,6 +131,7 @@ impl Backfiller {
 
         Arc::new(SessionValues {
             sequences: Some(Arc::new(access)),
+            node: Some(self.cluster.clone()),
             style,
             ..SessionValues::in_background(catalog, role)
         })
@@ -155,9 +165,7 @@ impl Backfiller {
         for index in building(&table, work) {
             match index.state {
                 IndexState::WriteOnly => {
-                    OnlineFill::new(&self.kv, &self.planner, &catalog, (&table, index))?
-                        .fill_all()
-                        .await?;
+                    OnlineFill::new(&self.kv, self, &catalog, (&table, index))?.fill_all().await?;
                 }
                 // Another builder was faster.
                 IndexState::Public | IndexState::Withdrawn => {}
@@ -215,7 +223,7 @@ impl Backfiller {
         (table, index): (&Arc<TableDef>, &IndexDef),
         reader: impl Fn() -> Arc<Txn>,
     ) -> Result<(), SqlError> {
-        let source = Source::Index(&self.planner.backfill(table, catalog)?, catalog, index);
+        let source = Source::Index(&self.backfill(table, catalog)?, catalog, index);
         self.write_pages((rows_of(table), reader), &source).await
     }
 
@@ -243,7 +251,7 @@ impl Backfiller {
             return self.planner.look_at_rows(table, &done, reads, author.style).await;
         }
         self.planner.look_at_rows(table, catalog, reads.clone(), author.style).await?;
-        let backfill = self.planner.backfill(table, catalog)?;
+        let backfill = self.backfill(table, catalog)?;
         for index in building(table, work) {
             let mut left = rows_of(table);
             while let Some(span) = left.pop() {

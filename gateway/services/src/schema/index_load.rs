@@ -58,7 +58,7 @@ impl SchemaChanger {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         let Work::Index(_, id) = work else { return Err(gone()) };
         let index = (table, table.index(id).ok_or_else(gone)?);
-        let fill = OnlineFill::new(&self.kv, &self.backfiller.planner, &catalog, index)?;
+        let fill = OnlineFill::new(&self.kv, &self.backfiller, &catalog, index)?;
         // The snapshot stays readable, and the changes since then known, for as long as this lives.
         let snapshot = Arc::new(Txn::begin_fixed(self.kv.clone()));
         self.backfiller.write_index(&catalog, (table, &fill.index), || snapshot.clone()).await?;

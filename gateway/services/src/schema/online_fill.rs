@@ -12,12 +12,11 @@ use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, TableDef};
 use quorate_planner::ddl::backfill::{Backfill, Page, violation};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Unread, WriteOp};
-use quorate_planner::plan::Planner;
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 
-use super::backfill::rows_of;
+use super::backfill::{Backfiller, rows_of};
 use crate::config::CONFLICT_ATTEMPTS_MAX;
 use crate::jobs;
 
@@ -58,7 +57,7 @@ async fn existing_rows(txn: &Txn, keys: &[Bytes]) -> SqlResult<Vec<(Bytes, Bytes
 impl OnlineFill {
     pub fn new(
         kv: &Arc<KvClient>,
-        planner: &Planner,
+        backfiller: &Backfiller,
         catalog: &Arc<CatalogSnapshot>,
         (table, index): (&Arc<TableDef>, &IndexDef),
     ) -> SqlResult<Self> {
@@ -67,7 +66,7 @@ impl OnlineFill {
             catalog: catalog.clone(),
             table: table.clone(),
             index: IndexDef { state: IndexState::WriteOnly, ..index.clone() },
-            backfill: planner.backfill(table, catalog)?,
+            backfill: backfiller.backfill(table, catalog)?,
         })
     }
 

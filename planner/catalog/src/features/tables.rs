@@ -2,10 +2,11 @@
 
 use quorate_txn::keys::SHORT_KEYS;
 use quorate_types::keyenc::has_sort_bytes;
+use quorate_types::value::value_from;
 use quorate_types::{PgType, Simple};
 
-use super::{Feature, Needs};
-use crate::bounds::{Bound, Partitioning, Strategy};
+use super::{Feature, Needs, needed_by_value};
+use crate::bounds::{Bound, Edge, Partitioning, Strategy};
 use crate::defs::{
     Action, CheckDef, ColumnDef, DefaultExpr, DomainUse, ForeignKeyDef, IndexColumn, IndexDef,
     IndexState, Materialized, Method, Noted, PartitionOf, TableDef,
@@ -53,10 +54,7 @@ impl Needs<'_> {
             });
         }
         if let Some(PartitionOf { parent: _, bound, spans: _, columns: _ }) = partition_of {
-            self.add(match bound {
-                Bound::Range(..) | Bound::List(_) | Bound::Default => Feature::Partitions,
-                Bound::Hash(..) => Feature::MoreKeys,
-            });
+            self.bound(bound);
         }
         if let Some(Sharding { key: _, group: ShardGroup { id: _, name: _, buckets } }) = sharding {
             let (Buckets::Hash(_) | Buckets::Ranges { text: _, keys: _ }) = buckets;
@@ -66,6 +64,21 @@ impl Needs<'_> {
             self.add(Feature::ShardGroups);
         }
         self.rules(rules);
+    }
+
+    fn bound(&mut self, bound: &Bound) {
+        self.add(Feature::Partitions);
+        match bound {
+            Bound::Range(from, to) => from.iter().chain(to).for_each(|edge| match edge {
+                Edge::Min | Edge::Max => {}
+                Edge::Value(sql) => self.number(sql.trim_matches('\'')),
+            }),
+            Bound::List(values) => {
+                values.iter().for_each(|sql| self.number(sql.trim_matches('\'')));
+            }
+            Bound::Hash(..) => self.add(Feature::MoreKeys),
+            Bound::Default => {}
+        }
     }
 
     pub(super) fn column(&mut self, column: &ColumnDef) {
@@ -78,6 +91,9 @@ impl Needs<'_> {
         self.default_value(default.as_ref());
         domain.iter().for_each(|domain| self.domain(domain));
         self.add_if(missing.is_some() || comment.is_some(), Feature::AlteredTables);
+        if let Some(Ok(value)) = missing.as_deref().map(|bytes| value_from(bytes, *ty)) {
+            self.newest = self.newest.max(needed_by_value(&value, *ty).unwrap_or_default());
+        }
         self.add_if(identity.is_some(), Feature::Sequences);
         self.add_if(generated.is_some(), Feature::Expressions);
         self.texts(generated);

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
+use quorate_types::collation::BYTEWISE;
 use quorate_types::numeric::{Numeric, is_long};
 use sqlparser::ast::{self, BinaryOperator, Expr, TypedString, Value, Visitor};
 
@@ -40,6 +41,11 @@ impl Needs<'_> {
 
     pub(super) fn texts<'t>(&mut self, texts: impl IntoIterator<Item = &'t String>) {
         texts.into_iter().for_each(|sql| self.text(sql));
+    }
+
+    pub(super) fn number(&mut self, digits: &str) {
+        let number = Numeric::parse(digits);
+        self.add_if(number.is_ok_and(|it| is_long(&it.to_bytes())), Feature::LongNumerics);
     }
 
     fn cast(&mut self, to: &ast::DataType) {
@@ -77,8 +83,12 @@ impl Visitor for Needs<'_> {
                 self.cast(data_type);
             }
             Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => {
-                let number = Numeric::parse(digits);
-                self.add_if(number.is_ok_and(|it| is_long(&it.to_bytes())), Feature::LongNumerics);
+                self.number(digits);
+            }
+            Expr::Collate { collation, .. } => {
+                let name = collation.0.last().and_then(|part| part.as_ident()).map(folded);
+                let is_bytewise = name.is_some_and(|name| BYTEWISE.contains(&name.as_str()));
+                self.add_if(!is_bytewise, Feature::Collations);
             }
             _ => {}
         }

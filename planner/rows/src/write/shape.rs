@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_bind::tree::{CheckKind, RowShape};
-use quorate_catalog::TableDef;
 use quorate_catalog::features::needed_by_value;
+use quorate_catalog::{ColumnDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::text::to_text;
 
 use crate::eval::Program;
+use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
 use crate::{Frame, Slot};
 
@@ -84,11 +85,7 @@ impl Shape {
         check_not_null(&self.def, row)?;
         let session = &frame.run()?.session;
         if !session.has_every_feature() {
-            for (column, value) in self.def.columns.iter().zip(&*row) {
-                if let Some(feature) = needed_by_value(value, column.ty)? {
-                    session.require(feature).await?;
-                }
-            }
+            require_features(&**session, &self.def.columns, row).await?;
         }
         if self.checks.is_empty() {
             return Ok(());
@@ -133,6 +130,19 @@ impl Shape {
         Ok(())
     }
 
+    /// Refuses a row with its parts if some node could not read an entry of its indexes.
+    pub async fn check_parts(&mut self, row: &Row, frame: &mut Frame) -> SqlResult<()> {
+        if self.parts.1.is_empty() {
+            return Ok(());
+        }
+        let session = &frame.run()?.session;
+        if !session.has_every_feature() {
+            let parts = &row[row.len() - self.parts.1.len()..];
+            require_features(&**session, &self.def.computed, parts).await?;
+        }
+        Ok(())
+    }
+
     pub(super) fn release(&mut self) {
         let checks = self
             .checks
@@ -143,6 +153,20 @@ impl Shape {
             .chain([&mut self.generated.0, &mut self.parts.0])
             .for_each(|program| program.reset(Reset::Release));
     }
+}
+
+/// Refuses values that the cluster's format does not have yet.
+async fn require_features(
+    session: &dyn Session,
+    columns: &[ColumnDef],
+    values: &[Datum<'static>],
+) -> SqlResult<()> {
+    for (column, value) in columns.iter().zip(values) {
+        if let Some(feature) = needed_by_value(value, column.ty)? {
+            session.require(feature).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds the table and the row at fault to an error.

@@ -16,6 +16,8 @@ fn a_text_needs_the_format_of_its_newest_part() {
         ("SELECT CAST(a AS public.ltree[]) IS NULL FROM t", 23),
         ("(a)::numeric(100, 2) > 0", 23),
         ("a < 1e90", 23),
+        (r#"a < b COLLATE pg_catalog."C""#, 0),
+        (r#"a < b COLLATE "de-x-icu""#, 23),
     ] {
         let needed = needed_by_text(sql, &CatalogSnapshot::default());
         assert_eq!(needed.map_or(0, |feature| feature.format()), format, "{sql}");
