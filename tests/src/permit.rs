@@ -10,15 +10,12 @@
 
 use std::io::Write as _;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 /// Names a file to which each permit appends its test and the seconds for which it was held.
 const TIMES_VARIABLE: &str = "QUORATE_TEST_TIMES";
-
-/// How often an exclusive test checks whether all permits are free.
-const EXCLUSIVE_POLL: Duration = Duration::from_millis(200);
 
 static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
@@ -28,10 +25,24 @@ static LIGHT: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*CORES));
 /// One more permit than there are cores, because busy tests wait at times, too.
 static BUSY: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*CORES + 1));
 
+/// Wakes the exclusive tests when permits may have become free.
+static FREED: Notify = Notify::const_new();
+
+/// Signals [`FREED`] on drop.
+struct SignalFreed;
+
+impl Drop for SignalFreed {
+    fn drop(&mut self) {
+        FREED.notify_waiters();
+    }
+}
+
 /// A share of the machine, returned on drop.
 #[must_use = "the share is returned when the permit is dropped"]
 pub struct Permit {
     _held: SemaphorePermit<'static>,
+    /// Declared after the permit, so that it is dropped after it.
+    _signal: SignalFreed,
     since: Instant,
 }
 
@@ -53,21 +64,24 @@ pub async fn heavy() -> Permit {
 /// For much work within one of the product's own deadlines. Only light tests run beside it.
 ///
 /// It does not queue: in the queue it would keep free permits from other tests until the longest
-/// running test ends. So these tests run last, one after the other.
+/// running test ends. So these tests run when no busy test runs or waits.
 pub async fn exclusive() -> Permit {
     let all = u32::try_from(*CORES + 1).expect("a machine has few cores");
     loop {
-        tokio::time::sleep(EXCLUSIVE_POLL).await;
+        let freed = FREED.notified();
         if let Ok(held) = BUSY.try_acquire_many(all) {
-            return Permit { _held: held, since: Instant::now() };
+            return Permit { _held: held, _signal: SignalFreed, since: Instant::now() };
         }
+        freed.await;
     }
 }
 
 impl Permit {
     pub(crate) async fn take(from: &'static Semaphore, weight: u32) -> Permit {
+        // A wait that is cancelled returns permits, too.
+        let signal = SignalFreed;
         let held = from.acquire_many(weight).await.expect("the semaphore is never closed");
-        Permit { _held: held, since: Instant::now() }
+        Permit { _held: held, _signal: signal, since: Instant::now() }
     }
 }
 
