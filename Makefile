@@ -26,6 +26,7 @@ SHELL := bash
 .DEFAULT_GOAL := test
 .PHONY: demo test verify fix setup setup-lint setup-postgres fmt-check tidy build
 .PHONY: check t sql bench-build
+.PHONY: clippy doc tests reference simulation prune
 .PHONY: simulate compare package clients setup-python setup-browser
 MAKEFLAGS += --no-print-directory
 
@@ -124,4 +125,19 @@ build: fmt-check tidy
 # Unmodified clients: what PostgreSQL passes, Quorate has to.
 clients: setup setup-postgres setup-python
 	$(STEP) "build" $(CARGO) build --locked -p quorate-cli $(UNIFIED)
-	$(STEP) "clients" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/clients --ci --quick
+	$(STEP) "clients" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate \
+		scripts/clients --ci --quick $(if $(CI),--install)
+
+# Parts of `make test`, each by itself.
+clippy doc: build
+
+tests: test
+
+reference: build setup-python
+	$(STEP) "reference" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/reference --check
+
+simulation: build
+	$(STEP) "simulation" $(TARGET_DIR)/debug/simulate --from 1 --count 10 --fresh 10 --seconds 15
+
+prune: setup
+	$(STEP) "remove earlier builds" $(CARGO) clean --locked --workspace
