@@ -72,7 +72,10 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
             return Ok(0);
         }
         AdminCommand::Recover { lost } => match crate::recover::run(&args.rpc_addr, &lost).await? {
-            true => ("CHECK", Words { words: vec![String::from("CLUSTER")], json: false }),
+            true => {
+                let words = Words { words: vec![String::from("CLUSTER")], json: false };
+                return check(&args.rpc_addr, &words, false, certs_dir).await;
+            }
             false => return Ok(0),
         },
         AdminCommand::Export(export) => return Ok(crate::export::run(export).await.map(|()| 0)?),
@@ -87,34 +90,65 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         AdminCommand::Decommission(words) => ("DECOMMISSION", words),
         AdminCommand::Recommission(words) => ("RECOMMISSION", words),
         AdminCommand::Rebalance(words) => ("REBALANCE", words),
-        AdminCommand::Check(words) => ("CHECK", words),
+        AdminCommand::Check { words, strict } => {
+            return check(&args.rpc_addr, &words, strict, certs_dir).await;
+        }
         AdminCommand::Pause(words) => ("PAUSE", words),
         AdminCommand::Resume(words) => ("RESUME", words),
         AdminCommand::Cancel(words) => ("CANCEL", words),
     };
-    statement(&args.rpc_addr, verb, &words, certs_dir).await
+    let options = statement(&args.rpc_addr, verb, &words, certs_dir).await?;
+    quorate_cli::shell::run(options).await.map_err(AdminError::Shell)
 }
 
-/// Runs the command's words as a SQL statement on the node.
+/// Runs `CHECK`, and sums up what it has found in the last line.
+async fn check(
+    addr: &str,
+    words: &Words,
+    is_strict: bool,
+    certs_dir: Option<&Path>,
+) -> Result<u8, AdminError> {
+    let options = statement(addr, "CHECK", words, certs_dir).await?;
+    let (code, rows) =
+        quorate_cli::shell::run_for_rows(options).await.map_err(AdminError::Shell)?;
+    if rows.is_empty() {
+        return Ok(code);
+    }
+    let problems = rows.iter().filter_map(|row| row.last()?.as_deref());
+    let unchecked = problems.filter(|problem| problem.starts_with("not checked")).count();
+    let summary = match (rows.len() - unchecked, unchecked) {
+        (0, _) => format!("The check is incomplete. Parts not checked: {unchecked}."),
+        (found, 0) => format!("The check has found damage. Differences: {found}."),
+        (found, _) => format!(
+            "The check has found damage. Differences: {found}. Parts not checked: {unchecked}."
+        ),
+    };
+    match words.json {
+        true => eprintln!("{summary}"),
+        false => say!("{summary}"),
+    }
+    Ok(code.max(u8::from(is_strict)))
+}
+
+/// The options that run the command's words as a SQL statement on the node.
 async fn statement(
     addr: &str,
     verb: &str,
     words: &Words,
     certs_dir: Option<&Path>,
-) -> Result<u8, AdminError> {
+) -> Result<ShellOptions, AdminError> {
     let sql_addr = status(addr).await?.node.unwrap_or_default().sql_addr;
     if sql_addr.is_empty() {
         return Err(AdminError::Refused(String::from("it serves no SQL")));
     }
-    let options = ShellOptions {
+    Ok(ShellOptions {
         url: format!("postgres://quorate@{sql_addr}/quorate"),
         commands: vec![format!("{verb} {}", words.words.join(" "))],
         json: words.json,
         quiet: words.json,
         certs_dir: certs_dir.map(Path::to_owned),
         ..ShellOptions::default()
-    };
-    quorate_cli::shell::run(options).await.map_err(AdminError::Shell)
+    })
 }
 
 /// The status of every node, or the error that asking it returned.

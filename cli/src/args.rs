@@ -287,7 +287,13 @@ pub enum AdminCommand {
     /// REBALANCE: make the nodes as even as the ranges allow
     Rebalance(Words),
     /// CHECK: cluster, replicas, table T; prints the differences that it finds
-    Check(Words),
+    Check {
+        #[command(flatten)]
+        words: Words,
+        /// Exit with 1 if the check finds damage, or could not check everything
+        #[arg(long)]
+        strict: bool,
+    },
     /// PAUSE: job N; or moves, so that only replicas that are lost or leave are replaced
     Pause(Words),
     /// RESUME: job N, moves

@@ -27,6 +27,8 @@ pub const LOGIN_CATALOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 // Statements
 
+/// A lone read that has no row after this time leaves its uncertainty window (rule R2).
+pub const LONG_READ_AFTER: Duration = Duration::from_secs(1);
 /// How long after its start a statement may still be retried.
 pub const STATEMENT_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest pause between two attempts at a statement.
@@ -64,8 +66,11 @@ pub const NODE_SILENT_AFTER: Duration = Duration::from_secs(5);
 
 // Notifications
 
-/// How long a notification is stored. A gateway that cannot read for longer misses some.
+/// How long a notification is stored.
 pub const NOTIFICATION_TTL: Duration = Duration::from_secs(60);
+/// A gateway that could not read notifications for this long may have missed some. The difference
+/// to their lifetime covers the duration of a commit.
+pub const NOTIFICATION_GAP_MAX: Duration = Duration::from_secs(45);
 /// How long the client of a commit waits for every node to read its notifications.
 pub const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a gateway with listeners reads notifications without being prompted.

@@ -6,7 +6,7 @@
 //!    which runs statements with an [`executor::Executor`].
 //! 3. The executor finds the plan in the planner's cache, or builds it against the catalog copy in
 //!    [`CatalogStore`].
-//! 4. The plan reads through a [`Txn`]: keys are grouped by range
+//! 4. The plan reads through a [`quorate_kvclient::Txn`]: keys are grouped by range
 //!    ([`quorate_kvclient::ranges::RangeCache`]) and ranges by leader, and all are requested in one
 //!    round ([`Sender::round`]). A blocking transaction is waited for or recovered
 //!    ([`quorate_kvclient::commit`]).
@@ -26,6 +26,7 @@
 )]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+mod commit;
 pub mod config;
 pub mod executor;
 pub mod monitor;
@@ -43,19 +44,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_kvclient::commit::Committed;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
-use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_kvclient::{KvClient, runtime};
 use quorate_maintenance::backup::{
     Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules,
 };
 use quorate_maintenance::consistency::{self, Checker};
-use quorate_planner::catalog::version_key;
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::Span;
 use quorate_planner::plan::{Planner, PlannerConfig};
-use quorate_proto::{Connector, Feature, Timestamp, tls};
+use quorate_proto::{Connector, Timestamp, tls};
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::abandoned::Orphans;
@@ -63,11 +61,9 @@ use quorate_services::schema::builds::Builds;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
 use quorate_services::schema::key_names::CatalogNames;
-use quorate_services::schema::pins::Pin;
 use quorate_services::sequences::Sequences;
 use quorate_services::statistics::Analyzer;
 use quorate_txn::clock::NodeClock;
-use quorate_txn::keys::next_key;
 use tokio_util::task::AbortOnDropHandle;
 
 use config::MAINTENANCE_INTERVAL;
@@ -140,7 +136,7 @@ impl Gateway {
         let cluster = Cluster::new(&kv);
         let builds = Builds::new(&kv, &cluster);
         let jobs = Jobs::new(&kv, &cluster);
-        let sequences = Sequences::new(&kv);
+        let sequences = Sequences::new(&kv, &cluster);
         let schema =
             SchemaChanger::new(&kv, &catalog, &planner, &cluster, &builds, &jobs, &sequences);
         let schedules = Schedules::new(&kv, &cluster);
@@ -287,42 +283,5 @@ impl Gateway {
     /// `57P03` while the clock is off.
     pub fn check_clock(&self) -> Result<(), SqlError> {
         quorate_kvclient::errors::check_own_clock(self.kv.clock())
-    }
-
-    /// Commits a transaction that uses the pinned catalog.
-    ///
-    /// # Errors
-    /// `40001`, `23505`, `40003`, `53100`, …; after `40003` the transaction may or may not be
-    /// committed.
-    pub async fn commit(&self, txn: &Txn, pin: &Pin) -> Result<Committed, SqlError> {
-        let Some(mut intent) = txn.intent() else {
-            return Ok(Committed::Nothing);
-        };
-        // Nothing has been sent yet, so a failure here is a definite abort.
-        self.check_clock()?;
-        txn.check_clock()?;
-        let has_references = self.catalog.has_references();
-        if has_references {
-            let has_turn = txn.has_written(&Span::new(version_key(), next_key(&version_key())))?;
-            Box::pin(self.schema.thaw_written((txn, pin), has_turn)).await?;
-        }
-        if self.kv.large.is_large(&intent) {
-            Box::pin(self.cluster.require(Feature::Parts)).await?;
-            intent.right = Some(Arc::new(pin.right()));
-        } else if has_references && !intent.checks.is_empty() {
-            self.schema.drop_proven_checks(&mut intent, pin);
-        }
-        if !self.catalog.is_fresh() {
-            // The copy has not been refreshed for a while, perhaps only because this node is busy.
-            self.catalog.refresh().await?;
-        }
-        intent.start = Some(pin.begin_commit()?);
-        intent.hold = Some(pin.hold());
-        let anchor = intent.anchor.clone();
-        let done = self.kv.clone().commit(intent).await?;
-        if done == Committed::InOneRange {
-            txn.committed_in_one_range(&anchor).await;
-        }
-        Ok(done)
     }
 }

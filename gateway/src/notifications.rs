@@ -16,6 +16,7 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -32,7 +33,9 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::config::{NOTIFICATION_POLL_INTERVAL, NOTIFICATION_TTL, NOTIFY_TIMEOUT};
+use crate::config::{
+    NOTIFICATION_GAP_MAX, NOTIFICATION_POLL_INTERVAL, NOTIFICATION_TTL, NOTIFY_TIMEOUT,
+};
 use crate::monitor::activity::Activity;
 
 /// The exclusive limits on the bytes of a payload and of a channel name, as in PostgreSQL.
@@ -221,6 +224,8 @@ struct Seen {
     keys: HashSet<Bytes>,
     /// The number of read requests made before the last read began.
     served: u64,
+    /// When the last read began.
+    began: Duration,
 }
 
 fn span() -> Span {
@@ -265,6 +270,7 @@ impl Notifications {
             return Ok(());
         }
         let served = self.asked.load(Ordering::SeqCst);
+        let began = self.kv.clock().monotonic();
         let txn = Txn::begin(self.kv.clone(), false);
         let (mut there, mut left) = (HashSet::new(), Some(span()));
         let mut new = Vec::new();
@@ -278,8 +284,16 @@ impl Notifications {
                 there.insert(key);
             }
         }
-        *seen = Seen { keys: there, served };
+        let gap = self.kv.clock().monotonic().saturating_sub(seen.began);
+        *seen = Seen { keys: there, served, began };
         let listeners = self.listeners();
+        if gap > NOTIFICATION_GAP_MAX && !listeners.is_empty() {
+            tracing::warn!(
+                ?gap,
+                "listening sessions end, because they may have missed notifications"
+            );
+            listeners.iter().for_each(|listener| listener.activity.end());
+        }
         for row in new {
             // A row of a later release may have another form.
             let Ok(notification) = serde_json::from_slice::<Notification>(&row) else { continue };

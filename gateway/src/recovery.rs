@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_kvclient::internal::write_all;
 use quorate_maintenance::backup::recovery_key;
-use quorate_planner::catalog::{CatalogSnapshot, SequenceDef};
+use quorate_planner::catalog::{CatalogSnapshot, SequenceDef, catalog_span};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::{database_of, parts, sql, sql_with_schema, without_database};
 use quorate_planner::kv::{Span, WriteOp};
@@ -31,16 +31,21 @@ impl Gateway {
                 .chain(catalog.views().map(|it| it.id))
                 .chain(catalog.types().map(|it| it.id))
                 .chain(catalog.routines().map(|it| it.id));
-            let (largest, mut count) = (tables.chain(others).map(|id| id.0).max().unwrap_or(0), 1);
+            let is_recovered = |keys: &Span| {
+                let meets = |span: &Span| span.end.is_empty() || keys.start < span.end;
+                spans.iter().any(|span| span.start < keys.end && meets(span))
+            };
+            let has_lost_definitions = is_recovered(&catalog_span());
+            let unknown =
+                self.schema.account_for_unknown_storage(&*self.markers, has_lost_definitions);
+            let unknown = unknown.await?;
+            let (largest, mut count) =
+                (tables.chain(others).map(|id| id.0).fold(unknown, u64::max), 1);
             while let Some(behind) = largest.checked_sub(self.cluster.allocate_ids(count).await?) {
                 count = behind + 1;
             }
             for sequence in catalog.sequences().filter(|sequence| !sequence.cycle) {
-                let key = sequence.key();
-                if spans
-                    .iter()
-                    .any(|span| span.start <= key && (span.end.is_empty() || key < span.end))
-                {
+                if is_recovered(&Span::of_prefix(sequence.key())) {
                     let used = self.last_value_used(&catalog, sequence).await?;
                     self.sequences.skip_lost_values(sequence, used).await?;
                 }

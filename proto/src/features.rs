@@ -83,6 +83,7 @@ features! {
     Collations = 23, "collations";
     LongNumerics = 23, "numerics of more than 76 digits, or with a precision above 38";
     ExtensionTypes = 23, "hstore, ltree, unaccent and vector";
+    SequenceCounters = 24, "sequences with one counter for all nodes";
 }
 
 /// The format of the first release.

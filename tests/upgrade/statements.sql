@@ -218,7 +218,8 @@ INSERT INTO tagged VALUES (1, 'a=>1', '[1,2]')
 CREATE VIEW depth AS SELECT nlevel('a.b')
 
 -- The ranges decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters
+SELECT nextval('counted_id_seq')
 PAUSE MOVES
 RESUME MOVES
 CREATE TABLE wide (id int PRIMARY KEY, parent int REFERENCES typed, body text)

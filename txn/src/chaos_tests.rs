@@ -258,6 +258,7 @@ impl World {
         if self.rng.percent(25) {
             checks.push(pb::ReadCheck {
                 present: false,
+                held: None,
                 start: keys[5].clone(),
                 end: Bytes::new(),
                 read_at: read_at.0,

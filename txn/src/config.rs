@@ -42,6 +42,8 @@ pub const HINT_TIME: Duration = Duration::from_secs(1);
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// An owner of row locks may lose them after this long without a keepalive.
 pub const LOCK_TTL: Duration = Duration::from_millis(2_500);
+/// An advisory lock that no other owner asks for lasts this long without a keepalive.
+pub const ADVISORY_LOCK_TTL: Duration = Duration::from_secs(30);
 /// How often a gateway sends keepalives for the owners of row locks.
 pub const LOCK_KEEP_INTERVAL: Duration = Duration::from_millis(600);
 /// How long one request waits for a row lock; then it is sent again, its place kept.
@@ -79,6 +81,13 @@ pub const PART_KEYS_MAX: usize = 1_024;
 pub const PART_BYTES_MAX: usize = 1 << 20;
 /// The parts of one transaction in flight at a time; other requests run in between.
 pub const PARTS_AT_ONCE: usize = 4;
+
+/// The values of a sequence that are reserved at first (rule Q1).
+pub const SEQUENCE_BLOCK: i64 = 32;
+/// The most values that are reserved at once.
+pub const SEQUENCE_BLOCK_MAX: i64 = 8_192;
+/// If reserved values last less than this, twice as many are reserved next.
+pub const SEQUENCE_BLOCK_LIFETIME_MIN: Duration = Duration::from_millis(200);
 
 /// How far behind the clock the transaction floor stays (rule P6).
 pub const TXN_FLOOR_LAG: Duration = Duration::from_secs(30);

@@ -151,6 +151,24 @@ pub enum Bug {
     ForwardedTwice,
     /// U1: a node that a recovery has declared lost is admitted again.
     LostNodeLetIn,
+    /// W5: a commit does not validate the lease of its table locks.
+    TableLeaseUnchecked,
+    /// W6: a gateway that does not answer counts as having granted a table lock.
+    SilenceTakenForConsent,
+    /// W6: a gateway that starts or returns from a fence does not ask for the locks of the others.
+    OwnersUnasked,
+    /// W7: a commit does not validate that it still holds its advisory and row locks.
+    HeldLocksUnchecked,
+    /// D7: a block destroys rows that have changed since it read them.
+    UnseenDestroyed,
+    /// D8: a template copy keeps the unfinished work of its tables.
+    UnfinishedCopied,
+    /// D8: a change of the catalog is committed without a check of its result.
+    CatalogUnchecked,
+    /// R7: the grant of a lock does not raise the uncertainty limit.
+    GrantsUnheeded,
+    /// Q1: each gateway takes its own blocks of a sequence with `CACHE 1`.
+    SequenceBlocksKept,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -80,12 +80,16 @@ pub enum SystemClass {
     Notifications = 0x40,
     /// Marks of gateways that did not answer a schema change (rule N5).
     AbsentGateways = 0x48,
+    /// The leases under which gateways hold table locks (rule W5).
+    LockLeases = 0x4c,
     /// Statistics of tables.
     Statistics = 0x50,
     /// Spans of dropped tables and indexes that are not cleared yet (rule I3).
     Garbage = 0x58,
     /// The time of the last recovery from a lost majority (rule U1).
     Recoveries = 0x60,
+    /// Spans whose rows have outlived their definitions in such a recovery.
+    KeptStorage = 0x64,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.

@@ -4,6 +4,7 @@
 //! * [`clock`]: the hybrid clock; [`config`]: tunables and their relations; [`keys`]: every key
 //!   prefix.
 //! * [`state`]: versions, intervals, locks, records, as they are on disk.
+//! * [`sequence`]: the stored position of a sequence, and how it advances.
 //! * [`apply`]: what a range's replicas do with each command.
 //! * [`leader`]: how a range's leader orders reads and writes before they are replicated.
 //! * [`coordinator`] commits a transaction, [`recovery`] ends an abandoned one; [`step`] is their
@@ -26,6 +27,7 @@ pub mod keys;
 pub mod leader;
 pub mod part;
 pub mod recovery;
+pub mod sequence;
 pub mod state;
 pub mod step;
 pub mod testing;

@@ -179,6 +179,7 @@ fn request(body: &pb::range_request::Body) -> String {
         | Body::KeepApart(_)
         | Body::ClearSpan(_)
         | Body::Checksum(_)
+        | Body::Draw(_)
         | Body::CloseTimestamp(_) => String::from("not a transaction's"),
     }
 }

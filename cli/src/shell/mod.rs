@@ -57,6 +57,15 @@ pub async fn run(options: ShellOptions) -> Result<u8, ShellError> {
     }
 }
 
+/// Runs the commands of the options. Returns the exit code, and the rows of the last result.
+pub async fn run_for_rows(options: ShellOptions) -> Result<(u8, Vec<table::Row>), ShellError> {
+    let mut session = Session::open(&options, Console::standard()).await?;
+    let code = run_session(&mut session, &options, None).await;
+    let rows = std::mem::take(&mut session.last_rows);
+    session.close().await;
+    Ok((code?, rows))
+}
+
 /// Runs the shell on any input (`None` for interactive use) and output.
 pub async fn run_with(
     options: ShellOptions,

@@ -73,6 +73,8 @@ pub struct Session {
     pub scripts: Vec<ScriptPlace>,
     /// The statement that ran last, for `\g` on an empty line.
     pub last_statement: String,
+    /// The rows of the last result.
+    pub(super) last_rows: Vec<Row>,
     /// What scripts are read from, the innermost last.
     pub inputs: Vec<Lines>,
     /// Variables by name.
@@ -144,6 +146,7 @@ impl Session {
             interactive: false,
             scripts: Vec::new(),
             last_statement: String::new(),
+            last_rows: Vec::new(),
         })
     }
 
@@ -280,6 +283,7 @@ impl Session {
             if !paged || !pager::show(&text) {
                 self.print_bytes(text.as_bytes())?;
             }
+            self.last_rows = table.rows;
         }
         let changes = ["INSERT", "UPDATE", "DELETE", "MERGE"];
         let shows_tag = !has_table || changes.iter().any(|word| tag.starts_with(word));

@@ -59,12 +59,19 @@ pub const LOCK_LIST_TIMEOUT_UNRESPONSIVE: Duration = Duration::from_millis(100);
 
 // Table locks
 
-/// How long a gateway keeps the table locks of a session on another node without hearing of it.
+/// After a session on another node has been silent for this long, a gateway asks that node for its
+/// table locks, and otherwise ends them.
 pub const TABLE_LOCK_TTL: Duration = Duration::from_secs(5);
 /// How long one request for table locks waits at a gateway.
 pub const TABLE_LOCK_POLL: Duration = Duration::from_millis(500);
-/// How much longer its answer may take. Then the session goes on without that gateway.
+/// How much longer its answer may take. Then that gateway counts as silent.
 pub const TABLE_LOCK_CALL_MARGIN: Duration = Duration::from_secs(2);
+/// How often a session that waits for a silent gateway checks whether it answers or is fenced off.
+pub const SILENT_GRANTOR_POLL: Duration = Duration::from_millis(200);
+/// How long it waits: longer than two fences take.
+pub const SILENT_GRANTOR_TIMEOUT: Duration = Duration::from_secs(45);
+/// How often a lock checks whether the commits that it waits for are settled.
+pub const SETTLING_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How often a session that waits for a table lock checks whether it is cancelled.
 pub const TABLE_LOCK_INTERRUPT_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a request leaves its queue, so that those behind it can end a deadlock.

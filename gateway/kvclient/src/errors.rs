@@ -12,6 +12,7 @@ use quorate_types::error::{SqlError, SqlState};
 use super::KvClient;
 use super::locks::CutOff;
 use super::sender::Failure;
+use super::table_locks::is_lease_key;
 
 /// A changed row, and its writer if known.
 #[derive(Debug, Clone)]
@@ -98,9 +99,21 @@ pub fn clock_was_off() -> SqlError {
         .with_hint("The transaction might succeed if retried.")
 }
 
+fn lock_lost(detail: String) -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access: a lock was lost")
+        .with_detail(detail)
+        .with_hint("The transaction might succeed if retried.")
+}
+
+/// `40001` for a transaction whose table locks have ended before it (rules W5 and W6).
+pub fn table_lock_lost() -> SqlError {
+    lock_lost("Other nodes have ended its table locks, because this node did not answer.".into())
+}
+
 /// `40001` for a write that met a newer event.
 pub fn conflict(kv: &KvClient, key: &[u8]) -> SqlError {
     match kv.describe(key) {
+        _ if is_lease_key(key) => table_lock_lost(),
         Some(names) => names.conflict(),
         None => SqlError::new(
             SqlState::SERIALIZATION_FAILURE,
@@ -253,7 +266,7 @@ pub fn unknown(why: &str) -> SqlError {
 pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
     let text = error.message.clone();
     match &error.kind {
-        Some(Kind::Conflict(c)) if c.writer.is_some() => {
+        Some(Kind::Conflict(c)) if c.writer.is_some() && !is_lease_key(&c.key) => {
             let change = Change { key: c.key.clone(), writer: c.writer.clone() };
             conflict(kv, &c.key).with_detail(format!("{}.", describe_change(kv, &change)))
         }
@@ -264,6 +277,9 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
             uncertain(kv, &change, &Stuck::TooOften)
         }
         Some(Kind::Locked(l)) => conflict(kv, &l.key),
+        Some(Kind::Busy(busy)) if busy.blockers.is_empty() => {
+            lock_lost(format!("{} is no longer locked by this session.", kv.name(&busy.key)))
+        }
         Some(Kind::Busy(busy)) => {
             let (row, who) = (kv.name(&busy.key), people(&busy.blockers));
             let detail = format!("{row} is held or queued for by {who}.");

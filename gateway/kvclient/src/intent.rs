@@ -84,6 +84,7 @@ mod tests {
         };
         let check = |start: &'static str, end: &'static str, read_at| pb::ReadCheck {
             present: false,
+            held: None,
             start: Bytes::from(start),
             end: Bytes::from(end),
             read_at,

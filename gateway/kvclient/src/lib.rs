@@ -11,6 +11,8 @@
 //! * [`large`]: the commit in parts of a large transaction, and how readers get past it.
 //! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
 //! * [`table_locks`]: the locks by which statements and schema changes wait for each other.
+//! * [`grants`]: a session's last lock, which its reads must not be older than.
+//! * [`draws`]: values from the counters of sequences.
 //! * [`observed`]: the clock readings that a transaction has received from nodes.
 //! * [`snapshot`]: its read timestamp; `pages`: scans over several ranges.
 //! * [`copies`]: reference tables in memory.
@@ -37,8 +39,10 @@ pub mod config;
 pub mod copies;
 pub mod costs;
 pub mod deadlocks;
+pub mod draws;
 pub mod errors;
 pub mod followers;
+pub mod grants;
 mod health;
 pub mod intent;
 pub mod internal;
@@ -144,6 +148,7 @@ pub struct KvClient {
     /// The key at which the next sweep of old tokens starts.
     tokens_swept: parking_lot::Mutex<Option<Bytes>>,
     drops: record_gc::Drops,
+    draws: draws::Draws,
     /// The copies of reference tables.
     pub copies: copies::Copies,
     /// Reads at followers.
@@ -179,6 +184,7 @@ impl KvClient {
             lock_owners: deadlocks::LockOwners::default(),
             tokens_swept: parking_lot::Mutex::default(),
             drops: record_gc::Drops::default(),
+            draws: draws::Draws::default(),
             copies: copies::Copies::default(),
             followers: followers::Followers::default(),
             storages: past::Storages::default(),

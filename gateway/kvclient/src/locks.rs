@@ -1,5 +1,5 @@
 //! The row locks of a transaction: acquired before rows are changed, kept across its attempts, and
-//! released after the last one. Locks only make contenders queue; correctness comes from the check
+//! released after the last one. Locks only make contenders queue; correctness comes from the checks
 //! at commit, so a lock that is lost with its leader costs at most another attempt.
 //!
 //! # Invariants
@@ -70,6 +70,8 @@ pub struct Locked {
     pub newest: Timestamp,
     /// The number of request rounds.
     pub rounds: u64,
+    /// The request has waited for another owner.
+    pub has_queued: bool,
     /// For a request with a purpose: the keys that a leader has looked at.
     pub seen: BTreeMap<Bytes, Seen>,
 }
@@ -283,6 +285,18 @@ impl Locks {
     pub fn owner(&self) -> Option<TxnId> {
         let state = self.owner.state.lock();
         (!state.is_empty()).then_some(self.owner.id)
+    }
+
+    /// The check that a key has been held since the request with this number (rule W7).
+    pub fn held_since(&self, start: Bytes, sequence: u64) -> pb::ReadCheck {
+        let held = Some(pb::HeldLock { owner_id: self.owner.id.to_bytes(), sequence });
+        let read_at = self.kv.clock().now().0;
+        pb::ReadCheck { start, read_at, held, ..Default::default() }
+    }
+
+    /// The number of the last request.
+    pub fn sequence(&self) -> u64 {
+        self.owner.state.lock().sequence
     }
 
     /// Takes no more locks in a storage.
@@ -558,6 +572,10 @@ impl Locks {
                     }
                     Ok(_) => return Err(SqlError::internal("a lock was answered wrongly")),
                     Err(failure) => {
+                        found.has_queued |= matches!(
+                            &failure,
+                            Failure::Range(pb::RangeError { kind: Some(Kind::Busy(_)), .. })
+                        );
                         self.handle_failure(failure, wanted, &asking, &mut failing_since).await?;
                         left.extend(keys);
                     }
@@ -656,6 +674,7 @@ impl Locks {
         }
         drop(state);
         found.skipped.extend(skipped);
+        found.has_queued |= locked.has_queued;
         found.newest = found.newest.max(Timestamp(locked.newest));
         let writer = locked.writer;
         // A referenced row may change as long as it stays.

@@ -2,6 +2,7 @@
 //! An event on a node after such a reading cannot precede the transaction (rule R3).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use quorate_proto::pb::range_request::Body;
@@ -16,18 +17,29 @@ use quorate_proto::{NodeId, Timestamp};
 pub struct Observed {
     this_node: Option<(NodeId, Timestamp)>,
     others: Mutex<BTreeMap<NodeId, Timestamp>>,
+    /// No reading counts as lower than this (rule R7).
+    floor: AtomicU64,
 }
 
 impl Observed {
     /// The observations of a transaction that has just chosen its read timestamp from the clock of
     /// node `own`.
     pub fn since(own: Option<NodeId>, read_ts: Timestamp) -> Self {
-        Self { this_node: own.map(|node| (node, read_ts)), others: Mutex::default() }
+        Self { this_node: own.map(|node| (node, read_ts)), ..Self::default() }
     }
 
     /// The reading of this node's clock; zero if there is none.
     pub fn of_this_node(&self) -> Timestamp {
-        self.this_node.map_or(Timestamp::ZERO, |(_, clock)| clock)
+        self.this_node.map_or(Timestamp::ZERO, |(_, clock)| self.raised(clock))
+    }
+
+    /// Keeps the readings from ruling out an event at or below a timestamp.
+    pub fn raise_to(&self, floor: Timestamp) {
+        self.floor.fetch_max(floor.0, Ordering::Relaxed);
+    }
+
+    fn raised(&self, clock: Timestamp) -> Timestamp {
+        clock.max(Timestamp(self.floor.load(Ordering::Relaxed)))
     }
 
     /// Records the clock in a reply. `node` is the node that the reply names, which may differ from
@@ -40,6 +52,7 @@ impl Observed {
     pub fn put_into(&self, node: NodeId, request: &mut Body) {
         let local = self.this_node.filter(|(this, _)| *this == node).map(|(_, clock)| clock);
         let Some(clock) = local.or_else(|| self.others.lock().get(&node).copied()) else { return };
+        let clock = self.raised(clock);
         match request {
             Body::Read(read) => (read.observed, read.observed_node) = (clock.0, node.0),
             Body::Scan(scan) => (scan.observed, scan.observed_node) = (clock.0, node.0),

@@ -42,6 +42,30 @@ impl Txn {
         self.own.lock().deferred = Some(all_before);
     }
 
+    /// Declares that the client had sent the first statement by this reading of the physical clock.
+    /// Only commits up to the maximum offset after it can precede the snapshot.
+    pub fn was_asked_at(&self, asked: Timestamp) {
+        let mut times = self.snapshot.times.lock();
+        let end = asked.bound_after(self.kv.clock().max_offset());
+        times.uncertain_upto = times.uncertain_upto.min(end.max(times.read_ts));
+    }
+
+    /// Whether a read may still meet an uncertain event.
+    pub fn has_uncertainty(&self) -> bool {
+        let times = self.snapshot.times.lock();
+        times.uncertain_upto > times.read_ts
+    }
+
+    /// The handle for another attempt at the transaction's first statement, which has only read. Its
+    /// snapshot has no uncertainty once the maximum clock offset has passed (rule R2).
+    #[must_use]
+    pub fn start_again(&self) -> Self {
+        self.own.lock().begun = false;
+        let again = self.next_attempt();
+        again.was_asked_at(self.begun);
+        again
+    }
+
     /// Moves the read timestamp past an uncertain event. If that fails under READ COMMITTED, the
     /// statement may be restarted.
     pub(super) async fn refresh_to(&self, event: Timestamp, what: &Change) -> Result<(), SqlError> {

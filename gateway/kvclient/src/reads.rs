@@ -6,7 +6,7 @@ use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 use quorate_catalog::kv::Span;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_txn::keys::next_key;
 
 use super::buffer::ENTRY_OVERHEAD;
@@ -133,12 +133,14 @@ impl ReadSet {
     pub fn checks(&self, read_at: Timestamp) -> Vec<pb::ReadCheck> {
         let key = |key: &Bytes| pb::ReadCheck {
             present: false,
+            held: None,
             start: key.clone(),
             end: Bytes::new(),
             read_at: read_at.0,
         };
         let span = |(start, end): (&Bytes, &Bytes)| pb::ReadCheck {
             present: false,
+            held: None,
             start: start.clone(),
             end: end.clone(),
             read_at: read_at.0,
@@ -166,9 +168,15 @@ impl LockedRows {
         self.add_span(key, Bytes::new(), read_at);
     }
 
+    /// Like [`Self::add`]. The owner must also still have its lock on the key (rule W7).
+    pub fn add_held(&mut self, start: Bytes, read_at: Timestamp, owner: TxnId) {
+        let held = Some(pb::HeldLock { owner_id: owner.to_bytes(), sequence: u64::MAX });
+        self.push(pb::ReadCheck { start, read_at: read_at.0, held, ..Default::default() });
+    }
+
     /// Like [`Self::add`] for all keys of a span, or for one key if `end` is empty.
     pub fn add_span(&mut self, start: Bytes, end: Bytes, read_at: Timestamp) {
-        self.push(pb::ReadCheck { start, end, read_at: read_at.0, present: false });
+        self.push(pb::ReadCheck { start, end, read_at: read_at.0, ..Default::default() });
     }
 
     /// Adds a key that only has to exist (rule K1).
@@ -179,6 +187,7 @@ impl LockedRows {
                 end: Bytes::new(),
                 read_at: read_at.0,
                 present: true,
+                held: None,
             });
         }
     }

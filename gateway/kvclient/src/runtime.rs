@@ -40,14 +40,18 @@ where
     }
 }
 
-/// Runs a long computation on a blocking thread, so that it delays no task.
+/// Runs a long computation on a blocking thread, so that it delays no task. A runtime with a single
+/// thread, like that of the simulator, starts no other.
 ///
 /// # Errors
 /// The computation panicked.
 pub async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
-    tokio::task::spawn_blocking(work).await
+    match tokio::runtime::Handle::current().runtime_flavor() {
+        tokio::runtime::RuntimeFlavor::CurrentThread => Ok(work()),
+        _ => tokio::task::spawn_blocking(work).await,
+    }
 }
 
 /// Hands the other tasks of this worker to a new thread. The current task keeps this thread until

@@ -27,6 +27,7 @@ use quorate_types::memory::{Charge, Ledger};
 use super::active_readers::Reader;
 use super::buffer::{SpilledWrites, View, WriteBuffer};
 use super::costs::{Costs, Counters, Sample};
+use super::grants::Grants;
 use super::intent::Intent;
 use super::locks::{Locks, ROWS_LOCKED_MAX, Wanted};
 use super::reads::LockedRows;
@@ -88,6 +89,10 @@ pub(super) struct Current {
 /// The state of the transaction that does not depend on its snapshot.
 pub(super) struct Own {
     pub(super) isolation: IsolationLevel,
+    /// A statement or a setting has named that level.
+    pub(super) is_level_chosen: bool,
+    /// The explicit locks of the session, if there is one.
+    pub(super) grants: Option<Arc<Grants>>,
     /// Statements lock the rows they change.
     locking: bool,
     /// The transaction is, or has become, a block: a statement's violations against stored rows are
@@ -124,6 +129,8 @@ impl Own {
             added_keys: 0,
             assumed: None,
             isolation,
+            is_level_chosen: false,
+            grants: None,
             locking: explicit,
             in_block: explicit,
             locked_before: 0,
@@ -252,6 +259,7 @@ impl Txn {
             renew(&mut self.snapshot, snapshot.read_by(own.right.clone()));
         } else {
             self.snapshot.times.lock().next_statement();
+            self.heed_grants_of(&own);
         }
         if let Some(all_before) = own.deferred.filter(|_| first) {
             self.snapshot.has_seen(all_before);
@@ -400,6 +408,7 @@ impl Txn {
         };
         let replacement = Self::begin_at(self.kv.clone(), in_block, isolation);
         replacement.own.lock().as_of = as_of;
+        replacement.set_level_chosen(self.is_level_chosen());
         match keep_locks {
             true => self.locks.doubt(),
             false => self.locks.release(),
@@ -524,6 +533,10 @@ impl Txn {
         let own = self.own.lock();
         let anchor = own.buffer.anchor()?.clone();
         let mut checks = own.locked.checks();
+        // A lock that the transaction has released again, for example at a savepoint, is not lost.
+        for check in checks.iter_mut().filter(|check| check.held.is_some()) {
+            check.held.take_if(|_| !self.locks.holds(&check.start));
+        }
         if own.isolation == IsolationLevel::Serializable {
             // All reads must be unchanged at commit, so that the transaction serializes there.
             let times = self.snapshot.times.lock();

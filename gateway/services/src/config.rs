@@ -33,6 +33,8 @@ pub const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub const REFERENCE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A reference table is frozen when it has not been written for this long.
 pub const REFERENCE_REST: Duration = Duration::from_secs(2);
+/// How long the catalog keeps its old versions while an overwritten definition may need them.
+pub const REPAIR_WINDOW: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// The ranges that clear their share of a span in one round.
 pub const CLEARS_AT_ONCE: usize = 128;
 /// How long work must have been seen in progress before nodes are asked about it: its gateway may
@@ -78,8 +80,12 @@ pub const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a gateway may take to discard cached sequence values, so that a dead one blocks no
 /// statement.
 pub const SEQUENCE_INVALIDATE_TIMEOUT: Duration = Duration::from_secs(1);
-/// If a block of sequence values lasts less than this, the next one is larger.
-pub const SEQUENCE_BLOCK_LIFETIME_MIN: Duration = Duration::from_millis(200);
+/// A statement fetches the values of a sequence one by one until it has used this many.
+pub const SEQUENCE_AHEAD_AFTER: u32 = 8;
+/// The most values that it then fetches at once.
+pub const SEQUENCE_AHEAD_MAX: u32 = 4096;
+/// How long it may use values that it has fetched ahead.
+pub const SEQUENCE_AHEAD_LIFETIME: Duration = Duration::from_millis(100);
 /// How often the gateway looks for statistics that others have stored, and for tables that need
 /// new ones.
 pub const STATISTICS_POLL_INTERVAL: Duration = Duration::from_secs(1);

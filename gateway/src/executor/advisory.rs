@@ -8,8 +8,8 @@
 //! * *At most one session holds an exclusive lock.* Leaders keep locks in memory. A leader that
 //!   lacks its predecessor's state grants locks only to their previous holders, for as long as a
 //!   gateway may be silent; meanwhile every gateway reacquires what its sessions hold.
-//! * A session that has lost a lock anyway, because its gateway was cut off for longer, is
-//!   terminated before its next statement.
+//! * A session that has lost a lock anyway, because its gateway was cut off for longer, commits no
+//!   write (rule W7), and is terminated.
 //! * A key is held at its leader as long as it is counted here.
 
 use std::collections::BTreeMap;
@@ -25,11 +25,12 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{LockStrength, LockWait};
 use quorate_planner::session::advisory::AdvisoryCall as Call;
 use quorate_planner::session::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
-use quorate_proto::Timestamp;
+use quorate_proto::{Timestamp, pb};
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
 use quorate_kvclient::KvClient;
 use quorate_kvclient::advisory_keys::{row_of, row_of_table};
+use quorate_kvclient::grants::Grants;
 use quorate_kvclient::locks::{Locks, Wanted};
 use quorate_kvclient::runtime;
 use quorate_kvclient::statement_info::StatementInfo;
@@ -41,11 +42,13 @@ struct Count {
     shared: u32,
     /// The lock is held until the transaction ends.
     in_txn: bool,
+    /// The number of the request that has acquired it.
+    since: u64,
 }
 
 impl Count {
     fn is_none(self) -> bool {
-        self == Self::default()
+        self.exclusive == 0 && self.shared == 0 && !self.in_txn
     }
 }
 
@@ -57,7 +60,8 @@ struct State {
     done: Vec<(Call, bool)>,
     /// The number of those calls replayed in the current attempt.
     repeated: usize,
-
+    /// The number of the last request before the running transaction.
+    sequence_before: u64,
     /// The statement has changed the session's locks.
     changed: bool,
     /// A task is reconfirming the held locks.
@@ -71,8 +75,10 @@ pub struct Advisory {
     kv: Arc<KvClient>,
     locks: Locks,
     session: u64,
+    /// The session's last lock of any kind.
+    pub grants: Arc<Grants>,
     state: Mutex<State>,
-    own: Weak<Self>,
+    this: Weak<Self>,
 }
 
 impl fmt::Debug for Advisory {
@@ -84,18 +90,51 @@ impl fmt::Debug for Advisory {
 impl Advisory {
     /// Creates the state of a session that holds no locks.
     pub fn new(kv: &Arc<KvClient>) -> Arc<Self> {
-        Arc::new_cyclic(|own| Self {
+        Arc::new_cyclic(|this| Self {
             kv: kv.clone(),
             locks: Locks::new(kv),
             session: u64::try_from(runtime::random_u128() >> 64).unwrap_or_default().max(1),
+            grants: Arc::default(),
             state: Mutex::default(),
-            own: own.clone(),
+            this: this.clone(),
         })
     }
 
     /// The id by which lock listings identify the session.
     pub fn session(&self) -> u64 {
         self.session
+    }
+
+    /// Records that the session has just got a lock (rule R7).
+    pub fn note_grant(&self) {
+        self.grants.note(self.kv.clock());
+    }
+
+    /// Begins a transaction, which ends when the result is dropped.
+    pub fn begin_transaction(self: &Arc<Self>) -> OfTransaction {
+        let mut state = self.state.lock();
+        if !state.counts.is_empty() {
+            state.sequence_before = self.locks.sequence();
+        }
+        OfTransaction(self.clone())
+    }
+
+    /// The checks that the session has held its locks throughout the transaction, or since it
+    /// acquired them (rule W7).
+    pub fn commit_checks(&self) -> Vec<pb::ReadCheck> {
+        let state = self.state.lock();
+        let check = |(row, count): (&Bytes, &Count)| {
+            self.locks.held_since(row.clone(), count.since.max(state.sequence_before))
+        };
+        state.counts.iter().map(check).collect()
+    }
+
+    /// Counts a lock that was just granted.
+    fn count(&self, row: Bytes, add: impl FnOnce(&mut Count)) {
+        let new = Count { since: self.locks.sequence(), ..Count::default() };
+        add(self.state.lock().counts.entry(row).or_insert(new));
+        self.note_grant();
+        self.watch();
     }
 
     /// Starts a statement that requests locks, or restarts it as a whole if `again` is set.
@@ -121,8 +160,7 @@ impl Advisory {
         let row = row_of_table(table);
         let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
         self.ask(row.clone(), LockStrength::Update, wait).await?;
-        self.state.lock().counts.entry(row).or_default().in_txn = true;
-        self.watch();
+        self.count(row, |count| count.in_txn = true);
         Ok(())
     }
 
@@ -201,25 +239,25 @@ impl Advisory {
         if std::mem::replace(&mut self.state.lock().watched, true) {
             return;
         }
-        let own = self.own.clone();
+        let this = self.this.clone();
         runtime::spawn_if_running(async move {
             let mut missed = None;
             loop {
                 runtime::pause(LOCK_KEEP_INTERVAL).await;
-                let Some(own) = own.upgrade() else { return };
+                let Some(this) = this.upgrade() else { return };
                 let info = {
-                    let mut state = own.state.lock();
+                    let mut state = this.state.lock();
                     if state.counts.is_empty() {
                         state.watched = false;
                         return;
                     }
                     state.info.clone()
                 };
-                let who = own.kv.who(own.kv.clock().physical(), &info);
-                let missing = own.locks.confirm(&who).await;
+                let who = this.kv.who(this.kv.clock().physical(), &info);
+                let missing = this.locks.confirm(&who).await;
                 // A single miss may be a lock that was released and reacquired.
                 if missing.is_some() && missing == missed {
-                    own.state.lock().lost = missing;
+                    this.state.lock().lost = missing;
                     return;
                 }
                 missed = missing;
@@ -289,16 +327,11 @@ impl Advisory {
             }
             other => other?,
         }
-        {
-            let mut state = self.state.lock();
-            let count = state.counts.entry(row).or_default();
-            match (asked.in_txn, asked.shared) {
-                (true, _) => count.in_txn = true,
-                (false, true) => count.shared += 1,
-                (false, false) => count.exclusive += 1,
-            }
-        }
-        self.watch();
+        self.count(row, |count| match (asked.in_txn, asked.shared) {
+            (true, _) => count.in_txn = true,
+            (false, true) => count.shared += 1,
+            (false, false) => count.exclusive += 1,
+        });
         Ok(true)
     }
 
@@ -339,7 +372,7 @@ impl Advisory {
 }
 
 /// Releases the transaction-level locks when dropped.
-pub struct OfTransaction(pub Arc<Advisory>);
+pub struct OfTransaction(Arc<Advisory>);
 
 impl Drop for OfTransaction {
     fn drop(&mut self) {

@@ -53,7 +53,7 @@ use quorate_planner::session::node::Addresses;
 use quorate_planner::types::{PgType, Simple};
 use quorate_planner::watchdog::Interrupt;
 use quorate_services::schema::holds::Releases;
-use quorate_services::sequences;
+use quorate_services::sequences::SessionSequences;
 use recorder::Recorder;
 
 use crate::Gateway;
@@ -87,6 +87,8 @@ pub struct Situation {
     pub can_repeat: bool,
     /// The statement is being retried after a conflict, and this time locks the rows it changes.
     pub had_conflict: bool,
+    /// When the client had sent a statement that is being retried (rule R2).
+    pub asked_at: Option<quorate_proto::Timestamp>,
     /// A block whose `COMMIT` fails with `40001` stays open, to be retried or
     /// [abandoned](Executor::abandon_block).
     pub keeps_block: bool,
@@ -118,7 +120,7 @@ pub struct Executor {
     pub(crate) listed: Arc<Listed>,
     notices: Arc<Notices>,
     temporary: Temporary,
-    sequences: Arc<sequences::SessionSequences>,
+    sequences: Arc<SessionSequences>,
     advisory: Arc<Advisory>,
     /// Tables that ended blocks are still releasing.
     releases: Arc<Releases>,
@@ -190,7 +192,7 @@ impl Executor {
             cursors: Cursors::default(),
             boundaries: Vec::new(),
             listed: Listed::new(gateway.kv().clock().clone()),
-            sequences: Arc::default(),
+            sequences: SessionSequences::new(&advisory.grants),
             releases: Arc::default(),
             situation: Situation::default(),
             nesting: Default::default(),
@@ -257,6 +259,7 @@ impl Executor {
     /// Records that the client has taken the last row of a statement.
     pub fn statement_ended(&mut self, rows: usize) {
         self.take_over_settings();
+        self.sequences.end_statement();
         let keys = self.txn.open().and_then(|open| open.txn.sample().take());
         keys.iter().for_each(|keys| self.learn_from(keys));
         if let Some(open) = self.txn.open()

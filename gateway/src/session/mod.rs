@@ -110,8 +110,8 @@ pub struct Session {
     block: Option<ReplayLog>,
     /// The running statement is an autocommit statement that is retried after a conflict.
     can_repeat: bool,
-    /// The running statement has had a conflict.
-    had_conflict: bool,
+    /// If the running statement has had a conflict: when the client had sent it.
+    retried_since: Option<quorate_proto::Timestamp>,
     /// A simple query is running.
     is_text: bool,
     /// The simple query has several statements.
@@ -142,7 +142,7 @@ impl Session {
             replay: None,
             block: None,
             can_repeat: false,
-            had_conflict: false,
+            retried_since: None,
             is_text: false,
             in_list: false,
             keeps_deadline: false,
@@ -456,7 +456,7 @@ impl Session {
     /// Resets the state of the previous statement: a late cancel request, its deadline and its
     /// retry flags.
     fn forget_last(&mut self) -> Result<(), SqlError> {
-        (self.keeps_deadline, self.can_repeat, self.had_conflict) = (false, false, false);
+        (self.keeps_deadline, self.can_repeat, self.retried_since) = (false, false, None);
         self.activity().set_cancelled(false);
         let _ = futures::FutureExt::now_or_never(self.cancelled.notified());
         // The discarded wake-up may have been for a shutdown.
@@ -477,10 +477,12 @@ impl Session {
         if !matches!(prepared.kind(), StatementKind::Plan) {
             Box::pin(self.name_statement(prepared)).await?;
         }
+        let asked_at = self.retried_since.take().filter(|_| self.can_repeat);
         let situation = Situation {
             in_list: self.in_list,
             can_repeat: self.can_repeat,
-            had_conflict: std::mem::take(&mut self.had_conflict) && self.can_repeat,
+            had_conflict: asked_at.is_some(),
+            asked_at,
             keeps_block: self.block.is_some(),
             in_portions,
             is_last: self.is_text && !self.in_list,

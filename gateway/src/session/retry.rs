@@ -9,6 +9,8 @@
 use std::time::Duration;
 
 use quorate_planner::error::SqlState;
+use quorate_proto::Timestamp;
+use quorate_txn::config::MAX_CLOCK_OFFSET_MAX;
 
 use crate::config::{STATEMENT_RETRY_PAUSE_MAX, STATEMENT_RETRY_TIMEOUT};
 
@@ -42,6 +44,10 @@ pub struct Retry {
     since: Duration,
     timeout: Duration,
     count: u32,
+    /// When the last attempt began.
+    attempted_at: Duration,
+    /// A reading of the physical clock by which the client had sent the statement.
+    pub asked_at: Option<Timestamp>,
 }
 
 impl Retry {
@@ -49,7 +55,7 @@ impl Retry {
     pub fn begin(now: Duration, limit: Option<Duration>) -> Self {
         let timeout =
             limit.map_or(STATEMENT_RETRY_TIMEOUT, |limit| limit.min(STATEMENT_RETRY_TIMEOUT));
-        Self { since: now, timeout, count: 0 }
+        Self { since: now, timeout, count: 0, attempted_at: now, asked_at: None }
     }
 
     /// Decides what follows a failed attempt. `is_unseen` means that its answers were not sent.
@@ -62,15 +68,18 @@ impl Retry {
     ) -> Next {
         let deadlock = state == SqlState::DEADLOCK_DETECTED;
         let lost = deadlock || state == SqlState::SERIALIZATION_FAILURE;
-        // A slow statement still gets one retry, for example a large query on a table that is being
-        // loaded.
-        let in_time = now.saturating_sub(self.since) < self.timeout
-            || (scope == Scope::Statement && self.count == 0);
+        let elapsed = now.saturating_sub(self.since);
+        // A slow statement is retried until an attempt has begun after its uncertainty window (rule
+        // R2).
+        let was_uncertain = elapsed >= STATEMENT_RETRY_TIMEOUT
+            && self.attempted_at <= self.since + MAX_CLOCK_OFFSET_MAX;
+        let in_time = elapsed < self.timeout
+            || scope == Scope::Statement && (self.count == 0 || was_uncertain);
         if !lost || !in_time || !is_unseen {
             return Next::Report;
         }
         let pause = Duration::from_millis(1 << self.count.min(10)).min(STATEMENT_RETRY_PAUSE_MAX);
-        self.count += 1;
+        (self.count, self.attempted_at) = (self.count + 1, now);
         Next::Again { pause, keeps_locks: !deadlock }
     }
 }

@@ -92,9 +92,9 @@ impl Session {
         // The next attempt raises its own notices.
         self.executor.take_notices();
         self.held = None;
+        self.retried_since = Some(*retry.asked_at.get_or_insert(self.executor.txn.asked_at()));
         self.executor.fail();
         self.executor.recorder.count_repeated();
-        self.had_conflict = true;
         self.keeps_deadline = true;
         self.pause(pause, out).await
     }

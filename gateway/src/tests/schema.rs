@@ -172,7 +172,7 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     }
     cluster.gateway.catalog().refresh().await.unwrap();
     let pin = cluster.gateway.catalog().pin();
-    cluster.gateway.commit(&cluster.writer("a"), &pin).await.unwrap();
+    cluster.gateway.commit(&cluster.writer("a"), &pin, None).await.unwrap();
 }
 
 /// A node is fenced off after one change, misses the next, and then may commit again. Returns
@@ -288,7 +288,7 @@ async fn a_commit_that_ended_unknown_holds_off_a_schema_change_until_it_is_settl
         Body::Read(_) | Body::Scan(_) => FaultKind::Pass,
         _ => FaultKind::LoseRequest,
     })));
-    let error = cluster.gateway.commit(&txn, &pin).await.unwrap_err();
+    let error = cluster.gateway.commit(&txn, &pin, None).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::STATEMENT_COMPLETION_UNKNOWN);
     drop(pin);
     assert!(runtime::within(NOT_YET, store.barrier(1)).await.is_none(), "a copy may come");
@@ -305,7 +305,7 @@ async fn a_commit_that_nobody_waits_for_holds_off_a_schema_change() {
     let pin = store.pin();
     let txn = cluster.writer("a");
     cluster.nodes[&1].hold_answers(Box::new(|body| matches!(body, Body::Commit(_))));
-    let commit = cluster.gateway.commit(&txn, &pin);
+    let commit = cluster.gateway.commit(&txn, &pin, None);
     assert!(runtime::within(Duration::from_millis(200), commit).await.is_none());
     assert!(cluster.nodes[&1].log.lock().contains(&"commit"));
     drop(pin);

@@ -8,7 +8,7 @@ mod objects;
 pub mod sealed;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -71,11 +71,22 @@ pub trait Store: Send + Sync {
     async fn folders(&self) -> Result<Vec<String>, SqlError>;
 }
 
+/// The destination that a simulation has put in the place of all others.
+static SIMULATED: OnceLock<Arc<dyn Store>> = OnceLock::new();
+
+/// Makes every URL name this destination, for the rest of the process.
+pub fn simulate(store: Arc<dyn Store>) {
+    SIMULATED.get_or_init(|| store);
+}
+
 /// Opens the destination that a URL names.
 ///
 /// # Errors
 /// `22023` for an invalid URL, `0A000` for an unsupported scheme.
 pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
+    if let Some(store) = SIMULATED.get() {
+        return Ok(store.clone());
+    }
     let invalid = |why: String| {
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid url \"{url}\": {why}"))
             .with_hint("A folder of the node is named like this: 'file:///backups'.")

@@ -10,6 +10,20 @@ use crate::defs::{CheckDef, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::indexes;
 use crate::snapshot::CatalogSnapshot;
 
+impl TableDef {
+    /// The definition for a copy or a backup, in which nobody would complete an alteration or an
+    /// index (rule D8).
+    #[must_use]
+    pub fn without_unfinished_work(mut self) -> Self {
+        let mut table = self.before.take().map_or(self, |before| *before);
+        for index in &mut table.indexes {
+            index.as_recorded().into_iter().for_each(|recorded| *index = recorded);
+        }
+        table.indexes.retain(|index| index.state == IndexState::Public);
+        Self { held: false, ..table }
+    }
+}
+
 fn taken_back() -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, "the index was dropped while it was built")
 }

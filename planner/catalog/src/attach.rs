@@ -4,7 +4,7 @@ use crate::defs::{ColumnId, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::expressions::columns_of;
 use crate::indexes::{NewExpression, NewIndex, NewPart, PartOf};
 use crate::operations::{Alteration, DdlOp, NewKey};
-use crate::partition_keys::{enforces, is_copy_of, keys, name};
+use crate::partition_keys::{is_copy_of, missing, name};
 use crate::snapshot::CatalogSnapshot;
 
 fn expression(table: &TableDef, id: ColumnId) -> Option<NewExpression> {
@@ -70,9 +70,7 @@ pub(super) fn missing_keys(catalog: &CatalogSnapshot, parent: &str, attached: &s
                 changes.push(alter(&table, Alteration::SetNullable(column.name.clone(), false)));
             }
         }
-        let lacks =
-            |key: &&IndexDef| !keys(&table).any(|own| enforces((&table, own), (parent, key)));
-        changes.extend(keys(parent).filter(lacks).map(|key| add_key(&table, parent, key)));
+        changes.extend(missing(&table, parent).iter().map(|key| add_key(&table, parent, key)));
     }
     changes
 }
@@ -91,8 +89,9 @@ pub fn missing_indexes(catalog: &CatalogSnapshot, attached: ObjectId) -> Vec<(Ob
         let lacks = |index: &&IndexDef| {
             !table.indexes.iter().any(|other| is_copy_of((&table, other), (parent, index)))
         };
-        let missing = plain.clone().filter(lacks);
-        changes.extend(missing.map(|index| (table.id, add_key(&table, parent, index))));
+        changes.extend(
+            plain.clone().filter(lacks).map(|index| (table.id, add_key(&table, parent, index))),
+        );
     }
     changes
 }

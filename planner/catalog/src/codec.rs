@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use crate::defs::{ObjectId, SchemaDef, SequenceDef, TableDef, ViewDef};
 use crate::kv::{Span, WriteOp};
 use crate::objects::Object;
-use crate::roles::{AccessDef, On, RoleDef, SystemSettings};
+use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings};
 use crate::routines::RoutineDef;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::TypeDef;
@@ -183,6 +183,7 @@ fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
 
 /// The write that keeps a table's definition.
 pub fn put_table(table: &TableDef) -> SqlResult<WriteOp> {
+    table.check_usable()?;
     Ok(WriteOp::put(table_key(table.id), definition(table)?))
 }
 
@@ -281,7 +282,10 @@ impl RowChange {
             .ok_or_else(|| SqlError::corrupt("a row that is not of the catalog"))?;
         let id = ObjectId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
         let rights = |on| Ok(Self::Rights(on, value.map(decode).transpose()?));
-        match rest {
+        let stands_in = |table: &&Arc<TableDef>| table.damage.iter().any(|it| it.key == key);
+        let stand_in = object_in(key).and_then(|id| catalog.table_by_id(id)).filter(stands_in);
+        let change = match rest {
+            _ if stand_in.is_some() && value.is_none() => object(Object::Table, stand_in, None),
             [VERSION_TAG, ..] => Ok(Self::Version(decode_version(value)?)),
             [TABLE_TAG, ..] => {
                 object(Object::Table, catalog.table_by_id(id), value.map(sound_table))
@@ -303,7 +307,29 @@ impl RowChange {
                 Ok(Self::System(value.map(decode).transpose()?.unwrap_or_default()))
             }
             _ => Err(SqlError::corrupt("an unknown row in the catalog")),
+        }?;
+        match &change {
+            Self::Object(_, Some(new)) if new.id() != id => {
+                Err(SqlError::corrupt("its definition has the id of another object"))
+            }
+            _ => Ok(change),
         }
+    }
+
+    /// What a row of roles or rights that cannot be read counts as: it grants nothing.
+    pub fn denying(key: &[u8]) -> Option<Self> {
+        let rest = key.strip_prefix(keys::system_prefix(SystemClass::Catalog).as_ref())?;
+        let id = ObjectId(u64::from_be_bytes(*rest.last_chunk()?));
+        let on = match rest {
+            // Without a row, the first role would have no password.
+            [ROLE_TAG, ..] => return (id != FIRST).then_some(Self::Role(id, None)),
+            [ACCESS_TAG, OF_OBJECT, ..] => On::Object(id),
+            [ACCESS_TAG, OF_DATABASE, ..] => On::Database(id),
+            [ACCESS_TAG, OF_PUBLIC, ..] => On::Public(id),
+            _ => return None,
+        };
+        let (grants, columns, settings) = (Some(Vec::new()), Vec::new(), Vec::new());
+        Some(Self::Rights(on, Some(AccessDef { on, owner: FIRST, grants, columns, settings })))
     }
 }
 
@@ -315,6 +341,9 @@ pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
 /// Decodes a table's definition and checks the invariants of [`TableDef`].
 fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
     let mut table = decode_table(value)?;
+    if table.before.as_ref().is_some_and(|before| before.id != table.id) {
+        return Err(SqlError::corrupt("it was copied while it was altered, and lacks its rows"));
+    }
     // There is nothing to convert in such a table of an earlier release.
     let has_domain = table.columns.iter().any(|column| column.domain.is_some());
     table.resolved |= !has_domain && table.texts().next().is_none();

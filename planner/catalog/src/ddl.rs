@@ -217,6 +217,7 @@ pub(crate) fn bare_table(id: ObjectId, name: &str, defs: Vec<ColumnDef>) -> Tabl
         sharding: None,
         reference: None,
         rules: Default::default(),
+        damage: None,
     }
 }
 
@@ -334,8 +335,10 @@ pub(super) fn drop_table(
 /// Drops a table with the sequences of its columns.
 pub(super) fn remove(catalog: &CatalogSnapshot, table: &TableDef, change: &mut CatalogChange) {
     change.tables.push(table.id);
-    change.garbage.extend(table.spans());
-    change.writes.push(WriteOp::delete(codec::table_key(table.id)));
+    // The rows of a damaged table may be another's. The search for leaks frees them if not.
+    change.garbage.extend(table.spans().into_iter().filter(|_| table.damage.is_none()));
+    let key = table.damage.as_ref().map_or_else(|| codec::table_key(table.id), |it| it.key.clone());
+    change.writes.push(WriteOp::delete(key));
     for def in sequences::owned(catalog, table.id, None) {
         sequences::forget(def, change);
     }

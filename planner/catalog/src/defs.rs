@@ -568,6 +568,9 @@ pub struct TableDef {
     /// The triggers and policies.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
+    /// Set if this only stands in for a definition that cannot be used (rule D8).
+    #[serde(skip)]
+    pub damage: Option<Arc<crate::damage::Damage>>,
 }
 
 impl TableDef {
@@ -779,7 +782,7 @@ pub struct SequenceDef {
     pub max: i64,
     /// Whether the sequence wraps around after its last value.
     pub cycle: bool,
-    /// How many values a gateway takes at once; 1: as many as it sees fit.
+    /// How many values a gateway takes at once; 1: all gateways share a counter (rule Q1).
     pub cache: i64,
     /// The column that owns the sequence.
     pub owner: Option<(ObjectId, ColumnId)>,

@@ -115,6 +115,15 @@ pub fn disturbs_writers(
     before.len() != after.len() || !before.iter().zip(&after).all(is_same)
 }
 
+/// Whether a change makes values of a table unreachable through it (rule D7).
+pub fn destroys(old: &TableDef, new: Option<&Arc<TableDef>>) -> bool {
+    new.is_none_or(|new| {
+        new.storage_id != old.storage_id
+            || old.partition_of.is_some() && new.partition_of != old.partition_of
+            || old.columns.iter().any(|column| new.column(column.id).is_none())
+    })
+}
+
 /// The name of an object of any kind.
 fn name_of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<&str> {
     catalog.name_by_id(id).or_else(|| Some(&catalog.schema_by_id(id)?.name))

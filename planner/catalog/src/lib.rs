@@ -4,7 +4,8 @@
 //! * [`row`]: rows as keys and values; [`kv`]: the interface to transactions.
 //! * [`defs`]: definitions of tables, columns, indexes, views, schemas and sequences.
 //! * [`snapshot`]: all definitions at one version, by name and by id.
-//! * [`codec`]: the rows that store definitions; `decoded`: a cache of decoded definitions.
+//! * [`codec`]: the rows that store definitions; `loading`: makes a snapshot from them;
+//!   [`damage`]: the definitions that cannot be used.
 //! * [`operations`]: DDL statements as data; [`ddl_parse`], `alter_parse` and `index_parse` build
 //!   them from syntax trees.
 //! * `apply`: computes a statement's `change`; [`after`]: applies a change to a snapshot.
@@ -48,6 +49,7 @@ pub mod codec;
 pub mod collations;
 mod comments;
 pub mod constraint_parse;
+pub mod damage;
 pub mod databases;
 pub mod ddl;
 pub mod ddl_parse;

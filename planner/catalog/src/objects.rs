@@ -49,9 +49,26 @@ pub enum Link {
     Reference,
     /// A table or a view is being changed, or waits to be converted from an earlier format.
     Unfinished,
+    /// A table stands in for a definition that cannot be used.
+    Damaged,
 }
 
 impl Link {
+    /// The links by which definitions refer to an object that must exist.
+    pub(crate) fn all_to(id: ObjectId) -> [Self; 4] {
+        [Self::RefersTo(id), Self::PartitionOf(id), Self::OwnedBy(id), Self::Calls(id)]
+    }
+
+    /// The object of such a link.
+    pub(crate) fn target(self) -> Option<ObjectId> {
+        match self {
+            Self::RefersTo(id) | Self::PartitionOf(id) | Self::OwnedBy(id) | Self::Calls(id) => {
+                Some(id)
+            }
+            _ => None,
+        }
+    }
+
     /// A link for each run of letters and digits in a text. An expression that names an object has
     /// all the links of the name.
     pub(crate) fn of_words(text: &str) -> impl Iterator<Item = Self> {
@@ -75,6 +92,17 @@ impl Object {
         }
     }
 
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Table(def) => &def.name,
+            Self::Type(def) => &def.name,
+            Self::Sequence(def) => &def.name,
+            Self::View(def) => &def.name,
+            Self::Schema(def) => &def.name,
+            Self::Routine(def) => &def.name,
+        }
+    }
+
     pub fn links(&self) -> Vec<Link> {
         match self {
             Self::Table(def) => links_of(def),
@@ -85,7 +113,7 @@ impl Object {
     }
 }
 
-fn links_of(table: &TableDef) -> Vec<Link> {
+pub(crate) fn links_of(table: &TableDef) -> Vec<Link> {
     let has_rows =
         |column: &ColumnDef| RowType::in_type(element_of(column.ty).unwrap_or(column.ty)).is_some();
     let is_placed =
@@ -104,6 +132,7 @@ fn links_of(table: &TableDef) -> Vec<Link> {
         table.sharding.as_ref().map(|_| Link::Sharded),
         table.reference.map(|_| Link::Reference),
         is_unfinished.then_some(Link::Unfinished),
+        table.damage.as_ref().map(|_| Link::Damaged),
     ];
     let keys = table.foreign_keys.iter().map(|key| Link::RefersTo(key.parent));
     let calls = table.rules.triggers.iter().filter_map(|trigger| match trigger.function {

@@ -43,6 +43,29 @@ pub fn is_copy_of(
     traits(table, index) == traits(parent, original)
 }
 
+/// The index that a partition has only for an index of an ancestor. There is none if another index
+/// of the ancestor needs it too.
+pub(super) fn copy_in<'t>(
+    table: &'t TableDef,
+    (parent, original): (&TableDef, &IndexDef),
+) -> Option<&'t IndexDef> {
+    let like = |table: &TableDef, index: &IndexDef| {
+        is_copy_of((table, index), (parent, original))
+            && (index.nulls_equal, index.deferred.is_some())
+                == (original.nulls_equal, original.deferred.is_some())
+    };
+    let twins = parent.indexes.iter().filter(|index| like(parent, index)).count();
+    let copies = Vec::from_iter(table.indexes.iter().filter(|index| like(table, index)));
+    let of_its_kind = |copy: &&IndexDef| copy.constraint == original.constraint;
+    copies.iter().copied().max_by_key(of_its_kind).filter(|_| copies.len() >= twins)
+}
+
+/// The keys of its parent that a partition does not enforce.
+pub fn missing<'p>(table: &TableDef, parent: &'p TableDef) -> Vec<&'p IndexDef> {
+    let lacks = |key: &&IndexDef| !keys(table).any(|own| enforces((table, own), (parent, key)));
+    keys(parent).filter(lacks).collect()
+}
+
 /// Whether an index of a partition refuses all rows that a key of its parent refuses.
 pub(super) fn enforces(
     (table, own): (&TableDef, &IndexDef),

@@ -4,7 +4,9 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use quorate_proto::pb;
 use quorate_syntax::print::literal;
+pub use quorate_txn::sequence::{Run, SequenceState};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, full_name};
 use serde::{Deserialize, Serialize};
@@ -20,44 +22,13 @@ use crate::snapshot::CatalogSnapshot;
 /// What follows the prefix of a sequence's id in the key of its value.
 pub const VALUE_SUFFIX: &[u8] = b"value";
 
-/// The state of a sequence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SequenceState {
-    /// The last value, or the next one if `called` is false.
-    pub last: i64,
-    /// Whether `last` has been handed out.
-    pub called: bool,
-}
-
-impl SequenceState {
-    /// Decodes the state from its row.
-    ///
-    /// # Errors
-    /// `XX001`
-    pub fn decode(bytes: &[u8]) -> SqlResult<Self> {
-        match bytes.split_first_chunk::<8>() {
-            Some((last, [called @ 0..=1])) => {
-                Ok(Self { last: i64::from_be_bytes(*last), called: *called == 1 })
-            }
-            _ => Err(SqlError::corrupt("the value of a sequence is damaged")),
-        }
-    }
-
-    /// Encodes the state as a row.
-    pub fn encode(self) -> Vec<u8> {
-        let mut bytes = self.last.to_be_bytes().to_vec();
-        bytes.push(u8::from(self.called));
-        bytes
-    }
-}
-
-/// Values that follow one another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Run {
-    /// The first value.
-    pub first: i64,
-    /// The number of values.
-    pub count: i64,
+/// Decodes the position of a sequence from its row.
+///
+/// # Errors
+/// `XX001`
+pub fn decode_state(bytes: &[u8]) -> SqlResult<SequenceState> {
+    SequenceState::decode(bytes)
+        .ok_or_else(|| SqlError::corrupt("the value of a sequence is damaged"))
 }
 
 impl SequenceDef {
@@ -76,25 +47,22 @@ impl SequenceDef {
     /// # Errors
     /// `2200H` past the last value.
     pub fn take(&self, state: SequenceState, wanted: i64) -> SqlResult<(Run, SequenceState)> {
-        let rises = self.increment > 0;
-        let next = state.last.checked_add(if state.called { self.increment } else { 0 });
-        let first = match next.filter(|next| (self.min..=self.max).contains(next)) {
-            Some(next) => next,
-            None if self.cycle && rises => self.min,
-            None if self.cycle => self.max,
-            None => {
-                let (end, value) =
-                    if rises { ("maximum", self.max) } else { ("minimum", self.min) };
-                let message =
-                    format!("nextval: reached {end} value of sequence \"{}\" ({value})", self.name);
-                return Err(SqlError::new(SqlState::SEQUENCE_LIMIT_EXCEEDED, message));
-            }
-        };
-        let room = if rises { self.max.abs_diff(first) } else { first.abs_diff(self.min) };
-        let more = i64::try_from(room / self.increment.unsigned_abs()).unwrap_or(i64::MAX);
-        let count = wanted.clamp(1, more.saturating_add(1));
-        let last = first + (count - 1) * self.increment;
-        Ok((Run { first, count }, SequenceState { last, called: true }))
+        state.take(&self.rules(), wanted).ok_or_else(|| self.exhausted())
+    }
+
+    /// The options that decide the next value.
+    pub fn rules(&self) -> pb::SequenceRules {
+        let &Self { start, increment, min, max, cycle, .. } = self;
+        pb::SequenceRules { start, increment, min, max, cycle }
+    }
+
+    /// `2200H` for a call past the last value.
+    pub fn exhausted(&self) -> SqlError {
+        let (end, value) =
+            if self.increment > 0 { ("maximum", self.max) } else { ("minimum", self.min) };
+        let message =
+            format!("nextval: reached {end} value of sequence \"{}\" ({value})", self.name);
+        SqlError::new(SqlState::SEQUENCE_LIMIT_EXCEEDED, message)
     }
 
     /// Whether a value can be its last one.

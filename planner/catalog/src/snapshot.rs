@@ -73,7 +73,8 @@ fn parameters_of(table: &TableDef) -> u64 {
 
 /// The table's storage, and the one that it has until an alteration is complete.
 fn storages_of(table: &TableDef) -> impl Iterator<Item = ObjectId> {
-    table.before.iter().map(|before| before.storage_id).chain([table.storage_id])
+    let all = table.before.iter().map(|before| before.storage_id).chain([table.storage_id]);
+    all.filter(|_| table.damage.is_none())
 }
 
 /// Looks up an object, and records the question.
@@ -103,6 +104,23 @@ fn add_name(names: &mut ByName<ObjectId>, name: &str, id: ObjectId) -> SqlResult
 }
 
 impl CatalogSnapshot {
+    /// What keeps an object out of the catalog: another one has its name or its storage.
+    pub(super) fn obstacle_to(&self, object: &Object) -> Option<String> {
+        let is_taken = match object {
+            Object::Table(def) => {
+                if storages_of(def).any(|storage| self.storage.contains_key(&storage)) {
+                    return Some(String::from("another table has its storage"));
+                }
+                self.names.contains_key(&def.name)
+                    || def.indexes.iter().any(|index| self.index_names.contains_key(&index.name))
+            }
+            Object::Sequence(_) | Object::View(_) => self.names.contains_key(object.name()),
+            Object::Type(def) => self.type_names.contains_key(&def.name),
+            Object::Schema(_) | Object::Routine(_) => false,
+        };
+        is_taken.then(|| String::from("another object has its name"))
+    }
+
     /// Adds an object that the catalog does not have; `XX001` if its name is taken.
     pub(super) fn insert(&mut self, object: Object) -> SqlResult<()> {
         let id = object.id();

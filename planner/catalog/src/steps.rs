@@ -13,6 +13,7 @@ use crate::expressions::with_column_renamed;
 use crate::foreign_keys::{key_index, referring};
 use crate::named::is_temporary;
 use crate::operations::{Alteration, DdlOp, NewCheck, NewKey};
+use crate::partition_keys::copy_in;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::type_ddl::TypeAlteration;
@@ -63,15 +64,45 @@ fn trials(
     Ok(ops)
 }
 
+/// The drops of the indexes that partitions have for these indexes of their parents.
+fn drops_of_copies(catalog: &CatalogSnapshot, names: &[String]) -> Vec<DdlOp> {
+    let mut drops = Vec::new();
+    for (parent, index) in names.iter().filter_map(|name| catalog.index(name)) {
+        for partition in catalog.with_partitions(parent).iter().skip(1) {
+            drops.extend(copy_in(partition, (parent, index)).map(|copy| match copy.constraint {
+                true => drop_constraint(partition, local(&copy.name).to_owned()),
+                false => DdlOp::DropIndex { names: vec![copy.name.clone()], if_exists: true },
+            }));
+        }
+    }
+    drops
+}
+
 impl Alteration {
     /// The corresponding alteration of a partition; `None` if partitions are not affected.
-    fn of_partition(&self) -> Option<Self> {
+    fn of_partition(&self, parent: &TableDef, partition: &TableDef) -> Option<Self> {
+        let has_name = |table: &TableDef, name: &String| {
+            table.checks.iter().any(|check| check.name == *name)
+                || table.foreign_keys.iter().any(|key| key.name == *name)
+        };
         let unnamed = |key: &NewKey| NewKey { name: None, ..key.clone() };
         Some(match self {
             Self::AddUnique(key) => Self::AddUnique(unnamed(key)),
             Self::AddPrimaryKey(key) => Self::AddPrimaryKey(unnamed(key)),
             Self::DropConstraint { name, .. } => {
-                Self::DropConstraint { name: name.clone(), if_exists: true, cascade: false }
+                // The key of a partition has a name of its own.
+                let name = match parent.index_named(name).filter(|key| key.constraint) {
+                    Some(key) if !has_name(parent, name) => {
+                        local(&copy_in(partition, (parent, key)).filter(|it| it.constraint)?.name)
+                    }
+                    _ => Some(name).filter(|name| has_name(partition, name))?,
+                };
+                Self::DropConstraint { name: name.to_owned(), if_exists: true, cascade: false }
+            }
+            Self::RenameConstraint(name, _)
+                if has_name(parent, name) && has_name(partition, name) =>
+            {
+                self.clone()
             }
             Self::AddColumn { .. }
             | Self::DropColumn { .. }
@@ -281,17 +312,20 @@ impl DdlOp {
             Self::AlterTable { table, alterations, .. }
                 if !alterations.contains(&Alteration::Only) =>
             {
-                let inner = inner(table);
-                let alterations: Vec<Alteration> =
-                    alterations.iter().filter_map(Alteration::of_partition).collect();
-                let mut ops = vec![self.clone()];
-                if !alterations.is_empty() {
-                    ops.extend(inner.into_iter().map(|table| {
-                        let alterations = alterations.clone();
-                        Self::AlterTable { table, if_exists: false, alterations }
-                    }));
-                }
-                ops
+                let all = catalog.table(table).map(|parent| catalog.with_partitions(parent));
+                let Some((parent, partitions)) = all.as_deref().and_then(<[_]>::split_first) else {
+                    return vec![self.clone()];
+                };
+                let alter = |partition: &Arc<TableDef>| {
+                    let of_partition = |it: &Alteration| it.of_partition(parent, partition);
+                    let alterations = Vec::from_iter(alterations.iter().filter_map(of_partition));
+                    let table = Some(partition.name.clone()).filter(|_| !alterations.is_empty())?;
+                    Some(Self::AlterTable { table, if_exists: false, alterations })
+                };
+                [self.clone()].into_iter().chain(partitions.iter().filter_map(alter)).collect()
+            }
+            Self::DropIndex { names, .. } => {
+                [self.clone()].into_iter().chain(drops_of_copies(catalog, names)).collect()
             }
             _ => vec![self.clone()],
         }

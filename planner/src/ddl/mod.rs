@@ -3,7 +3,7 @@
 //! This module settles defaults, conditions and index expressions before the change is made, and
 //! `texts` gives them their stored form; `bounds` does so for partitions and `views` for queries.
 //! `renames` keeps stored texts up to date, and `conversion` resolves those of earlier releases.
-//! `validate` and [`backfill`] work on the rows that a table already has. [`locks`] finds
+//! [`validate`] and [`backfill`] work on the rows that a table already has. [`locks`] finds
 //! the locks that a change needs.
 
 pub mod backfill;
@@ -16,7 +16,7 @@ pub mod reindex;
 mod renames;
 pub(crate) mod routines;
 mod texts;
-mod validate;
+pub mod validate;
 mod views;
 
 use std::collections::BTreeMap;

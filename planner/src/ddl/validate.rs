@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_bind::Violation;
+pub use quorate_bind::Violation;
 use quorate_catalog::bounds::{BOUND, Bound};
 use quorate_catalog::defs::{ForeignKeyDef, PartitionOf};
 use quorate_catalog::foreign_keys::referring;
@@ -28,28 +28,32 @@ impl Planner {
     ) -> SqlResult<()> {
         for (table, sought, error) in new_constraints(table, catalog) {
             let table = catalog.table_by_id(table.id).unwrap_or(table);
-            if self.violating(table, sought, (catalog, &txn), style).await?.next().await? {
+            if self.violating(table, (sought, 1), (catalog, &txn), style).await?.next().await? {
                 return Err(error);
             }
         }
         Ok(())
     }
 
-    /// The keys, such as `(a, b)=(1, 2)`, of up to `most` rows that refer to no row.
+    /// The keys, such as `(a, b)=(1, 2)`, of up to `most` rows with a violation. If nothing names
+    /// such rows, one `None` stands for all.
     ///
     /// # Errors
     /// Any error of a query.
-    pub async fn orphans(
+    pub async fn violations(
         &self,
-        (table, key): (&Arc<TableDef>, &ForeignKeyDef),
+        (table, sought): (&Arc<TableDef>, Violation<'_>),
         catalog: &Arc<CatalogSnapshot>,
         txn: Arc<dyn KvTxn>,
         most: usize,
-    ) -> SqlResult<Vec<String>> {
-        let sought = Violation::Orphans(key, i32::try_from(most).unwrap_or(i32::MAX));
-        let style = FormatSettings::default();
-        let mut rows = self.violating(table, sought, (catalog, &txn), style).await?;
-        let columns = Vec::from_iter(key.columns.iter().filter_map(|id| table.column(*id)));
+    ) -> SqlResult<Vec<Option<String>>> {
+        let (most, style) = (i32::try_from(most).unwrap_or(i32::MAX), FormatSettings::default());
+        let mut rows = self.violating(table, (sought, most), (catalog, &txn), style).await?;
+        let columns =
+            Vec::from_iter(sought.columns(table).iter().filter_map(|id| table.column(*id)));
+        if columns.is_empty() {
+            return Ok(Vec::from_iter(rows.next().await?.then_some(None)));
+        }
         let names = Vec::from_iter(columns.iter().map(|column| full_name::sql(&column.name)));
         let mut keys = Vec::new();
         while rows.next().await? {
@@ -57,7 +61,7 @@ impl Planner {
             for (value, column) in rows.values().zip(&columns) {
                 values.push(text::to_text(value, column.ty)?.unwrap_or_else(|| "null".into()));
             }
-            keys.push(format!("({})=({})", names.join(", "), values.join(", ")));
+            keys.push(Some(format!("({})=({})", names.join(", "), values.join(", "))));
         }
         Ok(keys)
     }
@@ -66,7 +70,7 @@ impl Planner {
     async fn violating(
         &self,
         table: &Arc<TableDef>,
-        sought: Violation<'_>,
+        sought: (Violation<'_>, i32),
         (catalog, txn): (&Arc<CatalogSnapshot>, &Arc<dyn KvTxn>),
         style: FormatSettings,
     ) -> SqlResult<quorate_rows::Rows> {

@@ -322,7 +322,7 @@ impl Planner {
     pub(crate) fn violation(
         &self,
         table: &Arc<TableDef>,
-        sought: Violation<'_>,
+        sought: (Violation<'_>, i32),
         catalog: &Arc<CatalogSnapshot>,
         style: FormatSettings,
     ) -> SqlResult<Prepared> {

@@ -170,6 +170,12 @@ impl SessionValues {
         }
     }
 
+    /// A setting as the running routine sees it.
+    fn setting_in_use(&self, name: &str) -> Option<String> {
+        let setting = self.hosting().0.overrides.setting(name).map(str::to_owned);
+        setting.or_else(|| self.settings.as_ref()?.get(name).ok())
+    }
+
     /// The session with another role and other settings.
     fn overridden(&self, role: Option<ObjectId>, settings: &[(String, String)]) -> Self {
         let (routines, catalog, path) = self.hosting();
@@ -184,6 +190,14 @@ impl SessionValues {
             session.admission = self.admission.as_ref().map(|admission| admission.as_role(role));
             session.sequences = self.sequences.as_ref().map(|sequences| sequences.as_role(role));
             routines.overrides.role = Some(role);
+        }
+        if session.role != self.role
+            && let Some(written) = self.setting_in_use("search_path")
+            && written.contains("$user")
+            && let Some(written) = SearchPath::parse(&written)
+        {
+            let temporary = path.iter().find(|schema| is_temporary(schema));
+            path = written.with_temporary(catalog, &session.user, temporary);
         }
         for (name, value) in settings {
             if name == "search_path"
@@ -209,9 +223,7 @@ impl Host for SessionValues {
     }
 
     fn purpose(&self) -> Purpose {
-        let (routines, name) = (self.hosting().0, "row_security");
-        let setting = routines.overrides.setting(name).map(str::to_owned);
-        let setting = setting.or_else(|| self.settings.as_ref()?.get(name).ok());
+        let (routines, setting) = (self.hosting().0, self.setting_in_use("row_security"));
         let is_off = |value: String| from_text(&value, PgType::Bool) == Ok(Datum::Bool(false));
         let viewer = Viewer { role: self.role, row_security: !setting.is_some_and(is_off) };
         Purpose { past: routines.past, viewer: Some(viewer), ..Purpose::default() }

@@ -189,14 +189,15 @@ impl Node {
 
     async fn finish(&self, plan: &pb::RecoveryPlan) -> Result<(), Failure> {
         let gateway = self.gateway.get().ok_or("the node has no gateway")?;
+        // Until the lost nodes are removed, no gateway searches for leaked storage (rule I3).
+        let ranges = plan.ranges.iter().filter_map(|range| range.descriptor.as_ref());
+        gateway.finish_recovery(ranges.map(span_of).collect()).await?;
         for node_id in plan.lost.iter().copied() {
             let request = pb::StandingRequest { node_id, is_lost: true, ..Default::default() };
             let changed =
                 self.at_meta(Ask::Standing(request), false, Instant::now() + STEP_TIMEOUT);
             changed.await.map_err(|error| error.message)?;
         }
-        let ranges = plan.ranges.iter().filter_map(|range| range.descriptor.as_ref());
-        gateway.finish_recovery(ranges.map(span_of).collect()).await?;
         let _one_at_a_time = self.saving.lock().await;
         match load_plan(&*self.log)?.is_some_and(|stored| stored.id == plan.id) {
             true => store_plan(&*self.log, plan, Stage::Finished),

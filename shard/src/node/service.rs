@@ -17,6 +17,7 @@ use quorate_proto::{
     CallError, KeyRead, Locality, NEWEST_FORMAT, NodeId, NodeService, Timestamp, TxnId, child_span,
     pb,
 };
+use quorate_txn::clock::NodeClock;
 use tokio::time::Instant;
 
 use super::config::{
@@ -54,12 +55,20 @@ fn is_step_of_commit(request: &pb::RangeRequest) -> bool {
     matches!(request.body, Some(Prepare(_) | Hint(_) | Verdict(_) | Resolve(_) | DropRecord(_)))
 }
 
-fn deadline_of(call: &pb::Call) -> Instant {
+/// The time at which the caller stops waiting. For a write it counts from the sending, so that none
+/// is admitted later than [`OWN_CALLS_LIVE`] after that (rule W6).
+fn deadline_of(call: &pb::Call, clock: &NodeClock) -> Instant {
+    use pb::range_request::Body::{Commit, Prepare};
     let timeout = match call.timeout_ms {
         0 => CALL_TIMEOUT_DEFAULT,
         ms => Duration::from_millis(u64::from(ms)).min(CALL_TIMEOUT_MAX),
     };
-    Instant::now() + timeout
+    let writes = call.requests.iter().any(|it| matches!(it.body, Some(Prepare(_) | Commit(_))));
+    if !writes || call.clock == 0 {
+        return Instant::now() + timeout;
+    }
+    let sent = Timestamp(call.clock).to_duration() + clock.max_offset();
+    Instant::now() + timeout.saturating_sub(clock.physical().to_duration().saturating_sub(sent))
 }
 
 #[async_trait]
@@ -88,7 +97,7 @@ impl NodeService for Node {
         self.ranges.metrics.calls.fetch_add(1, Ordering::Relaxed);
         let span =
             child_span!(&call.traceparent, "serve", otel.kind = "server", node = self.id().0);
-        let deadline = deadline_of(&call);
+        let deadline = deadline_of(&call, &self.ranges.clock);
         let direct = call.direct;
         let mut requests = call.requests;
         self.ranges.note_uses(&requests, call.from_node);
@@ -223,10 +232,7 @@ impl Node {
                 let sessions = self.gateway.get().map(|gateway| gateway.sessions(&request));
                 Ok(Answer::Sessions(sessions.unwrap_or_default()))
             }
-            Some(Ask::TableLocks(request)) => Ok(Answer::TableLocks(match self.gateway.get() {
-                Some(gateway) => gateway.lock_tables(&request).await,
-                None => pb::TableLocksResponse::default(),
-            })),
+            Some(Ask::TableLocks(request)) => Ok(self.lock_tables(&request).await),
             Some(Ask::Statement(request)) => {
                 Ok(Answer::Statement(self.run_statement(request).await))
             }
@@ -252,6 +258,23 @@ impl Node {
             None => Err(errors::invalid("a request this release does not know")),
         };
         pb::NodeResponse { body: Some(outcome.unwrap_or_else(Answer::Error)) }
+    }
+
+    /// How much longer other nodes may admit the writes of this node's previous incarnation.
+    pub fn earlier_calls_live_for(&self) -> Duration {
+        let alive = self.ranges.clock.monotonic().saturating_sub(self.started);
+        if self.restarted { OWN_CALLS_LIVE.saturating_sub(alive) } else { Duration::ZERO }
+    }
+
+    async fn lock_tables(&self, request: &pb::TableLocksRequest) -> Answer {
+        if let Some(gateway) = self.gateway.get() {
+            return Answer::TableLocks(gateway.lock_tables(request).await);
+        }
+        // A gateway asks the owners for their locks when it starts (rule W6).
+        let wait = self.earlier_calls_live_for();
+        let busy = request.wanted.first().map(|lock| lock.tag).filter(|_| !wait.is_zero());
+        tokio::time::sleep(wait.min(Duration::from_millis(request.wait_ms.into()))).await;
+        Answer::TableLocks(pb::TableLocksResponse { busy, ..Default::default() })
     }
 
     async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
@@ -313,9 +336,9 @@ impl Node {
     /// neither of its gateway, nor of an earlier incarnation whose calls may still be processed
     /// elsewhere.
     async fn barrier(&self, request: &pb::BarrierRequest) -> pb::BarrierResponse {
-        let alive = self.ranges.clock.monotonic().saturating_sub(self.started);
-        if self.restarted && request.catalog_version != 0 && alive < OWN_CALLS_LIVE {
-            tokio::time::sleep(OWN_CALLS_LIVE - alive).await;
+        let wait = self.earlier_calls_live_for();
+        if request.catalog_version != 0 && !wait.is_zero() {
+            tokio::time::sleep(wait).await;
         }
         let Some(gateway) = self.gateway.get() else {
             // No session yet: the first one begins with a catalog that is newer.

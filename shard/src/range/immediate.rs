@@ -20,13 +20,14 @@ impl Ranges {
         Some(value)
     }
 
-    /// The answer to a read, a scan or a lock request, if its first attempt succeeds.
+    /// The answer to a read, a scan, a lock request or a draw, if its first attempt succeeds.
     pub(crate) fn answer_now(&self, range: pb::RangeRef, request: &Ask) -> Option<Answer> {
         let replica = self.replica(RangeId(range.range_id))?;
         let (attempt, counter) = match request {
             Ask::Read(read) => (replica.read(range.epoch, read).ok()?, Some(&self.metrics.reads)),
             Ask::Scan(scan) => (replica.scan(range.epoch, scan).ok()?, Some(&self.metrics.scans)),
             Ask::Lock(lock) => (replica.try_lock(range.epoch, lock)?, None),
+            Ask::Draw(draw) => (replica.try_draw(range.epoch, draw, &mut None).ok()?, None),
             _ => return None,
         };
         let Attempt::Done(answer) = attempt else { return None };

@@ -26,6 +26,7 @@ mod clear;
 mod closed;
 mod cluster;
 pub mod config;
+mod counters;
 pub mod errors;
 mod immediate;
 mod load;

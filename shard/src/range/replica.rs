@@ -116,6 +116,8 @@ pub struct Replica {
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// Held while the range merges another.
     pub(crate) merging: tokio::sync::Mutex<()>,
+    /// Held while values of a sequence are reserved.
+    pub(super) reserving: tokio::sync::Mutex<()>,
 }
 
 /// The floors of a range.
@@ -238,6 +240,7 @@ impl Replica {
             load: Load::default(),
             changing: tokio::sync::Mutex::default(),
             merging: tokio::sync::Mutex::default(),
+            reserving: tokio::sync::Mutex::default(),
         })
     }
 

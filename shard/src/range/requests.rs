@@ -123,6 +123,7 @@ pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Split(r) => Some(r.key.clone()),
         Ask::ClearSpan(r) => Some(r.start.clone()),
         Ask::Checksum(r) => Some(r.start.clone()),
+        Ask::Draw(r) => Some(r.key.clone()),
         Ask::Lock(r) => r.keys.first().cloned(),
         Ask::Unlock(r) => r.keys.first().cloned(),
         Ask::TransferLeader(_)
@@ -187,6 +188,7 @@ impl Replica {
             Ask::Hint(r) => self.hint(epoch, &r),
             Ask::Lock(r) => self.lock(epoch, &r, deadline).await,
             Ask::Unlock(r) => self.unlock(&r),
+            Ask::Draw(r) => Box::pin(self.draw(epoch, &r, deadline)).await,
             Ask::Split(r) => Box::pin(self.split(epoch, r, deadline)).await,
             Ask::ClearSpan(r) => Box::pin(self.clear_span(epoch, r, deadline)).await,
             Ask::Checksum(r) => Box::pin(self.request_checksums(epoch, r, deadline)).await,

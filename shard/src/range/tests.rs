@@ -739,7 +739,7 @@ fn an_entry_that_reads_what_is_not_written_yet_waits_for_it() {
         let txn = Some(meta(1, "a", Timestamp(10)));
         Command::Close(pb::CloseCommand { txn, key: key("m"), record })
     };
-    let check = pb::ReadCheck { start: key("l"), end: key("n"), read_at: 10, present: false };
+    let check = pb::ReadCheck { start: key("l"), end: key("n"), read_at: 10, ..Default::default() };
     let Command::Commit(mut checking) = commit_command(2, "b") else { panic!("a commit") };
     checking.checks = vec![check];
     assert!(waits(&mut alone, commit_command(2, "m")));

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
 use super::replica::{Core, Replica, floors_of, format_of, span_of};
-use super::requests::Attempt;
+use super::requests::{Attempt, now};
 use crate::engine::View;
 use crate::mvcc::EngineView;
 use crate::raft::Urgency;
@@ -85,12 +85,12 @@ impl Replica {
             // The record is kept where the anchor is.
             keys.extend(request.txn.as_ref().map(|txn| &txn.anchor));
         }
-        let now = self.node.clock.monotonic();
+        let admitted_at = self.node.clock.monotonic();
         let admit = |leader: &mut LeaderState,
                      floors: &Floors,
                      view: &dyn StateView,
                      clock: &mut dyn FnMut() -> Timestamp| {
-            leader.admit_prepare(&request, floors, view, clock, now)
+            leader.admit_prepare(&request, floors, view, clock, admitted_at)
         };
         let is_short = request.writes.len() <= SHORT_KEYS_MAX;
         self.write(epoch, (&keys, &[], is_short), &admit, deadline).await
@@ -145,7 +145,7 @@ impl Replica {
     ) -> Outcome {
         let mut proposed = None;
         let known = self
-            .retry(deadline, || match self.try_write(epoch, touched, admit)? {
+            .retry(deadline, || match self.try_write(epoch, touched, admit, deadline)? {
                 Proposed::Known(attempt) => Ok(attempt),
                 Proposed::Waiting(waiter) => {
                     proposed = Some(waiter);
@@ -165,8 +165,12 @@ impl Replica {
         epoch: Option<pb::Epoch>,
         (keys, checks, is_short): Touched<'_>,
         admit: &Admit<'_>,
+        deadline: Instant,
     ) -> Result<Proposed, pb::RangeError> {
         let term = self.lead()?;
+        if now() >= deadline {
+            return Err(errors::unavailable("the sender no longer waits for this write"));
+        }
         let mut core = self.core.lock();
         if let Some(wait) = self.enter_write(&core, epoch, keys, checks)? {
             return Ok(Proposed::Known(wait));

@@ -72,8 +72,12 @@ impl GatewayHook for Hook {
         }
     }
 
+    fn building_tables(&self) -> Vec<u64> {
+        self.0.builds.tables().into_iter().map(|table| table.0).collect()
+    }
+
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
-        self.0.kv().table_locks.answer(request).await
+        self.0.kv().answer_table_locks(request).await
     }
 
     async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
@@ -299,6 +303,7 @@ impl Machine {
         let gateway = Gateway::new(connector, clock, cluster, SAFE_POINT_LAG);
         gateway.kv().large.set_limits(self.habits.limits);
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
+        gateway.kv().table_locks.wait_for_earlier_commits(node.earlier_calls_live_for());
         node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
         let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());

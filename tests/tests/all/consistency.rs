@@ -52,6 +52,15 @@ fn change_bio(batch: &mut Batch, key: &[u8], value: &[u8]) {
     batch.put(Cf::Latest, key, &value);
 }
 
+/// The last line and the exit status of `quorate admin check`.
+fn admin_check(cluster: &Cluster, words: &[&str]) -> (String, Option<i32>) {
+    let mut command = std::process::Command::new(quorate_tests::cluster::binary());
+    command.args(["admin", "--rpc-addr", cluster.rpc_addr(0), "check"]).args(words);
+    let output = command.output().expect("quorate can be run");
+    let said = String::from_utf8_lossy(&output.stdout);
+    (said.lines().last().unwrap_or_default().to_owned(), output.status.code())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn planted_differences_are_found_with_their_keys_and_repaired() {
     let _permit = permit::busy().await;
@@ -82,6 +91,10 @@ async fn planted_differences_are_found_with_their_keys_and_repaired() {
     ];
     assert_eq!((others, of_tags.len()), (expected.to_vec(), 2), "{found}");
 
+    let summary = "The check has found damage. Differences: 6.".to_owned();
+    assert_eq!(admin_check(&cluster, &["table", "person"]), (summary.clone(), Some(0)));
+    assert_eq!(admin_check(&cluster, &["--strict", "table", "person"]), (summary, Some(1)));
+
     text(&client, "ALTER SYSTEM SET quorate.check_interval = '1s'").await;
     wait_until_async("a scheduled check fails", PATIENCE, async || {
         text(&client, "SHOW JOBS").await.contains("differences: 6, parts not checked: 0")
@@ -98,8 +111,11 @@ async fn planted_differences_are_found_with_their_keys_and_repaired() {
     }
     assert_eq!(text(&client, "CHECK CLUSTER").await, "");
     assert_eq!(text(&client, "SELECT bio FROM person WHERE id = 2345").await, "bio 2345.");
+    assert_eq!(admin_check(&cluster, &["--strict", "cluster"]).1, Some(0));
 
     cluster.kill(2);
+    let summary = "The check is incomplete. Parts not checked: 1.".to_owned();
+    assert_eq!(admin_check(&cluster, &["--strict", "replicas"]), (summary, Some(1)));
     let found = text(&client, "CHECK REPLICAS").await;
     assert!(found.contains("|3||not checked") && found.lines().count() == 1, "{found}");
     text(&client, "CREATE ROLE guest; SET ROLE guest").await;

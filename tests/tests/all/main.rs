@@ -32,6 +32,7 @@ mod harness;
 mod large;
 mod limits;
 mod metrics;
+mod migrations;
 mod nesting;
 mod package;
 mod past;

@@ -104,6 +104,7 @@ impl Args {
             let (start, end) = span.split_once("..").unwrap_or((span, ""));
             pb::ReadCheck {
                 present: false,
+                held: None,
                 start: Bytes::copy_from_slice(start.as_bytes()),
                 end: Bytes::copy_from_slice(end.as_bytes()),
                 read_at,

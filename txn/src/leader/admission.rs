@@ -169,7 +169,7 @@ impl LeaderState {
                     txn: request.txn.clone(),
                     tested_at: passed.is_tested.then_some(0),
                     writes: passed.writes,
-                    checks: request.checks.clone(),
+                    checks: request.checks.iter().map(logged_check).collect(),
                     commit_ts: ts.0,
                     local_ts: ts.0,
                 })
@@ -203,7 +203,7 @@ impl LeaderState {
         if let Some(waiting) = self.in_the_way(candidate, view)? {
             return Ok(wait_or_refuse(candidate, waiting));
         }
-        if let Some(busy) = self.row_in_the_way(candidate) {
+        if let Some(busy) = self.row_in_the_way(candidate).or(self.lost_lock(candidate.checks)) {
             return Ok(error(busy));
         }
         let ticket = Ticket(self.next_ticket);
@@ -352,6 +352,11 @@ pub(super) fn wait_or_refuse(candidate: &Candidate<'_>, waiting: Waiting) -> Adm
             Admission::Wait(waiting)
         }
     }
+}
+
+/// Only the leader knows row locks.
+fn logged_check(check: &pb::ReadCheck) -> pb::ReadCheck {
+    pb::ReadCheck { held: None, ..check.clone() }
 }
 
 pub(super) fn logged(write: &pb::Write) -> pb::LoggedWrite {

@@ -29,6 +29,7 @@
 pub mod admission;
 pub mod catalog_events;
 pub mod commit_hints;
+pub mod counters;
 pub mod intent_table;
 pub mod liveness;
 mod lock_modes;
@@ -88,8 +89,10 @@ pub struct LeaderState {
     others_upto: Timestamp,
     table: LockTable,
     parts: PartLocks,
-    /// Row locks. They only decide which request waits; correctness does not depend on them.
+    /// Row locks. A transaction that relies on a lost one does not commit (P14, W7).
     pub rows: RowLocks,
+    /// The counters of sequences.
+    pub counters: counters::Counters,
     /// Until this time, advisory locks go only to owners that held them under the previous leader.
     advisory_from: Duration,
     recent: RecentWriters,
@@ -134,6 +137,7 @@ impl LeaderState {
             table: LockTable::default(),
             parts: PartLocks::default(),
             rows: RowLocks::default(),
+            counters: counters::Counters::default(),
             advisory_from: Duration::ZERO,
             recent: RecentWriters::default(),
             catalog: CatalogEvents::default(),
@@ -188,6 +192,19 @@ impl LeaderState {
         self.parts.with_write_in(&KeySpan::of_check(check), ignored, view, &counts)
     }
 
+    /// The refusal for checks that rely on a lock which their owner has lost (W7). It names no
+    /// blocker.
+    fn lost_lock(&self, checks: &[pb::ReadCheck]) -> Option<pb::RangeError> {
+        let is_lost = |check: &&pb::ReadCheck| {
+            check.held.as_ref().is_some_and(|lock| {
+                let owner = TxnId::from_bytes(&lock.owner_id).unwrap_or_default();
+                !self.rows.holds_since(&check.start, owner, lock.sequence)
+            })
+        };
+        let lost = checks.iter().find(is_lost).filter(|_| !Bug::HeldLocksUnchecked.is_injected());
+        lost.map(|check| busy(&check.start, Vec::new()))
+    }
+
     /// Locks of transactions that began to commit before a timestamp.
     pub fn old_locks(&self, before: Timestamp) -> impl Iterator<Item = (&Bytes, &TxnMeta)> {
         let locks = self.parts.first_locks().chain(self.table.locks());
@@ -230,9 +247,8 @@ impl LeaderState {
         }
     }
 
-    /// Records that the previous leader handed over no row locks, perhaps because it died. Nothing
-    /// checks advisory locks at a commit, so a former holder must be able to request its lock again
-    /// before others do.
+    /// Records that the previous leader handed over no row locks, perhaps because it died. An
+    /// advisory lock may outlast transactions, so its holder can request it again before others do.
     pub fn row_locks_are_lost(&mut self, now: Duration) {
         self.advisory_from = now + LOCK_TTL;
     }

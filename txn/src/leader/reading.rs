@@ -145,6 +145,9 @@ impl LeaderState {
         };
         let upto = Timestamp(request.upto);
         self.max_read_ts = self.max_read_ts.max(upto);
+        if let Some(error) = self.lost_lock(&request.checks) {
+            return Ok(ReadStart::Refuse(error));
+        }
         let pushed = request.pushed.iter().filter_map(|id| TxnId::from_bytes(id));
         let ignored: Vec<TxnId> = std::iter::once(own).chain(pushed).collect();
         for check in &request.checks {

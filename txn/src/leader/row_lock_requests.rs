@@ -75,6 +75,14 @@ impl LeaderState {
             let why = "a new leader waits for those who hold advisory locks";
             return Ok(Locking::Refuse(unavailable(why)));
         }
+        // From then on, another owner may have had such a lock in between (W7).
+        let is_lost = |key: &&Bytes| advisory(key) && !self.rows.holds_since(key, id, u64::MAX);
+        if request.held_before
+            && now >= self.advisory_from
+            && let Some(key) = request.keys.iter().find(is_lost)
+        {
+            return Ok(Locking::Refuse(busy(key, Vec::new())));
+        }
         while let Some(key) = request.keys.get(progress.next) {
             let purpose = request.purpose();
             if purpose != pb::LockPurpose::Rows
@@ -104,6 +112,7 @@ impl LeaderState {
                     self.note_change(request, key, event, &mut progress.found);
                 }
                 (Some(blockers), pb::LockWait::Block) => {
+                    progress.found.has_queued = true;
                     return Ok(Locking::Queued { key: key.clone(), blockers });
                 }
                 (Some(blockers), pb::LockWait::Nowait) => {

@@ -1,7 +1,7 @@
 //! Row locks: the holders of each row, which keep it for the rest of their transaction, and its
 //! queue. The locks are only in the leader's memory and are lost with it, except for those handed
-//! to the next leader (W3). Correctness depends only on the check at commit (P14); the locks make
-//! contenders wait for their turn, as in PostgreSQL.
+//! to the next leader (W3). Correctness depends only on the checks at commit (P14, W7); the locks
+//! make contenders wait for their turn, as in PostgreSQL.
 //!
 //! # Invariants
 //! * *No two holders of a row conflict.*
@@ -25,9 +25,9 @@ use quorate_proto::{TxnId, pb};
 
 pub use super::lock_modes::Mode;
 use super::span_locks::{SpanLock, SpanLocks};
-use crate::config::LOCK_TTL;
+use crate::config::{ADVISORY_LOCK_TTL, LOCK_TTL};
 use crate::injected_bugs::Bug;
-use crate::keys::{Pretty, table_and_index};
+use crate::keys::{Pretty, advisory_lock, table_and_index};
 
 #[derive(Debug, Clone, Copy)]
 struct Claim {
@@ -36,6 +36,14 @@ struct Claim {
     since: Duration,
     /// Of the last request that asked for it.
     sequence: u64,
+    /// Of the first one.
+    first_sequence: u64,
+}
+
+impl Claim {
+    fn new(owner: TxnId, mode: Mode, since: Duration, sequence: u64) -> Self {
+        Self { owner, mode, since, sequence, first_sequence: sequence }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -127,7 +135,7 @@ impl RowLocks {
         self.deescalate(key, id, mode, now);
         let mut in_the_way = self.in_the_way(key, id, mode);
         if in_the_way.iter().any(|other| self.is_dead(*other, now)) {
-            self.drop_dead(now, woken);
+            self.drop_dead_beside(&in_the_way, now, woken);
             in_the_way = self.in_the_way(key, id, mode);
         }
         let held = in_the_way.is_empty();
@@ -140,7 +148,7 @@ impl RowLocks {
             known.who.clone_from(who);
             known.keys.insert(key.clone());
             let row = self.rows.entry(key.clone()).or_default();
-            let claim = Claim { owner: id, mode, since: now, sequence };
+            let claim = Claim::new(id, mode, now, sequence);
             if held {
                 row.hold(claim);
                 // The owner may have queued for a stronger mode before.
@@ -169,7 +177,7 @@ impl RowLocks {
             let row = self.rows.entry(key.clone()).or_default();
             // A span without hashes also covers rows that other owners had before.
             if row.against(owner, mode).next().is_none() {
-                row.hold(Claim { owner, mode, since: now, sequence });
+                row.hold(Claim::new(owner, mode, now, sequence));
                 self.owners
                     .get_mut(&owner)
                     .into_iter()
@@ -217,6 +225,14 @@ impl RowLocks {
             true => self.contended.insert(key.clone()),
             false => self.contended.remove(key),
         };
+    }
+
+    /// Whether an owner has held a row since a request with at most this number.
+    pub fn holds_since(&self, key: &[u8], owner: TxnId, sequence: u64) -> bool {
+        let mut holders = self.rows.get(key).into_iter().flat_map(|row| &row.holders);
+        holders.any(|claim| claim.owner == owner && claim.first_sequence <= sequence)
+            || self.spans.holding(key).any(|span| span.owner == owner)
+            || Bug::RowLocksForgotten.is_injected()
     }
 
     /// Another owner whose lock conflicts with a write.
@@ -314,8 +330,22 @@ impl RowLocks {
 
     /// Drops expired owners. Owners that were granted rows as a result are added to `woken`.
     pub fn drop_dead(&mut self, now: Duration, woken: &mut Vec<TxnId>) {
-        let dead: Vec<TxnId> =
-            self.owners.keys().copied().filter(|id| self.is_dead(*id, now)).collect();
+        self.drop_dead_beside(&[], now, woken);
+    }
+
+    /// The loss of an advisory lock ends its session, so one that is in nobody's way lasts longer.
+    fn drop_dead_beside(&mut self, in_the_way: &[TxnId], now: Duration, woken: &mut Vec<TxnId>) {
+        let is_spared = |id: &TxnId, known: &Known| {
+            let is_unwanted =
+                |key: &[u8]| advisory_lock(key).is_some() && !self.contended.contains(key);
+            now <= known.last_seen + ADVISORY_LOCK_TTL
+                && !in_the_way.contains(id)
+                && self.spans.of(*id).next().is_none()
+                && known.keys.iter().all(|key| is_unwanted(&key[..]))
+        };
+        let dead =
+            self.owners.iter().filter(|(id, it)| self.is_dead(**id, now) && !is_spared(id, it));
+        let dead: Vec<TxnId> = dead.map(|(id, _)| *id).collect();
         for id in &dead {
             woken.extend(self.release(*id, now));
         }
@@ -356,8 +386,9 @@ impl RowLocks {
         for (id, known) in owners {
             let held = |key: &Bytes| {
                 let claim = self.rows.get(key)?.holders.iter().find(|claim| claim.owner == *id)?;
-                let mode = i32::from(claim.mode.to_pb());
-                Some(pb::HeldRowLock { key: key.clone(), mode, sequence: claim.sequence })
+                let (mode, &Claim { sequence, first_sequence, .. }) = (claim.mode.to_pb(), claim);
+                let (key, mode) = (key.clone(), i32::from(mode));
+                Some(pb::HeldRowLock { key, mode, sequence, first_sequence })
             };
             let mut locks = pb::OwnerRowLocks {
                 owner: Some(known.who.clone()),
@@ -391,8 +422,10 @@ impl RowLocks {
                 continue;
             };
             for lock in held {
-                let (mode, owner) = (Mode::from_pb(lock.mode()), (id, who, lock.sequence));
-                self.ask(&lock.key, owner, mode, false, now, &mut Vec::new());
+                let mode = Mode::from_pb(lock.mode());
+                for sequence in [lock.first_sequence, lock.sequence] {
+                    self.ask(&lock.key, (id, who, sequence), mode, false, now, &mut Vec::new());
+                }
             }
             for span in spans {
                 let known = || Known { who: who.clone(), last_seen: now, keys: BTreeSet::new() };
@@ -421,7 +454,7 @@ impl RowLocks {
             holders.chain(queue).collect::<Vec<_>>()
         };
         let of_span = |span: &SpanLock| {
-            let claim = Claim { owner: span.owner, mode: span.mode, since: now, sequence: 0 };
+            let claim = Claim::new(span.owner, span.mode, now, 0);
             self.describe(&span.first, &claim, true, now)
         };
         let spans = self.spans.iter().map(of_span);

@@ -1,25 +1,72 @@
-//! Table locks (rule W2). Every gateway has a lock table. A statement takes its weak lock only
-//! there, without a call. A strong lock is taken at all gateways: first at the one with the lowest
-//! id, which orders the strong requests, and then at the others.
+//! Table locks (rules W2, W5 and W6). Every gateway has a lock table. A statement takes its weak lock
+//! only there, without a call. A strong lock is taken at all gateways: first at the one with the
+//! lowest id, which orders the strong requests, and then at the others.
 //!
-//! Like row locks, they only make contenders queue. A lock that is lost with a gateway costs a
-//! transaction its commit, by rule D4 or by a check of the table's rows.
+//! A lock that excludes writers lasts as long as the *lease* of its owner's gateway, which is a row.
+//! Another gateway drops such a lock on its own only after it has deleted that row, and the owner's
+//! commit validates the row.
 //!
 //! * `queues`: the lock table.
 //! * `service`: the table with the requests that wait at it, also those of other nodes.
-//! * `session`: the locks of one session.
+//! * `grantor`: answers other gateways, and asks them for their locks or revokes their leases.
+//! * `leases`: this gateway's lease.
+//! * `owner`: the locks of one session, and their release; `session`: their acquisition; `round`:
+//!   one attempt at all gateways.
 
+mod grantor;
+mod leases;
+mod owner;
 mod queues;
+mod round;
 mod service;
 mod session;
 #[cfg(test)]
 mod tests;
 
-use quorate_catalog::ObjectId;
-use quorate_syntax::table_modes::TableMode;
+use std::collections::BTreeSet;
 
+use quorate_catalog::ObjectId;
+use quorate_catalog::impact::is_object;
+use quorate_proto::NodeId;
+use quorate_syntax::table_modes::TableMode;
+use quorate_types::error::SqlResult;
+
+pub use leases::is_lease_key;
 pub use service::LockService;
 pub use session::TableLocks;
 
 /// A lock: the id of an object or the hash of a name, and a mode.
 pub type TableLock = (ObjectId, TableMode);
+
+/// Whether a lock keeps other sessions from writing its table.
+pub fn excludes_writers((tag, mode): &TableLock) -> bool {
+    *mode >= TableMode::Share && is_object(*tag)
+}
+
+/// The gateways that may commit, because they are not fenced off (rule N5).
+#[derive(Debug, Clone, Default)]
+pub struct Grantors {
+    /// Those of the members of the cluster.
+    pub members: BTreeSet<NodeId>,
+    /// Those of nodes that have left it.
+    pub removed: BTreeSet<NodeId>,
+}
+
+/// What table locks need of the gateway's catalog and barriers.
+#[async_trait::async_trait]
+pub trait LockHost: Send + Sync {
+    /// The gateways whose consent a lock needs now.
+    async fn grantors(&self) -> SqlResult<Grantors>;
+
+    /// Begins to fence off a gateway, unless that is under way.
+    fn begin_fence(self: std::sync::Arc<Self>, node: NodeId);
+
+    /// The version of this gateway's catalog.
+    fn catalog_version(&self) -> u64;
+
+    /// Reads the catalog again.
+    async fn refresh_catalog(&self) -> SqlResult<()>;
+
+    /// Whether a commit of this gateway that conflicts with a lock may still be admitted.
+    fn has_unsettled_commit(&self, lock: TableLock) -> bool;
+}

@@ -1,21 +1,25 @@
 //! The lock table of a gateway, with the requests that wait at it. The locks of a session on
-//! another node end when that node has been silent for [`TABLE_LOCK_TTL`].
+//! another node that have no lease end when it has been silent for [`TABLE_LOCK_TTL`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
 use quorate_proto::pb::{self, TableLockWait};
 use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::clock::NodeClock;
+use quorate_types::error::SqlResult;
 use tokio::sync::Notify;
 
-use super::TableLock;
+use super::leases::Leases;
 use super::queues::{Queues, Request};
-use crate::config::{TABLE_LOCK_POLL, TABLE_LOCK_TTL};
+use super::{LockHost, TableLock, excludes_writers};
+use crate::config::{SETTLING_POLL_INTERVAL, TABLE_LOCK_POLL, TABLE_LOCK_TTL};
 use crate::runtime;
 
 /// A session of another node. It is remembered after its last lock, so that its late requests are
@@ -26,12 +30,40 @@ struct Remote {
     heard_at: Duration,
     /// The locks that it may hold or wait for here, each with the sequence number of its request.
     locks: BTreeMap<TableLock, u64>,
+    /// The lease that they last with; empty if there is none.
+    lease: Bytes,
+}
+
+impl Remote {
+    fn is_silent(&self, now: Duration) -> bool {
+        now.saturating_sub(self.heard_at) > TABLE_LOCK_TTL
+    }
+
+    fn is_leased(&self) -> bool {
+        !self.lease.is_empty() && !self.locks.is_empty()
+    }
+
+    /// Which of its locks a message ends.
+    fn ended_by(&self, request: &pb::TableLocksRequest) -> Vec<TableLock> {
+        let asked = &set_of(&request.wanted) | &set_of(&request.pending);
+        let held = set_of(&request.held);
+        // A new request may overtake the withdrawal of an earlier one for the same lock.
+        let is_gone = |(lock, sequence): &(&TableLock, &u64)| match asked.contains(lock) {
+            true => **sequence != request.sequence,
+            false => request.is_complete && !held.contains(lock),
+        };
+        self.locks.iter().filter(is_gone).map(|(lock, _)| *lock).collect()
+    }
 }
 
 #[derive(Debug, Default)]
 struct State {
     queues: Queues,
     remote: BTreeMap<u64, Remote>,
+    /// A task looks after the sessions with leases.
+    is_watched: bool,
+    /// Until then a commit of the node's previous incarnation may be admitted.
+    settled_from: Duration,
 }
 
 impl State {
@@ -39,12 +71,15 @@ impl State {
         locks.into_iter().fold(false, |is_news, lock| self.queues.remove(session, lock) | is_news)
     }
 
-    fn expire(&mut self, now: Duration) -> bool {
-        let is_silent = |_: &u64, it: &mut Remote| now.saturating_sub(it.heard_at) > TABLE_LOCK_TTL;
-        let silent: Vec<_> = self.remote.extract_if(.., is_silent).collect();
-        silent.into_iter().fold(false, |is_news, (session, it)| {
+    fn remove_sessions(&mut self, goes: impl Fn(&Remote) -> bool) -> bool {
+        let gone: Vec<_> = self.remote.extract_if(.., |_, it| goes(it)).collect();
+        gone.into_iter().fold(false, |is_news, (session, it)| {
             self.remove_all(session, it.locks.into_keys()) | is_news
         })
+    }
+
+    fn expire(&mut self, now: Duration) -> bool {
+        self.remove_sessions(|it| it.is_silent(now) && !it.is_leased())
     }
 }
 
@@ -53,6 +88,10 @@ pub struct LockService {
     clock: Arc<NodeClock>,
     state: Mutex<State>,
     changed: Notify,
+    host: OnceLock<Weak<dyn LockHost>>,
+    /// Raised when the locks that this gateway has granted to its own sessions no longer count.
+    epoch: AtomicU64,
+    pub(super) leases: Leases,
 }
 
 impl fmt::Debug for LockService {
@@ -65,9 +104,54 @@ fn lock_of(lock: &pb::TableLock) -> Option<TableLock> {
     Some((ObjectId(lock.tag), TableMode::of_number(lock.mode)?))
 }
 
+fn set_of(locks: &[pb::TableLock]) -> BTreeSet<TableLock> {
+    locks.iter().filter_map(lock_of).collect()
+}
+
+fn session_of(request: &pb::TableLocksRequest) -> u64 {
+    request.owner.as_ref().map_or(0, |who| who.session)
+}
+
 impl LockService {
     pub(crate) fn new(clock: Arc<NodeClock>) -> Self {
-        Self { clock, state: Mutex::default(), changed: Notify::new() }
+        let (state, changed, host, epoch, leases) = Default::default();
+        Self { clock, state, changed, host, epoch, leases }
+    }
+
+    /// Connects the gateway's catalog and barriers, once.
+    pub fn set_host(&self, host: Weak<dyn LockHost>) {
+        // The first one stays.
+        let _ = self.host.set(host);
+    }
+
+    pub(super) fn host(&self) -> Option<Arc<dyn LockHost>> {
+        self.host.get()?.upgrade()
+    }
+
+    pub(super) fn catalog_version(&self) -> u64 {
+        self.host().map_or(0, |host| host.catalog_version())
+    }
+
+    pub(super) async fn refresh(&self) -> SqlResult<()> {
+        match self.host() {
+            Some(host) => host.refresh_catalog().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Grants no lock that excludes writers for a while, because the node has restarted.
+    pub fn wait_for_earlier_commits(&self, time: Duration) {
+        self.state.lock().settled_from = self.clock.monotonic() + time;
+    }
+
+    /// Keeps the sessions that have locks now from committing: while this gateway was fenced off,
+    /// others have taken locks without asking it.
+    pub fn invalidate(&self) {
+        self.epoch.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::SeqCst)
     }
 
     /// Grants a request if nothing is in its way.
@@ -86,12 +170,42 @@ impl LockService {
     /// satisfied. A request of another node gives its sequence number, and ends with a later one.
     pub(super) async fn serve(
         &self,
-        mut requests: &[Request],
+        requests: &[Request],
         (wait, who): (TableLockWait, &pb::LockOwner),
         limit: Duration,
         sequence: Option<u64>,
     ) -> Option<ObjectId> {
         let ends = self.clock.monotonic() + limit;
+        let busy = self.queue(requests, (wait, who), ends, sequence).await;
+        if busy.is_some() || wait == TableLockWait::Drain {
+            return busy;
+        }
+        // Rule W6: a commit may outlive the locks of its session.
+        while let Some((tag, _)) = self.unsettled(requests) {
+            if self.clock.monotonic() >= ends {
+                return Some(tag);
+            }
+            runtime::pause(SETTLING_POLL_INTERVAL).await;
+        }
+        None
+    }
+
+    /// A requested lock whose table a commit of this node may still write.
+    fn unsettled(&self, requests: &[Request]) -> Option<TableLock> {
+        let locks = requests.iter().map(|request| (request.tag, request.mode));
+        locks.filter(excludes_writers).find(|lock| {
+            self.host().is_some_and(|host| host.has_unsettled_commit(*lock))
+                || self.clock.monotonic() < self.state.lock().settled_from
+        })
+    }
+
+    async fn queue(
+        &self,
+        mut requests: &[Request],
+        (wait, who): (TableLockWait, &pb::LockOwner),
+        ends: Duration,
+        sequence: Option<u64>,
+    ) -> Option<ObjectId> {
         loop {
             let (changed, now) = (self.changed.notified(), self.clock.monotonic());
             {
@@ -115,10 +229,9 @@ impl LockService {
         }
     }
 
-    /// Serves the request of a session on another node.
-    pub async fn answer(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
+    /// Serves the request of a session on another node, after it was noted.
+    pub(super) async fn answer(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
         let who = request.owner.clone().unwrap_or_default();
-        self.note(who.session, request);
         let of = |lock: &pb::TableLock| {
             let ((tag, mode), held) =
                 (lock_of(lock)?, TableModes(lock.held_modes.try_into().ok()?));
@@ -127,34 +240,56 @@ impl LockService {
         let wanted: Vec<Request> = request.wanted.iter().filter_map(of).collect();
         let limit = Duration::from_millis(request.wait_ms.into()).min(TABLE_LOCK_POLL);
         let busy = self.serve(&wanted, (request.wait(), &who), limit, Some(request.sequence)).await;
-        pb::TableLocksResponse { busy: busy.map(|tag| tag.0) }
+        pb::TableLocksResponse { busy: busy.map(|tag| tag.0), ..Default::default() }
+    }
+
+    /// Whether a message ends a lock that excludes writers.
+    pub(super) fn may_admit_writers(&self, request: &pb::TableLocksRequest) -> bool {
+        let state = self.state.lock();
+        let remote = state.remote.get(&session_of(request));
+        remote.is_some_and(|remote| remote.ended_by(request).iter().any(excludes_writers))
     }
 
     /// Records which locks a session of another node has, unless the request is outdated.
-    fn note(&self, session: u64, request: &pb::TableLocksRequest) {
-        let mut state = self.state.lock();
+    pub(super) fn note(&self, request: &pb::TableLocksRequest) {
+        let (mut state, session) = (self.state.lock(), session_of(request));
         let remote = state.remote.entry(session).or_default();
         if request.sequence < remote.sequence {
             return;
         }
         (remote.sequence, remote.heard_at) = (request.sequence, self.clock.monotonic());
-        let set =
-            |locks: &[pb::TableLock]| -> BTreeSet<_> { locks.iter().filter_map(lock_of).collect() };
-        let (wanted, held, pending) =
-            (set(&request.wanted), set(&request.held), set(&request.pending));
-        // A new request may overtake the withdrawal of an earlier one for the same lock.
-        let is_gone = |lock: &TableLock, sequence: &mut u64| match wanted.contains(lock)
-            || pending.contains(lock)
-        {
-            true => *sequence != request.sequence,
-            false => request.is_complete && !held.contains(lock),
-        };
-        let gone: Vec<TableLock> =
-            remote.locks.extract_if(.., is_gone).map(|(lock, _)| lock).collect();
+        if !request.lease.is_empty() || request.is_complete && request.pending.is_empty() {
+            remote.lease = Bytes::copy_from_slice(&request.lease);
+        }
+        let (gone, wanted, held) =
+            (remote.ended_by(request), set_of(&request.wanted), set_of(&request.held));
+        gone.iter().for_each(|lock| _ = remote.locks.remove(lock));
         remote.locks.extend(wanted.iter().chain(&held).map(|lock| (*lock, request.sequence)));
         let is_news = state.remove_all(session, gone);
         held.into_iter().for_each(|lock| state.queues.force(session, lock));
         if is_news {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Whether the caller must start the task that looks after the sessions with leases.
+    pub(super) fn begins_to_watch(&self) -> bool {
+        let mut state = self.state.lock();
+        state.remote.values().any(Remote::is_leased)
+            && !std::mem::replace(&mut state.is_watched, true)
+    }
+
+    /// The leases of sessions that have been silent for too long. `None` ends the task.
+    pub(super) fn silent_leases(&self) -> Option<BTreeSet<Bytes>> {
+        let (mut state, now) = (self.state.lock(), self.clock.monotonic());
+        state.is_watched = state.remote.values().any(Remote::is_leased);
+        let silent = state.remote.values().filter(|it| it.is_leased() && it.is_silent(now));
+        state.is_watched.then(|| silent.map(|it| it.lease.clone()).collect())
+    }
+
+    /// Drops the locks of the sessions under a lease that nothing was heard of since a time.
+    pub(super) fn drop_unheard(&self, lease: &Bytes, since: Duration) {
+        if self.state.lock().remove_sessions(|it| it.lease == *lease && it.heard_at < since) {
             self.changed.notify_waiters();
         }
     }

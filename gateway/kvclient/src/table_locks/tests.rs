@@ -75,11 +75,42 @@ fn remote(sequence: u64, is_wanted: bool) -> pb::TableLocksRequest {
     }
 }
 
+async fn answer(service: &LockService, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
+    service.note(request);
+    service.answer(request).await
+}
+
+#[tokio::test]
+async fn a_lock_under_a_lease_does_not_end_by_silence_alone() {
+    let (physical, lease) = (TestClock::new(), bytes::Bytes::from("lease"));
+    let clock = node_clock(physical.clone());
+    let service = LockService::new(clock.clone());
+    answer(&service, &pb::TableLocksRequest { lease: lease.clone(), ..remote(1, true) }).await;
+    assert_eq!(service.silent_leases(), Some([].into()));
+    physical.advance(TABLE_LOCK_TTL + Duration::from_secs(1));
+    assert_eq!(
+        (service.list(false).len(), service.silent_leases()),
+        (1, Some([lease.clone()].into()))
+    );
+    service.drop_unheard(&lease, clock.monotonic());
+    assert_eq!((service.list(false).len(), service.silent_leases()), (0, None));
+}
+
+#[tokio::test]
+async fn a_restarted_gateway_excludes_no_writers_while_its_earlier_commits_may_arrive() {
+    let physical = TestClock::new();
+    let service = LockService::new(node_clock(physical.clone()));
+    service.wait_for_earlier_commits(Duration::from_secs(500));
+    assert_eq!(answer(&service, &remote(1, true)).await.busy, Some(TABLE.0));
+    physical.advance(Duration::from_secs(500));
+    assert_eq!(answer(&service, &remote(1, true)).await.busy, None);
+}
+
 #[tokio::test]
 async fn a_request_that_arrives_after_its_release_is_ignored() {
     let service = LockService::new(node_clock(TestClock::new()));
-    service.answer(&remote(2, false)).await;
-    assert_eq!(service.answer(&remote(1, true)).await.busy, Some(TABLE.0));
+    answer(&service, &remote(2, false)).await;
+    assert_eq!(answer(&service, &remote(1, true)).await.busy, Some(TABLE.0));
     assert!(service.list(false).is_empty());
 }
 
@@ -87,12 +118,12 @@ async fn a_request_that_arrives_after_its_release_is_ignored() {
 async fn the_locks_of_a_silent_node_end_and_come_back_with_its_next_list() {
     let physical = TestClock::new();
     let service = LockService::new(node_clock(physical.clone()));
-    assert_eq!(service.answer(&remote(1, true)).await.busy, None);
+    assert_eq!(answer(&service, &remote(1, true)).await.busy, None);
     assert!(!service.try_lock(request(1, RowExclusive)));
     physical.advance(TABLE_LOCK_TTL + Duration::from_secs(1));
     assert!(service.list(false).is_empty());
     let list = pb::TableLocksRequest { held: remote(1, true).wanted, ..remote(1, false) };
-    service.answer(&list).await;
+    answer(&service, &list).await;
     assert!(!service.try_lock(request(1, RowExclusive)));
 }
 
@@ -101,11 +132,11 @@ async fn the_locks_of_a_silent_node_end_and_come_back_with_its_next_list() {
 async fn a_request_replaces_an_earlier_one_whose_withdrawal_it_has_overtaken() {
     let service = LockService::new(node_clock(TestClock::new()));
     assert!(service.try_lock(request(1, RowExclusive)));
-    assert_eq!(service.answer(&remote(1, true)).await.busy, Some(TABLE.0));
+    assert_eq!(answer(&service, &remote(1, true)).await.busy, Some(TABLE.0));
     let drain = pb::TableLocksRequest { wait: TableLockWait::Drain.into(), ..remote(3, true) };
-    assert_eq!(service.answer(&drain).await.busy, Some(TABLE.0));
-    service.answer(&remote(2, false)).await;
+    assert_eq!(answer(&service, &drain).await.busy, Some(TABLE.0));
+    answer(&service, &remote(2, false)).await;
     assert!(service.try_lock(request(2, RowExclusive)));
     service.remove(1, [(TABLE, RowExclusive)]);
-    assert_eq!(service.answer(&drain).await.busy, None);
+    assert_eq!(answer(&service, &drain).await.busy, None);
 }

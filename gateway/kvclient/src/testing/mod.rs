@@ -237,6 +237,7 @@ fn name(body: &range_request::Body) -> &'static str {
         B::KeepApart(_) => "keep_apart",
         B::ClearSpan(_) => "clear_span",
         B::Checksum(_) => "checksum",
+        B::Draw(_) => "draw",
         B::Lock(_) => "lock",
         B::Unlock(_) => "unlock",
         B::CloseTimestamp(_) => "close_timestamp",

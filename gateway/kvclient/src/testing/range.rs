@@ -11,6 +11,7 @@ use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::apply::StateView;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::KeySpan;
+use quorate_txn::leader::counters::Drawing;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::{Admission, DecidedLock, LeaderState, ReadSet, ReadStart, Window};
 use quorate_txn::state::TxnMeta;
@@ -82,6 +83,7 @@ impl Range {
                 Ok(Body::Hint(pb::HintResponse {}))
             }
             B::Lock(lock) => self.lock(lock, clock),
+            B::Draw(draw) => self.draw(draw, clock),
             B::Unlock(unlock) => {
                 let id = TxnId::from_bytes(&unlock.owner_id).ok_or_else(|| invalid("id"))?;
                 let (keys, now) = (&unlock.keys, clock.monotonic());
@@ -134,6 +136,25 @@ impl Range {
         let floors = self.view.floors;
         let admission = self.leader.admit_commit(commit, &floors, &self.view, &mut now);
         self.admitted(admission.map_err(|e| invalid(&e.to_string()))?)
+    }
+
+    fn draw(&mut self, draw: &pb::DrawRequest, clock: &NodeClock) -> Result<Body, pb::RangeError> {
+        let drawing = self.leader.draw(draw, &self.view, (clock.now(), clock.monotonic()));
+        let (commit, counter) = match drawing.map_err(|e| invalid(&e.to_string()))? {
+            Drawing::Done(drawn) => return Ok(Body::Draw(drawn)),
+            Drawing::Wait(waiting) => return Err(waiting.give_up()),
+            Drawing::Refuse(error) => return Err(error),
+            Drawing::Reserve(reservation) => *reservation,
+        };
+        match self.commit(&commit, clock)? {
+            Body::Commit(_) => {
+                let stored_at = self.view.latest.get(&draw.key).map(|version| version.commit_ts);
+                let key = draw.key.clone();
+                self.leader.counters.reserved(key, counter, stored_at.unwrap_or_default());
+                self.draw(draw, clock)
+            }
+            _ => Err(waits()),
+        }
     }
 
     /// Nothing blocks here: a request that would have to wait gets an error and must retry.

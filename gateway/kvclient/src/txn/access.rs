@@ -22,7 +22,7 @@ use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
 use crate::costs::Costs;
 use crate::errors::{self, Change};
 use crate::pages::{Past, progress};
-use crate::reads::{LockedRows, ReadSet};
+use crate::reads::ReadSet;
 use crate::sender::{Failure, Outgoing};
 use crate::{large, runtime};
 
@@ -398,9 +398,17 @@ impl KvTxn for Txn {
         if !how.for_write {
             let mut own = self.own.lock();
             let kept = keys.into_iter().filter(|key| !locked.skipped.contains(key));
-            let add = if is_reference { LockedRows::add_present } else { LockedRows::add };
-            kept.for_each(|key| add(&mut own.locked, key, read_at));
+            // Only a session's locks may guard other rows than their own.
+            let owner = Some(self.locks.id()).filter(|_| own.grants.is_some());
+            kept.for_each(|key| match owner {
+                _ if is_reference => own.locked.add_present(key, read_at),
+                Some(owner) => own.locked.add_held(key, read_at, owner),
+                None => own.locked.add(key, read_at),
+            });
             own.charge(0)?;
+        }
+        if !how.for_write && !is_reference {
+            self.note_grant();
         }
         Ok(locked.skipped)
     }

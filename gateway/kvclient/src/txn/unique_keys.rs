@@ -72,6 +72,9 @@ impl Txn {
         let waited = clock.monotonic().saturating_sub(since);
         add_micros(&self.counters.locking_us, waited);
         let locked = locked?;
+        if locked.has_queued {
+            self.note_grant();
+        }
         self.counters.rpc_rounds.fetch_add(locked.rounds, Ordering::Relaxed);
         Ok((locked, waited))
     }

@@ -10,6 +10,7 @@ use quorate_kvclient::changes::{Event, Past};
 use quorate_planner::catalog::codec::{self, Definition, catalog_span};
 use quorate_planner::catalog::definitions::{Definitions, with_partitions};
 use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::sequences::decode_state;
 use quorate_planner::catalog::{CatalogSnapshot, SequenceState, TableDef, decode_catalog};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::parts;
@@ -20,7 +21,7 @@ use quorate_txn::keys::next_key;
 use super::files::{self, FileInfo, Rows, damaged, states};
 use super::history::{push_versions, versions};
 use super::manifest::{Manifest, TableBackup};
-use super::selection::{chosen, restorable};
+use super::selection::chosen;
 use super::store::Store;
 
 const FILE: &str = "catalog.zst";
@@ -127,7 +128,7 @@ impl CatalogHistory {
             if let Definition::Table(table) = definition?
                 && !is_temporary(parts(&table.name).0)
             {
-                let table = restorable(*table);
+                let table = table.without_unfinished_work();
                 former.insert(table.storage_id, table);
             }
         }
@@ -145,7 +146,8 @@ impl CatalogHistory {
     }
 }
 
-/// Gives a manifest the tables and definitions of a moment before its last schema change.
+/// Gives a manifest the tables and definitions of an earlier moment, and the positions that its
+/// sequences had then.
 ///
 /// # Errors
 /// `XX001` if the file of the catalog is damaged.
@@ -154,19 +156,25 @@ pub(super) async fn rewind(
     (store, folder): (&dyn Store, &str),
     moment: Timestamp,
 ) -> Result<(), SqlError> {
-    let is_before = manifest.since.is_some_and(|since| moment < since);
-    let Some(earlier) = manifest.earlier.take().filter(|_| is_before) else { return Ok(()) };
+    let Some(earlier) = manifest.earlier.take().filter(|_| moment < manifest.timestamp) else {
+        return Ok(());
+    };
     let file = &earlier.catalog;
     let rows = states(file, files::rows(file, &store.get(folder, &file.name).await?)?, moment)?;
     let rows: BTreeMap<_, _> = rows.into_iter().filter_map(|(k, v)| Some((k, v?))).collect();
     let span = catalog_span();
     let catalog = decode_catalog(rows.range(span.start..span.end).map(|(k, v)| (&k[..], &v[..])))?;
-    manifest.definitions = Definitions::of(&catalog);
+    let has_changed = manifest.since.is_some_and(|since| moment < since);
+    if has_changed {
+        manifest.definitions = Definitions::of(&catalog);
+    }
     for sequence in &mut manifest.definitions.sequences {
-        if let Some(stored) = rows.get(&sequence.definition.key()) {
-            SequenceState { last: sequence.last, called: sequence.called } =
-                SequenceState::decode(stored)?;
-        }
+        let stored = rows.get(&sequence.definition.key()).map(|row| decode_state(row));
+        SequenceState { last: sequence.last, called: sequence.called } =
+            stored.transpose()?.unwrap_or_else(|| sequence.definition.beginning());
+    }
+    if !has_changed {
+        return Ok(());
     }
     let stored = std::mem::take(&mut manifest.tables).into_iter().chain(earlier.tables);
     let mut stored: BTreeMap<_, _> = stored.map(|it| (it.definition.storage_id, it)).collect();

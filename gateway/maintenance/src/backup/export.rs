@@ -15,6 +15,7 @@ use quorate_kvclient::{KvClient, Txn, tokens};
 use quorate_planner::catalog::TableDef;
 use quorate_planner::catalog::definitions::with_partitions;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use quorate_services::cluster::Cluster;
@@ -188,6 +189,10 @@ impl Backups {
             warnings.push(super::manifest::warning(why.to_owned()));
             base = None;
         }
+        for (table, _) in self.catalog.current().damaged().filter(|_| tables.is_empty()) {
+            let why = format!("\"{}\" is damaged, and is left out", plain(&table.name));
+            warnings.push(super::manifest::warning(why));
+        }
         let export = self.export(txn, tables, store, base, wanted.history);
         Ok((self.jobs.run("BACKUP".into(), export).await?, warnings))
     }
@@ -241,7 +246,7 @@ impl Backups {
         if history {
             let has_changed;
             (schema_since, has_changed) = unchanged_since(&export.txn, history_after).await?;
-            if has_changed {
+            if has_changed || !manifest.definitions.sequences.is_empty() {
                 let past = CatalogHistory::read(&export.txn, history_after, (tables, &stored));
                 let past = earlier.insert(past.await.map_err(too_late)?);
                 stored.extend(past.former_tables(&stored)?);
@@ -260,7 +265,7 @@ impl Backups {
         }
         manifest.since = history.then_some(rows_since.max(schema_since).min(timestamp));
         if let Some(past) = earlier {
-            let since = rows_since.max(past.since).min(timestamp);
+            let since = rows_since.max(past.since.min(schema_since)).min(timestamp);
             let catalog = past.write(&*export.store, &export.folder).await?;
             manifest.earlier = Some(Earlier { since, catalog, tables: former });
         }

@@ -8,7 +8,7 @@ use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_services::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
-use quorate_services::schema::reading::read;
+use quorate_services::schema::reading::{check_writes, read};
 
 use super::import::Restores;
 use super::is_retryable;
@@ -78,12 +78,11 @@ impl Restores {
         marker.reveal(&txn).await?;
         // The tables' storage exists from this commit on.
         let storage_since = self.kv.clock().now();
-        for table in tables {
-            txn.write(codec::put_table(&TableDef { storage_since, ..table.clone() })?)?;
-        }
-        for write in others.writes()? {
-            txn.write(write)?;
-        }
+        let put = |table: &TableDef| codec::put_table(&TableDef { storage_since, ..table.clone() });
+        let mut writes = tables.iter().map(put).collect::<Result<Vec<_>, _>>()?;
+        writes.extend(others.writes()?);
+        check_writes(&catalog, &writes)?;
+        writes.into_iter().try_for_each(|write| txn.write(write))?;
         let version = catalog.version() + 1;
         txn.write(codec::put_version(version))?;
         txn.commit_writes().await?;

@@ -6,7 +6,7 @@ use quorate_planner::catalog::databases::MAIN;
 use quorate_planner::catalog::definitions::{moved_to, with_partitions};
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::sequences::rename_in;
-use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableDef};
+use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::{database_of, local, map_local, parts, plain, without_database};
 use quorate_planner::parse::Restored;
@@ -16,28 +16,19 @@ use super::manifest::Manifest;
 /// The most bytes of a name.
 const NAME_BYTES_MAX: usize = 63;
 
-/// A definition without the schema changes that were under way: they had not returned.
-pub(super) fn restorable(mut table: TableDef) -> TableDef {
-    if let Some(before) = table.before.take() {
-        table = *before;
-    }
-    for index in &mut table.indexes {
-        index.as_recorded().into_iter().for_each(|recorded| *index = recorded);
-    }
-    table.indexes.retain(|index| index.state == IndexState::Public);
-    table
-}
-
-/// The definitions of the named tables, or of all, in a form that can be restored.
+/// The definitions of the named tables, or of all, in a form that can be restored. A damaged table
+/// is refused if it is named, and otherwise left out.
 pub(super) fn chosen(
     catalog: &CatalogSnapshot,
     names: &[String],
 ) -> Result<Vec<TableDef>, SqlError> {
+    let is_kept = |table: &TableDef| !is_temporary(parts(&table.name).0) && table.damage.is_none();
     let found = match names {
-        [] => catalog.tables().filter(|table| !is_temporary(parts(&table.name).0)).collect(),
+        [] => catalog.tables().filter(|table| is_kept(table)).collect(),
         _ => names.iter().map(|name| catalog.expect_table(name)).collect::<Result<Vec<_>, _>>()?,
     };
-    Ok(found.into_iter().map(|table| restorable(TableDef::clone(table))).collect())
+    found.iter().try_for_each(|table| table.check_usable())?;
+    Ok(found.into_iter().map(|table| TableDef::clone(table).without_unfinished_work()).collect())
 }
 
 /// Keeps what is to be restored into a catalog, under the names that it gets there.

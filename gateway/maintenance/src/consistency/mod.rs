@@ -1,6 +1,7 @@
-//! Consistency checks: replicas against each other, indexes against their rows, and foreign keys.
-//! They only read, and run beside other work.
+//! Consistency checks: replicas against each other, indexes against their rows, and rows against
+//! their constraints. They only read, and run beside other work.
 
+mod constraints;
 mod findings;
 mod indexes;
 mod replicas;
@@ -16,8 +17,9 @@ use quorate_planner::full_name::plain;
 use quorate_planner::kv::Span;
 use quorate_planner::plan::Planner;
 
+use self::constraints::ConstraintCheck;
 pub use self::findings::Finding;
-use self::findings::{KEYS_MAX, Pace};
+use self::findings::Pace;
 use self::indexes::IndexCheck;
 use self::replicas::ReplicaCheck;
 pub use self::schedule::Schedule;
@@ -113,26 +115,19 @@ impl Checker {
         txn: &Arc<Txn>,
         pace: &Pace,
     ) -> SqlResult<Vec<Finding>> {
+        if let Some(damage) = &table.damage {
+            return Ok(vec![Finding::difference(
+                None,
+                &format!("it is damaged: {}", damage.reason),
+            )]);
+        }
         if table.before.is_some() {
             return Ok(vec![Finding::unchecked("the table is being altered")]);
         }
         let indexes = IndexCheck::new(&self.planner, (table, catalog), txn, pace)?;
         let mut findings = indexes.run().await?;
-        let parent = table.partition_of.as_ref().and_then(|of| catalog.table_by_id(of.parent));
-        // The check of the parent covers the foreign keys that its partitions inherit.
-        let parent = parent.filter(|parent| checked.contains(&parent.id));
-        let inherited = parent.map_or(&[][..], |parent| &parent.foreign_keys);
-        for key in table.foreign_keys.iter().filter(|key| key.valid) {
-            let Some(referenced) = catalog.table_by_id(key.parent) else { continue };
-            if inherited.iter().any(|other| other.name == key.name) {
-                continue;
-            }
-            let orphans = self.planner.orphans((table, key), catalog, txn.clone(), KEYS_MAX);
-            let problem = format!("table \"{}\" has no such key", plain(&referenced.name));
-            let finding = |orphan| Finding::difference(Some(orphan), &problem).in_part(&key.name);
-            findings.extend(jobs::unless_canceled(orphans).await?.into_iter().map(finding));
-            pace.step(0).await?;
-        }
+        let constraints = ConstraintCheck { planner: &self.planner, table, catalog, txn, pace };
+        findings.extend(constraints.run(checked).await?);
         Ok(findings)
     }
 }

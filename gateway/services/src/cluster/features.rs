@@ -50,13 +50,17 @@ impl Cluster {
         self.format.load(Ordering::Relaxed) >= NEWEST_FORMAT
     }
 
+    /// Whether this gateway has learnt that the cluster's format has a feature.
+    pub fn is_known_to_have(&self, feature: Feature) -> bool {
+        feature.is_in(self.format.load(Ordering::Relaxed))
+    }
+
     /// Whether the cluster's format has a feature now.
     ///
     /// # Errors
     /// The cluster does not answer.
     pub async fn has(&self, feature: Feature) -> Result<bool, SqlError> {
-        Ok(feature.is_in(self.format.load(Ordering::Relaxed))
-            || feature.is_in(self.report().await?.format))
+        Ok(self.is_known_to_have(feature) || feature.is_in(self.report().await?.format))
     }
 
     /// Returns once the cluster's format has a feature. It waits if the format is about to rise,

@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 use quorate_kvclient::KvClient;
 use quorate_kvclient::runtime;
 use quorate_kvclient::sender::Outgoing;
+use quorate_kvclient::table_locks::{Grantors, LockHost, TableLock};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request};
 use quorate_proto::{NodeId, Timestamp};
@@ -51,6 +52,8 @@ pub struct Barrier {
     cluster: Arc<Cluster>,
     /// Removed nodes whose last commits every range already refuses.
     fenced: Mutex<BTreeSet<NodeId>>,
+    /// The nodes that a table lock is having fenced off.
+    fencing: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Barrier {
@@ -59,12 +62,23 @@ impl Barrier {
         catalog: &Arc<CatalogStore>,
         cluster: &Arc<Cluster>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let barrier = Arc::new(Self {
             kv: kv.clone(),
             catalog: catalog.clone(),
             cluster: cluster.clone(),
             fenced: Mutex::default(),
-        })
+            fencing: Mutex::default(),
+        });
+        kv.table_locks.set_host(Arc::<Self>::downgrade(&barrier));
+        barrier
+    }
+
+    /// The gateways in a report that are not fenced off.
+    async fn unfenced(&self, report: &pb::ReportResponse) -> Result<Grantors, SqlError> {
+        let removed = &removed_nodes(report) - &*self.fenced.lock();
+        let members = self.cluster.adopt_members(report);
+        let fenced = fencing::fenced(&self.kv, &(&members | &removed)).await?;
+        Ok(Grantors { members: &members - &fenced, removed: &removed - &fenced })
     }
 
     /// Waits until no gateway can commit a transaction that uses an older catalog.
@@ -74,10 +88,7 @@ impl Barrier {
     /// commit.
     pub(crate) async fn wait_for_all(&self, version: u64) -> Result<(), SqlError> {
         let report = self.cluster.report().await?;
-        let mut silent = &removed_nodes(&report) - &*self.fenced.lock();
-        let mut nodes = self.cluster.adopt_members(&report);
-        let fenced = fencing::fenced(&self.kv, &(&nodes | &silent)).await?;
-        (nodes, silent) = (&nodes - &fenced, &silent - &fenced);
+        let Grantors { members: nodes, removed: mut silent } = self.unfenced(&report).await?;
         let asked = nodes.iter().map(|node| self.barrier_at(*node, version));
         let here = runtime::within(BARRIER_TIMEOUT, self.catalog.barrier(version));
         let (there, here) = futures::join!(futures::future::join_all(asked), here);
@@ -164,5 +175,44 @@ impl Barrier {
             }
             key = end;
         }
+    }
+}
+
+#[async_trait::async_trait]
+impl LockHost for Barrier {
+    async fn grantors(&self) -> Result<Grantors, SqlError> {
+        let grantors = self.unfenced(&self.cluster.report().await?).await?;
+        if self.cluster.connector().own().is_some_and(|node| !grantors.members.contains(&node)) {
+            // This gateway was fenced off, and learns the locks of the others with the catalog.
+            self.catalog.refresh().await?;
+        }
+        Ok(grantors)
+    }
+
+    fn begin_fence(self: Arc<Self>, node: NodeId) {
+        if !self.fencing.lock().insert(node) {
+            return;
+        }
+        tracing::warn!(node = node.0, "a gateway does not answer: a table lock fences it off");
+        runtime::spawn_if_running(async move {
+            let fence =
+                async { self.fence_off(&[node].into(), &self.cluster.report().await?).await };
+            if let Err(error) = fence.await {
+                tracing::debug!(%error, "the gateway is fenced off later");
+            }
+            self.fencing.lock().remove(&node);
+        });
+    }
+
+    fn catalog_version(&self) -> u64 {
+        self.catalog.current().version()
+    }
+
+    async fn refresh_catalog(&self) -> Result<(), SqlError> {
+        self.catalog.refresh().await.map(drop)
+    }
+
+    fn has_unsettled_commit(&self, lock: TableLock) -> bool {
+        self.catalog.pins.lock().commits_against(lock)
     }
 }

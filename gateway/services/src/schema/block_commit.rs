@@ -4,10 +4,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::statement_info::StatementInfo;
-use quorate_planner::catalog::codec::{put_table, put_version};
-use quorate_planner::catalog::impact::is_reshaped;
+use quorate_kvclient::table_locks::TableLocks;
+use quorate_planner::catalog::codec::{object_in, put_table, put_version};
+use quorate_planner::catalog::impact::{destroys, is_of_session, is_reshaped};
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, DdlOp, TableDef, catalog_span, version_key,
 };
@@ -18,7 +20,8 @@ use quorate_txn::injected_bugs::Bug;
 use super::changer::{Inputs, SchemaChanger};
 use super::holds::Holds;
 use super::in_block::PendingSchema;
-use super::view::{Rows, with_rows};
+use super::reading::check_writes;
+use super::view::{CatalogView, Rows, with_rows};
 
 /// One change of a block, with all that is needed to compute it again.
 #[derive(Debug)]
@@ -87,6 +90,25 @@ fn replay(
     Ok(())
 }
 
+/// Makes the commit validate what a block has read of the tables whose values it destroys (rule D7).
+fn keep_reads_of_destroyed(
+    txn: &Txn,
+    pending: &PendingSchema,
+    locks: &TableLocks,
+) -> Result<(), SqlError> {
+    let CatalogView { base, whole, .. } = &pending.view;
+    let written = pending.view.written().filter_map(|(key, _)| object_in(key));
+    for table in written.filter_map(|id| base.catalog.table_by_id(id)) {
+        if destroys(table, whole.table_by_id(table.id))
+            && !is_of_session(&base.catalog, table.id)
+            && !Bug::UnseenDestroyed.is_injected()
+        {
+            txn.keep_reads_in(table.spans(), locks.excludes_writers_since(table.id))?;
+        }
+    }
+    Ok(())
+}
+
 /// Waits for the turn to change the catalog. Returns a handle of the transaction that sees all
 /// earlier changes. The lock only makes committers queue: each also writes the row.
 pub(super) async fn take_turn(txn: &Txn, session: u64) -> Result<Txn, SqlError> {
@@ -103,12 +125,13 @@ impl SchemaChanger {
     /// `40001` if a concurrent change conflicts with them.
     pub async fn write_changes(
         &self,
-        (txn, session): (&Txn, u64),
+        (txn, locks): (&Txn, &TableLocks),
         pending: &PendingSchema,
         holds: &Holds,
     ) -> Result<u64, SqlError> {
+        keep_reads_of_destroyed(txn, pending, locks)?;
         let copy = self.catalog.committed();
-        let txn = take_turn(txn, session).await?;
+        let txn = take_turn(txn, locks.session()).await?;
         let newest = copy.updated(&txn).await?.catalog;
         let is_first = !pending.is_rebased
             && holds.count() == 0
@@ -116,14 +139,14 @@ impl SchemaChanger {
         if !is_first && !Bug::ChangesUnreplayed.is_injected() {
             replay(pending, holds, &newest)?;
         }
-        for (key, value) in pending.view.written() {
-            txn.write(
-                value.clone().map_or_else(
-                    || WriteOp::delete(key.clone()),
-                    |it| WriteOp::put(key.clone(), it),
-                ),
-            )?;
-        }
+        let write = |(key, value): (&Bytes, &Option<Bytes>)| WriteOp {
+            key: key.clone(),
+            value: value.clone(),
+            must_be_absent: false,
+        };
+        let writes = Vec::from_iter(pending.view.written().map(write));
+        check_writes(&newest, &writes)?;
+        writes.into_iter().try_for_each(|write| txn.write(write))?;
         for held in holds.tables() {
             // The block has not seen the version that its hold took.
             if let Some(table) = pending.view.whole.table_by_id(held.id) {

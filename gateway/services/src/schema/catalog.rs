@@ -20,17 +20,19 @@ use quorate_planner::catalog::{
     CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
 };
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{Locality, NodeId};
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::SystemClass;
+use quorate_txn::keys::{SystemClass, table_prefix};
 use tokio::sync::Notify;
 
+use super::fencing::FENCED;
 use super::pin_table::PinTable;
 use super::reading::Committed;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
-    CONFLICT_ATTEMPTS_MAX,
+    CONFLICT_ATTEMPTS_MAX, REPAIR_WINDOW,
 };
 
 /// The replica placement that a table requests.
@@ -68,6 +70,8 @@ struct Refreshed {
     /// The start of the refresh.
     began: Duration,
     failed: Option<SqlError>,
+    /// The gateway has learnt the table locks of the others since it started or was fenced off.
+    knows_locks: bool,
 }
 
 /// Whether the copy of a table is valid in a catalog.
@@ -127,7 +131,13 @@ impl CatalogStore {
             let has = |link| copy.catalog.linked(link).next().is_some();
             self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
             self.has_references.store(has(Link::Reference), Ordering::SeqCst);
-            *self.current.write() = copy;
+            let known = std::mem::replace(&mut *self.current.write(), copy.clone()).catalog;
+            for (table, damage) in copy.catalog.damaged() {
+                if known.table_by_id(table.id).is_none_or(|it| it.damage != table.damage) {
+                    let (table, reason) = (plain(&table.name), &damage.reason);
+                    tracing::error!(table, reason, "a table is damaged, and cannot be used");
+                }
+            }
         }
     }
 
@@ -149,17 +159,17 @@ impl CatalogStore {
             let mut failed = None;
             // A schema change that commits between the reads makes them conflict.
             for _ in 0..CONFLICT_ATTEMPTS_MAX {
-                failed = self.reload(began).await.err();
+                failed = self.reload(began, &mut last.knows_locks).await.err();
                 if failed.as_ref().is_none_or(|it| it.sqlstate != SqlState::SERIALIZATION_FAILURE) {
                     break;
                 }
             }
-            *last = Refreshed { began, failed };
+            (last.began, last.failed) = (began, failed);
         }
         last.failed.clone().map_or_else(|| Ok(self.current()), Err)
     }
 
-    async fn reload(&self, asked: Duration) -> Result<(), SqlError> {
+    async fn reload(&self, asked: Duration, knows_locks: &mut bool) -> Result<(), SqlError> {
         let mut copy = self.committed();
         loop {
             let txn = Txn::begin(self.kv.clone(), true);
@@ -172,9 +182,20 @@ impl CatalogStore {
                 copy = Committed::read(&txn).await?;
             }
             // Rule N5: while its mark exists, this gateway is not asked for barriers.
-            let Some(mark) = mark.filter(|_| values[1].is_some()) else { break };
-            txn.write(WriteOp::delete(mark))?;
-            txn.commit_writes().await?;
+            if let Some((mark, value)) = mark.zip(values.last().cloned().flatten()) {
+                *knows_locks &= value != FENCED;
+                txn.write(WriteOp::delete(mark))?;
+                txn.commit_writes().await?;
+            } else if !*knows_locks {
+                // Rule W6: the owners have not asked it for their table locks either.
+                Box::pin(self.kv.learn_table_locks()).await?;
+                if self.pins.lock().is_loaded() {
+                    self.kv.table_locks.invalidate();
+                }
+                *knows_locks = true;
+            } else {
+                break;
+            }
         }
         self.adopt(copy, asked + CATALOG_LEASE);
         Ok(())
@@ -208,10 +229,15 @@ impl CatalogStore {
         let windows =
             catalog.linked_tables(Link::Placed).filter_map(|it| Some((it, it.gc_window_s?)));
         let spans = windows.flat_map(|(table, seconds)| {
-            table.spans().into_iter().map(move |span| (span, Duration::from_secs(seconds)))
+            let sequences = catalog.linked(Link::OwnedBy(table.id));
+            let sequences = sequences.map(|id| Span::of_prefix(table_prefix(id.0)));
+            let spans = table.spans().into_iter().chain(sequences);
+            spans.map(move |span| (span, Duration::from_secs(seconds)))
         });
         let mut spans: Vec<_> = spans.collect();
-        if let Some(longest) = spans.iter().map(|(_, window)| *window).max() {
+        let needs_history = catalog.damaged().any(|(_, damage)| damage.is_overwritten);
+        let windows = spans.iter().map(|(_, window)| *window);
+        if let Some(longest) = windows.chain(needs_history.then_some(REPAIR_WINDOW)).max() {
             spans.push((catalog_span(), longest.max(self.gc_window)));
         }
         spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));

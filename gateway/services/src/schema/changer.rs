@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kvclient::runtime;
+use quorate_kvclient::table_locks::TableLocks;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
 use quorate_planner::catalog::grants::settle;
@@ -40,6 +41,7 @@ use super::barrier::Barrier;
 use super::block_commit::take_turn;
 use super::builds::Builds;
 use super::catalog::CatalogStore;
+use super::reading::check_writes;
 use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
@@ -240,7 +242,8 @@ impl SchemaChanger {
         if let DdlOp::DropIndex { names, .. } = &op {
             self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
         }
-        let (change, is_temporary) = self.commit_change_of(&op, home, role).await?;
+        let (change, is_temporary) =
+            self.commit_change_of(&op, (home, role), Some(&locker.locks)).await?;
         self.sequences.invalidate_everywhere(&change.sequences).await;
         let mut notices = change.notices;
         if change.writes.is_empty() {
@@ -270,7 +273,7 @@ impl SchemaChanger {
         let whole = self.catalog.refresh().await?;
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
         op.apply(&catalog, &mut || 0, self.kv.clock().now())?;
-        let (change, _) = self.commit_change_of(&step, home, role).await?;
+        let (change, _) = self.commit_change_of(&step, (home, role), None).await?;
         self.announce_once(Some(change.version)).await
     }
 
@@ -359,15 +362,16 @@ impl SchemaChanger {
 
     /// Commits a change as a transaction on the catalog's rows, with retries on conflicts.
     pub(crate) async fn commit_change(&self, op: &DdlOp) -> Result<CatalogChange, SqlError> {
-        Box::pin(self.commit_change_of(op, None, FIRST)).await.map(|(change, _)| change)
+        Box::pin(self.commit_change_of(op, (None, FIRST), None)).await.map(|(change, _)| change)
     }
 
-    /// Also returns whether the change concerns only temporary objects.
+    /// Also returns whether the change concerns only temporary objects. It commits only while the
+    /// given locks are held (rule W5).
     async fn commit_change_of(
         &self,
         op: &DdlOp,
-        home: Option<&DatabaseName>,
-        role: ObjectId,
+        (home, role): (Option<&DatabaseName>, ObjectId),
+        locks: Option<&TableLocks>,
     ) -> Result<(CatalogChange, bool), SqlError> {
         let mut last = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
@@ -388,12 +392,20 @@ impl SchemaChanger {
             if change.writes.is_empty() {
                 return Ok((change, false));
             }
+            check_writes(&whole, &change.writes)?;
             for write in &change.writes {
                 txn.write(write.clone())?;
             }
-            let intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
+            let mut intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
             if self.kv.large.is_large(&intent) {
                 self.cluster.require(Feature::Parts).await?;
+            }
+            if let Some(locks) = locks {
+                // An earlier attempt may have failed because the locks are lost.
+                if last.is_some() {
+                    locks.check_lease().await?;
+                }
+                locks.guard(&mut intent, Some(change.version));
             }
             match self.kv.clone().commit(intent).await {
                 Ok(_) => {
@@ -482,7 +494,7 @@ impl SchemaChanger {
         }
     }
 
-    async fn announce_once(&self, version: Option<u64>) -> Result<(), SqlError> {
+    pub(super) async fn announce_once(&self, version: Option<u64>) -> Result<(), SqlError> {
         self.catalog.refresh().await?;
         match version {
             Some(version) => self.barrier.wait_for_all(version).await,

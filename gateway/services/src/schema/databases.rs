@@ -1,6 +1,6 @@
 //! Copies a database: definitions get new ids, and rows get the corresponding keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
@@ -11,16 +11,26 @@ use quorate_planner::catalog::definitions::Definitions;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::roles::{AccessDef, On, Sort};
 use quorate_planner::catalog::{
-    CatalogSnapshot, ObjectId, SequenceState, TableDef, codec, sharding,
+    CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, codec, sharding,
 };
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::PUBLIC;
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
+use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
 use crate::jobs;
 use crate::sequences::sequence_state;
+
+/// The definition of a template's table that its copy starts from (rule D8).
+fn copied(table: &TableDef) -> Result<TableDef, SqlError> {
+    table.check_usable()?;
+    Ok(match Bug::UnfinishedCopied.is_injected() {
+        true => table.clone(),
+        false => table.clone().without_unfinished_work(),
+    })
+}
 
 impl SchemaChanger {
     /// Writes the rows of a new database from its template, and returns its definitions.
@@ -41,7 +51,7 @@ impl SchemaChanger {
         let catalog = whole.of(&home);
         let kept = |name: &str| !is_temporary(parts(name).0);
         let tables = catalog.tables().filter(|table| kept(&table.name));
-        let before: Vec<TableDef> = tables.map(|table| TableDef::clone(table)).collect();
+        let before = tables.map(|table| copied(table)).collect::<Result<Vec<_>, _>>()?;
         let others = read_definitions(txn, &catalog).await?;
         let count = before.len() as u64;
         let storage = self.cluster.allocate_storage_ids(count + others.ids(&before) + 1).await?;
@@ -73,7 +83,9 @@ impl SchemaChanger {
         }
         let writes = kept_in(&Some(Arc::from(to)), definitions)?;
         for (old, new) in before.iter().zip(&tables) {
-            let mut left = Unread::new(old.spans());
+            let indexes = old.indexes.iter().map(|index| index.id).chain([IndexId::PRIMARY]);
+            let indexes = BTreeSet::from_iter(indexes).into_iter();
+            let mut left = Unread::new(indexes.flat_map(|id| old.index_spans(id)).collect());
             while let Some(span) = left.pop() {
                 let page = txn.scan(ScanRequest::all(span)).await?;
                 left.resume(page.resume);

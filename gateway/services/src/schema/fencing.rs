@@ -18,7 +18,7 @@ use super::catalog::mark_key;
 
 /// The value of a mark whose gateway is fenced off. Until then the value is a random number that
 /// distinguishes it from later marks.
-const FENCED: &[u8] = b"fenced";
+pub(super) const FENCED: &[u8] = b"fenced";
 
 /// The stored marks by node.
 pub type Marks = BTreeMap<NodeId, Bytes>;

@@ -5,7 +5,8 @@
 //! the ranges to clear recorded spans, and deletes a record when all of them have done so.
 //!
 //! A gateway may die before it records a span, and earlier releases recorded none. So each gateway
-//! also searches the keys between the catalog's tables.
+//! also searches the keys between the catalog's tables. It does not while the catalog may lack
+//! definitions, and it skips the storage that a recovery has found without one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -15,11 +16,11 @@ use bytes::Bytes;
 use quorate_kvclient::internal::{delete_all, write_all};
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::{Txn, runtime};
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, TableDef, version_key};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, TableDef, version_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_proto::pb::{self, range_request, range_response};
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::{Feature, NodeId, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, Bucket, GROUP_TAG, SystemClass, TABLE_TAG, prefix_end};
@@ -40,6 +41,11 @@ pub trait Restores: Sync {
 
 fn record_key(span: &Span) -> Bytes {
     keys::system_key(SystemClass::Garbage, &span.start)
+}
+
+fn record(class: SystemClass, span: &Span, since: Timestamp) -> WriteOp {
+    let value = [&since.0.to_be_bytes(), &span.end[..]].concat();
+    WriteOp::put(keys::system_key(class, &span.start), value)
 }
 
 fn decode_record((key, value): (Bytes, Bytes)) -> Result<(Span, Timestamp), SqlError> {
@@ -172,8 +178,8 @@ impl SchemaChanger {
             && !Used::of(&*self.catalog.refresh().await?).meets(&span)
             && self.cluster.has(Feature::ClearedSpans).await?
         {
-            let value = [&self.kv.clock().now().0.to_be_bytes(), &span.end[..]].concat();
-            write_all(&self.kv, vec![WriteOp::put(record_key(&span), value)]).await
+            let now = self.kv.clock().now();
+            write_all(&self.kv, vec![record(SystemClass::Garbage, &span, now)]).await
         } else {
             delete_all(&self.kv, span.clone()).await?;
             if Bucket::of(&span.start).is_some() && !self.cluster.is_split(&span).await {
@@ -202,7 +208,7 @@ impl SchemaChanger {
     }
 
     /// Clears the recorded spans that are due. With `searches` it also searches for other spans,
-    /// and returns whether the cluster's format has allowed that.
+    /// and returns whether that was possible.
     pub async fn collect_garbage(
         &self,
         restores: &dyn Restores,
@@ -212,13 +218,13 @@ impl SchemaChanger {
         if !searches || !self.cluster.has(Feature::ClearedSpans).await? {
             return Ok(false);
         }
-        self.find_leaks(restores).await.map(|()| true)
+        self.free_leaks(restores).await
     }
 
     /// The recorded spans, each with the time since which it is unused.
-    async fn recorded(&self) -> Result<Vec<(Span, Timestamp)>, SqlError> {
+    async fn recorded(&self, class: SystemClass) -> Result<Vec<(Span, Timestamp)>, SqlError> {
         let (txn, mut records) = (Txn::begin(self.kv.clone(), true), Vec::new());
-        let mut left = Some(Span::of_prefix(keys::system_prefix(SystemClass::Garbage)));
+        let mut left = Some(Span::of_prefix(keys::system_prefix(class)));
         while let Some(span) = left {
             let page = txn.scan(ScanRequest::all(span)).await?;
             records.extend(page.rows);
@@ -239,7 +245,8 @@ impl SchemaChanger {
 
     /// Asks the ranges to clear each recorded span.
     async fn clear_recorded(&self, restores: &dyn Restores) -> Result<(), SqlError> {
-        let (mut records, now) = (self.recorded().await?, self.kv.clock().now());
+        let (mut records, now) =
+            (self.recorded(SystemClass::Garbage).await?, self.kv.clock().now());
         // The ranges decide. This only saves asking them during the GC window.
         let is_due = |since: Timestamp| since.bound_after(self.catalog.gc_window) <= now;
         records.retain(|(_, since)| is_due(*since) || Bug::ClearedUnderReaders.is_injected());
@@ -295,9 +302,11 @@ impl SchemaChanger {
     }
 
     /// Finds storage that has rows, and that neither the catalog nor a record names.
-    async fn find_leaks(&self, restores: &dyn Restores) -> Result<(), SqlError> {
+    async fn find_leaks(&self, restores: &dyn Restores) -> Result<Vec<Span>, SqlError> {
         let (mut known, _) = self.used(restores).await?;
-        self.recorded().await?.into_iter().for_each(|(span, _)| known.add(span));
+        for class in [SystemClass::Garbage, SystemClass::KeptStorage] {
+            self.recorded(class).await?.into_iter().for_each(|(span, _)| known.add(span));
+        }
         let (mut gaps, mut found) = (known.gaps(), Vec::new());
         while !gaps.is_empty() {
             let some = gaps.split_off(gaps.len().saturating_sub(CLEARS_AT_ONCE));
@@ -323,8 +332,44 @@ impl SchemaChanger {
                 found.extend((!is_used).then_some(span));
             }
         }
+        Ok(found)
+    }
+
+    /// After a recovery, returns the largest id of a storage that the catalog does not name. If the
+    /// catalog may have lost definitions, such storage is never freed (rule U1).
+    pub async fn account_for_unknown_storage(
+        &self,
+        restores: &dyn Restores,
+        has_lost_definitions: bool,
+    ) -> Result<u64, SqlError> {
+        let (mut spans, now) = (self.find_leaks(restores).await?, self.kv.clock().now());
+        for span in spans.iter().filter(|_| has_lost_definitions) {
+            tracing::warn!(key = %keys::Pretty(&span.start), "keeps rows that no table uses");
+            write_all(&self.kv, vec![record(SystemClass::KeptStorage, span, now)]).await?;
+        }
+        for class in [SystemClass::Garbage, SystemClass::KeptStorage] {
+            spans.extend(self.recorded(class).await?.into_iter().map(|(span, _)| span));
+        }
+        // The start of a span may end before the id of an index.
+        let padded =
+            spans.iter().map(|span| [&span.start[..], &[0; size_of::<IndexId>()]].concat());
+        let ids = padded.filter_map(|key| Some(ObjectId(keys::table_and_index(&key)?.0)));
+        Ok(ids.map(|id| id.unmarked().0).max().unwrap_or(0))
+    }
+
+    /// Frees the storage that [`Self::find_leaks`] finds. Returns `false` if it must wait, because
+    /// the catalog has damaged definitions, or a recovery may be under way.
+    async fn free_leaks(&self, restores: &dyn Restores) -> Result<bool, SqlError> {
+        let report = self.cluster.report().await?;
+        let members = self.cluster.adopt_members(&report);
+        if report.loads.iter().any(|load| !load.up && members.contains(&NodeId(load.node_id)))
+            || self.catalog.refresh().await?.damaged().next().is_some()
+        {
+            return Ok(false);
+        }
+        let found = self.find_leaks(restores).await?;
         if found.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         self.end_commits_ahead().await?;
         // Storage that had a row and is not in a later catalog is never used again.
@@ -334,7 +379,7 @@ impl SchemaChanger {
             tracing::info!(key = %keys::Pretty(&span.start), "frees storage that no table uses");
             self.discard(span).await?;
         }
-        Ok(())
+        Ok(true)
     }
 }
 

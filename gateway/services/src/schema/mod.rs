@@ -14,7 +14,8 @@
 //!   work of dead gateways.
 //! * [`databases`]: copies a template into a new database.
 //! * `references`: freezes, copies and thaws reference tables.
-//! * [`upgrade`]: converts the definitions of earlier releases.
+//! * [`upgrade`]: converts the definitions of earlier releases; `repair`: brings back those that
+//!   they have overwritten.
 
 pub mod abandoned;
 mod backfill;
@@ -36,6 +37,7 @@ mod pin_table;
 pub mod pins;
 pub mod reading;
 mod references;
+mod repair;
 pub mod step_locks;
 pub mod upgrade;
 pub mod view;

@@ -12,6 +12,7 @@ use quorate_kvclient::table_locks::TableLock;
 use quorate_planner::catalog::impact::{disturbs_readers, disturbs_writers};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
+use quorate_planner::syntax::table_modes::TableModes;
 use quorate_txn::injected_bugs::Bug;
 
 use super::reading::Committed;
@@ -146,6 +147,16 @@ impl PinTable {
         let (holds, epoch) = (std::mem::take(&mut pin.holds), pin.epoch + 1);
         *pin = PinState { uses: kept, holds, epoch, ..PinState::default() };
         true
+    }
+
+    /// Whether a commit has begun that uses a table in a way which this lock excludes.
+    pub fn commits_against(&self, (table, strong): TableLock) -> bool {
+        let conflicts = |&(id, mode): &TableLock| {
+            id == table
+                && mode != TableMode::AccessShare
+                && TableModes::of(mode).conflict_with(strong)
+        };
+        self.open.values().any(|pin| pin.is_committing && pin.uses.iter().any(conflicts))
     }
 
     /// Whether a pin below this version may still commit. With `revoke`, revokes those that have

@@ -14,6 +14,7 @@ use quorate_planner::catalog::impact::schema_changed;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::without_database;
+use quorate_planner::kv::TableMode;
 use quorate_proto::Timestamp;
 
 use super::catalog::CatalogStore;
@@ -184,7 +185,13 @@ impl PinRight {
         let PinTable { open, current, .. } = &mut *self.store.pins.lock();
         let Some(pin) = open.get_mut(&self.id) else { return false };
         let latest = pin.stuck.as_ref().unwrap_or(current);
-        let is_usable = !pin.is_disturbed((&base.catalog, &latest.catalog), uses);
+        // The change that a stuck pin has missed may have released its locks before its barrier.
+        let is_outdated_write = |used: &TableLock| {
+            used.1 == TableMode::RowExclusive
+                && pin.is_disturbed((&base.catalog, &current.catalog), [used])
+        };
+        let is_usable = !(pin.is_disturbed((&base.catalog, &latest.catalog), uses)
+            || pin.stuck.is_some() && uses.iter().any(is_outdated_write));
         pin.uses.extend(uses.iter().filter(|_| is_usable));
         is_usable
     }

@@ -7,8 +7,9 @@ use quorate_kvclient::Txn;
 use quorate_kvclient::changes::Writes;
 use quorate_planner::catalog::{CatalogSnapshot, catalog_span, decode_catalog};
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn as _, ScanRequest};
+use quorate_planner::kv::{KvTxn as _, ScanRequest, WriteOp};
 use quorate_proto::Timestamp;
+use quorate_txn::injected_bugs::Bug;
 
 /// The whole catalog at the transaction's read timestamp, with the transaction's own writes.
 pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
@@ -22,6 +23,17 @@ pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
     decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
 }
 
+/// Checks the catalog's rows among some writes before they are committed (rule D8).
+///
+/// # Errors
+/// `XX000` if they would damage the catalog.
+pub fn check_writes(whole: &CatalogSnapshot, writes: &[WriteOp]) -> Result<(), SqlError> {
+    let span = catalog_span();
+    let is_checked = !Bug::CatalogUnchecked.is_injected();
+    let rows = writes.iter().filter(|write| is_checked && span.contains(&write.key));
+    whole.check_rows(rows.map(|write| (&write.key[..], write.value.as_deref())))
+}
+
 /// The most reads whose changes a copy remembers.
 const RECENT_MAX: usize = 64;
 
@@ -31,7 +43,7 @@ pub struct Committed {
     /// The catalog of all databases.
     pub catalog: Arc<CatalogSnapshot>,
     /// The copy has exactly the commits up to this timestamp. Zero if nothing has been read.
-    read_at: Timestamp,
+    pub read_at: Timestamp,
     /// A snapshot from this timestamp on has all those commits too.
     pub changed_at: Timestamp,
     /// The writes that the last reads found, each with the timestamp of its read.
@@ -58,8 +70,12 @@ impl Committed {
         let mut copy = Self { read_at: txn.read_ts(), ..self.clone() };
         if !writes.is_empty() {
             let rows = writes.iter().map(|(key, value)| (&key[..], value.as_deref()));
-            (copy.catalog, copy.changed_at) =
-                (Arc::new(self.catalog.with_rows(rows)?), copy.read_at);
+            // Only a whole read decides which definitions are damaged (rule D8).
+            let is_sound = self.catalog.damaged().next().is_none();
+            let Some(Ok(catalog)) = is_sound.then(|| self.catalog.with_rows(rows)) else {
+                return Ok(None);
+            };
+            (copy.catalog, copy.changed_at) = (Arc::new(catalog), copy.read_at);
             let (forgotten, kept) =
                 self.recent.split_at(usize::from(self.recent.len() == RECENT_MAX));
             copy.recent_since = forgotten.first().map_or(self.recent_since, |(at, _)| *at);

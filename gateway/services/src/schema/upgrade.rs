@@ -29,11 +29,21 @@ pub struct Upgrade {
     is_awaited: AtomicBool,
 }
 
+/// A table to repair. One that cannot be counts as a failure of its primary index.
+fn overwritten(
+    catalog: &CatalogSnapshot,
+    failed: &BTreeSet<(ObjectId, IndexId)>,
+) -> Option<ObjectId> {
+    let tables = catalog.damaged().filter(|(_, damage)| damage.is_overwritten);
+    tables.map(|(table, _)| table.id).find(|id| !failed.contains(&(*id, IndexId::PRIMARY)))
+}
+
 /// Whether a catalog has work left for the upgrade, beside the indexes that have failed.
 fn is_pending(catalog: &CatalogSnapshot, failed: &BTreeSet<(ObjectId, IndexId)>) -> bool {
     let tables = catalog.linked_tables(Link::Unfinished);
     let mut indexes = tables.flat_map(|table| table.indexes.iter().map(|it| (table.id, it)));
     !catalog.is_resolved()
+        || overwritten(catalog, failed).is_some()
         || indexes.any(|(table, index)| index.stale && !failed.contains(&(table, index.id)))
 }
 
@@ -45,6 +55,12 @@ impl SchemaChanger {
     /// The cluster does not answer.
     pub async fn upgrade(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
         let (mut failed, mut warnings) = (self.upgrade.failed.lock().await, Vec::new());
+        while let Some(table) = overwritten(&self.catalog.current(), &failed) {
+            if !self.repair(table).await? {
+                failed.insert((table, IndexId::PRIMARY));
+            }
+            self.catalog.refresh().await?;
+        }
         if !is_pending(&self.catalog.current(), &failed)
             || !self.cluster.has(Feature::ResolvedDefinitions).await?
         {

@@ -8,6 +8,7 @@ use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::syntax::locking::IsolationLevel;
 
+use crate::commit::HeldLocks;
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::transaction::{Modes, Open, State};
@@ -19,7 +20,11 @@ impl Executor {
         let done = tag(if text.starts_with(['b', 'B']) { "BEGIN" } else { "START TRANSACTION" });
         if is_usual && self.settings.repeat_begin(modes) {
             self.recorder.begin_transaction(self.situation.had_conflict);
-            self.txn.state = State::Block(self.txn.begin_txn(&self.settings, true));
+            let open = self.txn.begin_txn(&self.settings, true);
+            if modes.isolation.is_some() {
+                open.txn.set_level_chosen(true);
+            }
+            self.txn.state = State::Block(open);
             return Ok(done);
         }
         let before = is_usual.then(|| self.settings.clone());
@@ -194,6 +199,7 @@ impl Executor {
         let only_reads = |open: &Open| {
             !open.txn.has_writes()
                 && !open.schema.has_changes()
+                && !open.usage.locks.has_lease()
                 && open.token.is_none()
                 && open.deferred.is_empty()
                 && open.notifications.is_unused()
@@ -270,13 +276,15 @@ impl Executor {
         if has_changes {
             // A thaw changes the catalog, so it cannot follow this transaction's turn to do so.
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
-            let writer = (&*open.txn, self.advisory.session());
+            let writer = (&*open.txn, &*self.txn.locks);
             version = Some(
                 Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))
                     .await?,
             );
         }
-        let done = self.gateway.commit(&open.txn, &open.pin).await;
+        let (tables, advisory_checks) = (&self.txn.locks, self.advisory.commit_checks());
+        let locks = HeldLocks { tables, advisory_checks, catalog_version: version };
+        let done = self.gateway.commit(&open.txn, &open.pin, Some(locks)).await;
         self.recorder.commit(before, &open.txn, &done);
         if done? == Committed::InRanges && !has_changes {
             self.recorder.committed_in_ranges(&open.txn, open.catalog());

@@ -41,6 +41,16 @@ pub(super) fn needs_transaction(op: &DdlOp, steps: &[DdlOp]) -> bool {
     steps.len() > 1 || op.has_later_work() || only_validates(op)
 }
 
+/// Fails if a transaction has dropped a table whose deferred triggers have not run.
+fn refuse_dropped_triggers(open: &Open) -> Result<(), SqlError> {
+    let mut tables = open.deferred.tables_with_triggers().into_iter();
+    if tables.all(|id| open.catalog().table_by_id(id).is_some()) {
+        return Ok(());
+    }
+    let message = "cannot drop a table that has pending trigger events";
+    Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+}
+
 impl Executor {
     /// Runs a client's schema change once it has its locks. It is prepared again if the catalog has
     /// changed until then.
@@ -341,6 +351,7 @@ impl Executor {
                 )
             }
         };
+        self.txn.open().map_or(Ok(()), refuse_dropped_triggers)?;
         notices.iter().for_each(|notice| self.notices.note(notice));
         Ok(changed)
     }

@@ -56,6 +56,7 @@ impl Executor {
         let (Locker { locks, info }, wanted) = (self.locker(text), trial.locks.to_vec());
         let mark = locks.mark();
         locks.lock(&wanted, &info).await?;
+        self.advisory.note_grant();
         self.txn.catch_up();
         if locks.mark() > mark && !Arc::ptr_eq(&catalog, &self.txn.catalog()) {
             return Ok(true);
@@ -124,6 +125,7 @@ impl Executor {
                     true => locks.lock_without_waiting(&wanted.to_vec(), &info).await?,
                     false => locks.lock(&wanted.to_vec(), &info).await?,
                 }
+                self.advisory.note_grant();
                 match lock.mode.is_weak() {
                     true => self.txn.use_newest_catalog(),
                     false => self.txn.catch_up(),
@@ -170,8 +172,8 @@ impl Executor {
         Ok(locks)
     }
 
-    /// A lock may be lost with a gateway. So the transaction commits only if no other one has
-    /// written the tables since now.
+    /// Gateways of earlier releases drop a lock without revoking its lease. So the transaction
+    /// commits only if no other one has written the tables since now.
     fn check_unwritten_at_commit(
         &self,
         catalog: &CatalogSnapshot,

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{ChannelCommand, StatementKind};
 use quorate_planner::session::notify::NotifyAccess as _;
+use quorate_services::sequences::SessionSequences;
 
 use super::Executor;
 use super::admin::Admin;
@@ -126,7 +127,8 @@ impl Executor {
 
     fn discard_sequences(&mut self) -> Outcome {
         // The kept values of the last statement refer to the old state.
-        (self.sequences, self.surroundings) = (Arc::default(), None);
+        self.surroundings = None;
+        self.sequences = SessionSequences::new(&self.advisory.grants);
         tag("DISCARD SEQUENCES")
     }
 

@@ -14,6 +14,8 @@ pub struct CachedSettings {
     pub read_only: bool,
     /// The level of the open transaction, or of the next.
     pub isolation: IsolationLevel,
+    /// Whether a setting names the default level, instead of the built-in one applying.
+    pub is_default_level_chosen: bool,
     /// Whether autocommit statements are retried after a conflict.
     pub repeats_statements: bool,
     /// Whether autocommit statements may run at the leader of their shard key.
@@ -60,6 +62,7 @@ impl CachedSettings {
                 "read committed" | "read uncommitted" => IsolationLevel::ReadCommitted,
                 _ => IsolationLevel::RepeatableRead,
             },
+            is_default_level_chosen: settings.own_value("default_transaction_isolation").is_some(),
             repeats_statements: is_on("quorate.repeat_statements"),
             forwards_statements: is_on("quorate.forward_statements"),
             repeats_transactions: is_on("quorate.repeat_transactions"),

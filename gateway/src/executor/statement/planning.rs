@@ -79,7 +79,7 @@ impl StatementPlanner<'_> {
         self.options.path = self.temporary.in_path(
             self.settings.path(),
             &catalog,
-            self.client.session_user(self.settings),
+            self.client.role_name(self.settings),
         );
         let role = Privileges::of(self.gateway, self.client, self.settings, self.txn).role;
         let row_security = self.settings.cached().row_security;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::{Txn, runtime};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
@@ -15,6 +16,7 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::prepared::PreparedStatement;
 use super::requests::Serving;
+use crate::config::LONG_READ_AFTER;
 use crate::executor::outcome::Outcome;
 use crate::executor::privileges::Privileges;
 use crate::executor::rows::{Params, RowSource};
@@ -46,6 +48,7 @@ impl Executor {
         self.txn.refuse_when_failed(statement)?;
         if self.nesting.depth == 0 {
             self.txn.forget_reads();
+            self.sequences.end_statement();
         }
         self.update_plan_settings(statement);
         if let StatementKind::TxnStatus(call) = &statement.kind {
@@ -172,7 +175,7 @@ impl Executor {
         self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
         self.txn.defer(&self.settings).await?;
-        self.txn.next_statement(&self.settings, &statement.text);
+        let mut may_start_again = self.begin_statement(statement, plan)? && !portions;
         // A statement that calls no routine acquires its last lock before it buffers its first
         // write, and one without relations is never restarted.
         let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
@@ -204,6 +207,15 @@ impl Executor {
                     ))
                     .await
                 }
+                None if std::mem::take(&mut may_start_again) => {
+                    let read = attempt(plan, context, statement, true);
+                    let Some(outcome) = unless_long(read, &self.txn.running()?.txn).await else {
+                        self.notices.truncate(notice_count);
+                        self.txn.start_again();
+                        continue;
+                    };
+                    outcome
+                }
                 None => attempt(plan, context, statement, looks_ahead).await,
             };
             if outcome.is_ok() {
@@ -229,6 +241,26 @@ impl Executor {
             Err(error) => self.statement_failed(error),
         }
         outcome
+    }
+
+    /// Starts a statement in the open transaction. Returns whether it is a lone read in its first
+    /// attempt.
+    fn begin_statement(
+        &mut self,
+        statement: &Statement,
+        plan: &Prepared,
+    ) -> Result<bool, SqlError> {
+        let is_alone = self.situation.can_repeat
+            && self.nesting.depth == 0
+            && self.txn.is_implicit()
+            && !self.txn.running()?.txn.has_begun();
+        self.txn.next_statement(&self.settings, &statement.text);
+        if let Some(asked) = self.situation.asked_at.filter(|_| is_alone) {
+            self.txn.running()?.txn.was_asked_at(asked);
+            return Ok(false);
+        }
+        let takes_locks = plan.locks_rows().is_some() || plan.asks_for_advisory_locks();
+        Ok(is_alone && plan.writes_by().is_none() && !takes_locks)
     }
 
     fn values_for(
@@ -315,6 +347,23 @@ impl Executor {
         serving: Option<&Serving>,
     ) -> Result<ExecContext, SqlError> {
         self.context(Arc::new(self.session_values(Some(self.nested_admission()), serving)?), false)
+    }
+}
+
+/// Runs a lone read until its first row. If that takes long, its snapshot moves out of its
+/// uncertainty window. Returns `None` if it cannot, and the read must start again (rule R2).
+async fn unless_long<T>(read: impl Future<Output = T>, txn: &Txn) -> Option<T> {
+    let is_stuck = async {
+        runtime::pause(LONG_READ_AFTER).await;
+        let is_exposed = txn.has_uncertainty() && txn.kv().sender().connector().nodes().len() > 1;
+        if !is_exposed || Box::pin(txn.move_to_now()).await.is_ok_and(|has_moved| has_moved) {
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        done = read => Some(done),
+        () = is_stuck => None,
     }
 }
 

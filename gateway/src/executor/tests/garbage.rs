@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::internal::write_all;
 use quorate_kvclient::testing::{FakeNode, TestClock};
+use quorate_planner::catalog::catalog_span;
 use quorate_planner::kv::{KvTxn as _, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_services::schema::key_names::CatalogNames;
@@ -60,4 +61,19 @@ async fn leaked_storage_is_freed_and_nothing_else() {
     for rows in ["k > 0", "a = ANY (ARRAY(SELECT a FROM t))", "b = ANY (ARRAY(SELECT b FROM t))"] {
         assert_eq!(run(&mut client, &format!("SELECT k FROM t WHERE {rows}")).await, Ok(21));
     }
+}
+
+/// U1: the catalog has lost the definition of a table whose rows have survived.
+#[tokio::test]
+async fn rows_that_a_recovery_finds_without_a_table_are_kept_and_not_adopted() {
+    let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    let gateway = gateway(&node, &clock);
+    let key = Bytes::from([&index_prefix(900, 1)[..], b"row"].concat());
+    write_all(gateway.kv(), vec![WriteOp::put(key.clone(), vec![1])]).await.unwrap();
+    gateway.finish_recovery(&[catalog_span()]).await.unwrap();
+    assert!(gateway.collect_garbage(true).await.unwrap());
+    assert!(Txn::begin(gateway.kv().clone(), true).get(vec![key]).await.unwrap()[0].is_some());
+    run(&mut session(&gateway), "CREATE TABLE t (k int)").await.unwrap();
+    assert!(gateway.catalog().current().table("t").unwrap().id.0 > 900);
 }

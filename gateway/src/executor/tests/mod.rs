@@ -1,6 +1,7 @@
 //! Sessions over a cluster in memory.
 
 mod altering;
+mod damage;
 mod features;
 mod garbage;
 mod implicit;

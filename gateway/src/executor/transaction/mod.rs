@@ -18,6 +18,7 @@ use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
+use quorate_proto::Timestamp;
 use quorate_services::schema::catalog::CatalogStore;
 
 use super::advisory::Advisory;
@@ -183,6 +184,9 @@ impl Transaction {
             Some(Spare { txn, queues }) => (txn.begin_at(explicit, level), queues),
             None => (Arc::new(Txn::begin_at(self.kv.clone(), explicit, level)), Default::default()),
         };
+        if settings.cached().is_default_level_chosen {
+            txn.set_level_chosen(true);
+        }
         Open::new((txn, queues), (&self.store, &self.home), &self.advisory, &self.locks)
     }
 
@@ -288,6 +292,19 @@ impl Transaction {
         has_moved
     }
 
+    /// Gives the only statement of a transaction, which has only read, a snapshot without
+    /// uncertainty (rule R2).
+    pub(crate) fn start_again(&mut self) {
+        if let State::Implicit(open) = &mut self.state {
+            open.txn = Arc::new(open.txn.start_again());
+        }
+    }
+
+    /// A reading of the physical clock by which the client had sent an autocommit statement.
+    pub(crate) fn asked_at(&self) -> Timestamp {
+        self.open().map_or_else(|| self.kv.clock().physical(), |open| open.txn.begun_at())
+    }
+
     /// Rolls back the open transaction when the connection ends.
     pub(crate) fn leave(&mut self) {
         let before = std::mem::replace(&mut self.state, State::Idle);
@@ -331,7 +348,11 @@ impl Transaction {
     pub(crate) fn use_catalog_for(&mut self, relations: &[TableLock]) {
         let behind = self.open().filter(|open| !self.store.is_current(&open.schema.view.base));
         let is_outdated = |open: &Open| !open.usage.pin.add_uses(&open.schema.view.base, relations);
-        if behind.is_some_and(|open| open.txn.takes_snapshot() || is_outdated(open)) {
+        // Rule R7: the previous holder of a lock may have changed the schema.
+        let precedes_lock =
+            |open: &Open| open.txn.heeded_grant() > Some(open.schema.view.base.read_at);
+        if behind.is_some_and(|it| it.txn.takes_snapshot() || precedes_lock(it) || is_outdated(it))
+        {
             self.catch_up();
         }
     }

@@ -17,6 +17,8 @@ use crate::executor::settings::SessionSettings;
 pub(crate) struct Modes {
     /// The level as the setting spells it.
     pub(crate) isolation: String,
+    /// A statement or a setting has named it (rule R7).
+    pub(crate) is_level_chosen: bool,
     pub(crate) read_only: bool,
     pub(crate) deferrable: bool,
     pub(crate) as_of: Option<Timestamp>,
@@ -47,9 +49,9 @@ impl Transaction {
         }
         let of = |name: &str| settings.get(name).unwrap_or_default();
         let mut isolation = of("transaction_isolation");
-        let mut as_of = None;
+        let (mut as_of, mut is_level_chosen) = (None, settings.cached().is_default_level_chosen);
         if let State::Implicit(open) | State::Block(open) = &self.state {
-            as_of = open.txn.as_of();
+            (as_of, is_level_chosen) = (open.txn.as_of(), open.txn.is_level_chosen());
             // The level of a running transaction is fixed.
             let level = open.txn.isolation();
             if level != settings.cached().isolation {
@@ -58,6 +60,7 @@ impl Transaction {
         }
         Modes {
             isolation,
+            is_level_chosen,
             read_only: settings.cached().read_only,
             deferrable: of("transaction_deferrable") == "on",
             as_of,
@@ -76,6 +79,7 @@ impl Transaction {
         set("transaction_deferrable", on_or_off(modes.deferrable))?;
         let State::Block(open) = &self.state else { return Ok(()) };
         open.txn.set_isolation(settings.cached().isolation)?;
+        open.txn.set_level_chosen(modes.is_level_chosen);
         modes.as_of.map_or(Ok(()), |timestamp| open.txn.set_as_of(timestamp))
     }
 
@@ -101,6 +105,9 @@ impl Transaction {
                     return Err(too_late(text));
                 }
                 open.txn.set_isolation(isolation)?;
+            }
+            if name == "transaction_isolation" {
+                open.txn.set_level_chosen(true);
             }
             if settings.cached().read_only && !changed.cached().read_only {
                 may_write_again(open)?;

@@ -73,11 +73,13 @@ impl Open {
         let pin = store.pin();
         let (right, view) = (pin.right(), CatalogView::new(store.committed(), home));
         txn.use_catalog(right.clone());
+        txn.follow_grants(&advisory.grants);
         Box::new(Self {
             txn,
             pin,
             usage: Usage {
                 locks: locks.clone(),
+                advisory: advisory.clone(),
                 pin: right,
                 first_catalog: view.base.catalog.clone(),
             },
@@ -88,7 +90,7 @@ impl Open {
             deferred,
             token: None,
             notifications,
-            advisory: OfTransaction(advisory.clone()),
+            advisory: advisory.begin_transaction(),
         })
     }
 

@@ -19,6 +19,7 @@ use quorate_services::schema::pins::PinRight;
 use quorate_services::schema::view::CatalogView;
 
 use crate::config::{UNLOCKED_CHANGE_POLL_MAX, UNLOCKED_CHANGE_TIMEOUT};
+use crate::executor::advisory::Advisory;
 
 /// Whether a schema change keeps writers away from a table.
 pub(crate) fn is_closed(table: &TableDef) -> bool {
@@ -65,6 +66,7 @@ pub(crate) enum Entered {
 #[derive(Debug, Clone)]
 pub(crate) struct Usage {
     pub locks: Arc<TableLocks>,
+    pub advisory: Arc<Advisory>,
     pub pin: PinRight,
     /// The committed catalog when the transaction took its first snapshot.
     pub first_catalog: Arc<CatalogSnapshot>,
@@ -93,8 +95,15 @@ impl Usage {
     ) -> Result<bool, SqlError> {
         if !self.locks.try_lock(relations) {
             Box::pin(self.locks.lock(relations, &info())).await?;
+            self.advisory.note_grant();
         }
         let catalog = &view.catalog;
+        if catalog.damaged().next().is_some() {
+            let tables = relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id));
+            tables
+                .flat_map(|it| catalog.with_partitions(it))
+                .try_for_each(|it| it.check_usable())?;
+        }
         let has_changes = catalog.linked(Link::Unfinished).next().is_some();
         let written =
             relations.iter().filter(|(_, mode)| has_changes && *mode == TableMode::RowExclusive);
@@ -120,6 +129,7 @@ impl Usage {
         (txn, snapshot): (&Txn, &dyn KvTxn),
         may_hide: bool,
     ) -> Result<Entered, SqlError> {
+        txn.heed_grants();
         let base = &view.base;
         let of = |(id, mode): &TableLock| {
             Some((base.catalog.with_partitions(base.catalog.table_by_id(*id)?), *mode))

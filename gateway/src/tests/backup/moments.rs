@@ -173,3 +173,18 @@ async fn a_policy_is_not_restored_without_the_table_that_it_reads() {
     here.ok(&format!("RESTORE TABLE doc, member FROM {url}")).await;
     here.ok(&format!("RESTORE TABLE doc AS copy FROM {url}")).await;
 }
+
+/// No schema change follows the moment.
+#[tokio::test]
+async fn a_restored_sequence_is_where_it_was_at_the_moment() {
+    let (from, (_folder, url)) = (cluster(), place());
+    from.ok("CREATE TABLE t (id serial PRIMARY KEY)").await;
+    from.ok(&format!("BACKUP INTO LATEST IN {url} WITH revision_history")).await;
+    from.ok("INSERT INTO t SELECT FROM generate_series(1, 100)").await;
+    let moment = from.moment().await;
+    from.ok("DELETE FROM t; SELECT setval('t_id_seq', 1, false)").await;
+    from.ok(&format!("BACKUP INTO LATEST IN {url} WITH revision_history")).await;
+    let to = later();
+    to.ok(&format!("RESTORE FROM {url} AS OF SYSTEM TIME '{moment}'")).await;
+    assert_eq!(to.ok("SELECT count(*), nextval('t_id_seq') > max(id) FROM t").await, ["100|t"]);
+}

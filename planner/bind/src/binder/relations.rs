@@ -240,6 +240,7 @@ impl<'a> Binder<'a> {
         alias: Option<&str>,
         rights: Rights,
     ) -> SqlResult<Opened> {
+        def.check_usable()?;
         let def = TableDef::readable(def);
         let (schema, local) = full_name::parts(&def.name);
         let name = alias.unwrap_or(local);
@@ -369,6 +370,7 @@ impl<'a> Binder<'a> {
     ) -> SqlResult<Rel> {
         let (mut inputs, mut lists) = (Vec::new(), Vec::new());
         for leaf in self.leaves(def).iter().map(TableDef::readable) {
+            leaf.check_usable()?;
             let own = self.row_columns(&leaf, full_name::local(&leaf.name));
             let own_extra =
                 [self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid)];

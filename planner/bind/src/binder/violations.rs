@@ -29,12 +29,25 @@ pub enum Violation<'t> {
     Bound,
     /// The row refers to none in the parent table.
     Orphan(&'t ForeignKeyDef),
-    /// Like `Orphan`. The query returns the values of the key, for up to so many rows.
-    Orphans(&'t ForeignKeyDef, i32),
     /// Another row has the same values in the columns of this index.
     Duplicate(&'t IndexDef),
     /// Another row conflicts with it under this exclusion constraint.
     Conflict(&'t IndexDef),
+}
+
+impl Violation<'_> {
+    /// The columns by which a report names the rows.
+    pub fn columns(self, table: &TableDef) -> Vec<ColumnId> {
+        let of = |index: &IndexDef| index.columns.iter().map(|part| part.column).collect();
+        match self {
+            Self::Orphan(key) => key.columns.clone(),
+            Self::Duplicate(index) => of(index),
+            Self::Null(_) | Self::Check(_) | Self::Bound if !table.has_hidden_key() => {
+                of(table.primary())
+            }
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// Keeps the planner from skipping a partition because of the bound that is being checked.
@@ -77,12 +90,17 @@ fn conflicts(table: &TableDef, index: &IndexDef) -> String {
 }
 
 impl Binder<'_> {
-    /// Binds a query that returns a row if the table has one with this violation. It needs no
-    /// privileges.
-    pub fn violation(mut self, table: &Arc<TableDef>, sought: Violation<'_>) -> SqlResult<Bound> {
+    /// Binds a query for up to `most` rows with this violation. It needs no privileges. With more
+    /// than one, it returns the values of [`Violation::columns`].
+    pub fn violation(
+        mut self,
+        table: &Arc<TableDef>,
+        (sought, most): (Violation<'_>, i32),
+    ) -> SqlResult<Bound> {
         let mut opened = self.open_table(table, None, Rights::REFERENCES)?;
         let readable = TableDef::readable(table);
-        let (mut outputs, mut count) = (Vec::new(), 1);
+        let shown = if most > 1 { sought.columns(table) } else { Vec::new() };
+        let mut outputs = self.values_of(table, &opened, &shown)?;
         let rows = match sought {
             Violation::Null(id) => {
                 let value = self.values_of(table, &opened, &[id])?.remove(0);
@@ -101,17 +119,17 @@ impl Binder<'_> {
                 opened.rel.filter(vec![within.map_or(Expr::boolean(false), Expr::negated)])
             }
             Violation::Orphan(key) => self.orphans(table, opened, key)?,
-            Violation::Orphans(key, most) => {
-                (outputs, count) = (self.values_of(table, &opened, &key.columns)?, most);
-                self.orphans(table, opened, key)?
+            Violation::Duplicate(index) => {
+                let (groups, keys) = self.duplicates(table, opened, index)?;
+                outputs = keys.into_iter().take(shown.len()).collect();
+                groups
             }
-            Violation::Duplicate(index) => self.duplicates(table, opened, index)?,
             Violation::Conflict(index) => {
                 let query = quorate_syntax::tree::query(&conflicts(table, index))?;
                 self.as_stored(None, |binder| binder.query(&query))?.rel
             }
         };
-        let (count, offset) = (Expr::int(count), Expr::null(PgType::Int8));
+        let (count, offset) = (Expr::int(most), Expr::null(PgType::Int8));
         let rel = rows.then(Op::Limit { count, offset, ties: Vec::new() });
         let results = outputs.iter().map(|value| OutColumn::new("key", value.ty)).collect();
         self.finish(Body::Query(Query { rel, outputs }), Some(results), None)
@@ -163,16 +181,17 @@ impl Binder<'_> {
         table: &Arc<TableDef>,
         opened: Opened,
         index: &IndexDef,
-    ) -> SqlResult<Rel> {
+    ) -> SqlResult<(Rel, Vec<Expr>)> {
         let ids: Vec<ColumnId> = index.columns.iter().map(|part| part.column).collect();
         let values = self.values_of(table, &opened, &ids)?;
         let given = values.iter().filter(|_| !index.nulls_equal);
         let given = given.map(|value| value.clone().is_null().negated()).collect();
-        let keys = values.into_iter().map(|key| (self.column_for("key", &key), key)).collect();
+        let keys = Vec::from_iter(values.into_iter().map(|it| (self.column_for("key", &it), it)));
+        let shown = keys.iter().map(|(column, _)| self.column(*column)).collect();
         let count = self.new_column("count", PgType::Int8);
         let call = AggregateCall::plain("count", Vec::new(), PgType::Int8);
         let groups = Op::Aggregate { keys, calls: vec![(count, call)], sets: None };
         let repeated = self.compare(CompareOp::Gt, self.column(count), Expr::int(1))?;
-        Ok(opened.rel.filter(given).then(groups).filter(vec![repeated]))
+        Ok((opened.rel.filter(given).then(groups).filter(vec![repeated]), shown))
     }
 }

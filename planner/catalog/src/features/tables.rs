@@ -27,7 +27,7 @@ impl Needs<'_> {
             next_index_id: _, comment, gc_window_s: _, replicas: _, constraints: _,
             storage_since: _, checks, foreign_keys, computed, materialized, before,
             not_null_then: _, valid_then: _, fills, held, partitioning, partition_of, resolved: _,
-            sharding, reference, rules,
+            sharding, reference, rules, damage: _,
         } = table;
         self.add_if(storage_id.0 & SHORT_KEYS != 0, Feature::ShortKeys);
         let has_dropped_column = *next_column_id as usize > columns.len() + computed.len() + 1;

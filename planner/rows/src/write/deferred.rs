@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::defs::ForeignKeyDef;
+use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
 use quorate_types::error::SqlResult;
 
 use super::actions::{ActionPlans, without_parents};
@@ -46,9 +46,8 @@ pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
         match check {
             Check::Trigger(_) | Check::Fired(_) => {}
             Check::Unique(queued) => {
-                if let Some(table) = run.catalog.table_by_id(queued.table.id) {
-                    let table = Arc::clone(table);
-                    unique::check(&UniqueValues { table, ..queued.clone() }, run).await?;
+                if let Some(current) = current_unique(queued, &run.catalog) {
+                    unique::check(&current, run).await?;
                 }
             }
             Check::Foreign(Referenced { foreign_key: earlier, key, cause, .. }) => {
@@ -69,6 +68,21 @@ pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
         }
     }
     Ok(())
+}
+
+/// A check for its constraint as the catalog has it now, perhaps rebuilt; `None` if that was
+/// dropped, or if a rewrite has converted the values and checked them all.
+fn current_unique(queued: &UniqueValues, catalog: &CatalogSnapshot) -> Option<UniqueValues> {
+    let (earlier, table) = (&queued.table, catalog.table_by_id(queued.table.id)?);
+    let identity = |table: &TableDef, index: &IndexDef| {
+        let types =
+            index.columns.iter().map(|part| Some((part.column, table.part(part.column)?.ty)));
+        (table.index_oid(index), Vec::from_iter(types))
+    };
+    let wanted = identity(earlier, earlier.index(queued.index)?);
+    let mut deferrable = table.indexes.iter().filter(|index| index.deferred.is_some());
+    let index = deferrable.find(|index| identity(table, index) == wanted)?.id;
+    Some(UniqueValues { table: Arc::clone(table), index, ..queued.clone() })
 }
 
 /// A foreign key as the catalog has it now, perhaps renamed; `None` if it was dropped.

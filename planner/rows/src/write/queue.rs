@@ -1,6 +1,9 @@
 //! Deferred constraint checks (`DEFERRABLE`), which statements queue and the commit runs.
 
+use std::collections::{BTreeSet, HashSet};
+
 use parking_lot::Mutex;
+use quorate_catalog::ObjectId;
 use quorate_catalog::defs::ForeignKeyDef;
 
 use super::events::{Referenced, UniqueValues};
@@ -30,6 +33,18 @@ pub struct Deferred {
 pub struct DeferredMark {
     checks: usize,
     modes: usize,
+}
+
+/// The queued triggers that have not run, each with its place.
+fn pending_triggers(checks: &[Check]) -> impl Iterator<Item = (usize, &Firing)> {
+    let fired = checks
+        .iter()
+        .flat_map(|check| if let Check::Fired(places) = check { &places[..] } else { &[] });
+    let fired: HashSet<_> = fired.collect();
+    checks.iter().enumerate().filter_map(move |(place, check)| match check {
+        Check::Trigger(firing) if !fired.contains(&place) => Some((place, firing)),
+        _ => None,
+    })
 }
 
 impl Deferred {
@@ -78,19 +93,16 @@ impl Deferred {
     /// The queued triggers that have not run and are due. They count as run from now on.
     pub(super) fn take_triggers(&self, is_due: impl Fn(&Firing) -> bool) -> Vec<Firing> {
         let mut checks = self.checks.lock();
-        let fired = checks
-            .iter()
-            .flat_map(|check| if let Check::Fired(places) = check { &places[..] } else { &[] });
-        let fired: std::collections::HashSet<_> = fired.collect();
-        let due = checks.iter().enumerate().filter_map(|(place, check)| match check {
-            Check::Trigger(firing) if !fired.contains(&place) && is_due(firing) => {
-                Some((place, firing.clone()))
-            }
-            _ => None,
-        });
+        let due = pending_triggers(&checks).filter(|(_, firing)| is_due(firing));
+        let due = due.map(|(place, firing)| (place, firing.clone()));
         let (places, firings): (Vec<_>, Vec<_>) = due.unzip();
         checks.extend((!places.is_empty()).then_some(Check::Fired(places)));
         firings
+    }
+
+    /// The tables whose triggers are queued and have not run.
+    pub fn tables_with_triggers(&self) -> BTreeSet<ObjectId> {
+        pending_triggers(&self.checks.lock()).map(|(_, firing)| firing.trigger.table.id).collect()
     }
 
     /// Queues a check.

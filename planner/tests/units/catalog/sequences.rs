@@ -19,7 +19,7 @@ fn values_follow_one_another_to_the_end() {
     assert_eq!(over, Err("2200H".into()));
     let again = SequenceDef { cycle: true, ..def };
     assert_eq!(again.take(state, 1).expect("from the start").0.first, 1);
-    assert_eq!(SequenceState::decode(&state.encode()).expect("its own bytes"), state);
+    assert_eq!(SequenceState::decode(&state.encode()), Some(state));
 }
 
 #[test]

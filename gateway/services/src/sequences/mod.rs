@@ -1,10 +1,15 @@
-//! Sequence values. A sequence's position is a stored row that rollbacks do not undo. A gateway
-//! reserves values in blocks, so most need no round trip.
+//! Sequence values. A sequence's position is a stored row that rollbacks do not undo.
 //!
-//! A value is returned at most once, unless the sequence is set back. The rest of a block is lost
-//! when the node stops. When a sequence is set, every reachable gateway discards its block. A
-//! transaction that restarts a sequence keeps the position in its own writes; others see the
-//! restart, and the values taken since, when it commits.
+//! With `CACHE 1`, the leader of that row's range hands out all values, so they ascend across
+//! gateways (rule Q1). With a larger cache, or below format 24, each gateway reserves blocks. The
+//! rest of a block is lost when the node stops. When a sequence is set, every reachable gateway
+//! discards its block.
+//!
+//! A value is returned at most once, unless the sequence is set back. A transaction that restarts a
+//! sequence keeps the position in its own writes; others see the restart, and the values taken
+//! since, when it commits.
+
+mod ahead;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,10 +21,12 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use quorate_kvclient::grants::Grants;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::privileges::check_schema;
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
+use quorate_planner::catalog::sequences::decode_state;
 use quorate_planner::catalog::{
     CatalogSnapshot, ObjectId, SequenceDef, SequenceState, object_named,
 };
@@ -29,18 +36,17 @@ use quorate_planner::keyenc::Datum;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::rows::Reply;
 use quorate_planner::session::sequences::{SequenceAccess, SequenceName};
+use quorate_proto::Feature;
 use quorate_proto::pb::{self, node_request};
+use quorate_txn::config::{SEQUENCE_BLOCK, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_BLOCK_MAX};
+use quorate_txn::injected_bugs::Bug;
 
-use crate::config::{
-    CONFLICT_ATTEMPTS_MAX, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT,
-};
+use self::ahead::Ahead;
+use crate::cluster::Cluster;
+use crate::config::{CONFLICT_ATTEMPTS_MAX, SEQUENCE_INVALIDATE_TIMEOUT};
 
 /// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
-/// The size of a sequence's first block.
-const BLOCK: i64 = 32;
-/// The largest block size.
-const BLOCK_MAX: i64 = 8192;
 /// The values that a recovery skips, unless they are more than a hundredth of those left.
 const LOST_VALUES: i128 = 100_000;
 
@@ -56,6 +62,7 @@ struct Block {
 /// The blocks of sequence values that this gateway has reserved.
 pub struct Sequences {
     kv: Arc<KvClient>,
+    cluster: Arc<Cluster>,
     blocks: Mutex<HashMap<ObjectId, Block>>,
     /// Serializes the reservation of blocks.
     taking: tokio::sync::Mutex<()>,
@@ -63,12 +70,27 @@ pub struct Sequences {
 
 impl Sequences {
     /// Creates the service of one gateway, without reserved values.
-    pub fn new(kv: &Arc<KvClient>) -> Arc<Self> {
+    pub fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
         Arc::new(Self {
             kv: kv.clone(),
+            cluster: cluster.clone(),
             blocks: Mutex::default(),
             taking: tokio::sync::Mutex::default(),
         })
+    }
+
+    /// Whether the values of a sequence are known to come from one counter.
+    fn has_counter(&self, def: &SequenceDef) -> bool {
+        def.cache <= 1
+            && self.cluster.is_known_to_have(Feature::SequenceCounters)
+            && !Bug::SequenceBlocksKept.is_injected()
+    }
+
+    /// Like [`Self::has_counter`], after asking for the cluster's format.
+    async fn finds_counter(&self, def: &SequenceDef) -> Result<bool, SqlError> {
+        Ok(def.cache <= 1
+            && self.cluster.has(Feature::SequenceCounters).await?
+            && self.has_counter(def))
     }
 
     /// The next reserved value, if the block has one left.
@@ -94,9 +116,9 @@ impl Sequences {
         }
         match self.blocks.lock().get(&def.id) {
             Some(block) if now.saturating_sub(block.taken_at) < SEQUENCE_BLOCK_LIFETIME_MIN => {
-                (block.size * 2).min(BLOCK_MAX)
+                (block.size * 2).min(SEQUENCE_BLOCK_MAX)
             }
-            _ => BLOCK,
+            _ => SEQUENCE_BLOCK,
         }
     }
 
@@ -137,7 +159,7 @@ impl Sequences {
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
             let txn = Txn::begin(self.kv.clone(), true);
             let stored = txn.get(vec![def.key()]).await?.pop().flatten();
-            let state = stored.map(|bytes| SequenceState::decode(&bytes)).transpose()?;
+            let state = stored.map(|bytes| decode_state(&bytes)).transpose()?;
             let (answer, after) = step(state.unwrap_or_else(|| def.beginning()))?;
             txn.write(WriteOp::put(def.key(), after.encode()))?;
             let intent = txn.intent().ok_or_else(|| SqlError::internal("nothing is written"))?;
@@ -201,23 +223,36 @@ pub(crate) async fn sequence_state(
     def: &SequenceDef,
 ) -> Result<SequenceState, SqlError> {
     let stored = txn.get(vec![def.key()]).await?.pop().flatten();
-    stored.map_or_else(|| Ok(def.beginning()), |bytes| SequenceState::decode(&bytes))
+    stored.map_or_else(|| Ok(def.beginning()), |bytes| decode_state(&bytes))
 }
 
 /// A session's last values, for `currval` and `lastval`.
-#[derive(Debug, Default)]
-pub struct SessionSequences(Mutex<Last>);
+#[derive(Default)]
+pub struct SessionSequences {
+    last: Mutex<Last>,
+    ahead: Ahead,
+}
 
 impl SessionSequences {
+    /// The state of a new session with these grants.
+    pub fn new(grants: &Arc<Grants>) -> Arc<Self> {
+        Arc::new(Self { last: Mutex::default(), ahead: Ahead::new(grants) })
+    }
+
+    /// Gives back the values that a statement has fetched ahead.
+    pub fn end_statement(&self) {
+        self.ahead.clear();
+    }
+
     /// Keeps the values while statements run that may be undone and run again (rule W4).
     pub fn begin_tentative(&self) {
-        let mut last = self.0.lock();
+        let mut last = self.last.lock();
         last.before = Some(Box::new(last.clone()));
     }
 
     /// Forgets the values, and returns them with that of `lastval` at the end.
     pub fn take(&self) -> Vec<pb::SequenceValue> {
-        let Last { of, values, .. } = std::mem::take(&mut *self.0.lock());
+        let Last { of, values, .. } = std::mem::take(&mut *self.last.lock());
         let mut values = Vec::from_iter(values);
         values.sort_by_key(|(id, _)| (Some(*id) == of, *id));
         values
@@ -228,7 +263,7 @@ impl SessionSequences {
 
     /// Adds the values that a forwarded statement has drawn.
     pub fn absorb(&self, drawn: &[pb::SequenceValue]) {
-        let mut last = self.0.lock();
+        let mut last = self.last.lock();
         for pb::SequenceValue { sequence_id, value } in drawn {
             last.of = Some(ObjectId(*sequence_id));
             last.values.insert(ObjectId(*sequence_id), *value);
@@ -237,7 +272,7 @@ impl SessionSequences {
 
     /// Ends the tentative statements. Unless they are kept, the earlier values come back.
     pub fn end_tentative(&self, keeps: bool) {
-        let mut last = self.0.lock();
+        let mut last = self.last.lock();
         if let Some(before) = last.before.take().filter(|_| !keeps) {
             *last = *before;
         }
@@ -362,7 +397,7 @@ fn no_value(message: String) -> SqlError {
 impl Access {
     /// Records a value for `currval` and `lastval`.
     fn given(&self, sequence: ObjectId, value: i64) -> Datum<'static> {
-        let mut last = self.session.0.lock();
+        let mut last = self.session.last.lock();
         last.of = Some(sequence);
         last.values.insert(sequence, value);
         Datum::Int(value)
@@ -382,8 +417,8 @@ fn later(
     runtime::spawn_if_running(async move { drop(sender.send(work.await)) });
     Reply::Later(
         receiver
-            .map(|own| {
-                own.unwrap_or_else(|_| Err(SqlError::internal("a sequence's task has ended")))
+            .map(|sent| {
+                sent.unwrap_or_else(|_| Err(SqlError::internal("a sequence's task has ended")))
             })
             .boxed(),
     )
@@ -396,15 +431,22 @@ impl SequenceAccess for Access {
 
     fn next(self: Arc<Self>, of: SequenceName<'_>, is_identity: bool) -> Result<Reply, SqlError> {
         let def = if is_identity { self.find(of)? } else { self.find_for(of, NEXT)? };
-        if self.keeper(def).is_none()
-            && let Some(value) = self.sequences.next(def.id)
-        {
+        let (sequences, is_shared) = (&self.sequences, self.keeper(def).is_none());
+        let has_counter = is_shared && sequences.has_counter(def);
+        let ready = match has_counter {
+            true => self.session.ahead.try_next(&sequences.kv, def),
+            false => is_shared.then(|| sequences.next(def.id)).flatten(),
+        };
+        if let Some(value) = ready {
             return Ok(Reply::Ready(self.given(def.id, value)));
         }
         let def = def.clone();
-        Ok(later(self.keeper(&def).is_none(), async move {
+        Ok(later(is_shared && !has_counter, async move {
             let value = match self.keeper(&def) {
                 Some(txn) => self.sequences.next_in(txn, &def).await?,
+                None if self.sequences.finds_counter(&def).await? => {
+                    self.session.ahead.next(&self.sequences.kv, &def).await?
+                }
                 None => self.sequences.next_value(&def).await?,
             };
             Ok(self.given(def.id, value))
@@ -413,7 +455,7 @@ impl SequenceAccess for Access {
 
     fn current(&self, of: SequenceName<'_>) -> Result<i64, SqlError> {
         let def = self.find_for(of, Rights::USAGE.and(Rights::SELECT))?;
-        let value = self.session.0.lock().values.get(&def.id).copied();
+        let value = self.session.last.lock().values.get(&def.id).copied();
         value.ok_or_else(|| {
             let name = &def.name;
             no_value(format!("currval of sequence \"{name}\" is not yet defined in this session"))
@@ -421,7 +463,7 @@ impl SequenceAccess for Access {
     }
 
     fn last(&self) -> Result<i64, SqlError> {
-        let last = self.session.0.lock();
+        let last = self.session.last.lock();
         let value = last.of.and_then(|of| last.values.get(&of)).copied();
         value.ok_or_else(|| no_value("lastval is not yet defined in this session".into()))
     }
@@ -433,6 +475,11 @@ impl SequenceAccess for Access {
         let def = self.find(of)?.clone();
         Ok(Box::pin(async move {
             let keeper = self.keeper(&def);
+            if keeper.is_none() && self.sequences.finds_counter(&def).await? {
+                self.session.ahead.clear();
+                let state = self.sequences.kv.counter_position(&def).await?;
+                return Ok((state.last, state.called));
+            }
             if let Some(last) = self.sequences.last(def.id).filter(|_| keeper.is_none()) {
                 return Ok((last, true));
             }
@@ -448,11 +495,12 @@ impl SequenceAccess for Access {
         value: i64,
         called: bool,
     ) -> Result<Reply, SqlError> {
-        if self.session.0.lock().before.is_some() {
+        if self.session.last.lock().before.is_some() {
             return Err(SqlError::internal("setval cannot be undone"));
         }
         let def = self.find_for(of, Rights::UPDATE)?.clone();
         def.check(value)?;
+        self.session.ahead.clear();
         let state = SequenceState { last: value, called };
         Ok(later(self.keeper(&def).is_none(), async move {
             match self.keeper(&def) {

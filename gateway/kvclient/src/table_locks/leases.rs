@@ -1,0 +1,108 @@
+//! The lease under which this gateway's sessions hold the locks that exclude writers (rule W5).
+//!
+//! A lease is a row whose key has the node's id and a random number. It does not expire. It ends
+//! when a gateway deletes the row, and no key is used again.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_catalog::kv::{KvTxn as _, WriteOp};
+use quorate_proto::{NodeId, pb};
+use quorate_txn::keys::{SystemClass, system_key, system_prefix};
+use quorate_types::error::SqlResult;
+
+use super::owner::Owner;
+use crate::internal::write_all;
+use crate::{KvClient, Txn, runtime};
+
+/// Whether a key is that of a lease.
+pub fn is_lease_key(key: &[u8]) -> bool {
+    node_of(key).is_some()
+}
+
+/// The node that has written a lease.
+pub(super) fn node_of(lease: &[u8]) -> Option<NodeId> {
+    let rest = lease.strip_prefix(&system_prefix(SystemClass::LockLeases)[..])?;
+    Some(NodeId(u64::from_be_bytes(*rest.first_chunk()?)))
+}
+
+/// The state of this gateway as an owner of locks.
+#[derive(Default)]
+pub(super) struct Leases {
+    current: Mutex<Option<Bytes>>,
+    /// Held while a lease is written.
+    writing: tokio::sync::Mutex<()>,
+    /// The sessions that hold locks under a lease.
+    owners: Mutex<BTreeMap<u64, Weak<Owner>>>,
+    inquiries: AtomicU64,
+}
+
+impl Leases {
+    pub fn current(&self) -> Option<Bytes> {
+        self.current.lock().clone()
+    }
+
+    /// The current lease, unless its row is being written.
+    pub fn written(&self) -> Option<Bytes> {
+        self.writing.try_lock().ok().and_then(|_idle| self.current())
+    }
+
+    pub fn add_owner(&self, session: u64, owner: &Arc<Owner>) {
+        self.owners.lock().insert(session, Arc::downgrade(owner));
+    }
+
+    pub fn remove_owner(&self, session: u64) {
+        self.owners.lock().remove(&session);
+    }
+
+    /// How often other gateways have asked for the locks here. A gateway that asks may have lost the
+    /// grants that it gave before, or may no longer be fenced off.
+    pub fn inquiries(&self) -> u64 {
+        self.inquiries.load(Ordering::SeqCst)
+    }
+
+    /// The locks under a lease. Every acquisition that is not among them starts again.
+    pub fn report(&self, lease: &Bytes) -> pb::TableLocksResponse {
+        self.inquiries.fetch_add(1, Ordering::SeqCst);
+        let owners = Vec::from_iter(self.owners.lock().values().filter_map(Weak::upgrade));
+        let lists = owners.iter().map(|owner| owner.list()).filter(|list| list.lease == *lease);
+        let has_lease = self.current().as_ref() == Some(lease);
+        pb::TableLocksResponse { busy: None, has_lease, lists: lists.collect() }
+    }
+}
+
+impl KvClient {
+    /// Whether the row of a lease exists.
+    pub(super) async fn has_lease(self: &Arc<Self>, lease: &Bytes) -> SqlResult<bool> {
+        let values = Txn::begin(self.clone(), true).get(vec![lease.clone()]).await?;
+        Ok(values.iter().any(Option::is_some))
+    }
+
+    /// Writes a lease in the place of one that has ended, unless another session has done so.
+    pub(super) async fn replace_lease(self: &Arc<Self>, ended: Option<&Bytes>) -> SqlResult<Bytes> {
+        let leases = &self.table_locks.leases;
+        let _writing = leases.writing.lock().await;
+        if let Some(newer) = leases.current().filter(|current| Some(current) != ended) {
+            return Ok(newer);
+        }
+        let node = self.sender().connector().own().map_or(0, |node| node.0);
+        let rest = [&node.to_be_bytes()[..], &runtime::random_u128().to_be_bytes()].concat();
+        let lease = system_key(SystemClass::LockLeases, &rest);
+        // An inquiry may come before the answer to the write. A lease that is not written fails
+        // its next check.
+        *leases.current.lock() = Some(lease.clone());
+        write_all(self, vec![WriteOp::put(lease.clone(), Bytes::new())]).await.map(|()| lease)
+    }
+
+    /// Ends a lease. What was committed under it lies below this node's clock afterwards.
+    pub(super) async fn revoke_lease(self: &Arc<Self>, lease: &Bytes) -> SqlResult<()> {
+        let txn = Txn::begin(self.clone(), true);
+        if txn.get(vec![lease.clone()]).await?.iter().any(Option::is_some) {
+            txn.write(WriteOp::delete(lease.clone()))?;
+        }
+        txn.commit_writes().await
+    }
+}

@@ -1,0 +1,175 @@
+//! One attempt to get locks from all gateways (rule W6).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use quorate_catalog::ObjectId;
+use quorate_proto::NodeId;
+use quorate_proto::pb::{self, TableLockWait};
+use quorate_txn::injected_bugs::Bug;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use super::owner::{Owner, send, to_pb};
+use super::queues::Request;
+use super::{Grantors, LockHost};
+use crate::config::{
+    LOCK_LIST_TIMEOUT_UNRESPONSIVE, SILENT_GRANTOR_POLL, SILENT_GRANTOR_TIMEOUT,
+    TABLE_LOCK_CALL_MARGIN, TABLE_LOCK_POLL,
+};
+use crate::{KvClient, errors, runtime};
+
+/// Why an attempt has not got its locks.
+pub(super) enum Obstacle {
+    /// The tag is locked, and the requests do not wait.
+    Busy(ObjectId),
+    /// A gateway whose consent is needed does not answer.
+    Silent(NodeId),
+    Failed(SqlError),
+}
+
+impl From<SqlError> for Obstacle {
+    fn from(error: SqlError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The requests of one attempt.
+pub(super) struct Round<'a> {
+    pub owner: &'a std::sync::Arc<Owner>,
+    pub requests: Vec<Request>,
+    pub wait: TableLockWait,
+    pub who: &'a pb::LockOwner,
+    pub sequence: u64,
+    /// The locks last with a lease, and every gateway must grant them or be fenced off.
+    pub is_guarded: bool,
+}
+
+impl Round<'_> {
+    /// Asks the gateways until each has satisfied the requests.
+    pub async fn run(&self) -> Result<(), Obstacle> {
+        if self.requests.iter().all(|request| request.mode.is_weak()) {
+            return self.ask(None).await.map(drop);
+        }
+        self.owner.keep();
+        let kv = &self.owner.kv;
+        let (this_node, known) = (kv.sender().connector().own(), kv.sender().connector().nodes());
+        let mut nodes = match kv.table_locks.host().filter(|_| self.is_guarded) {
+            Some(host) => {
+                let Grantors { members, removed } = self.grantors(&*host).await?;
+                if let Some(node) = removed.first().filter(|_| self.needs_consent()) {
+                    return Err(Obstacle::Silent(*node));
+                }
+                members
+            }
+            None => known.into_iter().collect(),
+        };
+        nodes.extend(this_node);
+        // `None` stands for this gateway.
+        let gateways = nodes.into_iter().map(|node| Some(node).filter(|it| Some(*it) != this_node));
+        let mut gateways = gateways.chain(this_node.is_none().then_some(None));
+        while let Some(first) = gateways.next()
+            && !self.ask(first).await?
+        {}
+        try_join_all(gateways.map(|gateway| self.ask(gateway))).await.map(drop)
+    }
+
+    fn needs_consent(&self) -> bool {
+        self.is_guarded && !Bug::SilenceTakenForConsent.is_injected()
+    }
+
+    /// Gives the session a lease, and lists the gateways when its row is written. One that starts or
+    /// returns later finds that row.
+    async fn grantors(&self, host: &dyn LockHost) -> SqlResult<Grantors> {
+        let (owner, kv) = (self.owner, &self.owner.kv);
+        let in_use = owner.state.lock().lease.clone();
+        let mut lease = in_use.clone().or_else(|| kv.table_locks.leases.written());
+        let (lease, grantors) = loop {
+            if let Some(known) = &lease {
+                let (exists, grantors) = futures::try_join!(kv.has_lease(known), host.grantors())?;
+                match (exists, &in_use) {
+                    (true, _) => break (known.clone(), grantors),
+                    (false, Some(_)) => return Err(errors::table_lock_lost()),
+                    (false, None) => {}
+                }
+            }
+            lease = Some(kv.replace_lease(lease.as_ref()).await?);
+        };
+        kv.table_locks.leases.add_owner(owner.session, owner);
+        owner.state.lock().lease = Some(lease);
+        Ok(grantors)
+    }
+
+    /// Asks one gateway. Returns whether it has answered.
+    async fn ask(&self, gateway: Option<NodeId>) -> Result<bool, Obstacle> {
+        let (Self { requests, wait, who, .. }, service) = (self, &self.owner.kv.table_locks);
+        loop {
+            let busy = match gateway {
+                None => service.serve(requests, (*wait, who), TABLE_LOCK_POLL, None).await,
+                Some(node) => match Box::pin(self.ask_node(node)).await {
+                    Some(answer) => answer.busy.map(ObjectId),
+                    None if self.needs_consent() => return Err(Obstacle::Silent(node)),
+                    None => return Ok(false),
+                },
+            };
+            match busy {
+                None => return Ok(true),
+                Some(tag) if *wait == TableLockWait::Try => return Err(Obstacle::Busy(tag)),
+                Some(_) => {}
+            }
+        }
+    }
+
+    async fn ask_node(&self, node: NodeId) -> Option<pb::TableLocksResponse> {
+        let kv = &self.owner.kv;
+        let silent = &kv.lock_owners.silent;
+        let (poll, margin) = match silent.is(node) && !self.needs_consent() {
+            true => (Duration::ZERO, LOCK_LIST_TIMEOUT_UNRESPONSIVE),
+            false => (TABLE_LOCK_POLL, TABLE_LOCK_CALL_MARGIN),
+        };
+        let strong = self.requests.iter().filter(|request| !request.mode.is_weak());
+        let lease: Option<Bytes> = self.owner.state.lock().lease.clone();
+        let request = pb::TableLocksRequest {
+            owner: Some(self.who.clone()),
+            sequence: self.sequence,
+            wanted: strong.map(|it| to_pb((it.tag, it.mode), it.held)).collect(),
+            wait: self.wait.into(),
+            wait_ms: u32::try_from(poll.as_millis()).unwrap_or(u32::MAX),
+            lease: lease.unwrap_or_default(),
+            catalog_version: kv.table_locks.catalog_version(),
+            ..pb::TableLocksRequest::default()
+        };
+        let answer = send(kv, node, request, poll + margin).await;
+        match answer {
+            Some(_) => silent.ended(node, true),
+            None => silent.note(node),
+        }
+        answer
+    }
+}
+
+/// Waits until a gateway answers again, or is fenced off.
+///
+/// # Errors
+/// `57P03` if neither happens in time.
+pub(super) async fn wait_for_grantor(kv: &KvClient, node: NodeId) -> SqlResult<()> {
+    let Some(host) = kv.table_locks.host() else { return Ok(()) };
+    let ends = kv.clock().monotonic() + SILENT_GRANTOR_TIMEOUT;
+    while kv.clock().monotonic() < ends {
+        runtime::pause(SILENT_GRANTOR_POLL).await;
+        let Grantors { members, removed } = host.grantors().await?;
+        let probe = pb::TableLocksRequest::default();
+        let is_over = match members.contains(&node) {
+            true => send(kv, node, probe, TABLE_LOCK_POLL).await.is_some(),
+            false => !removed.contains(&node),
+        };
+        if is_over {
+            return Ok(());
+        }
+        host.clone().begin_fence(node);
+    }
+    let message = format!("node {} does not answer, and cannot be fenced off", node.0);
+    Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+        .with_detail("Its sessions may still write the table.")
+        .with_hint("Repair its connection to this node, or stop it."))
+}

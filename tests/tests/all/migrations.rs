@@ -1,0 +1,144 @@
+//! Migrations, locks and sequences of sessions at several nodes, with default settings.
+
+use quorate_tests::bank::{self, sqlstate};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
+use quorate_tests::shared::Database;
+use tokio_postgres::Client;
+
+use crate::groups::{PATIENCE, refusal, text};
+
+async fn sessions(database: &Database) -> (Client, Client) {
+    let connect = async |node| bank::connect(&database.url(node)).await.expect("it answers");
+    (connect(0).await, connect(1).await)
+}
+
+const MIGRATIONS: [&str; 3] = [
+    "LOCK TABLE t; CREATE TABLE next AS TABLE t; DROP TABLE t; ALTER TABLE next RENAME TO t",
+    "ALTER TABLE t ADD w int; UPDATE t SET w = v; ALTER TABLE t DROP v; ALTER TABLE t RENAME w TO v",
+    "LOCK TABLE t; INSERT INTO archive TABLE t; TRUNCATE t",
+];
+
+/// D7 and R7: at the default level the snapshot moves. At a chosen one the block may fail instead.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_keeps_the_rows_that_came_after_its_snapshot() {
+    let database = Database::create().await;
+    let (migrator, writer) = sessions(&database).await;
+    text(&migrator, "CREATE TABLE t (v int); CREATE TABLE archive (v int)").await;
+    text(&migrator, "CREATE TABLE version (n int)").await;
+    let mut written = 0;
+    for begin in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] {
+        for migration in MIGRATIONS {
+            text(&migrator, &format!("{begin}; TABLE version")).await;
+            text(&writer, "INSERT INTO t VALUES (1)").await;
+            written += 1;
+            if let Err(error) = migrator.batch_execute(&format!("{migration}; COMMIT")).await {
+                assert!(sqlstate(&error) == "40001" && begin != "BEGIN", "{migration}: {error:?}");
+                text(&migrator, "ROLLBACK").await;
+            }
+            let sum = text(&writer, "SELECT sum(v) FROM (TABLE t UNION ALL TABLE archive) a").await;
+            assert_eq!(sum, written.to_string(), "{begin}; {migration}");
+        }
+    }
+    text(&migrator, "BEGIN; INSERT INTO archive TABLE t").await;
+    text(&writer, "INSERT INTO t VALUES (1)").await;
+    assert_eq!(refusal(&migrator, "TRUNCATE t; COMMIT").await, "40001");
+}
+
+/// R7
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_holder_of_a_lock_sees_what_the_previous_one_wrote() {
+    let database = Database::create().await;
+    let (one, other) = sessions(&database).await;
+    text(&one, "CREATE TABLE show AS SELECT 1 AS id; CREATE TABLE seat (n int)").await;
+    for lock in ["SELECT pg_advisory_xact_lock(1)", "LOCK TABLE show", "TABLE show FOR UPDATE"] {
+        for (begin, seen) in [("BEGIN", "1"), ("BEGIN ISOLATION LEVEL REPEATABLE READ", "0")] {
+            text(&one, "DELETE FROM seat").await;
+            text(&one, &format!("{begin}; SELECT count(*) FROM generate_series(1, 1)")).await;
+            // The write lies beyond the snapshot's uncertainty window.
+            text(&other, "SELECT pg_sleep(0.3)").await;
+            text(&other, &format!("BEGIN; {lock}; INSERT INTO seat VALUES (1); COMMIT")).await;
+            text(&one, lock).await;
+            assert_eq!(text(&one, "SELECT count(*) FROM seat").await, seen, "{begin}; {lock}");
+            text(&one, "COMMIT").await;
+        }
+    }
+}
+
+/// Q1
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_values_of_a_sequence_ascend_across_nodes() {
+    let database = Database::create().await;
+    let (one, other) = sessions(&database).await;
+    text(&one, "CREATE SEQUENCE s; CREATE SEQUENCE cached CACHE 10").await;
+    for value in 1..=70 {
+        let session = if value % 2 == 0 { &one } else { &other };
+        assert_eq!(text(session, "SELECT nextval('s')").await, value.to_string());
+    }
+    for session in [&one, &other] {
+        text(session, "SELECT setval('s', 100)").await;
+        let many = "SELECT min(n), count(DISTINCT n) FROM (SELECT nextval('s') n \
+                    FROM generate_series(1, 5000)) drawn";
+        assert_eq!(text(session, many).await, "101|5000");
+        assert_eq!(text(session, "SELECT nextval('s')").await, "5101");
+    }
+    assert_eq!(text(&one, "SELECT last_value FROM s").await, "5101");
+    assert_eq!(text(&one, "SELECT nextval('cached')").await, "1");
+    assert_eq!(text(&other, "SELECT nextval('cached')").await, "11");
+    assert_eq!(text(&one, "SELECT nextval('cached')").await, "2");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_user_in_the_search_path_is_the_current_role() {
+    let database = Database::create().await;
+    let (client, _) = sessions(&database).await;
+    let made = "CREATE ROLE path_owner; CREATE SCHEMA AUTHORIZATION path_owner;
+                CREATE TABLE public.t AS SELECT 'public'; GRANT ALL ON t TO path_owner";
+    text(&client, made).await;
+    text(&client, "SET ROLE path_owner").await;
+    text(&client, "CREATE TABLE t AS SELECT 'private'").await;
+    assert_eq!(text(&client, "TABLE t").await, "private");
+    text(&client, "RESET ROLE").await;
+    assert_eq!(text(&client, "TABLE t").await, "public");
+}
+
+/// W5, W6 and W7, while the process of a node is suspended.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_pauses_neither_uses_lost_locks_nor_grants_any() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::three().await;
+    cluster.wait_until_replicated(PATIENCE).await;
+    let connect = async |node| bank::connect(&cluster.url(node)).await.expect("it answers");
+    let (other, archiver) = (connect(0).await, connect(1).await);
+    let (migrator, holder, writer) = (connect(2).await, connect(2).await, connect(2).await);
+    for table in ["t", "queue", "archive", "seat"] {
+        text(&other, &format!("CREATE TABLE {table} (v int)")).await;
+    }
+    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+    text(&migrator, &format!("{begin}; {}", MIGRATIONS[1])).await;
+    text(
+        &holder,
+        &format!("{begin}; SELECT pg_advisory_xact_lock(1); INSERT INTO seat VALUES (1)"),
+    )
+    .await;
+    text(&writer, "BEGIN; INSERT INTO queue VALUES (1)").await;
+    cluster.freeze(2);
+    let archive =
+        format!("{begin}; LOCK queue; INSERT INTO archive TABLE queue; TRUNCATE queue; COMMIT");
+    let meanwhile = async {
+        for sql in ["SELECT pg_advisory_xact_lock(1)", "INSERT INTO t VALUES (1)"] {
+            wait_until_async(sql, PATIENCE, async || other.batch_execute(sql).await.is_ok()).await;
+        }
+        cluster.thaw(2);
+        let [migration, booking, row] =
+            [&migrator, &holder, &writer].map(|it| it.batch_execute("COMMIT"));
+        let (migration, booking, row) = tokio::join!(migration, booking, row);
+        assert!(migration.is_err() && booking.is_err(), "{migration:?} {booking:?}");
+        row.is_ok()
+    };
+    let (_, is_written) = tokio::join!(archiver.batch_execute(&archive), meanwhile);
+    let rows = text(&other, "SELECT count(*) FROM (TABLE queue UNION ALL TABLE archive) a").await;
+    assert_eq!(rows, u8::from(is_written).to_string());
+    assert_eq!(text(&other, "SELECT v, (SELECT count(*) FROM seat) FROM t").await, "1|0");
+}
