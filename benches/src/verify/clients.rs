@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use super::bank::{Audit, Bank, NUMBERS_PER_CLIENT, Transfer};
 use super::constraints::{self, Constraints};
 use super::lists::{ListTransaction, Lists};
+use super::migrations::{EVERYTHING, Migrations, Setting};
 use super::schema::{CODE_NO_TABLE, Look};
 use super::session::{Attempt, ClientOutcome, Session};
 use super::tally::{Tally, by_name};
@@ -57,6 +58,8 @@ pub struct Shared {
     pub bank: Bank,
     /// The workload of constraints, if it runs.
     pub constraints: Option<Constraints>,
+    /// The workload of migrations, if it runs.
+    pub migrations: Option<Migrations>,
     tally: Mutex<Tally>,
     history: Mutex<Vec<Transaction>>,
 }
@@ -89,9 +92,16 @@ impl Shared {
             lists: Lists::new(SLOTS),
             bank: Bank::default(),
             constraints: args.workload.has_constraints().then(Constraints::default),
+            migrations: None,
             tally: Mutex::default(),
             history: Mutex::default(),
         }
+    }
+
+    /// Adds the workload that depends on the servers, if it was asked for.
+    pub fn knowing(self, setting: Setting) -> Self {
+        let migrations = (self.workload == Workload::Migrations).then(|| Migrations::new(setting));
+        Self { migrations, ..self }
     }
 
     /// Makes the clients stop after their current transaction.
@@ -173,6 +183,15 @@ impl Shared {
         workload.judge(&audit, &outcome);
         outcome == ClientOutcome::Acknowledged
     }
+
+    /// The same for the tables of migrations.
+    async fn audit_migrations(&self, session: &mut Session) -> bool {
+        let Some(workload) = &self.migrations else { return true };
+        let mut audit = workload.audit();
+        let outcome = self.run(session, &mut audit).await;
+        workload.note(&audit, &outcome);
+        outcome == ClientOutcome::Acknowledged
+    }
 }
 
 fn misses_a_table(outcome: &ClientOutcome) -> bool {
@@ -188,7 +207,12 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
         if !session.ready().await {
             continue;
         }
-        let outcome = if let Some(constraints) = &shared.constraints
+        let outcome = if let Some(migrations) = &shared.migrations {
+            let mut step = migrations.draw(EVERYTHING, shared.level, &mut rng);
+            let outcome = shared.run(&mut session, &mut step).await;
+            migrations.note(&step, &outcome);
+            outcome
+        } else if let Some(constraints) = &shared.constraints
             && (shared.workload == Workload::Constraints || rng.random())
         {
             let mut block = constraints.draw(shared.level, &mut rng);
@@ -309,6 +333,7 @@ async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bo
             // After the other reads, so that the audit's mark covers them too.
             if listed
                 && shared.audit_constraints(&mut session).await
+                && shared.audit_migrations(&mut session).await
                 && shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged
             {
                 shared.judge(&audit, server);

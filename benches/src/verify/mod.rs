@@ -3,7 +3,7 @@
 //!
 //! # The life of a verification
 //! 1. [`schema`] makes the tables.
-//! 2. Clients (`clients`) run transactions on [`lists`], `bank` and [`constraints`], each over a
+//! 2. Clients (`clients`) run transactions on [`lists`], `bank`, [`constraints`] or [`migrations`], each over a
 //!    [`session`] that moves to the next server when one fails. Their outcomes are recorded.
 //! 3. At the end everything is read once more through every server, and the tables are checked to
 //!    be still those of step 1.
@@ -14,6 +14,7 @@ mod bank;
 mod clients;
 pub mod constraints;
 pub mod lists;
+pub mod migrations;
 pub mod schema;
 pub mod session;
 mod tally;
@@ -50,11 +51,14 @@ pub enum Workload {
     Constraints,
     /// Both
     All,
+    /// Writes beside schema changes that move their rows, copies of the database, locks and
+    /// sequences
+    Migrations,
 }
 
 impl Workload {
     fn has_constraints(self) -> bool {
-        self != Self::Isolation
+        matches!(self, Self::Constraints | Self::All)
     }
 }
 
@@ -96,6 +100,11 @@ pub struct VerifyArgs {
     /// The transactions that clients run
     #[arg(long, value_name = "NAME", value_enum, default_value_t = Workload::Isolation)]
     pub workload: Workload,
+
+    /// With --workload migrations: also back the database up to this URL, which every server must
+    /// reach, and audit the restored backups
+    #[arg(long, value_name = "URL")]
+    pub backup_url: Option<String>,
 
     /// Seed of the clients' random choices
     #[arg(long, default_value_t = 1)]
@@ -160,8 +169,8 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
     let seconds = Output::open_if_asked(args.timeline.as_ref())?;
     // Two runs with the same seed still get different marks.
     let mark = format!("{}-{:016x}", args.seed, drawn_once());
-    let is_quorate = schema::prepare(&servers, &args, &mark).await?;
-    let offset = match (args.clock_offset, is_quorate) {
+    let setting = schema::prepare(&servers, &args, &mark).await?;
+    let offset = match (args.clock_offset, setting.is_quorate) {
         (Some(offset), _) => offset,
         (None, true) => QUORATE_CLOCK_OFFSET,
         (None, false) => Duration::ZERO,
@@ -170,7 +179,7 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
     // Fault injection scripts measure time from this line.
     eprintln!("   0 s: {} clients begin", args.clients);
     let began = now();
-    let shared = Arc::new(Shared::new(servers, level, &args, mark, began));
+    let shared = Arc::new(Shared::new(servers, level, &args, mark, began).knowing(setting));
     let mut tasks: Vec<_> =
         (0..args.clients).map(|number| spawn(clients::work(shared.clone(), number))).collect();
     tasks.push(spawn(clients::audit_on(shared.clone(), args.clients)));

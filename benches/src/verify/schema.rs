@@ -3,14 +3,15 @@
 //! The marked table is dropped first, and no run writes another run's mark. So a run that reads its
 //! own mark still has all its tables.
 
-use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::bank::{ACCOUNTS, BALANCE_INITIAL};
 use super::clients::SLOTS;
 use super::lists::KEYS_PER_SLOT;
+use super::migrations::Setting;
 use super::session::{Attempt, Failure, Link};
-use super::{VerifyArgs, bank, constraints};
+use super::{VerifyArgs, Workload, bank, constraints, migrations};
 use crate::db::connect;
 use crate::error::{BenchError, explain};
 use crate::server::Server;
@@ -44,12 +45,12 @@ pub const CODE_NO_TABLE: &str = "42P01";
 const CODES_NOT_ALONE: [&str; 3] = [CODE_NO_TABLE, "42P07", "23505"];
 
 /// Creates the tables for the run with this mark, on the first server that responds. Returns
-/// whether the server is Quorate.
+/// what it has learnt of the server.
 pub async fn prepare(
     servers: &[Server],
     args: &VerifyArgs,
     mark: &str,
-) -> Result<bool, BenchError> {
+) -> Result<Setting, BenchError> {
     let mut failure = BenchError::Usage("no --url given".to_owned());
     for server in servers {
         match connect(server).await {
@@ -60,11 +61,14 @@ pub async fn prepare(
     Err(failure)
 }
 
-async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, BenchError> {
+async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting, BenchError> {
     // Only Quorate has this setting.
     let is_quorate = client.simple_query("SHOW quorate.repeat_statements").await.is_ok();
     let more_tables = constraints::TABLES.into_iter();
     let more_tables = more_tables.filter(|_| args.reset || args.workload.has_constraints());
+    let has_migrations = args.workload == Workload::Migrations;
+    let more_tables =
+        more_tables.chain(migrations::TABLES.into_iter().filter(|_| args.reset || has_migrations));
     for table in TABLES.map(|(table, _)| table).into_iter().chain(more_tables) {
         if args.reset {
             execute(client, &format!("DROP TABLE IF EXISTS {table}")).await?;
@@ -89,13 +93,35 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, Be
         statements.extend(constraints::schema());
         statements.extend(constraints::splits().into_iter().filter(|_| is_split));
     }
+    if has_migrations {
+        statements.extend(migrations::schema());
+        statements.extend(migrations::splits().into_iter().filter(|_| is_split));
+        let copies = format!(
+            "SELECT datname FROM pg_database WHERE datname ~ '^{}[0-9]+$'",
+            migrations::COPIES
+        );
+        let copies = column(client, &copies).await?.into_iter();
+        statements.extend(copies.map(|copy| format!("DROP DATABASE {copy}")));
+    }
     for sql in statements {
         execute(client, &sql).await?;
     }
     if args.workload.has_constraints() {
         create_triggers(client).await?;
     }
-    Ok(is_quorate)
+    let database = column(client, "SELECT current_database()").await?.concat();
+    Ok(Setting { is_quorate, database, backup_url: args.backup_url.clone() })
+}
+
+/// The first column of a query.
+async fn column(client: &Client, sql: &str) -> Result<Vec<String>, BenchError> {
+    let messages =
+        client.simple_query(sql).await.map_err(|error| BenchError::statement(sql, &error))?;
+    let value = |message: &SimpleQueryMessage| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(String::from),
+        _ => None,
+    };
+    Ok(messages.iter().filter_map(value).collect())
 }
 
 /// Creates the triggers of the workload of constraints, unless the server has none.
@@ -206,6 +232,10 @@ mod tests {
                 false => Vec::new(),
             };
             Ok((rows, 0))
+        }
+
+        async fn query_in(&mut self, _: &str, _: &str) -> Result<Rows, Failure> {
+            Err(Failure(None))
         }
     }
 

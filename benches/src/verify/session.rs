@@ -71,6 +71,16 @@ pub trait Link: Send {
     /// # Errors
     /// The statement failed.
     fn run(&mut self, sql: &str) -> impl Future<Output = Result<(Rows, u64), Failure>> + Send;
+
+    /// Runs a query in a new session with another database of the same server.
+    ///
+    /// # Errors
+    /// The session cannot be opened, or the query failed.
+    fn query_in(
+        &mut self,
+        database: &str,
+        sql: &str,
+    ) -> impl Future<Output = Result<Rows, Failure>> + Send;
 }
 
 /// A transaction that can be sent over a [`Link`].
@@ -93,6 +103,7 @@ pub async fn commit(link: &mut impl Link) -> Result<(), Failure> {
 
 /// The link over a connection.
 struct Connection<'a> {
+    server: &'a Server,
     client: &'a Client,
     committing: bool,
 }
@@ -115,6 +126,14 @@ impl Link for Connection<'_> {
             }
         }
         Ok((rows, touched))
+    }
+
+    async fn query_in(&mut self, database: &str, sql: &str) -> Result<Rows, Failure> {
+        let mut server = self.server.clone();
+        server.config.dbname(database);
+        let client = connect(&server).await.map_err(|_| Failure(None))?;
+        let mut link = Connection { server: &server, client: &client, committing: false };
+        Ok(link.run(sql).await?.0)
     }
 }
 
@@ -195,7 +214,7 @@ impl Session {
         let Some(client) = &self.client else {
             return ClientOutcome::Refused(CONNECTION.to_owned());
         };
-        let mut link = Connection { client, committing: false };
+        let mut link = Connection { server: &self.servers[self.server], client, committing: false };
         let sent = tokio::time::timeout(TRANSACTION_LIMIT, attempt.send(&mut link)).await;
         let committing = link.committing;
         let outcome = match &sent {

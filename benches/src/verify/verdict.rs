@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::clients::{FINAL_READ_TIMEOUT, Shared};
 use super::constraints::{Constraints, Progress};
+use super::migrations::Migrations;
 use super::tally::by_name;
 use crate::error::BenchError;
 use crate::history::{self, Promise, Report, Transaction};
@@ -83,8 +84,8 @@ struct Work {
     audits: u64,
     /// What the audits of the bank found.
     bank: Vec<String>,
-    /// What the workload of constraints found.
-    constraints: Vec<String>,
+    /// What the other workloads found, each with its name.
+    others: Vec<String>,
     acknowledged: usize,
     taken: bool,
     end_read: bool,
@@ -130,17 +131,17 @@ impl Verdict {
                  {unknown} unknown; {audits} audits"
             ),
         ];
-        let mut constraints = Vec::new();
-        if let Some(progress) = shared.constraints.as_ref().map(Constraints::progress) {
-            let Progress { acknowledged, audits, findings } = progress;
-            lines.push(format!(
-                "of these constraints: {acknowledged} acknowledged; {audits} audits"
-            ));
-            constraints = findings;
+        let mut others = Vec::new();
+        for (name, progress) in [
+            ("constraints", shared.constraints.as_ref().map(Constraints::progress)),
+            ("migrations", shared.migrations.as_ref().map(Migrations::progress)),
+        ] {
+            let Some(Progress { acknowledged, audits, findings }) = progress else { continue };
+            lines.push(format!("of these {name}: {acknowledged} acknowledged; {audits} audits"));
+            others.extend(findings.iter().map(|finding| format!("{name}: {finding}")));
         }
         let taken = shared.is_taken();
-        let work =
-            Work { lines, audits, bank, constraints, acknowledged: commits, taken, end_read };
+        let work = Work { lines, audits, bank, others, acknowledged: commits, taken, end_read };
         Self { work: Some(work), ..Self::of_history(promise, transactions, None) }
     }
 
@@ -171,8 +172,7 @@ impl Verdict {
     }
 
     fn found(&self) -> usize {
-        self.report.found
-            + self.work.as_ref().map_or(0, |work| work.bank.len() + work.constraints.len())
+        self.report.found + self.work.as_ref().map_or(0, |work| work.bank.len() + work.others.len())
     }
 
     /// The findings, and how many they are.
@@ -184,8 +184,8 @@ impl Verdict {
             for finding in &work.bank {
                 writeln!(f, "\nbank: {finding}")?;
             }
-            for finding in &work.constraints {
-                writeln!(f, "\nconstraints: {finding}")?;
+            for finding in &work.others {
+                writeln!(f, "\n{finding}")?;
             }
             writeln!(f, "\n{} audits of the bank", work.audits)?;
             if !work.end_read {
@@ -301,7 +301,7 @@ mod tests {
             lines: Vec::new(),
             audits: 3,
             bank,
-            constraints: Vec::new(),
+            others: Vec::new(),
             acknowledged: 2,
             taken: false,
             end_read,

@@ -50,10 +50,14 @@ impl Client {
     /// # Errors
     /// The server's error.
     pub fn connect(up: &Up) -> Result<Self, Failed> {
+        Self::connect_to(up, up.gateway.database())
+    }
+
+    fn connect_to(up: &Up, database: &str) -> Result<Self, Failed> {
         let gateway: Arc<Gateway> = up.gateway.clone();
         let hello = Hello {
             user: String::from("simulated"),
-            database: gateway.database().to_owned(),
+            database: database.to_owned(),
             settings: Vec::new(),
         };
         let session = Session::open(gateway, hello).map_err(Failed::Sql)?;
@@ -101,7 +105,9 @@ impl Client {
 
     async fn run(&mut self, text: &str) -> Result<Answer, Failed> {
         let over = self.up.life.over.clone();
+        self.up.life.resumed().await;
         let result = runtime::unless(over.cancelled(), run(&mut self.session, text)).await;
+        self.up.life.resumed().await;
         // A response produced at the instant of the crash does not leave the machine.
         let Some(result) = result.filter(|_| !over.is_cancelled()) else {
             return Err(Failed::Broken);
@@ -122,10 +128,27 @@ impl verify::Link for Sending<'_> {
     }
 
     async fn run(&mut self, sql: &str) -> Result<(Vec<Vec<String>>, u64), verify::Failure> {
-        self.client.texts(sql).await.map_err(|why| match why {
-            Failed::Sql(error) => verify::Failure(Some(error.sqlstate.to_string())),
-            Failed::Broken => verify::Failure(None),
-        })
+        Ok(self.client.texts(sql).await?)
+    }
+
+    async fn query_in(
+        &mut self,
+        database: &str,
+        sql: &str,
+    ) -> Result<verify::Rows, verify::Failure> {
+        let mut other = Client::connect_to(&self.client.up, database)?;
+        let answer = other.texts(sql).await;
+        self.client.last_error = other.last_error;
+        Ok(answer?.0)
+    }
+}
+
+impl From<Failed> for verify::Failure {
+    fn from(why: Failed) -> Self {
+        match why {
+            Failed::Sql(error) => Self(Some(error.sqlstate.to_string())),
+            Failed::Broken => Self(None),
+        }
     }
 }
 

@@ -72,6 +72,7 @@ struct LifeState {
     operations_left: Option<u64>,
     left: Option<MemoryDisk>,
     slow: Slow,
+    paused_until: Duration,
 }
 
 /// A disk that is slow for a while.
@@ -88,9 +89,28 @@ impl Life {
     /// An incarnation on this disk.
     pub fn new(machine: usize, disk: MemoryDisk, habits: Habits, seed: u64) -> Arc<Self> {
         let rng = StdRng::seed_from_u64(seed);
-        let state = LifeState { rng, operations_left: None, left: None, slow: Slow::default() };
+        let state = LifeState {
+            rng,
+            operations_left: None,
+            left: None,
+            slow: Slow::default(),
+            paused_until: Duration::ZERO,
+        };
         let (over, leave) = (CancellationToken::new(), CancellationToken::new());
         Arc::new(Self { machine, over, leave, disk, habits, state: Mutex::new(state) })
+    }
+
+    /// Keeps the node from hearing and answering its clients until a time.
+    pub fn pause_until(&self, until: Duration) {
+        self.state.lock().paused_until = until;
+    }
+
+    /// Waits for the end of a pause.
+    pub async fn resumed(&self) {
+        let left = self.state.lock().paused_until.saturating_sub(system::now());
+        if !left.is_zero() {
+            super::runtime::pause(left).await;
+        }
     }
 
     /// Whether the node has crashed.

@@ -33,6 +33,8 @@ const REST_MAX_MS: u64 = 5_000;
 const CUT_SHORT_MS: u64 = 600;
 /// The longest duration of a long link cut.
 const CUT_LONG_MS: u64 = 6_000;
+/// The duration of a pause, and of a cut that outlasts leases.
+const OUTAGE_MS: std::ops::Range<u64> = 2_000..10_000;
 /// How far a clock leaves the bound: up to a second no new leader begins below what was read;
 /// beyond five nothing is served.
 const WILD_MS: [i64; 6] = [300, 1_000, 1_500, 2_000, 3_000, 10_000];
@@ -87,6 +89,8 @@ impl Faults {
         match fault {
             Fault::CutLinks => self.cut_links(),
             Fault::CutOff => self.cut_off().await,
+            Fault::LongCut => self.cut_for_long().await,
+            Fault::Pause => self.pause_machine().await,
             Fault::Weather => self.change_weather(),
             Fault::CrashSoon => self.crash_soon(),
             Fault::CrashNow => self.crash_now(),
@@ -160,6 +164,26 @@ impl Faults {
         let links = others.flat_map(|other| [(one, other), (other, one)]).collect();
         self.cut_for(links, CUT_LONG_MS);
         runtime::pause(Duration::from_millis(CUT_LONG_MS)).await;
+    }
+
+    /// Cuts one link, or all of a machine, for longer than the leases of locks last.
+    async fn cut_for_long(&mut self) {
+        let (one, spared) = (self.draw_machine().number, self.draw_machine().number);
+        let others = self.machines.iter().map(|m| m.number).filter(|m| *m != one && *m != spared);
+        let links = others.flat_map(|other| [(one, other), (other, one)]).collect();
+        let cut_ms = self.rng.random_range(OUTAGE_MS);
+        self.cut_for(links, cut_ms);
+        runtime::pause(Duration::from_millis(cut_ms)).await;
+    }
+
+    /// Suspends a machine for its peers and its clients. Nothing is lost, and everything is late.
+    async fn pause_machine(&mut self) {
+        let lasts = Duration::from_millis(self.rng.random_range(OUTAGE_MS));
+        let (machine, until) = (self.draw_machine(), system::now() + lasts);
+        self.trace.event(format_args!("m{} pauses for {lasts:?}", machine.number));
+        self.net.pause(machine.number, until);
+        machine.life().inspect(|life| life.pause_until(until));
+        runtime::pause(lasts).await;
     }
 
     fn cut_for(&self, links: Vec<(usize, usize)>, cut_ms: u64) {

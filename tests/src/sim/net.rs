@@ -147,6 +147,7 @@ fn name_of(call: &pb::Call) -> String {
         Some(B::KeepApart(_)) => "keep_apart",
         Some(B::ClearSpan(_)) => "clear_span",
         Some(B::Checksum(_)) => "checksum",
+        Some(B::Draw(_)) => "draw",
         Some(B::TransferLeader(_) | B::ChangeReplicas(_) | B::RaiseSafePoint(_)) | None => "admin",
     });
     let mut names: Vec<_> = names.collect();
@@ -159,6 +160,8 @@ fn name_of(call: &pb::Call) -> String {
 /// What is on its way and arrives first.
 enum Next {
     Now(usize, usize, Box<Parcel>),
+    /// It waits for the end of a pause.
+    Held,
     In(Duration),
     Nothing,
 }
@@ -178,6 +181,8 @@ struct Inner {
     next: u64,
     last_arrival: BTreeMap<(usize, usize), Duration>,
     cut: BTreeSet<(usize, usize)>,
+    /// The end of each machine's last pause.
+    paused_until: BTreeMap<usize, Duration>,
     present: BTreeMap<usize, Present>,
     machine_of: BTreeMap<NodeId, usize>,
     copies: u64,
@@ -240,6 +245,7 @@ impl Net {
             next: 0,
             last_arrival: BTreeMap::new(),
             cut: BTreeSet::new(),
+            paused_until: BTreeMap::new(),
             present: BTreeMap::new(),
             machine_of: BTreeMap::new(),
             copies: 0,
@@ -255,6 +261,11 @@ impl Net {
     /// Nothing passes from the first to the second any more.
     pub fn cut(&self, from: usize, to: usize) {
         self.inner.lock().cut.insert((from, to));
+    }
+
+    /// Keeps all that a machine sends or is sent waiting until a time.
+    pub fn pause(&self, machine: usize, until: Duration) {
+        self.inner.lock().paused_until.insert(machine, until);
     }
 
     /// Restores the link.
@@ -277,6 +288,7 @@ impl Net {
         loop {
             match self.next_arrival() {
                 Next::Now(from, to, parcel) => self.arrive(from, to, *parcel),
+                Next::Held => {}
                 Next::In(wait) => {
                     runtime::within(wait, self.news.notified()).await;
                 }
@@ -294,7 +306,13 @@ impl Net {
             return Next::In(at - now);
         }
         let (from, to, parcel) = first.remove();
-        Next::Now(from, to, Box::new(parcel))
+        match inner.paused_until.get(&from).max(inner.paused_until.get(&to)).copied() {
+            Some(until) if until > now => {
+                inner.push(until, from, to, parcel);
+                Next::Held
+            }
+            _ => Next::Now(from, to, Box::new(parcel)),
+        }
     }
 
     fn arrive(self: &Arc<Self>, from: usize, to: usize, parcel: Parcel) {

@@ -3,16 +3,18 @@
 use std::sync::LazyLock;
 
 use quorate_benches::args::Isolation;
+use quorate_benches::verify::migrations::Kind;
 use quorate_txn::injected_bugs::Bug;
 
+use super::moves::Clients;
 use super::scenario::Fault::{
-    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, MoveLead, OlderCopy, Restart, SlowDisk,
-    Weather,
+    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, MoveLead, OlderCopy, Pause, Restart,
+    SlowDisk, Weather,
 };
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
     Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, IndexLoads, Lists,
-    Migrations, PastReads, References, Tenants, Transfers,
+    Migrations, Moves, PastReads, References, Tenants, Transfers,
 };
 use super::scenario::{Scenario, Storage};
 use super::watch::COPIES;
@@ -310,7 +312,76 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Transfers, Audits], &[Weather]),
         ),
     ]
+    .into_iter()
+    .chain(of_moves())
+    .collect()
 });
+
+const ENQUEUE: &[(Kind, u32)] = &[(Kind::Enqueue, 9), (Kind::Audit, 1)];
+const RECORD: &[(Kind, u32)] = &[(Kind::AddRecord, 9), (Kind::Audit, 1)];
+const ARCHIVES: Clients = &[&[(Kind::Archive, 1)], ENQUEUE, ENQUEUE, ENQUEUE, ENQUEUE, ENQUEUE];
+const SWAP: &[(Kind, u32)] = &[(Kind::SwapTable, 1)];
+const SWAPS: Clients = &[SWAP, RECORD, RECORD, RECORD, RECORD, RECORD, RECORD, RECORD];
+const TEMPLATES: Clients = &[&[(Kind::Rewrite, 1)], &[(Kind::Template, 1)], RECORD];
+const TICKET: &[(Kind, u32)] = &[(Kind::Ticket, 9), (Kind::Audit, 1)];
+const TICKETS: Clients = &[TICKET; 8];
+
+/// The plants that the workload of migrations finds.
+fn of_moves() -> [Plant; 8] {
+    use Isolation::{ReadCommitted, RepeatableRead};
+    let moves = |clients, level, faults: &[_]| Scenario {
+        level: Some(level),
+        ..Scenario::new(&[Moves(clients)], faults).lasting(60)
+    };
+    [
+        plant(
+            "table-lease-unchecked",
+            "W5",
+            &[Bug::TableLeaseUnchecked],
+            moves(SWAPS, ReadCommitted, &[Pause, Calm]),
+        ),
+        plant(
+            "silence-taken-for-consent",
+            "W6",
+            &[Bug::SilenceTakenForConsent],
+            moves(ARCHIVES, ReadCommitted, &[Pause, Calm]),
+        ),
+        plant(
+            "owners-unasked",
+            "W6",
+            &[Bug::OwnersUnasked],
+            moves(SWAPS, ReadCommitted, &[Restart, Calm, Calm]),
+        ),
+        plant(
+            "held-locks-unchecked",
+            "W7",
+            &[Bug::HeldLocksUnchecked],
+            moves(TICKETS, ReadCommitted, &[Pause, Calm]),
+        ),
+        plant(
+            "unseen-destroyed",
+            "D7",
+            &[Bug::UnseenDestroyed],
+            moves(ARCHIVES, RepeatableRead, &[]),
+        ),
+        plant(
+            "unfinished-copied",
+            "D8",
+            &[Bug::UnfinishedCopied, Bug::CatalogUnchecked],
+            moves(TEMPLATES, ReadCommitted, &[]),
+        ),
+        plant("grants-unheeded", "R7", &[Bug::GrantsUnheeded], moves(TICKETS, RepeatableRead, &[])),
+        plant(
+            "sequence-blocks-kept",
+            "Q1",
+            &[Bug::SequenceBlocksKept],
+            moves(&[&[(Kind::Number, 1)]], ReadCommitted, &[MoveLead]),
+        ),
+    ]
+}
+
+/// No bug: it only names the scenario with all migrations.
+static MOVES: LazyLock<Plant> = LazyLock::new(|| plant("moves", "none", &[], Scenario::of_moves()));
 
 /// A mechanism that is not a rule: its removal does no harm, and no seed finds anything.
 pub static HARMLESS: Plant = Plant {
@@ -323,7 +394,7 @@ pub static HARMLESS: Plant = Plant {
 impl Plant {
     /// The plants that must be found, and those that must not.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        PLANTS.iter().chain([&HARMLESS])
+        PLANTS.iter().chain([&HARMLESS, &*MOVES])
     }
 
     /// The one of this name.
@@ -362,7 +433,7 @@ mod tests {
         ];
         let here = |rule: &str| PLANTS.iter().any(|p| p.rules.split(", ").any(|of| of == rule));
         let there = |rule: &str| others.iter().any(|text| text.contains(&format!("\"{rule}\"")));
-        let rules = [("T", 4), ("L", 7), ("P", 14), ("R", 6), ("S", 4), ("N", 1)];
+        let rules = [("T", 4), ("L", 7), ("P", 14), ("R", 7), ("Q", 1), ("S", 4), ("N", 1)];
         let all = rules.iter().flat_map(|(of, last)| (1..=*last).map(move |n| format!("{of}{n}")));
         let missing: Vec<String> = all.filter(|rule| !here(rule) && !there(rule)).collect();
         assert_eq!(missing, ["T2"], "a pure function has nothing that can be taken away");

@@ -2,8 +2,10 @@
 //! any other run derives one from its seed.
 
 use quorate_benches::args::Isolation;
+use quorate_benches::verify::migrations::EVERYTHING;
 
 use super::disaster;
+use super::moves::Clients;
 use super::watch::COPIES;
 
 /// A group of clients.
@@ -27,6 +29,8 @@ pub enum Workload {
     Drops,
     /// Rules and columns come and go beside slow writers.
     Migrations,
+    /// These clients of the workload of migrations of `quorate verify`.
+    Moves(Clients),
     /// Money and rows move between the tenants of a shard group.
     Tenants,
     /// A reference table is read, and written now and then.
@@ -46,6 +50,10 @@ pub enum Fault {
     CutLinks,
     /// A machine is cut off from all others for longer than an election takes.
     CutOff,
+    /// A link, or all links of a machine, are cut for 2 to 10 seconds.
+    LongCut,
+    /// A machine pauses for 2 to 10 seconds.
+    Pause,
     /// The delays and losses of messages change.
     Weather,
     /// A machine crashes within its next operations.
@@ -150,7 +158,7 @@ pub struct Scenario {
     pub has_tiny_limits: bool,
     /// The nodes hold an older format until they restart.
     pub raises_format: bool,
-    /// The isolation level of the lists, if the seed does not draw it.
+    /// The isolation level of the lists and of the moves, if the seed does not draw it.
     pub level: Option<Isolation>,
     /// The storage settings.
     pub storage: Storage,
@@ -186,6 +194,20 @@ impl Scenario {
         Self { machines: founders + disaster::LOST, loses_majority: true, ..Self::new(&[], &[]) }
     }
 
+    /// All migrations, while machines pause, crash and are cut off, and old versions are collected.
+    pub fn of_moves() -> Self {
+        use Fault::{Calm, CrashNow, CrashSoon, JumpClock, LongCut, MoveLead, Pause, Restart};
+        let mut scenario = Self::new(&[Workload::Moves(&[EVERYTHING; 8])], &[]).lasting(90);
+        scenario.faults = [Pause, LongCut, CrashNow, CrashSoon, Restart].map(|it| (it, 1)).into();
+        scenario.faults.extend([(MoveLead, 3), (JumpClock, 3), (Calm, 6)]);
+        let collecting = Storage {
+            gc_window_ms: Some(10_000),
+            compact_per_mille: Some(20),
+            ..Storage::default()
+        };
+        scenario.stored(collecting)
+    }
+
     /// The same scenario with these lasting faults.
     pub fn stressed(self, stresses: &[Stress]) -> Self {
         Self { stresses: stresses.to_vec(), ..self }
@@ -211,11 +233,19 @@ impl Scenario {
         self.workloads.contains(&workload)
     }
 
+    /// Whether the workload of migrations runs.
+    pub fn has_moves(&self) -> bool {
+        self.workloads.iter().any(|workload| matches!(workload, Workload::Moves(_)))
+    }
+
     /// The scenario of a seed. Consecutive seeds cover all workloads and many of their
     /// combinations.
     pub fn of_seed(seed: u64) -> Self {
         if seed > 120 && seed % 20 == 1 {
             return Self::disaster(COPIES + (seed / 20 % 3) as usize);
+        }
+        if seed % 20 == 8 {
+            return Self { has_tiny_limits: seed % 3 == 1, ..Self::of_moves().lasting(30) };
         }
         let is_healthy = seed % 40 == 30;
         let has_tenants = matches!(seed % 20, 12 | 17);

@@ -11,6 +11,7 @@ use super::constraints::{self, Constraints};
 use super::lists::Lists;
 use super::machine::{Machine, Up};
 use super::migrations::{self, Migrating};
+use super::moves::Moves;
 use super::run::Setup;
 use super::scenario::{Scenario, Workload};
 use super::trace::Trace;
@@ -28,6 +29,7 @@ pub(super) struct Load {
     pub bank: Arc<Bank>,
     pub lists: Arc<Lists>,
     constraints: Arc<Constraints>,
+    moves: Arc<Moves>,
     scenario: Scenario,
     trace: Arc<Trace>,
 }
@@ -40,6 +42,7 @@ impl Load {
         Self {
             lists: Lists::new(machines, &bank, scenario.level, streams.seed_of("lists"), trace),
             constraints: Constraints::new(&bank, trace, scenario.is_healthy),
+            moves: Moves::new(&bank, scenario.level),
             bank,
             scenario: scenario.clone(),
             trace: trace.clone(),
@@ -56,6 +59,9 @@ impl Load {
             Constraints::open(up)
                 .await
                 .map_err(|why| format!("no tables of constraints: {why}"))?;
+        }
+        if self.scenario.has_moves() {
+            Moves::open(up).await.map_err(|why| format!("no tables to move: {why}"))?;
         }
         Ok(())
     }
@@ -100,6 +106,14 @@ impl Load {
                 };
                 migrations::ROLES.map(start).into()
             }
+            Workload::Moves(clients) => {
+                let machines = 0..self.scenario.machines as u64;
+                let work = |kinds: &&'static [_]| {
+                    runtime::spawn(self.moves.clone().work(kinds, rng.random()))
+                };
+                let clean_up = |machine| runtime::spawn(self.moves.clone().clean_up(machine));
+                clients.iter().map(work).chain(machines.map(clean_up)).collect()
+            }
             Workload::Tenants => tenants::start(first, bank, rng).await?,
             Workload::References => references::start(first, bank, rng).await?,
             Workload::Bookings => bookings::start(first, bank, rng).await?,
@@ -121,6 +135,7 @@ impl Load {
     /// Audits everything through one node. Returns whether all reads completed.
     pub async fn audit(&self, up: &Up) -> bool {
         (!self.scenario.has(Workload::Constraints) || self.constraints.audit(up).await)
+            && (!self.scenario.has_moves() || self.moves.audit(up).await)
             && self.bank.audit(up).await
             && (!self.scenario.has(Workload::Lists) || self.lists.read_all(up).await)
     }
@@ -130,6 +145,7 @@ impl Load {
         self.scenario.has(Workload::Transfers) && self.bank.figures().acknowledged == 0
             || self.scenario.has(Workload::Lists) && self.lists.figures().ended[0] == 0
             || self.scenario.has(Workload::Constraints) && self.constraints.acknowledged() == 0
+            || self.scenario.has_moves() && self.moves.acknowledged() == 0
     }
 }
 

@@ -47,6 +47,13 @@ fn work_on_constraints(urls: &[String], level: &str) {
     assert!(said.contains("of these constraints") && said.contains("clean: nothing"), "{said}");
 }
 
+fn work_on_migrations(urls: &[String], level: &str, backup_url: &str) {
+    let args = ["--level", level, "--transactions", "100", "--duration", "5m", "--reset"];
+    let more = ["--split", "--workload", "migrations", "--backup-url", backup_url];
+    let said = said(&verify(urls, &[&args[..], &more[..]].concat()), 0);
+    assert!(said.contains("of these migrations") && said.contains("clean: nothing"), "{said}");
+}
+
 /// Takes the last element that was acknowledged out of every read of its list.
 fn falsify(path: &Path) {
     let (promise, mut history) = file::read(path).expect("the history can be read");
@@ -96,6 +103,17 @@ async fn postgresql_keeps_what_each_level_promises() {
     for level in LEVELS {
         work(&[server.url()], level, &folder.path().join("history"));
         work_on_constraints(&[server.url()], level);
+        work_on_migrations(&[server.url()], level, "unused");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_keeps_its_rows_through_migrations() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::three().await;
+    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    for level in LEVELS {
+        work_on_migrations(&cluster.urls(), level, &format!("file://{}", folder.path().display()));
     }
 }
 
