@@ -153,13 +153,20 @@ impl ReadSet {
 /// P14).
 ///
 /// # Invariants
-/// * Each key is in `checks` once, and `keys` has all of them.
+/// * A check is left out only if `checks` has the same one since that timestamp or an earlier one.
 #[derive(Debug, Default)]
 pub struct LockedRows {
     checks: Vec<pb::ReadCheck>,
-    /// The start and end of each check, and whether it only requires existence.
-    keys: BTreeSet<(Bytes, Bytes, bool)>,
+    /// The earliest timestamp of each check.
+    since: BTreeMap<Subject, u64>,
     bytes: usize,
+}
+
+/// The start and end of a check, whether it only requires existence, and whether it needs a lock.
+type Subject = (Bytes, Bytes, bool, bool);
+
+fn subject_of(check: &pb::ReadCheck) -> Subject {
+    (check.start.clone(), check.end.clone(), check.present, check.held.is_some())
 }
 
 impl LockedRows {
@@ -193,7 +200,9 @@ impl LockedRows {
     }
 
     fn push(&mut self, check: pb::ReadCheck) {
-        if self.keys.insert((check.start.clone(), check.end.clone(), check.present)) {
+        let subject = subject_of(&check);
+        if self.since.get(&subject).is_none_or(|since| check.read_at < *since) {
+            self.since.insert(subject, check.read_at);
             self.bytes += check.start.len() + check.end.len() + ENTRY_OVERHEAD;
             self.checks.push(check);
         }
@@ -208,7 +217,7 @@ impl LockedRows {
     pub fn truncate(&mut self, len: usize) {
         for check in self.checks.drain(len.min(self.checks.len())..) {
             self.bytes -= check.start.len() + check.end.len() + ENTRY_OVERHEAD;
-            self.keys.remove(&(check.start, check.end, check.present));
+            self.since.remove(&subject_of(&check));
         }
     }
 
@@ -241,6 +250,8 @@ mod tests {
         assert_eq!((rows.count(), rows.bytes()), (1, one));
         rows.add(Bytes::from("b"), Timestamp(4));
         assert_eq!(rows.checks()[1].read_at, 4);
+        rows.add(Bytes::from("b"), Timestamp(3));
+        assert_eq!(rows.checks()[2].read_at, 3, "an earlier read is checked too");
         rows.truncate(0);
         assert_eq!((rows.count(), rows.bytes()), (0, 0));
     }

@@ -31,7 +31,8 @@ async fn a_migration_keeps_the_rows_that_came_after_its_snapshot() {
     for begin in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] {
         for migration in MIGRATIONS {
             text(&migrator, &format!("{begin}; TABLE version")).await;
-            text(&writer, "INSERT INTO t VALUES (1)").await;
+            // The write lies beyond the snapshot's uncertainty window.
+            text(&writer, "SELECT pg_sleep(0.3); INSERT INTO t VALUES (1)").await;
             written += 1;
             if let Err(error) = migrator.batch_execute(&format!("{migration}; COMMIT")).await {
                 assert!(sqlstate(&error) == "40001" && begin != "BEGIN", "{migration}: {error:?}");
