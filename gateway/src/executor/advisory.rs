@@ -129,6 +129,11 @@ impl Advisory {
         state.counts.iter().map(check).collect()
     }
 
+    /// Whether the session holds a lock.
+    pub fn holds_any(&self) -> bool {
+        !self.state.lock().counts.is_empty()
+    }
+
     /// Counts a lock that was just granted.
     fn count(&self, row: Bytes, add: impl FnOnce(&mut Count)) {
         let new = Count { since: self.locks.sequence(), ..Count::default() };

@@ -42,9 +42,17 @@ async fn a_migration_keeps_the_rows_that_came_after_its_snapshot() {
             assert_eq!(sum, written.to_string(), "{begin}; {migration}");
         }
     }
-    text(&migrator, "BEGIN; INSERT INTO archive TABLE t").await;
-    text(&writer, "INSERT INTO t VALUES (1)").await;
-    assert_eq!(refusal(&migrator, "TRUNCATE t; COMMIT").await, "40001");
+    text(&migrator, "CREATE TABLE whole (v int) PARTITION BY LIST (v)").await;
+    for (table, write) in [
+        ("t", "INSERT INTO t VALUES (1)"),
+        ("whole", "CREATE TABLE part PARTITION OF whole DEFAULT; INSERT INTO whole VALUES (1)"),
+    ] {
+        text(&migrator, &format!("BEGIN; INSERT INTO archive TABLE {table}")).await;
+        text(&writer, write).await;
+        let end = format!("LOCK {table}; TRUNCATE {table}; COMMIT");
+        assert_eq!(refusal(&migrator, &end).await, "40001", "{table}");
+        text(&migrator, "ROLLBACK").await;
+    }
 }
 
 /// R7

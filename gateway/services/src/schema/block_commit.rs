@@ -14,6 +14,7 @@ use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, DdlOp, TableDef, catalog_span, version_key,
 };
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::without_database;
 use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};
 use quorate_txn::injected_bugs::Bug;
 
@@ -91,9 +92,13 @@ fn replay(
 }
 
 /// Makes the commit validate what a block has read of the tables whose values it destroys (rule D7).
-fn keep_reads_of_destroyed(
+/// `first_catalog` is that of its first snapshot.
+///
+/// # Errors
+/// `40001` if it destroys a partition that its reads of the parent may have missed.
+pub fn keep_reads_of_destroyed(
     txn: &Txn,
-    pending: &PendingSchema,
+    (pending, first_catalog): (&PendingSchema, &CatalogSnapshot),
     locks: &TableLocks,
 ) -> Result<(), SqlError> {
     let CatalogView { base, whole, .. } = &pending.view;
@@ -103,6 +108,18 @@ fn keep_reads_of_destroyed(
             && !is_of_session(&base.catalog, table.id)
             && !Bug::UnseenDestroyed.is_injected()
         {
+            let was_attached = |it: &Arc<TableDef>| {
+                first_catalog
+                    .table_by_id(it.id)
+                    .is_some_and(|then| then.partition_of == it.partition_of)
+            };
+            let mut line = std::iter::once(table).chain(base.catalog.ancestors(table));
+            if !txn.takes_snapshot()
+                && line.any(|it| it.partition_of.is_some() && !was_attached(it))
+            {
+                let name = without_database(&table.name);
+                return Err(conflict(format!("Partition \"{name}\" is newer than the snapshot.")));
+            }
             txn.keep_reads_in(table.spans(), locks.excludes_writers_since(table.id))?;
         }
     }
@@ -125,13 +142,12 @@ impl SchemaChanger {
     /// `40001` if a concurrent change conflicts with them.
     pub async fn write_changes(
         &self,
-        (txn, locks): (&Txn, &TableLocks),
+        (txn, session): (&Txn, u64),
         pending: &PendingSchema,
         holds: &Holds,
     ) -> Result<u64, SqlError> {
-        keep_reads_of_destroyed(txn, pending, locks)?;
         let copy = self.catalog.committed();
-        let txn = take_turn(txn, locks.session()).await?;
+        let txn = take_turn(txn, session).await?;
         let newest = copy.updated(&txn).await?.catalog;
         let is_first = !pending.is_rebased
             && holds.count() == 0

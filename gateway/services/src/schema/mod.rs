@@ -20,7 +20,7 @@
 pub mod abandoned;
 mod backfill;
 pub mod barrier;
-mod block_commit;
+pub mod block_commit;
 pub mod builds;
 pub mod catalog;
 pub mod changer;

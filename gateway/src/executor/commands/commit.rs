@@ -7,6 +7,7 @@ use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::syntax::locking::IsolationLevel;
+use quorate_services::schema::block_commit::keep_reads_of_destroyed;
 
 use crate::commit::HeldLocks;
 use crate::executor::Executor;
@@ -276,7 +277,9 @@ impl Executor {
         if has_changes {
             // A thaw changes the catalog, so it cannot follow this transaction's turn to do so.
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
-            let writer = (&*open.txn, &*self.txn.locks);
+            let changes = (&open.schema, &*open.usage.first_catalog);
+            keep_reads_of_destroyed(&open.txn, changes, &self.txn.locks)?;
+            let writer = (&*open.txn, self.advisory.session());
             version = Some(
                 Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))
                     .await?,

@@ -65,6 +65,8 @@ impl Executor {
             && prepared.args.is_none()
             && prepared.statement.as_of.is_none()
             && self.temporary.in_use.is_none()
+            // Only a commit here validates them (rule W7).
+            && !self.advisory.holds_any()
             && self.settings.cached().forwards_statements
             && self.settings.own_value(TOKEN_SETTING).is_none_or(String::is_empty)
     }

@@ -74,9 +74,11 @@ pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
 /// dropped, or if a rewrite has converted the values and checked them all.
 fn current_unique(queued: &UniqueValues, catalog: &CatalogSnapshot) -> Option<UniqueValues> {
     let (earlier, table) = (&queued.table, catalog.table_by_id(queued.table.id)?);
+    // A type that changes in place keeps the encoding of its keys.
+    let is_rewritten = earlier.storage_id != table.storage_id;
     let identity = |table: &TableDef, index: &IndexDef| {
-        let types =
-            index.columns.iter().map(|part| Some((part.column, table.part(part.column)?.ty)));
+        let ty = |column| Some(table.part(column)?.ty).filter(|_| is_rewritten);
+        let types = index.columns.iter().map(|part| (part.column, ty(part.column)));
         (table.index_oid(index), Vec::from_iter(types))
     };
     let wanted = identity(earlier, earlier.index(queued.index)?);
