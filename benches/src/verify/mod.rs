@@ -3,8 +3,9 @@
 //!
 //! # The life of a verification
 //! 1. [`schema`] makes the tables.
-//! 2. Clients (`clients`) run transactions on [`lists`], `bank`, [`constraints`] or [`migrations`], each over a
-//!    [`session`] that moves to the next server when one fails. Their outcomes are recorded.
+//! 2. Clients (`clients`) run transactions on [`lists`], `bank`, [`constraints`] or [`migrations`],
+//!    each over a [`session`] that moves to the next server when one fails. Their outcomes are
+//!    recorded.
 //! 3. At the end everything is read once more through every server, and the tables are checked to
 //!    be still those of step 1.
 //! 4. [`history`](mod@crate::history) checks the lists, `bank` the balances; [`Verdict`] reports

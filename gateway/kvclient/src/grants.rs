@@ -14,17 +14,31 @@ use super::txn::{Own, Txn};
 /// The previous holder's commit is below that reading: its clock came with the release, and then
 /// with the grant.
 #[derive(Debug, Default)]
-pub struct Grants(AtomicU64);
+pub struct Grants {
+    last: AtomicU64,
+    /// The number of grants, with those of the row locks that writes got without a wait.
+    count: AtomicU64,
+}
 
 impl Grants {
     /// Records a grant that has just arrived.
     pub fn note(&self, clock: &NodeClock) {
-        self.0.fetch_max(clock.now().0, Ordering::Relaxed);
+        self.last.fetch_max(clock.now().0, Ordering::Relaxed);
+        self.count_one();
+    }
+
+    pub(crate) fn count_one(&self) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A number that grows with every lock that may order the session behind another (rule Q1).
+    pub fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
     }
 
     /// The clock at the last grant.
     pub fn last(&self) -> Timestamp {
-        Timestamp(self.0.load(Ordering::Relaxed))
+        Timestamp(self.last.load(Ordering::Relaxed))
     }
 }
 

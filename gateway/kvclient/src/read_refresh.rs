@@ -56,8 +56,8 @@ impl Txn {
         times.uncertain_upto > times.read_ts
     }
 
-    /// The handle for another attempt at the transaction's first statement, which has only read. Its
-    /// snapshot has no uncertainty once the maximum clock offset has passed (rule R2).
+    /// The handle for another attempt at the transaction's first statement, which has only read.
+    /// Its snapshot has no uncertainty once the maximum clock offset has passed (rule R2).
     #[must_use]
     pub fn start_again(&self) -> Self {
         self.own.lock().begun = false;

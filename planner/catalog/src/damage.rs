@@ -12,17 +12,7 @@ use crate::ddl::{add_hidden_key, bare_table};
 use crate::defs::{ObjectId, TableDef};
 use crate::objects::{Link, Object};
 use crate::snapshot::CatalogSnapshot;
-
-/// Why a table only stands in for a definition.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Damage {
-    /// The row of the definition.
-    pub key: Bytes,
-    /// What is wrong, as a clause.
-    pub reason: String,
-    /// Release 0.1.0 has written the definition of a copy over the right one.
-    pub is_overwritten: bool,
-}
+use crate::stand_in::Damage;
 
 /// A row whose definition cannot be used.
 pub(crate) struct BadRow {

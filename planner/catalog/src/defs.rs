@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bounds::{Bound, KeySpan, Partitioning};
 use crate::rules::Rules;
+use crate::stand_in::Damage;
 
 /// A table, role, type or other object. Never reused; `TRUNCATE` gives the same table new storage.
 #[derive(
@@ -570,7 +571,7 @@ pub struct TableDef {
     pub rules: Rules,
     /// Set if this only stands in for a definition that cannot be used (rule D8).
     #[serde(skip)]
-    pub damage: Option<Arc<crate::damage::Damage>>,
+    pub damage: Option<Arc<Damage>>,
 }
 
 impl TableDef {

@@ -5,7 +5,7 @@
 //! * [`defs`]: definitions of tables, columns, indexes, views, schemas and sequences.
 //! * [`snapshot`]: all definitions at one version, by name and by id.
 //! * [`codec`]: the rows that store definitions; `loading`: makes a snapshot from them;
-//!   [`damage`]: the definitions that cannot be used.
+//!   [`damage`], [`stand_in`]: the definitions that cannot be used.
 //! * [`operations`]: DDL statements as data; [`ddl_parse`], `alter_parse` and `index_parse` build
 //!   them from syntax trees.
 //! * `apply`: computes a statement's `change`; [`after`]: applies a change to a snapshot.
@@ -94,6 +94,7 @@ pub mod schemas;
 pub mod sequences;
 pub mod sharding;
 pub mod snapshot;
+pub mod stand_in;
 mod steps;
 pub mod texts;
 pub mod triggers;

@@ -100,8 +100,8 @@ impl CatalogSnapshot {
         Ok(next)
     }
 
-    /// Checks rows before they are committed to this whole catalog (rule D8): every gateway can load
-    /// them, no storage gets two owners, and no reference loses its object.
+    /// Checks rows before they are committed to this whole catalog (rule D8): every gateway can
+    /// load them, no storage gets two owners, and no reference loses its object.
     ///
     /// # Errors
     /// `XX000`

@@ -312,17 +312,8 @@ impl DdlOp {
             Self::AlterTable { table, alterations, .. }
                 if !alterations.contains(&Alteration::Only) =>
             {
-                let all = catalog.table(table).map(|parent| catalog.with_partitions(parent));
-                let Some((parent, partitions)) = all.as_deref().and_then(<[_]>::split_first) else {
-                    return vec![self.clone()];
-                };
-                let alter = |partition: &Arc<TableDef>| {
-                    let of_partition = |it: &Alteration| it.of_partition(parent, partition);
-                    let alterations = Vec::from_iter(alterations.iter().filter_map(of_partition));
-                    let table = Some(partition.name.clone()).filter(|_| !alterations.is_empty())?;
-                    Some(Self::AlterTable { table, if_exists: false, alterations })
-                };
-                [self.clone()].into_iter().chain(partitions.iter().filter_map(alter)).collect()
+                let of_partitions = alterations_of_partitions(catalog, table, alterations);
+                [self.clone()].into_iter().chain(of_partitions).collect()
             }
             Self::DropIndex { names, .. } => {
                 [self.clone()].into_iter().chain(drops_of_copies(catalog, names)).collect()
@@ -330,4 +321,23 @@ impl DdlOp {
             _ => vec![self.clone()],
         }
     }
+}
+
+/// What the alterations of a table mean for its partitions.
+fn alterations_of_partitions(
+    catalog: &CatalogSnapshot,
+    table: &str,
+    alterations: &[Alteration],
+) -> Vec<DdlOp> {
+    let all = catalog.table(table).map(|parent| catalog.with_partitions(parent));
+    let Some((parent, partitions)) = all.as_deref().and_then(<[_]>::split_first) else {
+        return Vec::new();
+    };
+    let alter = |partition: &Arc<TableDef>| {
+        let of_partition = |it: &Alteration| it.of_partition(parent, partition);
+        let alterations = Vec::from_iter(alterations.iter().filter_map(of_partition));
+        let table = Some(partition.name.clone()).filter(|_| !alterations.is_empty())?;
+        Some(DdlOp::AlterTable { table, if_exists: false, alterations })
+    };
+    partitions.iter().filter_map(alter).collect()
 }

@@ -160,7 +160,7 @@ fn name_of(call: &pb::Call) -> String {
 /// What is on its way and arrives first.
 enum Next {
     Now(usize, usize, Box<Parcel>),
-    /// It waits for the end of a pause.
+    /// The message waits for the end of a pause.
     Held,
     In(Duration),
     Nothing,

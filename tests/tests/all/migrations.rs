@@ -16,7 +16,8 @@ async fn sessions(database: &Database) -> (Client, Client) {
 
 const MIGRATIONS: [&str; 3] = [
     "LOCK TABLE t; CREATE TABLE next AS TABLE t; DROP TABLE t; ALTER TABLE next RENAME TO t",
-    "ALTER TABLE t ADD w int; UPDATE t SET w = v; ALTER TABLE t DROP v; ALTER TABLE t RENAME w TO v",
+    "ALTER TABLE t ADD w int; UPDATE t SET w = v; ALTER TABLE t DROP v; \
+     ALTER TABLE t RENAME w TO v",
     "LOCK TABLE t; INSERT INTO archive TABLE t; TRUNCATE t",
 ];
 
@@ -96,6 +97,32 @@ async fn the_values_of_a_sequence_ascend_across_nodes() {
     assert_eq!(text(&one, "SELECT nextval('cached')").await, "1");
     assert_eq!(text(&other, "SELECT nextval('cached')").await, "11");
     assert_eq!(text(&one, "SELECT nextval('cached')").await, "2");
+}
+
+/// Q1. Another session may have had the row's lock, and a greater value, just before.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_lock_ends_the_values_that_were_fetched_ahead() {
+    let database = Database::create().await;
+    let (one, other) = sessions(&database).await;
+    let made = "CREATE SEQUENCE s; CREATE TABLE counter AS SELECT 0 AS n;
+                CREATE TABLE drawn (n int, id bigint)";
+    text(&one, made).await;
+    let draw =
+        "UPDATE counter SET n = n + 1; INSERT INTO drawn SELECT n, nextval('s') FROM counter";
+    let after_many = format!(
+        "DO $$ BEGIN PERFORM nextval('s') FROM generate_series(1, 17); PERFORM pg_sleep(0.02); \
+         {draw}; END $$"
+    );
+    let repeat = async |session, sql| {
+        text(session, "SET default_transaction_isolation = 'read committed'").await;
+        for _ in 0..20 {
+            text(session, sql).await;
+        }
+    };
+    tokio::join!(repeat(&one, after_many.as_str()), repeat(&other, draw));
+    let descents = "SELECT count(*) FROM (SELECT id < lag(id) OVER (ORDER BY n) AS descends \
+                    FROM drawn) pairs WHERE descends";
+    assert_eq!(text(&one, descents).await, "0");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

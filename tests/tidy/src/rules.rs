@@ -10,15 +10,16 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 16] = [
+const RULES: [(char, usize, usize); 17] = [
     ('T', 1, 4),
     ('L', 1, 7),
     ('P', 1, 15),
-    ('W', 1, 4),
-    ('D', 1, 6),
+    ('W', 1, 7),
+    ('D', 1, 8),
+    ('Q', 1, 1),
     ('I', 1, 3),
     ('K', 1, 5),
-    ('R', 1, 6),
+    ('R', 1, 7),
     ('S', 1, 7),
     ('B', 1, 4),
     ('N', 1, 6),

@@ -70,18 +70,8 @@ impl LeaderState {
         let Some((id, who)) = who.and_then(|who| Some((TxnId::from_bytes(&who.id)?, who))) else {
             return Ok(Locking::Refuse(invalid("a lock has an owner")));
         };
-        let advisory = |key: &Bytes| keys::advisory_lock(key).is_some();
-        if now < self.advisory_from && !request.held_before && request.keys.iter().any(advisory) {
-            let why = "a new leader waits for those who hold advisory locks";
-            return Ok(Locking::Refuse(unavailable(why)));
-        }
-        // From then on, another owner may have had such a lock in between (W7).
-        let is_lost = |key: &&Bytes| advisory(key) && !self.rows.holds_since(key, id, u64::MAX);
-        if request.held_before
-            && now >= self.advisory_from
-            && let Some(key) = request.keys.iter().find(is_lost)
-        {
-            return Ok(Locking::Refuse(busy(key, Vec::new())));
+        if let Some(refusal) = self.refuse_advisory(request, id, now) {
+            return Ok(Locking::Refuse(refusal));
         }
         while let Some(key) = request.keys.get(progress.next) {
             let purpose = request.purpose();
@@ -127,6 +117,26 @@ impl LeaderState {
             request.keys.iter().for_each(|key| self.rows.escalate(key, id, now));
         }
         Ok(done)
+    }
+
+    /// A new leader first gives advisory locks only to their holders. Later it gives none back to a
+    /// holder, because another owner may have had the lock in between (W7).
+    fn refuse_advisory(
+        &self,
+        request: &pb::LockRequest,
+        owner: TxnId,
+        now: Duration,
+    ) -> Option<pb::RangeError> {
+        let mut advisory = request.keys.iter().filter(|key| keys::advisory_lock(key).is_some());
+        match (now < self.advisory_from, request.held_before) {
+            (true, false) => advisory
+                .next()
+                .map(|_| unavailable("a new leader waits for those who hold advisory locks")),
+            (false, true) => advisory
+                .find(|key| !self.rows.holds_since(key, owner, u64::MAX))
+                .map(|key| busy(key, Vec::new())),
+            _ => None,
+        }
     }
 
     /// Whether a request keeps the lock of a key, and whether it waits for that lock.

@@ -333,18 +333,24 @@ impl RowLocks {
         self.drop_dead_beside(&[], now, woken);
     }
 
-    /// The loss of an advisory lock ends its session, so one that is in nobody's way lasts longer.
-    fn drop_dead_beside(&mut self, in_the_way: &[TxnId], now: Duration, woken: &mut Vec<TxnId>) {
-        let is_spared = |id: &TxnId, known: &Known| {
-            let is_unwanted =
-                |key: &[u8]| advisory_lock(key).is_some() && !self.contended.contains(key);
+    /// Whether an owner is dead, and may lose its locks although it is in no request's way. The
+    /// loss of an advisory lock ends its session, so one that nobody wants lasts longer.
+    fn is_expired(&self, id: TxnId, known: &Known, now: Duration) -> bool {
+        let is_unwanted =
+            |key: &Bytes| advisory_lock(key).is_some() && !self.contended.contains(key);
+        let is_spared = || {
             now <= known.last_seen + ADVISORY_LOCK_TTL
-                && !in_the_way.contains(id)
-                && self.spans.of(*id).next().is_none()
-                && known.keys.iter().all(|key| is_unwanted(&key[..]))
+                && self.spans.of(id).next().is_none()
+                && known.keys.iter().all(is_unwanted)
         };
-        let dead =
-            self.owners.iter().filter(|(id, it)| self.is_dead(**id, now) && !is_spared(id, it));
+        self.is_dead(id, now) && !is_spared()
+    }
+
+    /// Drops expired owners, and the dead ones that are in a request's way.
+    fn drop_dead_beside(&mut self, in_the_way: &[TxnId], now: Duration, woken: &mut Vec<TxnId>) {
+        let dead = self.owners.iter().filter(|(id, known)| {
+            self.is_expired(**id, known, now) || in_the_way.contains(id) && self.is_dead(**id, now)
+        });
         let dead: Vec<TxnId> = dead.map(|(id, _)| *id).collect();
         for id in &dead {
             woken.extend(self.release(*id, now));
@@ -379,8 +385,8 @@ impl RowLocks {
         ending: &BTreeSet<TxnId>,
         now: Duration,
     ) -> Vec<pb::OwnerRowLocks> {
-        let alive = |id: &TxnId| !ending.contains(id) && !self.is_dead(*id, now);
-        let mut owners: Vec<_> = self.owners.iter().filter(|(id, _)| alive(id)).collect();
+        let lasts = |id: TxnId, known| !ending.contains(&id) && !self.is_expired(id, known, now);
+        let mut owners: Vec<_> = self.owners.iter().filter(|(id, it)| lasts(**id, it)).collect();
         owners.sort_by_key(|(_, known)| known.keys.len());
         let (mut left, mut handed) = (bytes_max, Vec::new());
         for (id, known) in owners {

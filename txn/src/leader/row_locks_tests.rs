@@ -47,6 +47,22 @@ fn modes_conflict_as_in_postgresql() {
 }
 
 #[test]
+fn an_unwanted_advisory_lock_of_a_silent_owner_goes_to_the_next_leader() {
+    let mut rows = RowLocks::default();
+    for (id, key) in [(1, crate::keys::advisory_key(b"a")), (2, Bytes::from("row"))] {
+        let owner = (TxnId(id), &who(id), 1);
+        rows.ask(&key, owner, Mode::Update, true, Duration::ZERO, &mut Vec::new());
+    }
+    let handed = |now| {
+        let owners = rows.hand_over(usize::MAX, &BTreeSet::new(), now).into_iter();
+        Vec::from_iter(owners.filter_map(|locks| locks.owner))
+    };
+    assert_eq!(handed(LOCK_TTL), [who(1), who(2)]);
+    assert_eq!(handed(LOCK_TTL + SECOND), [who(1)]);
+    assert_eq!(handed(ADVISORY_LOCK_TTL + SECOND), []);
+}
+
+#[test]
 fn those_who_come_first_are_served_first() {
     let mut locks = Locks::new();
     assert_eq!(locks.ask(1, "a", Mode::Share), Asked::Held);

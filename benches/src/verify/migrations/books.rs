@@ -29,7 +29,7 @@ pub(super) enum Write {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Possible,
-    /// It was the acknowledgement with this number.
+    /// The row was acknowledged, as the one with this number.
     Acknowledged(u64),
 }
 

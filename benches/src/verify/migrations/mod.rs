@@ -21,12 +21,12 @@ use super::constraints::Progress;
 use super::session::ClientOutcome;
 use crate::args::Isolation;
 
-/// Its rows move into the archive.
+/// The table whose rows move into the archive.
 const QUEUE: &str = "quorate_verify_queue";
 /// The rows of its partitions move into the archive.
 const EVENTS: &str = "quorate_verify_events";
 const ARCHIVE: &str = "quorate_verify_archive";
-/// It is rewritten and replaced.
+/// The table that is rewritten and replaced.
 const RECORDS: &str = "quorate_verify_records";
 /// A table whose rows are locked, or that is locked as a whole.
 const GATES: &str = "quorate_verify_gates";

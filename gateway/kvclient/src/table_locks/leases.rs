@@ -58,8 +58,8 @@ impl Leases {
         self.owners.lock().remove(&session);
     }
 
-    /// How often other gateways have asked for the locks here. A gateway that asks may have lost the
-    /// grants that it gave before, or may no longer be fenced off.
+    /// How often other gateways have asked for the locks here. A gateway that asks may have lost
+    /// the grants that it gave before, or may no longer be fenced off.
     pub fn inquiries(&self) -> u64 {
         self.inquiries.load(Ordering::SeqCst)
     }

@@ -1,10 +1,10 @@
-//! Table locks (rules W2, W5 and W6). Every gateway has a lock table. A statement takes its weak lock
-//! only there, without a call. A strong lock is taken at all gateways: first at the one with the
-//! lowest id, which orders the strong requests, and then at the others.
+//! Table locks (rules W2, W5 and W6). Every gateway has a lock table. A statement takes its weak
+//! lock only there, without a call. A strong lock is taken at all gateways: first at the one with
+//! the lowest id, which orders the strong requests, and then at the others.
 //!
-//! A lock that excludes writers lasts as long as the *lease* of its owner's gateway, which is a row.
-//! Another gateway drops such a lock on its own only after it has deleted that row, and the owner's
-//! commit validates the row.
+//! A lock that excludes writers lasts as long as the *lease* of its owner's gateway, which is a
+//! row. Another gateway drops such a lock on its own only after it has deleted that row, and the
+//! owner's commit validates the row.
 //!
 //! * `queues`: the lock table.
 //! * `service`: the table with the requests that wait at it, also those of other nodes.
@@ -46,9 +46,9 @@ pub fn excludes_writers((tag, mode): &TableLock) -> bool {
 /// The gateways that may commit, because they are not fenced off (rule N5).
 #[derive(Debug, Clone, Default)]
 pub struct Grantors {
-    /// Those of the members of the cluster.
+    /// The gateways of the members of the cluster.
     pub members: BTreeSet<NodeId>,
-    /// Those of nodes that have left it.
+    /// The gateways of nodes that have left the cluster.
     pub removed: BTreeSet<NodeId>,
 }
 

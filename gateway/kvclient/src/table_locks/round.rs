@@ -78,8 +78,8 @@ impl Round<'_> {
         self.is_guarded && !Bug::SilenceTakenForConsent.is_injected()
     }
 
-    /// Gives the session a lease, and lists the gateways when its row is written. One that starts or
-    /// returns later finds that row.
+    /// Gives the session a lease, and lists the gateways when its row is written. One that starts
+    /// or returns later finds that row.
     async fn grantors(&self, host: &dyn LockHost) -> SqlResult<Grantors> {
         let (owner, kv) = (self.owner, &self.owner.kv);
         let in_use = owner.state.lock().lease.clone();

@@ -43,7 +43,7 @@ impl Drop for Pending<'_> {
 enum Purpose {
     /// The session relies on it.
     Exclusion,
-    /// It only spares other sessions an error: a barrier proves what the session needs (rule D4).
+    /// The lock only spares other sessions an error. A barrier proves what is needed (rule D4).
     Courtesy,
 }
 

@@ -407,7 +407,9 @@ impl KvTxn for Txn {
             });
             own.charge(0)?;
         }
-        if !how.for_write && !is_reference {
+        if how.for_write {
+            self.own.lock().grants.iter().for_each(|grants| grants.count_one());
+        } else if !is_reference {
             self.note_grant();
         }
         Ok(locked.skipped)

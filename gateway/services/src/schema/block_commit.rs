@@ -91,8 +91,8 @@ fn replay(
     Ok(())
 }
 
-/// Makes the commit validate what a block has read of the tables whose values it destroys (rule D7).
-/// `first_catalog` is that of its first snapshot.
+/// Makes the commit validate what a block has read of the tables whose values it destroys (rule
+/// D7). `first_catalog` is that of its first snapshot.
 ///
 /// # Errors
 /// `40001` if it destroys a partition that its reads of the parent may have missed.

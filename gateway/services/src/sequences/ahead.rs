@@ -14,7 +14,6 @@ use quorate_kvclient::draws::Values;
 use quorate_kvclient::grants::Grants;
 use quorate_planner::catalog::{ObjectId, SequenceDef};
 use quorate_planner::error::SqlError;
-use quorate_proto::Timestamp;
 
 use crate::config::{SEQUENCE_AHEAD_AFTER, SEQUENCE_AHEAD_LIFETIME, SEQUENCE_AHEAD_MAX};
 
@@ -22,7 +21,7 @@ use crate::config::{SEQUENCE_AHEAD_AFTER, SEQUENCE_AHEAD_LIFETIME, SEQUENCE_AHEA
 #[derive(Clone, Copy)]
 struct Moment {
     time: Duration,
-    last_grant: Timestamp,
+    grants: u64,
 }
 
 /// The last values from one sequence.
@@ -53,7 +52,7 @@ impl Ahead {
     }
 
     fn now(&self, kv: &KvClient) -> Moment {
-        Moment { time: kv.clock().monotonic(), last_grant: self.grants.last() }
+        Moment { time: kv.clock().monotonic(), grants: self.grants.count() }
     }
 
     /// A value that was fetched ahead, or else the number of values to fetch.
@@ -61,7 +60,7 @@ impl Ahead {
         let mut all = self.fetched.lock();
         let Some(Fetched { values, asked, used }) = all.get_mut(&sequence) else { return Err(1) };
         let is_fresh = now.time.saturating_sub(asked.time) <= SEQUENCE_AHEAD_LIFETIME;
-        if now.last_grant != asked.last_grant || !is_fresh {
+        if now.grants != asked.grants || !is_fresh {
             all.remove(&sequence);
             return Err(1);
         }

@@ -176,12 +176,7 @@ impl Executor {
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
         self.txn.defer(&self.settings).await?;
         let mut may_start_again = self.begin_statement(statement, plan)? && !portions;
-        // A statement that calls no routine acquires its last lock before it buffers its first
-        // write, and one without relations is never restarted.
-        let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
-        let with_writes = (plan.can_nest() && !plan.demands.relations.is_empty()
-            || plan.may_call_routines() && locks)
-            && !Bug::RestartKeepsWrites.is_injected();
+        let with_writes = restart_undoes_writes(plan);
         let is_read_committed = self.txn.running()?.txn.takes_snapshot();
         // Only a routine meets a schema change this late, and no write may outlast the attempt.
         let is_undone = plan.may_call_routines() && (with_writes || !plan.can_nest());
@@ -200,12 +195,8 @@ impl Executor {
             let context = ExecContext { params: params.clone(), ..context };
             let outcome = match &mut serving {
                 Some(serving) => {
-                    Box::pin(self.serving(
-                        serving,
-                        &plan.demands,
-                        attempt(plan, context, statement, looks_ahead),
-                    ))
-                    .await
+                    let run = attempt(plan, context, statement, looks_ahead);
+                    Box::pin(self.serving(serving, &plan.demands, run)).await
                 }
                 None if std::mem::take(&mut may_start_again) => {
                     let read = attempt(plan, context, statement, true);
@@ -223,8 +214,7 @@ impl Executor {
             }
             self.txn.running()?.roll_back(mark);
             let has_run_commands = serving.is_some_and(|it| it.requests.link.commands_run() > 0);
-            let is_conflict =
-                outcome.as_ref().is_err_and(|it| it.sqlstate == SqlState::SERIALIZATION_FAILURE);
+            let is_conflict = failed_with_conflict(&outcome);
             if restarts == RESTARTS_MAX
                 || has_run_commands
                 || !(self.txn.was_overtaken()
@@ -348,6 +338,18 @@ impl Executor {
     ) -> Result<ExecContext, SqlError> {
         self.context(Arc::new(self.session_values(Some(self.nested_admission()), serving)?), false)
     }
+}
+
+/// Whether a statement may have written when it is restarted. One that calls no routine acquires
+/// its last lock before it buffers its first write, and one without relations is never restarted.
+fn restart_undoes_writes(plan: &Prepared) -> bool {
+    let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
+    (plan.can_nest() && !plan.demands.relations.is_empty() || plan.may_call_routines() && locks)
+        && !Bug::RestartKeepsWrites.is_injected()
+}
+
+fn failed_with_conflict(outcome: &Result<Outcome, SqlError>) -> bool {
+    outcome.as_ref().is_err_and(|it| it.sqlstate == SqlState::SERIALIZATION_FAILURE)
 }
 
 /// Runs a lone read until its first row. If that takes long, its snapshot moves out of its
