@@ -56,6 +56,7 @@ mod past;
 pub mod ranges;
 mod read_refresh;
 pub mod reads;
+mod reads_after_locks;
 mod record_gc;
 mod releases;
 pub mod runtime;

@@ -314,6 +314,8 @@ fn begins_query(out: &[TokenWithSpan]) -> bool {
         Token::RParen => {
             ["explain", "with", "insert"].iter().any(|first| is_word(out.first(), first))
         }
+        // `INSERT INTO t TABLE u`
+        Token::Word(_) if is_word(out.first(), "insert") => true,
         _ => word(before).is_some_and(|word| BEFORE_QUERY.contains(&word.as_str())),
     }
 }

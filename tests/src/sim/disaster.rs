@@ -63,14 +63,18 @@ fn applied(machines: &[Arc<Machine>]) -> BTreeMap<Bytes, Timestamp> {
     newest
 }
 
-async fn recover(survivors: &[Arc<Machine>], lost: &[u64]) -> Result<(), RecoveryError> {
+async fn survey(survivors: &[Arc<Machine>]) -> Result<Recovery, RecoveryError> {
     let machines = survivors.to_vec();
     let dial: Arc<Dial> = Arc::new(move |node: &pb::NodeInfo| {
         let machine = machines.iter().find(|machine| machine.number as u64 == node.node_id)?;
         Some(machine.up()?.node as Arc<dyn NodeService>)
     });
     let first = pb::NodeInfo { node_id: survivors[0].number as u64, ..Default::default() };
-    Recovery::survey(&first, dial).await?.carry_out(lost).await.map(drop)
+    Recovery::survey(&first, dial).await
+}
+
+async fn recover(survivors: &[Arc<Machine>], lost: &[u64]) -> Result<(), RecoveryError> {
+    survey(survivors).await?.carry_out(lost).await.map(drop)
 }
 
 /// Runs the command, interrupts it and crashes a survivor, and repeats it until it succeeds.
@@ -128,6 +132,11 @@ pub(super) async fn run(
     bank.stop();
     let before = applied(&survivors);
     runtime::pause(Duration::from_secs(3)).await;
+    if survey(&survivors).await.is_ok_and(|found| found.preview().ranges.is_empty()) {
+        // The command then changes nothing, and the silent nodes may return.
+        faults.trace.event(format_args!("no range has lost its majority"));
+        return Ok(());
+    }
     let ids = Vec::from_iter(lost.iter().map(|machine| machine.number as u64));
     recover_in_attempts(&mut faults, &survivors, &ids).await?;
     until("every range is led again", || watch::all_led(&survivors).then_some(())).await?;

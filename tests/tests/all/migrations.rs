@@ -153,6 +153,8 @@ async fn a_node_that_pauses_neither_uses_lost_locks_nor_grants_any() {
     }
     let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
     text(&migrator, &format!("{begin}; {}", MIGRATIONS[1])).await;
+    // A replay would take the lock again.
+    text(&holder, "SET quorate.repeat_transactions = off").await;
     text(
         &holder,
         &format!("{begin}; SELECT pg_advisory_xact_lock(1); INSERT INTO seat VALUES (1)"),

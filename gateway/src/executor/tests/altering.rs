@@ -35,7 +35,7 @@ async fn nobody_else_writes_to_a_table_that_a_block_alters() {
         .await;
     for end in ["ROLLBACK", "COMMIT"] {
         // Rows committed after the snapshot was taken count too.
-        ok(&mut own, "BEGIN; SELECT * FROM t").await;
+        ok(&mut own, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await;
         ok(&mut other, "INSERT INTO t VALUES (2, 2)").await;
         ok(&mut own, "CREATE UNIQUE INDEX tv ON t (v)").await;
         assert_eq!(rows(&mut own, "SELECT * FROM t WHERE v = 1").await, 1);

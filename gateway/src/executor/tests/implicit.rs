@@ -225,6 +225,8 @@ async fn settings_hold_for_the_text_and_go_with_it() {
 async fn a_committed_change_of_the_schema_is_not_told_to_have_failed() {
     let (clock, node, mut client) = cluster();
     together(&mut client, false, "CREATE TABLE a (k bigint PRIMARY KEY)").await.unwrap();
+    // The first lock that excludes writers commits the gateway's lease.
+    together(&mut client, false, "TRUNCATE a").await.unwrap();
     for text in ["BEGIN; INSERT INTO a VALUES (1); TRUNCATE a; COMMIT", "TRUNCATE a"] {
         let (committed, bumped) = (AtomicBool::new(false), Arc::new(AtomicBool::new(false)));
         let (clock, once) = (clock.clone(), bumped.clone());

@@ -98,11 +98,11 @@ impl Usage {
             self.advisory.note_grant();
         }
         let catalog = &view.catalog;
-        if catalog.damaged().next().is_some() {
-            let tables = relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id));
-            tables
-                .flat_map(|it| catalog.with_partitions(it))
-                .try_for_each(|it| it.check_usable())?;
+        for table in relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id)) {
+            table.check_usable()?;
+            if table.partitioning.is_some() && catalog.damaged().next().is_some() {
+                catalog.with_partitions(table).iter().try_for_each(|it| it.check_usable())?;
+            }
         }
         let has_changes = catalog.linked(Link::Unfinished).next().is_some();
         let written =
