@@ -12,7 +12,7 @@ use quorate_rows::supervised;
 use quorate_types::error::SqlResult;
 use quorate_types::{FormatSettings, style};
 
-use crate::ddl::backfill::{compiled, index_shape};
+use crate::ddl::backfill::{check_owners_calls, compiled, index_shape};
 use crate::session::SessionValues;
 
 /// A sample that is being gathered.
@@ -27,11 +27,14 @@ impl Sample {
     /// An empty sample of a table.
     ///
     /// # Errors
-    /// An expression of an index that has no meaning any more.
+    /// An expression of an index that has no meaning any more; `42501` if it calls a function that
+    /// the table's owner may not execute.
     pub fn new(table: &Arc<TableDef>, catalog: &Arc<CatalogSnapshot>) -> SqlResult<Self> {
+        let shape = index_shape(catalog, table)?;
+        check_owners_calls(catalog, &shape)?;
         Ok(Self {
             catalog: Arc::clone(catalog),
-            shape: index_shape(catalog, table)?,
+            shape,
             sampler: Sampler::new(table)?,
             gatherer: Gatherer::new(table),
         })

@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::named::{Path, public_alone};
+use quorate_catalog::privileges::may_use_schema;
 use quorate_types::full_name::PUBLIC;
 
 /// Stands for the schema that is called like the user.
@@ -89,14 +90,17 @@ impl SearchPath {
         Self(names.into()).in_catalog(catalog, user)
     }
 
-    /// The schemas of the path that are in a catalog, for a user.
+    /// The schemas of the path that are in a catalog, and that a user may use.
     pub fn in_catalog(&self, catalog: &CatalogSnapshot, user: &str) -> Path {
-        if catalog.kept_schemas().next().is_none() && *self == *DEFAULT {
+        let role = catalog.access().role_named(user).filter(|role| !role.can.superuser);
+        let is_open =
+            |schema: &str| role.is_none_or(|role| may_use_schema(catalog, role.id, schema));
+        if catalog.kept_schemas().next().is_none() && *self == *DEFAULT && is_open(PUBLIC) {
             return public_alone();
         }
         let names = self.0.iter().map(|name| if name == USER { user } else { name });
         let mut there: Vec<String> = Vec::with_capacity(self.0.len());
-        for name in names.filter(|name| catalog.has_schema(name)) {
+        for name in names.filter(|name| catalog.has_schema(name) && is_open(name)) {
             if there.iter().all(|known| known != name) {
                 there.push(name.to_owned());
             }

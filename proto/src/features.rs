@@ -84,6 +84,7 @@ features! {
     LongNumerics = 23, "numerics of more than 76 digits, or with a precision above 38";
     ExtensionTypes = 23, "hstore, ltree, unaccent and vector";
     SequenceCounters = 24, "sequences with one counter for all nodes";
+    DatabaseDefaults = 24, "default privileges of one database";
 }
 
 /// The format of the first release.

@@ -217,8 +217,9 @@ INSERT INTO tagged VALUES (1, 'a=>1', '[1,2]')
 -- format 23: ExtensionTypes
 CREATE VIEW depth AS SELECT nlevel('a.b')
 
--- The ranges decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters
+-- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults
+ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 SELECT nextval('counted_id_seq')
 PAUSE MOVES
 RESUME MOVES

@@ -79,6 +79,12 @@ impl Admit for Admission {
         Arc::new(admission)
     }
 
+    fn as_read_only(&self) -> Arc<dyn Admit> {
+        let mut admission = self.clone();
+        admission.restrictions.read_only = true;
+        Arc::new(admission)
+    }
+
     fn enter<'a>(
         &'a self,
         demands: &'a Demands,

@@ -157,6 +157,11 @@ impl Cursors {
         });
     }
 
+    /// Closes the cursors that are not among some earlier ones.
+    pub(super) fn keep_only(&mut self, earlier: &[CursorRow]) {
+        self.0.get_mut().retain(|_, cursor| earlier.contains(&cursor.shown));
+    }
+
     /// Closes the cursors declared after a savepoint.
     pub(super) fn end_since(&mut self, savepoint: u64) {
         self.0.get_mut().retain(|_, cursor| cursor.is_held || cursor.savepoints < savepoint);

@@ -13,6 +13,7 @@ mod admin;
 mod admission;
 mod advisory;
 mod channels;
+mod checkpoint;
 mod client;
 mod commands;
 pub(crate) mod contention;
@@ -49,6 +50,7 @@ use quorate_planner::catalog::databases::{DatabaseName, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
 use quorate_planner::plan::Settings;
+use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
 use quorate_planner::types::{PgType, Simple};
 use quorate_planner::watchdog::Interrupt;
@@ -68,6 +70,7 @@ use statement::surroundings::Surroundings;
 use temporary::Temporary;
 use transaction::{Restrictions, Transaction};
 
+pub use checkpoint::Checkpoint;
 pub use client::Hello;
 pub use copy::{Copying, Incoming};
 pub use outcome::Outcome;
@@ -130,6 +133,8 @@ pub struct Executor {
     situation: Situation,
     /// The routines for which the running statement is a command.
     nesting: quorate_planner::rows::Nesting,
+    /// What the running statement must not do, because it has another role than the session.
+    restriction: Restriction,
     /// Whether the client's last statement has committed work, and so must not be retried.
     pub(crate) has_committed: bool,
     /// The settings as the functions of the running statement see them.
@@ -196,6 +201,7 @@ impl Executor {
             releases: Arc::default(),
             situation: Situation::default(),
             nesting: Default::default(),
+            restriction: Restriction::None,
             has_committed: false,
             in_use: None,
             surroundings: None,

@@ -119,15 +119,17 @@ impl Privileges {
         // A role that is renamed keeps its sessions.
         let known = client.role.filter(|id| catalog.access().role(*id).is_some());
         let login = known.unwrap_or_else(|| role_id(&catalog, &client.user, is_open));
-        let chosen = settings
-            .cached()
-            .session_user
-            .as_ref()
-            .filter(|_| catalog.access().is_superuser(login));
-        let own = chosen.map_or(login, |name| role_id(&catalog, name, false));
-        let role =
-            settings.cached().role.as_ref().map_or(own, |name| role_id(&catalog, name, false));
-        Self { catalog, newer: txn.newer_catalog(), login, own, role, is_open }
+        Self { catalog, newer: txn.newer_catalog(), login, own: login, role: login, is_open }
+            .with(settings)
+    }
+
+    /// The privileges of the same login with other settings.
+    pub(super) fn with(self, settings: &SessionSettings) -> Self {
+        let (cached, id) = (settings.cached(), |name: &String| role_id(&self.catalog, name, false));
+        let may_choose = self.catalog.access().is_superuser(self.login);
+        let own = cached.session_user.as_ref().filter(|_| may_choose).map_or(self.login, id);
+        let role = cached.role.as_ref().map_or(own, id);
+        Self { own, role, ..self }
     }
 
     /// Whether the current role is a superuser.
@@ -256,7 +258,7 @@ impl Privileges {
             .visible_columns()
             .filter(|column| columns.is_empty() || columns.contains(&column.name));
         let columns = Some(named.map(|column| column.id).collect());
-        let needs = [Need { relation: table.id, rights: Rights::INSERT, columns, role_of: None }];
+        let needs = [Need::of(table.id, Rights::INSERT, columns)];
         self.check(|catalog, role| check_needs(catalog, role, &needs))
     }
 
@@ -293,7 +295,12 @@ impl Privileges {
     ///
     /// # Errors
     /// `42501`; `0A000` for a password that is hashed by MD5.
-    pub(super) fn issued(&self, settings: &SessionSettings, op: &DdlOp) -> Result<DdlOp, SqlError> {
+    pub(super) fn issued(
+        &self,
+        settings: &SessionSettings,
+        op: &DdlOp,
+        has_database_defaults: bool,
+    ) -> Result<DdlOp, SqlError> {
         let catalog = &self.catalog;
         let mut op = op.clone();
         match &mut op {
@@ -335,7 +342,7 @@ impl Privileges {
             }
             DdlOp::Access(access) => {
                 let (role, skips_missing) = (Some(self.role), self.is_open);
-                access.issued_by(Issuer { role, skips_missing });
+                access.issued_by(Issuer { role, skips_missing, has_database_defaults });
             }
             _ => {}
         }

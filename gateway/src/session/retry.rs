@@ -13,6 +13,7 @@ use quorate_proto::Timestamp;
 use quorate_txn::config::MAX_CLOCK_OFFSET_MAX;
 
 use crate::config::{STATEMENT_RETRY_PAUSE_MAX, STATEMENT_RETRY_TIMEOUT};
+use crate::executor::Checkpoint;
 
 /// The unit of a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub struct Retry {
     attempted_at: Duration,
     /// A reading of the physical clock by which the client had sent the statement.
     pub asked_at: Option<Timestamp>,
+    /// The session before a statement outside a block.
+    pub checkpoint: Option<Checkpoint>,
 }
 
 impl Retry {
@@ -55,7 +58,7 @@ impl Retry {
     pub fn begin(now: Duration, limit: Option<Duration>) -> Self {
         let timeout =
             limit.map_or(STATEMENT_RETRY_TIMEOUT, |limit| limit.min(STATEMENT_RETRY_TIMEOUT));
-        Self { since: now, timeout, count: 0, attempted_at: now, asked_at: None }
+        Self { since: now, timeout, count: 0, attempted_at: now, asked_at: None, checkpoint: None }
     }
 
     /// Decides what follows a failed attempt. `is_unseen` means that its answers were not sent.

@@ -29,10 +29,11 @@ pub(super) struct Replay {
 impl Session {
     /// The retry state of a statement that begins now.
     pub(super) fn retry(&self) -> Retry {
-        Retry::begin(
-            self.executor.recorder.now(),
-            self.executor.settings.cached().statement_timeout,
-        )
+        let executor = &self.executor;
+        let mut retry =
+            Retry::begin(executor.recorder.now(), executor.settings.cached().statement_timeout);
+        retry.checkpoint = executor.txn.is_idle().then(|| executor.checkpoint());
+        retry
     }
 
     /// Whether a statement that starts now is an autocommit statement that may be retried.
@@ -94,6 +95,7 @@ impl Session {
         self.held = None;
         self.retried_since = Some(*retry.asked_at.get_or_insert(self.executor.txn.asked_at()));
         self.executor.fail();
+        retry.checkpoint.iter().for_each(|checkpoint| self.executor.return_to(checkpoint));
         self.executor.recorder.count_repeated();
         self.keeps_deadline = true;
         self.pause(pause, out).await

@@ -18,7 +18,7 @@ use super::output::{Answer, Mark, Output, Tag};
 use super::portals::Failure;
 use super::retry::{Next, Retry, Scope};
 use super::{Session, ends_session};
-use crate::executor::{Outcome, Params, PreparedStatement, Status};
+use crate::executor::{Checkpoint, Outcome, Params, PreparedStatement, Status};
 
 /// The most statements in the log of a block; a longer block is not retried.
 const STEPS_MAX: usize = 256;
@@ -30,13 +30,18 @@ const BYTES_PER_CHARACTER: usize = 16;
 const RESULT_BYTES_MAX: usize = 32 << 10;
 
 /// The statements that an open block has run so far.
-#[derive(Default)]
 pub(super) struct ReplayLog {
+    /// The session before the first step.
+    start: Checkpoint,
     steps: Vec<Step>,
     bytes: usize,
 }
 
 impl ReplayLog {
+    fn new(start: Checkpoint) -> Self {
+        Self { start, steps: Vec::new(), bytes: 0 }
+    }
+
     pub fn mark(&self) -> (usize, usize) {
         (self.steps.len(), self.bytes)
     }
@@ -87,7 +92,9 @@ impl Session {
         }
         match prepared.kind() {
             // Earlier work of an already open transaction is not in the log.
-            StatementKind::Begin(_) => self.block = idle.then(ReplayLog::default),
+            StatementKind::Begin(_) => {
+                self.block = idle.then(|| ReplayLog::new(self.executor.checkpoint()));
+            }
             StatementKind::Plan | StatementKind::Execute { .. } => {
                 let Some(digest) = given else {
                     self.block = None;
@@ -105,7 +112,10 @@ impl Session {
             // A setting may change a statement's meaning, so it is only allowed before the first
             // step.
             StatementKind::Set(..) | StatementKind::SetTransaction(_)
-                if self.block.as_ref().is_some_and(|block| block.steps.is_empty()) => {}
+                if self.block.as_ref().is_some_and(|block| block.steps.is_empty()) =>
+            {
+                self.block = Some(ReplayLog::new(self.executor.checkpoint()));
+            }
             _ => self.block = None,
         }
     }
@@ -143,6 +153,7 @@ impl Session {
             if !self.executor.txn.restart_block(keeps_locks) {
                 break;
             }
+            self.block.iter().for_each(|block| self.executor.return_to(&block.start));
             self.executor.recorder.count_replay();
             let again = match self.pause(pause, out).await {
                 Ok(()) => self.run_steps(out).await,

@@ -328,8 +328,9 @@ impl RowChange {
             [ACCESS_TAG, OF_PUBLIC, ..] => On::Public(id),
             _ => return None,
         };
-        let (grants, columns, settings) = (Some(Vec::new()), Vec::new(), Vec::new());
-        Some(Self::Rights(on, Some(AccessDef { on, owner: FIRST, grants, columns, settings })))
+        let (grants, (columns, settings, defaults)) = (Some(Vec::new()), Default::default());
+        let def = AccessDef { on, owner: FIRST, grants, columns, settings, defaults };
+        Some(Self::Rights(on, Some(def)))
     }
 }
 

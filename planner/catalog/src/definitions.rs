@@ -15,8 +15,8 @@ use crate::defs::{Reads, SchemaDef, Uses, ViewDef};
 use crate::expressions::{may_contain, mentions};
 use crate::kv::WriteOp;
 use crate::named::is_temporary;
-use crate::roles::DatabaseSetting;
 use crate::roles::{AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings};
+use crate::roles::{DatabaseSetting, DefaultPrivileges};
 use crate::routines::{RoutineDef, RoutineType};
 use crate::row_types::named_rows;
 use crate::rules::TriggerFunction;
@@ -95,10 +95,12 @@ pub fn moved_to(name: &mut String, (from, to): (Option<&str>, Option<&str>)) -> 
 fn roles_in(def: &AccessDef) -> Vec<ObjectId> {
     let columns = def.columns.iter().flat_map(|(_, grants)| grants);
     let grants = def.grants.iter().flatten().chain(columns);
-    std::iter::once(def.owner).chain(grants.flat_map(|g| g.to.into_iter().chain([g.by]))).collect()
+    let named = grants.flat_map(|grant| grant.to.into_iter().chain([grant.by]));
+    named.chain(def.defaults.iter().flat_map(DefaultPrivileges::roles)).chain([def.owner]).collect()
 }
 
-/// The row of a database with the settings of a backup. The target cluster's own take precedence.
+/// The row of a database with the settings and default privileges of a backup. The target
+/// cluster's own take precedence.
 fn database_settings(
     def: &AccessDef,
     catalog: &CatalogSnapshot,
@@ -106,12 +108,12 @@ fn database_settings(
     roles: &BTreeMap<ObjectId, ObjectId>,
 ) -> Option<AccessDef> {
     let on = match def.on {
-        On::Database(ObjectId(0)) => def.on,
+        On::Database(id @ ObjectId(0)) => On::Database(*objects.get(&id).unwrap_or(&id)),
         On::Database(id) => On::Database(*objects.get(&id)?),
         On::Object(_) | On::Public(_) => return None,
     };
     let mut new = catalog.access().row_of(on);
-    let known = new.settings.len();
+    let known = new.clone();
     for setting in &def.settings {
         let Some(role) = setting.role.map_or(Some(None), |id| roles.get(&id).copied().map(Some))
         else {
@@ -121,7 +123,12 @@ fn database_settings(
             new.settings.push(DatabaseSetting { role, ..setting.clone() });
         }
     }
-    (new.settings.len() > known).then_some(new)
+    for entry in &def.defaults {
+        let copy = entry.copied(|id| objects.get(&id).copied(), |id| roles.get(&id).copied());
+        new.defaults
+            .extend(copy.filter(|copy| !known.defaults.iter().any(|it| it.is_for_same(copy))));
+    }
+    (new != known).then_some(new)
 }
 
 /// Whether the target has the type of a backup. An enum may have more labels.
@@ -272,9 +279,15 @@ impl Definitions {
         let has_settings = homes.0.is_some() == homes.1.is_some();
         let comment = public.and_then(|def| def.comment);
         self.schemas.extend(to.map(|name| SchemaDef { id, name, comment }));
-        self.access.retain(|def| match def.on {
+        self.access.retain_mut(|def| match def.on {
             On::Object(object) => kept.contains(&object),
-            On::Database(database) | On::Public(database) => has_settings && database == id,
+            On::Database(database) | On::Public(database) if has_settings => database == id,
+            On::Database(database) if database == id && !def.defaults.is_empty() => {
+                def.on = On::Database(if homes.1.is_some() { id } else { ObjectId(0) });
+                (def.owner, def.grants, def.settings) = (FIRST, None, Vec::new());
+                true
+            }
+            On::Database(_) | On::Public(_) => false,
         });
         self.keep_named_roles(tables);
     }
@@ -599,7 +612,7 @@ impl Definitions {
                 member.of = of.unwrap_or(member.of);
                 of.is_some()
             });
-            // Default privileges refer to schemas, whose ids may differ here.
+            // Those of earlier formats name no database, and schemas whose ids may differ here.
             role.defaults.clear();
             new.roles.push(role);
         }
@@ -617,6 +630,7 @@ impl Definitions {
                 grants: def.grants.as_ref().map(|own| grants(own)),
                 columns: def.columns.iter().map(|(id, own)| (*id, grants(own))).collect(),
                 settings: Vec::new(),
+                defaults: Vec::new(),
             });
         }
         new.access.extend(

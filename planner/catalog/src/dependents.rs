@@ -43,8 +43,8 @@ impl CatalogSnapshot {
                 Kind::Function => self.stored_routine(parts).map(|def| def.id),
             });
         };
-        if let Ok(mut query) = tree::query(sql) {
-            objects::visit_mut(&mut *query, &mut note);
+        if let Ok(mut statement) = tree::query_or_write(sql) {
+            objects::visit_mut(&mut statement, &mut note);
         } else if let Ok(mut expr) = tree::expression(sql) {
             objects::visit_mut(&mut expr, &mut note);
         }

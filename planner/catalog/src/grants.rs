@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
+use crate::default_privileges;
 use crate::defs::{ColumnId, MAIN, ObjectId, TableDef};
+use crate::grant_lists::{add_grant, first_grants, take_grant};
 use crate::kv::WriteOp;
-use crate::roles::{
-    Access, AccessDef, DefaultGrant, FIRST, Grant, On, RIGHTS, Rights, RoleDef, Sort, denied,
-};
+use crate::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
 use crate::routines::RoutineKind;
 use crate::routines::changes::built_in_notice;
 use crate::routines::lookup::RoutineName;
@@ -24,6 +24,8 @@ pub struct Issuer {
     /// Whether roles that do not exist are skipped. An open cluster does so, because dumps of other
     /// clusters name their own roles.
     pub skips_missing: bool,
+    /// Whether the cluster's format keeps default privileges with their database.
+    pub has_database_defaults: bool,
 }
 
 /// Rights as a statement has them.
@@ -101,13 +103,18 @@ pub enum AccessOp {
         /// The new owner.
         to: String,
     },
+    /// The upgrade to format 24, on the whole catalog: default privileges go from roles to
+    /// databases.
+    MoveDefaults,
 }
 
 impl AccessOp {
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {
-            Self::Grant { on: Objects::Later { .. }, .. } => "ALTER DEFAULT PRIVILEGES",
+            Self::Grant { on: Objects::Later { .. }, .. } | Self::MoveDefaults => {
+                "ALTER DEFAULT PRIVILEGES"
+            }
             Self::Grant { revoke: true, .. } => "REVOKE",
             Self::Grant { .. } => "GRANT",
             Self::Owner { tag, .. } => tag,
@@ -124,6 +131,7 @@ impl AccessOp {
             Self::Grant { roles, .. } => roles.iter_mut().flatten().collect(),
             Self::Owner { to, .. } => vec![to],
             Self::Reassign { from, to } => from.iter_mut().chain([to]).collect(),
+            Self::MoveDefaults => Vec::new(),
         }
     }
 
@@ -180,6 +188,7 @@ impl AccessOp {
                 let all = std::iter::once(on).chain(sequences);
                 all.into_iter().try_for_each(|on| give(access, on, owner, change))
             }
+            Self::MoveDefaults => default_privileges::move_to_databases(catalog, change),
             Self::Reassign { from, to } => {
                 let to = access.expect_role(to)?.id;
                 for from in from {
@@ -213,7 +222,16 @@ impl AccessOp {
                 to.iter().map(move |to| how(by, to, rights))
             });
             let grants: Vec<Grant> = grants.collect();
-            return later(catalog, (*sort, by), (makers, schemas), (&grants, *revoke), change);
+            let makers = match &makers[..] {
+                [] => vec![by],
+                names => {
+                    let ids = names.iter().map(|it| Ok(catalog.access().expect_role(it)?.id));
+                    ids.collect::<SqlResult<_>>()?
+                }
+            };
+            let (sort, revokes, is_new_format) = (*sort, *revoke, issuer.has_database_defaults);
+            let alteration = default_privileges::Alteration { sort, makers, grants, revokes };
+            return alteration.apply(catalog, schemas, is_new_format, change);
         }
         for (on, sort, name) in catalog.objects_of(on, change)? {
             let mut def = catalog.access_or_new(on, sort);
@@ -231,7 +249,15 @@ impl AccessOp {
                 let by = grantor(catalog.access(), &def, by, rights);
                 let options = catalog.access().options(by, on, sort);
                 let granted = Rights(rights.0 & options.0);
-                if !options.any() {
+                let columns = catalog.columns_named(on, &named.columns)?;
+                let access = catalog.access();
+                let holds_column = |column: &ColumnId| match on {
+                    On::Object(table) => access.column_rights(by, table, *column).any(),
+                    _ => false,
+                };
+                let holds_any =
+                    access.rights(by, on, sort).any() || columns.iter().any(holds_column);
+                if !options.any() && !holds_any {
                     return Err(denied(sort.word(), &name));
                 } else if !granted.any() || named.rights.is_some() && granted != rights {
                     let what = if granted.any() { "not all" } else { "no" };
@@ -240,8 +266,7 @@ impl AccessOp {
                     change.notices.push(SqlError::new(SqlState::WARNING, message));
                 }
                 let rights = granted;
-                let columns = catalog.columns_named(on, &named.columns)?;
-                for to in to {
+                for to in to.iter().filter(|_| rights.any()) {
                     let grant = how(by, to, rights);
                     match revoke {
                         true => revoke_from(&mut def, &columns, &grant, *cascade)?,
@@ -274,52 +299,6 @@ fn grantor(access: &Access, def: &AccessDef, by: ObjectId, rights: Rights) -> Ob
     best.and_then(|grant| grant.to).unwrap_or(by)
 }
 
-fn add_grant(grants: &mut Vec<Grant>, new: &Grant) {
-    match grants.iter_mut().find(|grant| (grant.to, grant.by) == (new.to, new.by)) {
-        Some(grant) => {
-            grant.rights = grant.rights.and(new.rights);
-            grant.options = grant.options.and(new.options);
-        }
-        None => grants.push(new.clone()),
-    }
-}
-
-/// Revokes what one role granted to another. Dependent grants are revoked with `cascade`, and are
-/// an error without.
-fn take_grant(
-    grants: &mut Vec<Grant>,
-    owner: ObjectId,
-    old: &Grant,
-    cascade: bool,
-) -> SqlResult<()> {
-    for grant in grants.iter_mut().filter(|grant| (grant.to, grant.by) == (old.to, old.by)) {
-        if !old.options.any() {
-            grant.rights = grant.rights.without(old.rights);
-        }
-        grant.options = grant.options.without(old.rights);
-    }
-    grants.retain(|grant| grant.rights.any());
-    let Some(to) = old.to.filter(|to| *to != owner) else { return Ok(()) };
-    let kept = grants.iter().filter(|grant| grant.to == Some(to));
-    let kept = kept.fold(Rights::default(), |all, grant| all.and(grant.options));
-    let lost = old.rights.without(kept);
-    let on = grants.iter().filter(|grant| grant.by == to);
-    let on = on.map(|grant| Grant {
-        rights: Rights(grant.rights.0 & lost.0),
-        options: Rights::default(),
-        ..grant.clone()
-    });
-    let on: Vec<Grant> = on.filter(|grant| grant.rights.any()).collect();
-    if !on.is_empty() && !cascade {
-        return Err(SqlError::new(
-            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            "dependent privileges exist",
-        )
-        .with_hint("Use CASCADE to revoke them too."));
-    }
-    on.iter().try_for_each(|grant| take_grant(grants, owner, grant, true))
-}
-
 fn grant_to(def: &mut AccessDef, columns: &[ColumnId], grant: &Grant) {
     if columns.is_empty() {
         add_grant(def.grants.get_or_insert_default(), grant);
@@ -350,56 +329,6 @@ fn revoke_from(
         }
     }
     def.columns.retain(|(_, grants)| !grants.is_empty());
-    Ok(())
-}
-
-/// `ALTER DEFAULT PRIVILEGES`
-fn later(
-    catalog: &CatalogSnapshot,
-    (sort, by): (Sort, ObjectId),
-    (makers, schemas): (&[String], &[String]),
-    (grants, revoke): (&[Grant], bool),
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let access = catalog.access();
-    let within = schemas.iter().map(|name| match catalog.object(Sort::Schema, name)? {
-        On::Object(id) | On::Public(id) | On::Database(id) => Ok(Some(id)),
-    });
-    let within = within.collect::<SqlResult<Vec<_>>>()?;
-    let within = if within.is_empty() { vec![None] } else { within };
-    let makers = match makers {
-        [] => vec![by],
-        names => {
-            let ids = names.iter().map(|name| access.expect_role(name).map(|role| role.id));
-            ids.collect::<SqlResult<Vec<_>>>()?
-        }
-    };
-    for maker in makers {
-        let Some(role) = access.role(maker) else { continue };
-        let mut role = RoleDef::clone(role);
-        for schema in &within {
-            for grant in grants {
-                // `PUBLIC` has this privilege without an entry.
-                if (sort, *schema, grant.to) == (Sort::Routine, None, None) {
-                    role.hides_routines = revoke;
-                    continue;
-                }
-                let same = |own: &DefaultGrant| own.schema == *schema && own.sort == sort;
-                let grant = Grant { by: maker, ..grant.clone() };
-                let own = role.defaults.iter().filter(|own| same(own));
-                let own = own.map(|own| Grant { by: maker, ..own.grant.clone() });
-                let mut own: Vec<Grant> = own.collect();
-                match revoke {
-                    true => take_grant(&mut own, maker, &grant, true)?,
-                    false => add_grant(&mut own, &grant),
-                }
-                role.defaults.retain(|own| !same(own));
-                let new = |grant| DefaultGrant { schema: *schema, sort, grant };
-                role.defaults.extend(own.into_iter().map(new));
-            }
-        }
-        change.writes.push(codec::put_role(&role)?);
-    }
     Ok(())
 }
 
@@ -546,7 +475,9 @@ impl CatalogSnapshot {
     pub fn access_or_new(&self, on: On, sort: Sort) -> AccessDef {
         let mut def = self.access().row_of(on);
         if def.grants.is_none() {
-            def.grants = Some(first_grants(def.owner, on, sort));
+            let of_everybody =
+                if let On::Public(_) = on { Rights::USAGE } else { sort.of_everybody() };
+            def.grants = Some(first_grants(def.owner, sort, of_everybody));
         }
         def
     }
@@ -577,23 +508,14 @@ impl CatalogSnapshot {
     }
 }
 
-fn first_grants(owner: ObjectId, on: On, sort: Sort) -> Vec<Grant> {
-    let grant = |to, rights| Grant { to, by: owner, rights, options: Rights::default() };
-    let everybody = match on {
-        On::Public(_) => Rights::USAGE,
-        _ => sort.of_everybody(),
-    };
-    let everybody = everybody.any().then(|| grant(None, everybody));
-    everybody.into_iter().chain([grant(Some(owner), sort.all())]).collect()
-}
-
 /// The rights on an object as `pg_class.relacl` and its like show them.
 pub fn shown(access: &Access, on: On) -> Option<Vec<String>> {
     let def = access.of(on)?;
     Some(def.grants.as_ref()?.iter().map(|grant| grant_shown(access, grant)).collect())
 }
 
-fn grant_shown(access: &Access, grant: &Grant) -> String {
+/// A grant as an `aclitem`.
+pub fn grant_shown(access: &Access, grant: &Grant) -> String {
     let name = |id: ObjectId| {
         let name = access.name_of(id);
         let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
@@ -634,7 +556,7 @@ pub fn settle(
         }
     }
     change.writes.extend(more);
-    Ok(())
+    default_privileges::forget_dropped_schemas(catalog, change)
 }
 
 fn new_access(
@@ -650,36 +572,15 @@ fn new_access(
         Definition::Schema(def) => (def.id, Sort::Schema, def.name.as_str()),
         Definition::Routine(def) => (def.id, Sort::Routine, def.name.as_str()),
     };
-    let schema = match sort {
-        Sort::Schema => None,
-        _ => catalog.object(Sort::Schema, parts(name).0).ok(),
-    };
-    let schema = schema.map(|on| match on {
-        On::Object(id) | On::Public(id) | On::Database(id) => id,
-    });
-    let role = catalog.access().role(maker);
-    let defaults = role.into_iter().flat_map(|role| &role.defaults);
-    let defaults = defaults.filter(|own| own.sort == sort);
-    let mut defaults =
-        defaults.filter(|own| own.schema.is_none() || own.schema == schema).peekable();
-    let is_hidden = sort == Sort::Routine && role.is_some_and(|role| role.hides_routines);
-    let has_defaults = is_hidden || defaults.peek().is_some();
-    if maker == FIRST && !has_defaults {
-        return Ok(None);
-    }
     // A new database is known by its schema `public`.
     let is_database = sort == Sort::Schema && name.ends_with(&in_other_database());
-    let on = if is_database { On::Database(id) } else { On::Object(id) };
-    let mut def = AccessDef { owner: maker, ..catalog.access().row_of(on) };
-    if has_defaults {
-        let mut grants = first_grants(maker, on, sort);
-        grants.retain(|grant| grant.to.is_some() || !is_hidden);
-        defaults.for_each(|own| {
-            add_grant(&mut grants, &Grant { by: maker, ..own.grant.clone() });
-        });
-        def.grants = Some(grants);
+    let schema = Some(parts(name).0).filter(|_| sort != Sort::Schema);
+    let grants = (!is_database).then(|| catalog.default_grants(maker, sort, schema)).flatten();
+    if maker == FIRST && grants.is_none() {
+        return Ok(None);
     }
-    Ok(Some(def))
+    let on = if is_database { On::Database(id) } else { On::Object(id) };
+    Ok(Some(AccessDef { owner: maker, grants, ..catalog.access().row_of(on) }))
 }
 
 fn table_name(def: &TableDef) -> &str {

@@ -27,6 +27,7 @@
 //! * [`databases`]: databases other than the first; [`definitions`]: copies of the objects other
 //!   than tables, for backups and new databases.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
+//!   [`default_privileges`]: the grants on new objects; `grant_lists`: what both have in common;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
 //! * [`routines`]: functions and procedures; [`rules`]: triggers and policies; [`triggers`]: the
 //!   statements on triggers; [`policies`]: row-level security.
@@ -53,6 +54,7 @@ pub mod damage;
 pub mod databases;
 pub mod ddl;
 pub mod ddl_parse;
+pub mod default_privileges;
 pub mod definitions;
 pub mod defs;
 mod dependents;
@@ -61,6 +63,7 @@ pub mod exclusions;
 pub mod expressions;
 pub mod features;
 pub mod foreign_keys;
+mod grant_lists;
 pub mod grants;
 pub mod hba;
 pub mod impact;

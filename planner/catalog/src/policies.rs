@@ -1,6 +1,7 @@
 //! Row-level security: the statements on policies, and the roles that a table's policies bind.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use quorate_syntax::names::folded;
 use quorate_syntax::{objects, walk};
@@ -12,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use sqlparser::ast::{Expr, Ident};
 
 use crate::change::{CatalogChange, changed};
-use crate::defs::{ObjectId, TableDef};
+use crate::defs::{ObjectId, TableDef, ViewDef};
 use crate::expressions::{parse, printed};
-use crate::roles::On;
+use crate::roles::{On, RoleDef};
 use crate::rules::{PolicyCommand, PolicyDef};
 use crate::snapshot::CatalogSnapshot;
 
@@ -257,6 +258,27 @@ impl CatalogSnapshot {
             let bypasses = access.role(role).is_some_and(|role| role.can.bypass_rls);
             !(access.is_superuser(role) || bypasses || owns && !table.rules.forces_row_security)
         }
+    }
+
+    /// Whether some policy may bind other roles in a later catalog, although its table is the same.
+    pub fn binds_other_roles_than(&self, later: &Self) -> bool {
+        let (access, later) = (self.access(), later.access());
+        let has_other_owner = |table: &Arc<TableDef>| {
+            let on = On::Object(table.id);
+            table.rules.has_row_security && access.owner(on) != later.owner(on)
+        };
+        let differs = |role: &Arc<RoleDef>| {
+            later
+                .role(role.id)
+                .is_none_or(|it| it.can != role.can || it.member_of != role.member_of)
+        };
+        let is_given_away = |view: &Arc<ViewDef>| {
+            access.owner(On::Object(view.id)) != later.owner(On::Object(view.id))
+        };
+        !Arc::ptr_eq(access, later)
+            && (access.roles().any(differs)
+                || self.tables().any(has_other_owner)
+                || self.views().any(is_given_away))
     }
 
     /// The policies of a table for a role and a command, by name.

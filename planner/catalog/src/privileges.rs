@@ -32,6 +32,20 @@ pub struct Need {
     pub columns: Option<Vec<ColumnId>>,
     /// The view whose owner needs the privileges; `None` for the statement's role.
     pub role_of: Option<ObjectId>,
+    /// A definition names the relation, and its author has been allowed to use the schema.
+    pub is_stored: bool,
+}
+
+impl Need {
+    /// What a statement needs that names a relation itself.
+    pub fn of(relation: ObjectId, rights: Rights, columns: Option<Vec<ColumnId>>) -> Self {
+        Self { relation, rights, columns, role_of: None, is_stored: false }
+    }
+
+    /// Whether this is the need to execute a routine.
+    pub fn is_call(&self) -> bool {
+        self.rights == Rights::EXECUTE
+    }
 }
 
 /// The system tables that only superusers may read, with the ids by which a [`Need`] names them.
@@ -74,8 +88,8 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
             return Err(denied("table", name));
         }
         let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
-        // A view's names were looked up when it was made. A call has another need for its name.
-        if need.role_of.is_none() && need.rights != Rights::EXECUTE {
+        // A call has another need for its name.
+        if !need.is_stored && !need.is_call() {
             check_schema(catalog, who, name)?;
         }
         let own = access.rights(who, On::Object(need.relation), sort);
@@ -113,8 +127,10 @@ fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static s
     if let Some(def) = catalog.routine_by_id(id) {
         return Some((Sort::Routine, def.kind.word(), &def.name));
     }
-    let found = catalog.sequence_by_id(id)?;
-    Some((Sort::Sequence, "sequence", &found.name))
+    if let Some(def) = catalog.sequence_by_id(id) {
+        return Some((Sort::Sequence, "sequence", &def.name));
+    }
+    catalog.type_by_id(id).map(|def| (Sort::Type, "type", def.name.as_str()))
 }
 
 /// Checks that a role may use the schema of a name.
@@ -123,14 +139,21 @@ fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static s
 /// `42501`
 pub fn check_schema(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
     let schema = parts(name).0;
-    if is_temporary(schema) {
-        return Ok(());
-    }
-    let on = catalog.object(Sort::Schema, schema)?;
-    match catalog.access().rights(who, on, Sort::Schema).has(Rights::USAGE) {
-        true => Ok(()),
-        false => Err(denied("schema", schema)),
-    }
+    if may_use_schema(catalog, who, schema) { Ok(()) } else { Err(denied("schema", schema)) }
+}
+
+/// Whether a role may look names up in a schema. Temporary and system schemas are open to all.
+pub fn may_use_schema(catalog: &CatalogSnapshot, who: ObjectId, schema: &str) -> bool {
+    let on = catalog.object(Sort::Schema, schema).ok().filter(|_| !is_temporary(schema));
+    on.is_none_or(|on| catalog.access().rights(who, on, Sort::Schema).has(Rights::USAGE))
+}
+
+/// Checks that a role owns a relation, if that exists.
+///
+/// # Errors
+/// `42501`
+pub fn check_owner(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
+    Checked { catalog, access: catalog.access(), who }.owns(Sort::Table, name)
 }
 
 /// A role that wants to change the catalog.
@@ -162,6 +185,7 @@ impl Checked<'_> {
     /// Checks that the role owns the object, or a table that the object is a partition of.
     fn owns(&self, sort: Sort, name: &str) -> SqlResult<()> {
         let Ok(on) = self.catalog.object(sort, name) else { return Ok(()) };
+        self.names(sort, name)?;
         let own = |on: &On| self.access.has_rights_of(self.who, self.access.owner(*on));
         if self.with_parents(on).iter().any(own) {
             return Ok(());
@@ -171,6 +195,14 @@ impl Checked<'_> {
             _ => sort.word(),
         };
         Err(not_owner(word, local(name)))
+    }
+
+    /// Checks that the role may use the schema of an object, if it is in one.
+    fn names(&self, sort: Sort, name: &str) -> SqlResult<()> {
+        match sort {
+            Sort::Schema | Sort::Database => Ok(()),
+            _ => check_schema(self.catalog, self.who, name),
+        }
     }
 
     /// An object, and the tables that it is a partition of.
@@ -238,12 +270,7 @@ impl Checked<'_> {
         check_needs(
             self.catalog,
             self.who,
-            &[Need {
-                relation: parent.id,
-                rights: Rights::REFERENCES,
-                columns: Some(columns),
-                role_of: None,
-            }],
+            &[Need::of(parent.id, Rights::REFERENCES, Some(columns))],
         )
     }
 
@@ -303,7 +330,11 @@ impl Checked<'_> {
     }
 
     fn uses(&self, ty: &NewType) -> SqlResult<()> {
-        let NewType::Named { name, .. } = ty else { return Ok(()) };
+        let name = match ty {
+            NewType::Named { name, .. } => name,
+            NewType::Collated(base, _) => return self.uses(base),
+            NewType::Known(_) => return Ok(()),
+        };
         let Ok(on) = self.catalog.object(Sort::Type, name) else { return Ok(()) };
         check_schema(self.catalog, self.who, name)?;
         match self.access.rights(self.who, on, Sort::Type).has(Rights::USAGE) {
@@ -330,6 +361,7 @@ impl Checked<'_> {
     }
 
     fn owns_routine(&self, def: &RoutineDef) -> SqlResult<()> {
+        self.names(Sort::Routine, &def.name)?;
         match self.access.has_rights_of(self.who, self.access.owner(On::Object(def.id))) {
             true => Ok(()),
             false => Err(not_owner(def.kind.word(), local(&def.name))),
@@ -346,13 +378,13 @@ impl Checked<'_> {
             return self.owns(Sort::Table, &op.table);
         };
         self.may(&op.table, Rights::TRIGGER)?;
-        let Ok(def) = new.function.find(self.catalog) else { return Ok(()) };
-        check_schema(self.catalog, self.who, &def.name)?;
-        check_needs(
-            self.catalog,
-            self.who,
-            &[Need { relation: def.id, rights: Rights::EXECUTE, columns: None, role_of: None }],
-        )
+        new.function.find(self.catalog).map_or(Ok(()), |def| self.calls(def.id))
+    }
+
+    /// Checks that the role may name a routine, and execute it.
+    fn calls(&self, routine: ObjectId) -> SqlResult<()> {
+        let need = |rights| Need::of(routine, rights, None);
+        check_needs(self.catalog, self.who, &[Rights::default(), Rights::EXECUTE].map(need))
     }
 
     fn routine(&self, op: &RoutineOp) -> SqlResult<()> {
@@ -367,8 +399,11 @@ impl Checked<'_> {
                         self.uses(ty)?;
                     }
                 }
-                let replaced = new.definition(self.catalog, ObjectId(u64::MAX)).ok();
-                let replaced = replaced.and_then(|def| self.catalog.routine_by_id(def.id));
+                let Ok(def) = new.definition(self.catalog, ObjectId(u64::MAX)) else {
+                    return Ok(());
+                };
+                def.support_functions().try_for_each(|function| self.calls(function))?;
+                let replaced = self.catalog.routine_by_id(def.id);
                 replaced.map_or(Ok(()), |def| self.owns_routine(def))
             }
             RoutineOp::Alter(name, alteration) => {
@@ -517,7 +552,14 @@ impl Checked<'_> {
             AccessOp::Grant { on: Objects::Later { makers, .. }, .. } => {
                 makers.iter().try_for_each(may_become)
             }
-            AccessOp::Grant { .. } => Ok(()),
+            AccessOp::Grant { on: Objects::Named(sort, names), .. } => {
+                names.iter().try_for_each(|name| self.names(*sort, name))
+            }
+            AccessOp::Grant { on: Objects::Routines(names), .. } => {
+                let mut found = names.iter().filter_map(|name| name.find(self.catalog).ok());
+                found.try_for_each(|def| self.names(Sort::Routine, &def.name))
+            }
+            AccessOp::Grant { .. } | AccessOp::MoveDefaults => Ok(()),
             AccessOp::Owner { sort, name, routine, to, .. } => {
                 self.owns(*sort, name)?;
                 routine.iter().try_for_each(|name| self.owns_named(name))?;

@@ -396,6 +396,9 @@ fn drop_role(
         let grants = def.grants.iter().flatten().chain(def.columns.iter().flat_map(|(_, g)| g));
         let named = grants.into_iter().any(|grant| grant.to == Some(role.id));
         let what = catalog.object_in_words(def.on);
+        let defaults = def.defaults.iter().filter(|it| it.roles().any(|named| named == role.id));
+        let makers = defaults.map(|it| access.name_of(it.maker));
+        uses.extend(makers.map(|maker| format!("default privileges of role {maker}")));
         if def.owner == role.id {
             uses.push(format!("owner of {what}"));
         } else if named {

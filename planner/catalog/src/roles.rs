@@ -183,6 +183,45 @@ pub struct AccessDef {
     /// For a database: the settings that its sessions begin with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<DatabaseSetting>,
+    /// For a database: the privileges on the objects that are created in it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defaults: Vec<DefaultPrivileges>,
+}
+
+/// The part of a database that default privileges apply to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Scope {
+    /// All of it. The grants replace the built-in ones.
+    Database,
+    /// The schema `public`. The grants are added to those for the database.
+    Public,
+    /// Another schema.
+    Schema(ObjectId),
+}
+
+/// What `ALTER DEFAULT PRIVILEGES` has set for one role, scope and sort of object.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DefaultPrivileges {
+    /// The role that creates the objects.
+    pub maker: ObjectId,
+    /// Where it creates them.
+    pub scope: Scope,
+    /// Their sort.
+    pub sort: Sort,
+    /// The grants.
+    pub grants: Vec<Grant>,
+}
+
+impl DefaultPrivileges {
+    /// Whether both are for the same objects.
+    pub fn is_for_same(&self, other: &Self) -> bool {
+        (self.maker, self.scope, self.sort) == (other.maker, other.scope, other.sort)
+    }
+
+    /// The creating role and the grantees.
+    pub fn roles(&self) -> impl Iterator<Item = ObjectId> {
+        self.grants.iter().filter_map(|grant| grant.to).chain([self.maker])
+    }
 }
 
 /// What `ALTER DATABASE … SET` or `ALTER ROLE … IN DATABASE … SET` has set.
@@ -225,7 +264,7 @@ pub struct Membership {
     pub admin: bool,
 }
 
-/// What new objects of a role are to be granted (`ALTER DEFAULT PRIVILEGES`).
+/// A default privilege as formats before 24 store it, for all databases.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DefaultGrant {
     /// In this schema alone.
@@ -257,10 +296,10 @@ pub struct RoleDef {
     /// The roles that it is a member of.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub member_of: Vec<Membership>,
-    /// The default privileges on the role's new objects.
+    /// Before format 24: the default privileges on the role's new objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultGrant>,
-    /// Whether `PUBLIC` may not execute the role's new routines.
+    /// Before format 24: whether `PUBLIC` may not execute the role's new routines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_routines: bool,
     /// Settings that its sessions begin with.
@@ -349,6 +388,7 @@ impl Access {
             grants: None,
             columns: Vec::new(),
             settings: Vec::new(),
+            defaults: Vec::new(),
         };
         self.of(on).map_or_else(new, |def| AccessDef::clone(def))
     }

@@ -79,6 +79,7 @@ impl CatalogSnapshot {
         self.linked_tables(Link::Unfinished).all(is_done)
             && self.linked(Link::Unfinished).all(|id| self.view_by_id(id).is_none())
             && self.types().all(|def| def.is_resolved())
+            && !self.routines().any(|def| def.lacks_form())
     }
 
     /// The name of a relation, a type or a routine.

@@ -79,7 +79,7 @@ pub(crate) fn define(all: &mut Registry) {
     all.constant(
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",
-            "pg_get_function_sqlbody|pg_get_ruledef(...) text",
+            "pg_get_ruledef(...) text",
             "pg_get_statisticsobjdef_expressions(...) text",
             "pg_get_statisticsobjdef|shobj_description(...) text",
             "pg_get_statisticsobjdef_columns(...) text",

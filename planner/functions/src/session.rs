@@ -122,6 +122,8 @@ pub const ROUTINE_ARGUMENTS: &str = "pg_get_function_arguments";
 pub const ROUTINE_IDENTITY: &str = "pg_get_function_identity_arguments";
 /// Returns the result type of a function.
 pub const ROUTINE_RESULT: &str = "pg_get_function_result";
+/// Returns the body of a routine after `RETURN` or `BEGIN ATOMIC`.
+pub const ROUTINE_BODY: &str = "pg_get_function_sqlbody";
 /// Returns the default of an argument.
 pub const ARGUMENT_DEFAULT: &str = "pg_get_function_arg_default";
 /// Functions that return the routine of a name, or NULL.
@@ -138,6 +140,7 @@ pub const OF_ROUTINES: &[&str] = &[
     ROUTINE_ARGUMENTS,
     ROUTINE_IDENTITY,
     ROUTINE_RESULT,
+    ROUTINE_BODY,
     ARGUMENT_DEFAULT,
     TO_REGPROC[0],
     TO_REGPROC[1],
@@ -358,6 +361,7 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",
             "col_description|pg_type_oid|pg_client_encoding|current_setting|to_regtype stable",
             "pg_function_is_visible|pg_get_function_arguments|pg_get_function_result stable",
+            "pg_get_function_sqlbody stable",
             "pg_get_function_identity_arguments|pg_get_function_arg_default stable",
             "pg_get_functiondef|to_regproc|to_regprocedure stable",
             "pg_get_triggerdef|pg_trigger_depth stable",

@@ -110,9 +110,20 @@ impl Activation {
         }
     }
 
-    /// Follows the session, if a request of this routine or of one that it called has changed it.
+    /// Follows the session, if this routine or one that it called has changed it.
     pub fn refresh(&mut self) {
-        let Some((host, txn)) = self.host.refreshed() else { return };
+        if let Some((host, txn)) = self.host.refreshed() {
+            self.move_to(host);
+            if !self.nesting.is_read_only {
+                self.txn = txn;
+            }
+        }
+        if let Some(host) = self.host.reconfigured() {
+            self.move_to(host);
+        }
+    }
+
+    fn move_to(&mut self, host: Arc<dyn Host>) {
         let (old, new) = (self.host.context(), host.context());
         if old.catalog.stamp() != new.catalog.stamp()
             || old.path != new.path
@@ -122,9 +133,6 @@ impl Activation {
             self.lent.fill_with(|| None);
         }
         self.host = host;
-        if !self.nesting.is_read_only {
-            self.txn = txn;
-        }
     }
 
     pub async fn request(&mut self, request: Request) -> SqlResult<Response> {

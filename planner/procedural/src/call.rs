@@ -73,7 +73,7 @@ impl Activation {
             Some((host, newer)) => (host, if is_read_only { txn } else { newer }),
             None => (host, txn),
         };
-        let host = host.within(def)?;
+        let host = host.reconfigured().unwrap_or(host).within(def)?;
         let compiled = host.compiled(call)?;
         let is_atomic = outer.is_atomic
             || def.kind == RoutineKind::Function
@@ -85,8 +85,6 @@ impl Activation {
                 depth: outer.depth + if def.is_trigger() { WAITING_DEPTH } else { 1 },
                 is_read_only,
                 is_atomic,
-                is_role_fixed: outer.is_role_fixed,
-
                 triggers: outer.triggers + u16::from(def.is_trigger()),
             },
             transition: None,

@@ -93,6 +93,9 @@ pub trait Host: Session {
     /// The host and the transaction that replace these, if a request has changed the session.
     fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)>;
 
+    /// The host that replaces this one, if the statement has called `set_config` since.
+    fn reconfigured(&self) -> Option<Arc<dyn Host>>;
+
     /// An error without the row values that the role may not read.
     fn redacted(&self, error: SqlError) -> SqlError;
 

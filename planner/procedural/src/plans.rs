@@ -51,6 +51,10 @@ impl Variables for Visible<'_> {
         self.program.precedence
     }
 
+    fn is_resolved(&self) -> bool {
+        self.program.is_resolved
+    }
+
     fn transition_tables(&self) -> &[TransitionTable] {
         &self.program.transition_tables
     }

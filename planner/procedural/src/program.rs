@@ -26,6 +26,8 @@ pub(crate) struct Program {
     pub queries: Vec<Query>,
     pub code: Vec<Instruction>,
     pub precedence: Precedence,
+    /// Whether the queries are stored resolved.
+    pub is_resolved: bool,
     /// `FOUND`
     pub found: Option<VariableId>,
     /// `NEW`, which the other variables of a trigger function follow.

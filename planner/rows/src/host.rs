@@ -59,8 +59,6 @@ pub struct Nesting {
     pub is_read_only: bool,
     /// One of them may not end the transaction, so the others may not either.
     pub is_atomic: bool,
-    /// The statement runs with the rights of an owner, and must not take another role.
-    pub is_role_fixed: bool,
 }
 
 /// The call of a trigger's function.
@@ -123,8 +121,11 @@ pub trait Session: Debug + Send + Sync {
         caller: &Run,
     ) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>>;
 
-    /// The same session, in which routines run with the rights of a table's owner.
+    /// The same session with the rights of a table's owner, which its code cannot leave.
     fn as_owner(self: Arc<Self>, table: quorate_catalog::ObjectId) -> Arc<dyn Session>;
+
+    /// Fails if the running code must not leave a trigger for the commit to fire.
+    fn check_may_defer_trigger(&self) -> SqlResult<()>;
 
     /// Whether `session_replication_role` is `replica`.
     fn is_replica(&self) -> bool;

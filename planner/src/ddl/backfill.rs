@@ -11,8 +11,10 @@ use quorate_catalog::expressions::quoted;
 use quorate_catalog::expressions::{parse, with_settings_parts};
 use quorate_catalog::kv::{KvTxn, WriteOp};
 use quorate_catalog::named::public_alone;
+use quorate_catalog::privileges::check_needs;
+use quorate_catalog::roles::On;
 use quorate_catalog::row::{Decoding, RowLayout};
-use quorate_catalog::{CatalogSnapshot, ColumnDef, IndexDef, TableDef, describe_key};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, IndexDef, ObjectId, TableDef, describe_key};
 use quorate_rows::write::Target;
 use quorate_rows::write::entries::{Entry, entries_of, entry_of};
 use quorate_rows::write::shape::{Row, Shape, row_id};
@@ -55,7 +57,15 @@ pub(crate) fn index_shape(
     catalog: &Arc<CatalogSnapshot>,
     table: &Arc<TableDef>,
 ) -> SqlResult<Definition<RowShape>> {
-    Build { catalog, path: &public_alone(), database: "" }.plain().indexes(table)
+    Build::stored(catalog, &public_alone(), "").plain().indexes(table)
+}
+
+/// Checks that a table's owner may execute the functions of some of its expressions.
+pub(crate) fn check_owners_calls(
+    catalog: &CatalogSnapshot,
+    shape: &Definition<RowShape>,
+) -> SqlResult<()> {
+    check_needs(catalog, catalog.access().owner(On::Object(shape.bound.def.id)), &shape.needs)
 }
 
 /// The surroundings of expressions over stored rows. Their routines cannot write.
@@ -114,11 +124,19 @@ impl Planner {
         finished: &Arc<TableDef>,
         catalog: &Arc<CatalogSnapshot>,
     ) -> SqlResult<Copying> {
-        Copying::plan(&Build { catalog, path: &public_alone(), database: "" }, table, finished)
+        Copying::plan(&Build::stored(catalog, &public_alone(), ""), table, finished)
     }
 }
 
 impl Backfill {
+    /// Checks that the table's owner may execute the functions of its indexes.
+    ///
+    /// # Errors
+    /// `42501`
+    pub fn check_calls(&self) -> SqlResult<()> {
+        check_owners_calls(&self.catalog, &self.shape)
+    }
+
     /// Refuses entries that the format of the node's cluster does not have yet.
     #[must_use]
     pub fn within_format_of(self, node: Arc<dyn NodeAccess>) -> Self {
@@ -258,6 +276,12 @@ impl Copying {
         })
     }
 
+    /// Checks that a role may execute the functions that the copy calls.
+    pub(super) fn check_calls(&self, role: ObjectId) -> SqlResult<()> {
+        check_needs(&self.catalog, role, &self.fills.needs)?;
+        check_needs(&self.catalog, role, &self.shape.needs)
+    }
+
     /// The rows of a page as they will be, with the entries of their indexes.
     ///
     /// # Errors
@@ -268,12 +292,16 @@ impl Copying {
         txn: &Arc<dyn KvTxn>,
         session: &Arc<SessionValues>,
     ) -> SqlResult<Vec<WriteOp>> {
+        self.check_calls(session.context.role)?;
         let run = background_run(Arc::clone(txn), Arc::clone(session), &self.catalog);
         let (mut old, (columns, fills)) =
             (Detached::new(self.fills.columns.clone()), &self.fills.bound);
         let (mut program, computed) = old.builder().program(fills)?;
         old.start(run.clone());
-        let ((mut new, mut shape), mut ops) = (compiled(&self.shape, &run)?, Vec::new());
+        // The conversions are the author's code, and the table's expressions are its owner's.
+        let session = Arc::clone(&run.session).as_owner(self.finished.def.id);
+        let (mut new, mut shape) = compiled(&self.shape, &Run { session, ..run.clone() })?;
+        let mut ops = Vec::new();
         let work = async {
             for pair in rows {
                 columns

@@ -38,7 +38,9 @@ pub(super) fn convert(before: &CatalogSnapshot, change: &mut CatalogChange) -> S
         conversion.catalog = Arc::new(after(before, change)?);
         conversion.tables(change)?;
         conversion.catalog = Arc::new(after(before, change)?);
-        conversion.views(change)
+        conversion.views(change)?;
+        let catalog = Arc::new(after(before, change)?);
+        super::old_bodies::convert(&catalog, change)
     })?;
     change.notices.append(&mut conversion.warnings);
     if !change.writes.is_empty() {
@@ -66,7 +68,7 @@ impl Conversion {
         let others = self.catalog.schemas().map(|schema| schema.name.clone());
         let paths: [Path; 2] = [public_alone(), home.into_iter().chain(others).collect()];
         let (catalog, database) = (&self.catalog, self.catalog.home().as_deref().unwrap_or(MAIN));
-        let [first, second] = paths.each_ref().map(|path| Build { catalog, path, database });
+        let [first, second] = paths.each_ref().map(|path| Build::stored(catalog, path, database));
         let error = match resolve(&first).or_else(|_| resolve(&second)) {
             Ok(resolved) => return Some(resolved),
             Err(error) => error,
@@ -127,7 +129,8 @@ impl Conversion {
             new.rewrite(&mut |sql, role| {
                 Ok(self.expression((&table.name, sql), Some(table), role))
             })?;
-            let build = Build { catalog: &self.catalog, path: &public_alone(), database: "" };
+            let path = public_alone();
+            let build = Build::stored(&self.catalog, &path, "");
             for (old, index) in table.indexes.iter().zip(&mut new.indexes) {
                 let parts = old.columns.iter().map(|part| part.column).chain(old.predicate);
                 let mut parts =

@@ -2,15 +2,16 @@
 //!
 //! This module settles defaults, conditions and index expressions before the change is made, and
 //! `texts` gives them their stored form; `bounds` does so for partitions and `views` for queries.
-//! `renames` keeps stored texts up to date, and `conversion` resolves those of earlier releases.
-//! [`validate`] and [`backfill`] work on the rows that a table already has. [`locks`] finds
-//! the locks that a change needs.
+//! `renames` keeps stored texts up to date, and `conversion` and `old_bodies` resolve those of
+//! earlier releases. [`validate`] and [`backfill`] work on the rows that a table already has.
+//! [`locks`] finds the locks that a change needs.
 
 pub mod backfill;
 mod bounds;
 mod conversion;
 pub mod locks;
 mod new_texts;
+mod old_bodies;
 mod policies;
 pub mod reindex;
 mod renames;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 
 use quorate_bind::resolve::Resolver;
 use quorate_bind::tree::Expr;
-use quorate_bind::{Binder, Context, Purpose};
+use quorate_bind::{Binder, Context, Definition, Purpose};
 use quorate_catalog::after::{after, finished};
 use quorate_catalog::alter_table::drop_column;
 use quorate_catalog::databases::kept_in;
@@ -32,6 +33,7 @@ use quorate_catalog::expressions::columns_of;
 use quorate_catalog::indexes::NewIndex;
 use quorate_catalog::named::Path;
 use quorate_catalog::operations::{Alteration, CatalogChange};
+use quorate_catalog::privileges::check_needs;
 use quorate_catalog::routines::Volatility;
 use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::texts::Role;
@@ -62,11 +64,18 @@ pub(crate) struct Build<'a> {
     pub catalog: &'a Arc<CatalogSnapshot>,
     pub path: &'a Path,
     pub database: &'a str,
+    /// The role that has written the texts; `None` for stored ones.
+    pub author: Option<ObjectId>,
 }
 
 impl<'a> Build<'a> {
+    /// For texts that are stored already.
+    pub fn stored(catalog: &'a Arc<CatalogSnapshot>, path: &'a Path, database: &'a str) -> Self {
+        Self { catalog, path, database, author: None }
+    }
+
     pub fn binder(&self, purpose: Purpose, params: Vec<Option<PgType>>) -> Binder<'a> {
-        let Self { catalog, path, database } = *self;
+        let Self { catalog, path, database, .. } = *self;
         Binder::new(Context { catalog, path, database, system: &System }, purpose, params)
     }
 
@@ -75,9 +84,14 @@ impl<'a> Build<'a> {
     }
 
     fn resolver(&self) -> Resolver<'a> {
-        let Self { catalog, path, database } = *self;
+        let Self { catalog, path, database, author } = *self;
         let context = Context { catalog, path, database, system: &System };
-        Resolver { context, renamed: None, simplify: &simplify }
+        Resolver { context, renamed: None, simplify: &simplify, author, variables: None }
+    }
+
+    /// Checks that the author may execute the functions of a definition.
+    fn check_calls<T>(&self, definition: &Definition<T>) -> SqlResult<()> {
+        self.author.map_or(Ok(()), |author| check_needs(self.catalog, author, &definition.needs))
     }
 
     /// The same with another catalog.
@@ -320,7 +334,7 @@ fn settle_dependents(
             }
             Alteration::SetType(name, ty, using) if let Some(at) = place(name) => {
                 retyped.columns[at].ty = ty.resolve(build.catalog)?.0;
-                texts::of_conversion(using, retyped.columns[at].clone(), table, build);
+                texts::of_conversion(using, retyped.columns[at].clone(), table, build)?;
             }
             // The statement decides the default itself.
             Alteration::SetDefault(name, _) if let Some(at) = place(name) => {
@@ -360,6 +374,13 @@ fn settle_alterations(
         match alteration {
             Alteration::AddColumn { column, value, computed, .. } => {
                 *value = settle_column(column, build)?;
+                // The default is evaluated for the rows that are there.
+                if let Some(default) = column.default.clone() {
+                    let target =
+                        texts::column_of(&column.name, column.ty.resolve(build.catalog)?.0);
+                    let target = ColumnDef { default: Some(default), ..target };
+                    build.check_calls(&build.plain().default(&target)?)?;
+                }
                 let default = column.default.as_ref();
                 *computed = default.is_some_and(|own| changes_each_time(&own.sql, build.catalog));
             }
@@ -382,7 +403,12 @@ fn settle_alterations(
 fn settle_index(new: &mut NewIndex, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
     match settle_index_expressions(new, table, build) {
         // An index on a function that Quorate lacks is recorded, so that a schema still loads.
-        Err(_) if new.inverted.take().is_some() => Ok(()),
+        Err(error)
+            if error.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE
+                && new.inverted.take().is_some() =>
+        {
+            Ok(())
+        }
         other => other,
     }
 }
@@ -481,7 +507,8 @@ fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
                 let done = Arc::new(finished(&begun, Work::Table(table.id), Timestamp::ZERO)?);
                 let gone = || SqlError::internal("the table is gone");
                 let finished = done.table_by_id(table.id).ok_or_else(gone)?;
-                Copying::plan(&build.of(&done), &table, finished)?;
+                let copying = Copying::plan(&build.of(&done), &table, finished)?;
+                build.author.map_or(Ok(()), |author| copying.check_calls(author))?;
             }
         }
     }

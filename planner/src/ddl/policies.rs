@@ -68,7 +68,8 @@ pub(super) fn protect_columns(
         return Ok(());
     }
     let (path, database) = (&public_alone(), before.home().as_deref().unwrap_or(MAIN));
-    let build = Build { catalog: &Arc::new(before.clone()), path, database };
+    let catalog = Arc::new(before.clone());
+    let build = Build::stored(&catalog, path, database);
     for table in after(before, change)?.linked_tables(Link::Policies) {
         let Some(old) = before.table_by_id(table.id) else { continue };
         let mut left = TableDef::clone(table);

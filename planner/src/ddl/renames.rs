@@ -119,12 +119,14 @@ pub(super) fn follow(before: &CatalogSnapshot, change: &mut CatalogChange) -> Sq
     let has_policies = !relations.is_empty()
         && !affected.only_adds
         && before.linked(Link::Policies).next().is_some();
-    if affected.words.is_empty() && !has_readers && !has_policies && !relations.iter().any(is_query)
-    {
+    let has_bodies = !affected.only_adds && before.routines().any(|def| def.has_resolved_body());
+    let has_users = has_readers || has_policies || has_bodies || relations.iter().any(is_query);
+    if affected.words.is_empty() && !has_users {
         return Ok(());
     }
     let (path, database) = (&public_alone(), before.home().as_deref().unwrap_or(MAIN));
-    let build = Build { catalog: &Arc::new(before.clone()), path, database };
+    let catalog = Arc::new(before.clone());
+    let build = Build::stored(&catalog, path, database);
     let renamed = Arc::new(after(before, change)?);
     let mut following = Following { build, renamed, affected };
     style::with(FormatSettings::default(), || {
@@ -137,6 +139,10 @@ pub(super) fn follow(before: &CatalogSnapshot, change: &mut CatalogChange) -> Sq
         if !following.affected.only_adds && before.linked(Link::Policies).next().is_some() {
             following.renamed = Arc::new(after(before, change)?);
             following.policies(change)?;
+        }
+        if has_bodies {
+            following.renamed = Arc::new(after(before, change)?);
+            following.bodies(change)?;
         }
         Ok(())
     })
@@ -242,6 +248,25 @@ impl Following<'_> {
                 self.resolver().policy(sql, old).into_iter().for_each(|(new, _)| *sql = new);
             }
             self.write(new, table, change)?;
+        }
+        Ok(())
+    }
+
+    fn bodies(&self, change: &mut CatalogChange) -> SqlResult<()> {
+        let before = self.build.catalog;
+        let relations = self.affected.relations.iter().filter_map(|id| before.name_by_id(*id));
+        let names = Vec::from_iter(relations.map(local));
+        for def in self.renamed.routines().filter(|def| def.has_resolved_body()) {
+            let is_affected = self.affected.may_be_named_in(&def.body)
+                || names.iter().any(|name| may_contain(&def.body, name));
+            let old =
+                before.routine_by_id(def.id).filter(|old| is_affected && old.body == def.body);
+            if let Some(body) = old.and_then(|old| self.resolver().body(old).ok())
+                && body != def.body
+            {
+                let new = RoutineDef { body, written: None, ..RoutineDef::clone(def) };
+                change.writes.push(codec::put_routine(&new)?);
+            }
         }
         Ok(())
     }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::after::after;
-use quorate_catalog::roles::FIRST;
+use quorate_catalog::named::Path;
+use quorate_catalog::roles::{FIRST, On};
 use quorate_catalog::routines::changes::{NewRoutine, Property, RoutineOp};
 use quorate_catalog::routines::lookup::WrittenType;
 use quorate_catalog::routines::{Language, RoutineDef, RoutineType};
-use quorate_catalog::{DdlOp, ObjectId};
+use quorate_catalog::{CatalogSnapshot, DdlOp, ObjectId};
 use quorate_procedural::{Compiled, Host as _};
 use quorate_proto::Timestamp;
 use quorate_types::array::array_of;
@@ -17,10 +18,14 @@ use quorate_types::pseudo::Pseudo;
 use quorate_types::{PgType, style};
 
 use super::Build;
+use crate::search_path::SearchPath;
 use crate::session::SessionValues;
+use crate::session::context::{Restriction, RunContext};
 use crate::session::host::Routines;
 
-/// Gives the defaults of the arguments their stored form.
+const SESSION_USER: &str = "session_authorization";
+
+/// Gives the defaults of the arguments, and a standard body, their stored form.
 pub(super) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
     let mut def = new.definition(build.catalog, ObjectId(u64::MAX))?;
     if def.aggregate.is_some() {
@@ -30,10 +35,44 @@ pub(super) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
         let mut sql = sql.to_owned();
         build.resolve(&mut sql, None, role).map(|()| Some(sql))
     })?;
+    if def.has_standard_body() {
+        let catalog = catalog_for_body(new, &def, build)?;
+        // A body that is written for the routine's own path is accepted too.
+        let in_path = |path: &Path| Build { path, ..build.of(&catalog) }.resolver().body(&def);
+        let body = in_path(build.path).or_else(|error| {
+            own_path(&def, &catalog).and_then(|path| in_path(&path).ok()).ok_or(error)
+        });
+        new.body = body.map_err(|mut error| {
+            error.position = None;
+            error
+        })?;
+    }
     for (written, resolved) in new.arguments.iter_mut().zip(def.arguments) {
         written.default = resolved.default;
     }
     Ok(())
+}
+
+/// The search path that a routine's `SET` clause gives it.
+pub(super) fn own_path(def: &RoutineDef, catalog: &CatalogSnapshot) -> Option<Path> {
+    let (_, value) = def.properties.settings.iter().find(|(name, _)| name == "search_path")?;
+    let owner = catalog.access().name_of(catalog.access().owner(On::Object(def.id)));
+    Some(SearchPath::parse(value)?.in_catalog(catalog, owner))
+}
+
+/// The catalog with a new routine is costly to make, and only a recursive body needs it.
+fn catalog_for_body(
+    new: &NewRoutine,
+    def: &RoutineDef,
+    build: &Build<'_>,
+) -> SqlResult<Arc<CatalogSnapshot>> {
+    let name = quorate_types::full_name::local(&def.name).to_lowercase();
+    let is_recursive = def.language == Language::Sql && def.body.to_lowercase().contains(&name);
+    let op = is_recursive.then(|| DdlOp::Routine(RoutineOp::Create(new.clone())));
+    match op.and_then(|op| super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO))) {
+        Some(change) => after(build.catalog, &change).map(Arc::new),
+        None => Ok(Arc::clone(build.catalog)),
+    }
 }
 
 /// Checks that the functions of an aggregate fit each other, and finds the type of its result.
@@ -74,19 +113,16 @@ pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     let DdlOp::Routine(RoutineOp::Create(new @ NewRoutine { aggregate: None, .. })) = op else {
         return Ok(());
     };
-    let Some(change) = super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO)) else {
+    if super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO)).is_none() {
         return Ok(());
-    };
+    }
     // `FROM CURRENT` has no value yet. The session's settings are in force anyway.
     let mut new = new.clone();
-    new.properties.retain(|it| !matches!(it, Property::Set(_, values) if values.is_empty()));
+    new.properties.retain(|it| {
+        !matches!(it, Property::Set(name, values) if values.is_empty() || name == SESSION_USER)
+    });
     let def = Arc::new(new.definition(build.catalog, ObjectId(u64::MAX))?);
-    // The catalog with the routine is costly to make, and only a recursive body needs it.
-    let name = quorate_types::full_name::local(&def.name).to_lowercase();
-    let catalog = match def.language == Language::Sql && def.body.to_lowercase().contains(&name) {
-        true => Arc::new(after(build.catalog, &change)?),
-        false => Arc::clone(build.catalog),
-    };
+    let catalog = catalog_for_body(&new, &def, build)?;
     let type_of = |ty: RoutineType| Ok(ty.values(&catalog)?.unwrap_or(PgType::Text));
     let of_argument = |ty| {
         if ty == RoutineType::Pseudo(Pseudo::Record) { Ok(PgType::Unknown) } else { type_of(ty) }
@@ -94,13 +130,12 @@ pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     let types: Arc<[PgType]> =
         def.arguments.iter().map(|it| of_argument(it.ty)).collect::<SqlResult<_>>()?;
     let call = RoutineCall::new(Arc::clone(&def), types, type_of(def.result)?)?;
+    let context = RunContext::of_role(&catalog, FIRST, Arc::clone(build.path));
     let session = SessionValues {
-        role: FIRST,
         database: build.database.to_owned(),
         style: style::current(),
-        names: Some((catalog, Arc::clone(build.path))),
         routines: Some(Routines::default()),
-        ..SessionValues::default()
+        ..SessionValues::new(RunContext { restriction: Restriction::None, ..context })
     };
     let host = Arc::new(session).within(&def)?;
     match style::with(host.style(), || Compiled::new(&call, &*host)?.validate(&*host)) {

@@ -131,14 +131,18 @@ pub(super) fn of_conversion(
     column: ColumnDef,
     table: &TableDef,
     build: &Build<'_>,
-) {
+) -> SqlResult<()> {
     let mut sql = using.clone().unwrap_or_else(|| quoted(&column.name));
-    // Errors are reported when the copy is planned.
-    if build.resolve(&mut sql, Some(table), &Role::Fill(column)).is_ok()
-        && (using.is_some() || parse(&sql).is_ok_and(|expr| with_settings_parts(&expr).is_some()))
-    {
+    match build.resolve(&mut sql, Some(table), &Role::Fill(column)) {
+        Err(error) if error.sqlstate == SqlState::INSUFFICIENT_PRIVILEGE => return Err(error),
+        // Other errors are reported when the copy is planned.
+        Err(_) => return Ok(()),
+        Ok(()) => {}
+    }
+    if using.is_some() || parse(&sql).is_ok_and(|expr| with_settings_parts(&expr).is_some()) {
         *using = Some(sql);
     }
+    Ok(())
 }
 
 /// Repairs the expressions that the new types of some columns do not suit, in `retyped` and by the
@@ -152,7 +156,7 @@ pub(super) fn after_retyping(
     let is_retyped = |name: &String| {
         scope.column_named(name).map(|new| new.ty) != before.column_named(name).map(|old| old.ty)
     };
-    let build = Build { path: &public_alone(), ..*build };
+    let build = Build { path: &public_alone(), author: None, ..*build };
     let mut repair = |sql: &str, role: &Role| {
         let is_affected = match role {
             Role::Default(column) => is_retyped(&column.name),

@@ -7,7 +7,8 @@ use quorate_catalog::bounds::{BOUND, Bound};
 use quorate_catalog::defs::{ForeignKeyDef, PartitionOf};
 use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_catalog::privileges::{Need, check_needs};
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, full_name, text};
 
@@ -18,16 +19,21 @@ impl Planner {
     /// Looks whether the rows of a table agree with what a newer definition of it demands.
     ///
     /// # Errors
-    /// `23502` or `23514` if one does not.
+    /// `23502` or `23514` if one does not; `42501` if `author` may not execute a function.
     pub async fn look_at_rows(
         &self,
         table: &Arc<TableDef>,
         catalog: &Arc<CatalogSnapshot>,
         txn: Arc<dyn KvTxn>,
-        style: FormatSettings,
+        (author, style): (ObjectId, FormatSettings),
     ) -> SqlResult<()> {
         for (table, sought, error) in new_constraints(table, catalog) {
             let table = catalog.table_by_id(table.id).unwrap_or(table);
+            if let Violation::Check(_) | Violation::Bound = sought {
+                let mut needs = self.violation(table, (sought, 1), catalog, style)?.demands.needs;
+                needs.retain(Need::is_call);
+                check_needs(catalog, author, &needs)?;
+            }
             if self.violating(table, (sought, 1), (catalog, &txn), style).await?.next().await? {
                 return Err(error);
             }

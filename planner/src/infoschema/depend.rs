@@ -231,7 +231,8 @@ fn dependencies(about: &About<'_>) -> Relation {
             routine,
             BTreeSet::from_iter(def.defined_types().chain(def.support_functions())),
         );
-        def.texts().for_each(|sql| all.add_named(routine, sql));
+        let named = BTreeSet::from_iter(def.texts().flat_map(|sql| catalog.named_in(sql)));
+        all.add_on(routine, named.into_iter().filter(|id| *id != def.id));
     }
     all.out
 }

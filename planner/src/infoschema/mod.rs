@@ -1,6 +1,7 @@
 //! `information_schema` and `pg_catalog`: tables of rows made from the catalog, as far as clients
 //! and shells ask for them.
 
+mod bodies;
 mod constraints;
 pub(crate) mod definitions;
 mod depend;

@@ -477,7 +477,7 @@ fn pg_attribute(about: &About<'_>) -> Relation {
                 boolean(true),
                 int(0),
                 boolean(false),
-                Datum::Null,
+                roles::column_rights(about, id, column.id),
                 Datum::Null,
             ]);
         }

@@ -1,14 +1,17 @@
 //! Roles and object ownership in `pg_catalog`. Password verifiers are never shown.
 
-use quorate_catalog::grants::shown;
-use quorate_catalog::roles::{On, RoleDef, role_oid};
-use quorate_types::PgType::{Bool, Int4, Name, Oid, Text, TimestampTz};
+use quorate_catalog::grants::{grant_shown, shown};
+use quorate_catalog::roles::{On, RoleDef, Scope, Sort, role_oid};
+use quorate_catalog::{ColumnId, ObjectId};
+use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text, TimestampTz};
 use quorate_types::keyenc::Datum;
 
-use super::{About, Relation, boolean, int, oid, text, texts};
+use super::{About, PUBLIC_OID, Relation, TEXTS, boolean, int, oid, text, texts};
 
 /// `pg_database_owner`, to whom `public` belongs in every new database.
 pub const DATABASE_OWNER_OID: u32 = 6171;
+/// The oid of the first row of `pg_default_acl`, above those of all objects.
+const FIRST_DEFAULT_OID: u32 = 0xF000_0000;
 /// What is shown for a password.
 const HIDDEN: &str = "********";
 
@@ -18,8 +21,50 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
         "pg_user" => pg_user(about),
         "pg_auth_members" => pg_auth_members(about),
         "pg_db_role_setting" => pg_db_role_setting(about),
+        "pg_default_acl" => pg_default_acl(about),
         _ => return None,
     })
+}
+
+fn pg_default_acl(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("oid", Oid),
+        ("defaclrole", Oid),
+        ("defaclnamespace", Oid),
+        ("defaclobjtype", Byte),
+        ("defaclacl", TEXTS),
+    ]);
+    let access = about.catalog.access();
+    for (number, entry) in (FIRST_DEFAULT_OID..).zip(about.catalog.default_privileges()) {
+        let schema = match entry.scope {
+            Scope::Database => 0,
+            Scope::Public if !about.catalog.has_schema("public") => continue,
+            Scope::Public => PUBLIC_OID,
+            Scope::Schema(id) => id.oid(),
+        };
+        let letter = match entry.sort {
+            Sort::Table => "r",
+            Sort::Sequence => "S",
+            Sort::Routine => "f",
+            Sort::Type => "T",
+            Sort::Schema | Sort::Database => "n",
+        };
+        let grants = texts(entry.grants.iter().map(|grant| grant_shown(access, grant)));
+        out.push(vec![oid(number), oid(role_oid(entry.maker)), oid(schema), text(letter), grants]);
+    }
+    out
+}
+
+/// A column's access control list; NULL if nothing is granted on the column alone.
+pub(super) fn column_rights(
+    about: &About<'_>,
+    table: ObjectId,
+    column: ColumnId,
+) -> Datum<'static> {
+    let access = about.catalog.access();
+    let mut all = access.of(On::Object(table)).into_iter().flat_map(|def| &def.columns);
+    all.find(|(id, _)| *id == column)
+        .map_or(Datum::Null, |(_, grants)| texts(grants.iter().map(|it| grant_shown(access, it))))
 }
 
 /// The owner of an object.

@@ -6,7 +6,7 @@ use quorate_catalog::routines::lookup::visible_name;
 use quorate_catalog::routines::{
     Argument, Language, Mode, Parallel, RoutineDef, RoutineKind, RoutineType, Volatility,
 };
-use quorate_syntax::deparse::name;
+use quorate_syntax::deparse::{Brackets, name};
 use quorate_syntax::print::literal;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Name, Oid, Text};
 use quorate_types::array::{PgArray, element_of};
@@ -123,6 +123,7 @@ const PROC_COLUMNS: &[(&str, PgType)] = &[
 
 fn pg_proc(about: &About<'_>) -> Relation {
     let (mut out, catalog) = (Relation::new(PROC_COLUMNS), about.catalog);
+    let brackets = Brackets::All;
     for def in catalog.routines() {
         let (properties, arguments, on) = (&def.properties, &def.arguments, On::Object(def.id));
         let number = |digits: &Option<String>, default| {
@@ -136,11 +137,11 @@ fn pg_proc(about: &About<'_>) -> Relation {
         let mode = |argument: &Argument| ["i", "o", "b", "v", "t"][argument.mode as usize].into();
         let names = arguments.iter().map(|argument| argument.name.clone().unwrap_or_default());
         let (language, source) = match def.aggregate {
-            Some(_) => ("internal", "aggregate_dummy"),
-            None => (def.language.name(), def.body.as_str()),
+            Some(_) => ("internal", String::from("aggregate_dummy")),
+            None => (def.language.name(), Shown { catalog, path: &[], brackets }.source(def)),
         };
         let language = LANGUAGES.iter().find(|(name, _)| *name == language);
-        let defaults: Vec<&str> = def.texts().collect();
+        let defaults: Vec<&str> = def.defaults().collect();
         let settings = properties.settings.iter().map(|(name, value)| format!("{name}={value}"));
         out.push(vec![
             oid(def.id.oid()),
@@ -362,11 +363,13 @@ impl Shown<'_> {
             let values: Vec<String> = values.iter().map(|value| literal(value)).collect();
             lines.push(format!(" SET {} TO {}", name(setting), values.join(", ")));
         }
-        let mut quote = format!("${word}");
-        while def.body.contains(&quote) {
+        let (source, mut quote) = (self.source(def), format!("${word}"));
+        while source.contains(&quote) {
             quote.push('x');
         }
-        lines.push(format!("AS {quote}${}{quote}$\n", def.body));
+        let body =
+            self.standard_body(def).unwrap_or_else(|| format!("AS {quote}${source}{quote}$"));
+        lines.push(body + "\n");
         lines.join("\n")
     }
 }

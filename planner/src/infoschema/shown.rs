@@ -120,7 +120,7 @@ impl Shown<'_> {
     }
 
     /// Writes names and moments as the session does.
-    fn localize(&self, tree: &mut impl VisitMut) {
+    pub(super) fn localize(&self, tree: &mut impl VisitMut) {
         objects::visit_mut(tree, &mut |kind, parts| self.qualify(kind, parts));
         let _ = walk::expressions_mut(tree, |part| {
             if let Expr::Cast {

@@ -56,7 +56,8 @@ pub struct Settings {
 
 impl Settings {
     pub(crate) fn build<'a>(&'a self, catalog: &'a Arc<CatalogSnapshot>) -> Build<'a> {
-        Build { catalog, path: &self.path, database: &self.database }
+        let author = self.viewer.map(|viewer| viewer.role);
+        Build { catalog, path: &self.path, database: &self.database, author }
     }
 
     pub(crate) fn purpose(&self) -> Purpose {

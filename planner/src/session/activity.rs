@@ -184,7 +184,7 @@ pub(super) fn oid_of(
     database: &str,
     column: &str,
 ) -> Datum<'static> {
-    let Some((catalog, _)) = &session.names else { return Datum::Null };
+    let catalog = &session.context.catalog;
     oid(match column {
         "usesysid" | "userid" => {
             Some(catalog.access().role_named(user).map_or(role_oid(FIRST), |role| role.oid()))
@@ -206,9 +206,8 @@ fn is_for(catalog: &CatalogSnapshot, role: ObjectId, user: &str) -> bool {
 /// Whether the asking session may see what the sessions of a user do.
 fn is_shown(session: &SessionValues, user: &str) -> bool {
     let stats = quorate_catalog::predefined::READ_ALL_STATS;
-    session.names.as_ref().is_some_and(|(catalog, _)| {
-        is_for(catalog, session.role, user) || catalog.access().has_rights_of(session.role, stats)
-    })
+    let (catalog, role) = (&session.context.catalog, session.context.role);
+    is_for(catalog, role, user) || catalog.access().has_rights_of(role, stats)
 }
 
 const HIDDEN: &str = "<insufficient privilege>";
@@ -319,7 +318,7 @@ pub(super) fn advice(session: &SessionValues, table: &SystemTable) -> Rows {
 
 /// `pg_stat_statements_reset`
 pub(super) fn reset(session: &SessionValues, name: &str) -> SqlResult<Datum<'static>> {
-    if !session.names()?.0.access().is_superuser(session.role) {
+    if !session.names().0.access().is_superuser(session.context.role) {
         return Err(SqlError::new(
             SqlState::INSUFFICIENT_PRIVILEGE,
             format!("permission denied for function {name}"),
@@ -336,7 +335,7 @@ fn access_of(session: &SessionValues) -> SqlResult<Arc<dyn ActivityAccess>> {
 /// `pg_cancel_backend` or `pg_terminate_backend`
 pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
     let (access, pid, terminates) = (access_of(session)?, args[0].int()? as i32, name != CANCEL);
-    let (catalog, role) = (session.names()?.0.clone(), session.role);
+    let (catalog, role) = (session.names().0.clone(), session.context.role);
     let notices = session.notices.clone();
     Ok(Reply::Later(Box::pin(async move {
         let user = access.user_of(pid).await;

@@ -121,7 +121,7 @@ pub(super) fn is_publishable(
     session: &SessionValues,
     relation: &Datum<'_>,
 ) -> SqlResult<Datum<'static>> {
-    let (catalog, _) = session.names()?;
+    let (catalog, _) = session.names();
     let table = oid_of(relation).and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
     Ok(Datum::Bool(table.is_some_and(|table| {
         table.materialized.is_none() && !is_temporary(full_name::parts(&table.name).0)

@@ -25,8 +25,10 @@ use quorate_types::text::from_text;
 use quorate_types::{FormatSettings, PgType, style};
 
 use super::SessionValues;
+use super::context::{Restriction, RunContext};
 use super::link::{Link, Overrides};
 use super::nested::Admit;
+use super::settings::Configured;
 use crate::cache::PlanCache;
 use crate::infoschema::System;
 use crate::search_path::SearchPath;
@@ -73,6 +75,8 @@ pub struct Routines {
     link: Option<Arc<Link>>,
     /// The generation of the link that these values belong to.
     pub(super) generation: u64,
+    /// The number of the statement's calls of `set_config` that these values reflect.
+    configured: u64,
 }
 
 impl Routines {
@@ -81,16 +85,10 @@ impl Routines {
         settings: &crate::plan::Settings,
         link: Option<Arc<Link>>,
     ) -> Self {
-        let (past, placement, overrides) =
-            (settings.past, settings.placement, Overrides::default());
-        Self { bodies, past, placement, is_background: false, overrides, link, generation: 0 }
-    }
-
-    /// The same for a statement that runs with an owner's role, which its routines cannot leave.
-    #[must_use]
-    pub fn with_fixed_role(mut self, role: Option<ObjectId>) -> Self {
-        self.overrides.role = role;
-        self
+        let (past, placement) = (settings.past, settings.placement);
+        let (overrides, generation, configured) = Default::default();
+        let is_background = false;
+        Self { bodies, past, placement, is_background, overrides, link, generation, configured }
     }
 }
 
@@ -115,20 +113,19 @@ impl Admit for Reader {
     fn as_role(&self, role: ObjectId) -> Arc<dyn Admit> {
         Arc::new(Self(Arc::clone(&self.0), role))
     }
+
+    fn as_read_only(&self) -> Arc<dyn Admit> {
+        self.as_role(self.1)
+    }
 }
 
 impl SessionValues {
     /// The session for work on stored rows, such as an index build, with the rights of a role.
     pub fn in_background(catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> Self {
-        let user = catalog.access().name_of(role).to_owned();
         Self {
-            session_user: user.clone(),
-            user,
-            role,
-            names: Some((Arc::clone(catalog), public_alone())),
             admission: Some(Arc::new(Reader(Arc::clone(catalog), role))),
             routines: Some(Routines { is_background: true, ..Routines::default() }),
-            ..Self::default()
+            ..Self::new(RunContext::of_role(catalog, role, public_alone()))
         }
     }
 
@@ -138,28 +135,20 @@ impl SessionValues {
     }
 
     fn hosting(&self) -> (&Routines, &Arc<CatalogSnapshot>, &Path) {
-        let (routines, (catalog, path)) = self
-            .routines
-            .as_ref()
-            .zip(self.names.as_ref())
-            .expect("only such a session calls routines");
-        (routines, catalog, path)
-    }
-
-    pub(super) fn with_rights_of_owner(&self, table: ObjectId) -> Self {
-        self.overridden(Some(self.hosting().1.access().owner(On::Object(table))), &[])
+        let routines = self.routines.as_ref().expect("only such a session calls routines");
+        (routines, &self.context.catalog, &self.context.path)
     }
 
     /// Checks that the session may take the role that a `SET` clause names.
     fn check_role_clause(&self, name: &str) -> SqlResult<()> {
-        let (routines, catalog, _) = self.hosting();
+        let RunContext { role: current, session_user, catalog, restriction, .. } = &self.context;
         let access = catalog.access();
         let role = access.role_named(name).map(|role| role.id);
-        if role != routines.overrides.role {
-            routines.overrides.check_change("role")?;
+        if role != Some(*current) {
+            restriction.check_setting("role")?;
         }
         // An open cluster has sessions whose user is no role.
-        let user = access.role_named(&self.session_user).map_or(self.role, |user| user.id);
+        let user = access.role_named(session_user).map_or(*current, |user| user.id);
         match role {
             None if name == "none" => Ok(()),
             Some(role) if access.may_become(user, role) => Ok(()),
@@ -172,48 +161,59 @@ impl SessionValues {
 
     /// A setting as the running routine sees it.
     fn setting_in_use(&self, name: &str) -> Option<String> {
-        let setting = self.hosting().0.overrides.setting(name).map(str::to_owned);
-        setting.or_else(|| self.settings.as_ref()?.get(name).ok())
+        let setting = self.routines.as_ref().and_then(|it| it.overrides.setting(name));
+        setting.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
     }
 
-    /// The session with another role and other settings.
-    fn overridden(&self, role: Option<ObjectId>, settings: &[(String, String)]) -> Self {
-        let (routines, catalog, path) = self.hosting();
-        let (mut session, mut routines, mut path) =
-            (self.clone(), routines.clone(), Arc::clone(path));
-        let named = settings
-            .iter()
-            .find(|(name, _)| name == "role")
-            .and_then(|(_, name)| catalog.access().role_named(name));
+    fn take_role(&mut self, role: ObjectId, user: String) {
+        (self.context.role, self.context.user) = (role, user);
+        self.admission = self.admission.as_ref().map(|admission| admission.as_role(role));
+        self.sequences = self.sequences.as_ref().map(|sequences| sequences.as_role(role));
+    }
+
+    fn take_path(&mut self, written: &SearchPath) {
+        let RunContext { catalog, user, path, .. } = &mut self.context;
+        let temporary = path.iter().find(|schema| is_temporary(schema));
+        *path = written.with_temporary(catalog, user, temporary);
+    }
+
+    /// The session with another role, which its code cannot leave, and with other settings.
+    pub(super) fn overridden(&self, role: Option<ObjectId>, settings: &[(String, String)]) -> Self {
+        let (mut session, access) = (self.clone(), self.context.catalog.access());
+        let named = settings.iter().find(|(name, _)| name == "role").and_then(|(_, name)| {
+            access.role_named(if name == "none" { &self.context.session_user } else { name })
+        });
         if let Some(role) = role.or(named.map(|role| role.id)) {
-            (session.role, session.user) = (role, catalog.access().name_of(role).to_owned());
-            session.admission = self.admission.as_ref().map(|admission| admission.as_role(role));
-            session.sequences = self.sequences.as_ref().map(|sequences| sequences.as_role(role));
-            routines.overrides.role = Some(role);
+            session.take_role(role, access.name_of(role).to_owned());
+            session.context.restriction = self.context.restriction.max(Restriction::FixedRole);
+            session.routines.iter_mut().for_each(|routines| routines.overrides.role = Some(role));
         }
-        if session.role != self.role
+        if session.context.role != self.context.role
             && let Some(written) = self.setting_in_use("search_path")
-            && written.contains("$user")
             && let Some(written) = SearchPath::parse(&written)
         {
-            let temporary = path.iter().find(|schema| is_temporary(schema));
-            path = written.with_temporary(catalog, &session.user, temporary);
+            session.take_path(&written);
         }
         for (name, value) in settings {
-            if name == "search_path"
-                && let Some(written) = SearchPath::parse(value)
-            {
-                let temporary = path.iter().find(|schema| is_temporary(schema));
-                path = written.with_temporary(catalog, &session.user, temporary);
-                routines.is_background = false;
+            let path = (name == "search_path").then(|| SearchPath::parse(value)).flatten();
+            path.iter().for_each(|written| session.take_path(written));
+            if name == "transaction_read_only" && is_on(value) {
+                session.admission = session.admission.map(|admission| admission.as_read_only());
             }
             // Most settings do not concern the text of values.
             let _ = quorate_bind::settings::assign(&mut session.style, &format!("{name}={value}"));
-            routines.overrides.settings.retain(|(known, _)| known != name);
-            routines.overrides.settings.push((name.clone(), value.clone()));
+            if let Some(Routines { is_background, overrides, .. }) = &mut session.routines {
+                *is_background &= path.is_none();
+                overrides.settings.retain(|(known, _)| known != name);
+                overrides.settings.push((name.clone(), value.clone()));
+            }
         }
-        Self { names: Some((Arc::clone(catalog), path)), routines: Some(routines), ..session }
+        session
     }
+}
+
+fn is_on(value: &str) -> bool {
+    from_text(value, PgType::Bool) == Ok(Datum::Bool(true))
 }
 
 impl Host for SessionValues {
@@ -225,7 +225,7 @@ impl Host for SessionValues {
     fn purpose(&self) -> Purpose {
         let (routines, setting) = (self.hosting().0, self.setting_in_use("row_security"));
         let is_off = |value: String| from_text(&value, PgType::Bool) == Ok(Datum::Bool(false));
-        let viewer = Viewer { role: self.role, row_security: !setting.is_some_and(is_off) };
+        let viewer = Viewer { role: self.context.role, row_security: !setting.is_some_and(is_off) };
         Purpose { past: routines.past, viewer: Some(viewer), ..Purpose::default() }
     }
 
@@ -283,13 +283,20 @@ impl Host for SessionValues {
         {
             return Ok(self);
         }
-        let mut roles = properties.settings.iter().filter(|(name, _)| name == "role");
-        roles.try_for_each(|(_, role)| self.check_role_clause(role))?;
+        for (name, value) in &properties.settings {
+            match name.as_str() {
+                "role" => self.check_role_clause(value)?,
+                "session_authorization" if *value != self.context.session_user => {
+                    return Err(SqlError::unsupported("SET session_authorization for a routine"));
+                }
+                _ => {}
+            }
+        }
         let owner =
             properties.is_security_definer.then(|| catalog.access().owner(On::Object(def.id)));
         let mut session = self.overridden(owner, &properties.settings);
         if session.hosting().0.is_background {
-            session.names = Some((Arc::clone(catalog), [schema, PUBLIC].map(String::from).into()));
+            session.context.path = [schema, PUBLIC].map(String::from).into();
         }
         Ok(Arc::new(session))
     }
@@ -301,7 +308,9 @@ impl Host for SessionValues {
     ) -> BoxFuture<'static, SqlResult<Response>> {
         let Routines { link, overrides, .. } = self.hosting().0;
         match link {
-            Some(link) => Box::pin(link.post(request, overrides.clone(), nesting)),
+            Some(link) => {
+                Box::pin(link.post(request, (overrides.clone(), self.context.restriction), nesting))
+            }
             None => Box::pin(async {
                 Err(SqlError::unsupported("a command or an exception handler in a routine here"))
             }),
@@ -319,6 +328,20 @@ impl Host for SessionValues {
             link.as_ref().filter(|link| link.generation() != *generation)?.newest()?;
         let is_plain = role.is_none() && settings.is_empty();
         Some((if is_plain { session } else { Arc::new(session.overridden(*role, settings)) }, txn))
+    }
+
+    fn reconfigured(&self) -> Option<Arc<dyn Host>> {
+        let Routines { configured, overrides, .. } = self.hosting().0;
+        let Configured { count, role, user, session_user, path, style } =
+            self.settings.as_ref()?.configured(*configured)?;
+        let mut session = Self { style, ..self.clone() };
+        session.routines.iter_mut().for_each(|routines| routines.configured = count);
+        if self.context.restriction == Restriction::None {
+            session.take_role(role, user);
+            session.context.session_user = session_user;
+        }
+        session.take_path(&path);
+        Some(Arc::new(session.overridden(overrides.role, &overrides.settings)))
     }
 
     fn redacted(&self, error: SqlError) -> SqlError {

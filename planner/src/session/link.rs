@@ -11,9 +11,10 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::kv::KvTxn;
 pub use quorate_procedural::{Request, Response, nested};
 use quorate_rows::Nesting;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 
 use super::SessionValues;
+use super::context::Restriction;
 
 /// The role and the settings that apply until a call ends.
 #[derive(Debug, Clone, Default)]
@@ -28,14 +29,9 @@ impl Overrides {
     /// Checks that a routine may change a setting, with `SET` or `set_config`.
     ///
     /// # Errors
-    /// `42501` if it would leave its owner's role; `0A000` if a `SET` clause has the setting.
+    /// `0A000` if a `SET` clause has the setting.
     pub fn check_change(&self, name: &str) -> SqlResult<()> {
         let name = name.to_ascii_lowercase();
-        if self.role.is_some() && ["role", "session_authorization"].contains(&&*name) {
-            let message =
-                format!("cannot set parameter \"{name}\" within security-definer function");
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
         match self.setting(&name) {
             Some(_) => Err(SqlError::unsupported(format_args!(
                 "changing \"{name}\" within a routine that has a SET clause for it"
@@ -58,6 +54,8 @@ pub struct Posted {
     pub request: Request,
     /// What the routines around it have changed.
     pub overrides: Overrides,
+    /// What they must not do.
+    pub restriction: Restriction,
     /// The routines around it.
     pub nesting: Nesting,
     /// Where the response goes.
@@ -94,7 +92,7 @@ impl Link {
     pub(super) fn post(
         &self,
         request: Request,
-        overrides: Overrides,
+        (overrides, restriction): (Overrides, Restriction),
         nesting: Nesting,
     ) -> impl Future<Output = SqlResult<Response>> + use<> {
         let is_command = matches!(
@@ -104,7 +102,8 @@ impl Link {
         self.commands.fetch_add(is_command.into(), Ordering::Relaxed);
         let (reply, response) = oneshot::channel();
         // If nobody serves requests, the reply is dropped.
-        let _ = self.requests.unbounded_send(Posted { request, overrides, nesting, reply });
+        let posted = Posted { request, overrides, restriction, nesting, reply };
+        let _ = self.requests.unbounded_send(posted);
         async {
             response.await.unwrap_or_else(|_| Err(SqlError::internal("the statement has ended")))
         }

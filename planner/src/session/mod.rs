@@ -1,6 +1,8 @@
 //! The session as a statement sees it: values that are fixed for the statement, and the functions
 //! and system tables that read or change the session.
 //!
+//! [`context`] says whose rights and names apply.
+//!
 //! The gateway implements the traits of [`settings`], [`sequences`], [`advisory`], [`activity`],
 //! [`node`], [`notify`] and [`nested`]. `relations` and `rights` answer from the statement's
 //! catalog, and `statistics` from the planner's statistics.
@@ -8,6 +10,7 @@
 pub mod activity;
 pub mod advisory;
 mod built_in;
+pub mod context;
 pub mod guest;
 pub mod host;
 pub mod link;
@@ -28,6 +31,7 @@ use futures::future::BoxFuture;
 use quorate_bind::tree::{RoutineCall, SystemTable};
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::named::Path;
+use quorate_catalog::roles::On;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
 use quorate_functions::cast::string;
@@ -43,19 +47,17 @@ use quorate_types::notice::Notice;
 use quorate_types::simple::zoned_time;
 use quorate_types::watchdog::Interrupt;
 
+use self::context::RunContext;
+
 const MICROSECONDS_PER_DAY: i64 = 86_400_000_000;
 
 type Rows = Vec<Vec<Datum<'static>>>;
 
 /// The session of one statement.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct SessionValues {
-    /// `current_user`
-    pub user: String,
-    /// `session_user`
-    pub session_user: String,
-    /// The role of `user`.
-    pub role: ObjectId,
+    /// Whose rights and names apply.
+    pub context: RunContext,
     /// `current_database()`
     pub database: String,
     /// `pg_backend_pid()`
@@ -68,8 +70,6 @@ pub struct SessionValues {
     pub node_started_us: i64,
     /// How the session reads and writes values as text.
     pub style: FormatSettings,
-    /// The catalog, and where relations are looked for without a schema.
-    pub names: Option<(Arc<CatalogSnapshot>, Path)>,
     /// The session's settings, for functions that read and change them.
     pub settings: Option<Arc<dyn settings::SettingsAccess>>,
     /// The session's access to sequences.
@@ -106,10 +106,37 @@ pub struct SessionValues {
 }
 
 impl SessionValues {
-    fn names(&self) -> SqlResult<(&Arc<CatalogSnapshot>, &Path)> {
-        let (catalog, path) =
-            self.names.as_ref().ok_or_else(|| SqlError::unsupported("reading the catalog here"))?;
-        Ok((catalog, path))
+    /// A session that has nothing but a context.
+    pub fn new(context: RunContext) -> Self {
+        Self {
+            context,
+            database: String::new(),
+            backend_pid: 0,
+            txn_time_us: 0,
+            statement_time_us: 0,
+            node_started_us: 0,
+            style: FormatSettings::default(),
+            settings: None,
+            sequences: None,
+            notify: None,
+            channels: Vec::new(),
+            activity: None,
+            node: None,
+            reports: None,
+            statistics: None,
+            addresses: node::Addresses::default(),
+            advisory: None,
+            deferred: None,
+            admission: None,
+            routines: None,
+            notices: None,
+            interrupt: None,
+            guest: None,
+        }
+    }
+
+    fn names(&self) -> (&Arc<CatalogSnapshot>, &Path) {
+        (&self.context.catalog, &self.context.path)
     }
 }
 
@@ -163,12 +190,12 @@ impl Session for SessionValues {
                 let west = -self.style.zone.offset_at(self.txn_time_us) as i32;
                 zoned_time::bytes_of(local() % MICROSECONDS_PER_DAY, west).into()
             }
-            SessionValue::User => text(&self.user),
-            SessionValue::SessionUser => text(&self.session_user),
+            SessionValue::User => text(&self.context.user),
+            SessionValue::SessionUser => text(&self.context.session_user),
             SessionValue::Database => text(&self.database),
             SessionValue::BackendPid => Datum::Int(self.backend_pid.into()),
             SessionValue::Schema => {
-                let mut path = self.names.iter().flat_map(|(_, path)| path.iter());
+                let mut path = self.context.path.iter();
                 path.find(|own| !quorate_catalog::named::is_temporary(own))
                     .map_or(Datum::Null, |own| text(own))
             }
@@ -224,7 +251,7 @@ impl Session for SessionValues {
         args: Vec<Datum<'static>>,
         caller: &Run,
     ) -> BoxFuture<'static, SqlResult<Returned>> {
-        if self.routines.is_none() || self.names.is_none() {
+        if self.routines.is_none() {
             return Box::pin(std::future::ready(Err(SqlError::unsupported(
                 "calling a routine here",
             ))));
@@ -237,7 +264,7 @@ impl Session for SessionValues {
         firing: Firing,
         caller: &Run,
     ) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>> {
-        if self.routines.is_none() || self.names.is_none() {
+        if self.routines.is_none() {
             return Box::pin(std::future::ready(Err(SqlError::unsupported(
                 "firing a trigger here",
             ))));
@@ -246,10 +273,12 @@ impl Session for SessionValues {
     }
 
     fn as_owner(self: Arc<Self>, table: ObjectId) -> Arc<dyn Session> {
-        match self.routines.is_some() {
-            true => Arc::new(self.with_rights_of_owner(table)),
-            false => self,
-        }
+        let owner = self.context.catalog.access().owner(On::Object(table));
+        Arc::new(self.overridden(Some(owner), &[]))
+    }
+
+    fn check_may_defer_trigger(&self) -> SqlResult<()> {
+        self.context.restriction.check_lasting("fire deferred trigger")
     }
 
     fn is_replica(&self) -> bool {

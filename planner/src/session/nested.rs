@@ -35,6 +35,9 @@ pub trait Admit: Debug + Send + Sync {
 
     /// The same checks with the privileges of another role.
     fn as_role(&self, role: ObjectId) -> Arc<dyn Admit>;
+
+    /// The same checks as in a read-only transaction.
+    fn as_read_only(&self) -> Arc<dyn Admit>;
 }
 
 /// Collects the notices for a session's client.

@@ -56,10 +56,10 @@ pub trait ReportAccess: fmt::Debug + Send + Sync {
 
 pub(super) async fn report(session: &SessionValues, command: &str) -> SqlResult<super::Rows> {
     let reports = session.reports.clone().ok_or_else(|| SqlError::unsupported("SHOW here"))?;
-    let (catalog, path) = session.names()?;
+    let (catalog, path) = session.names();
     let schemas = path.iter().map(|schema| format!("\"{}\"", schema.replace('"', "\"\"")));
     let asker = Asker {
-        role: catalog.access().name_of(session.role).to_owned(),
+        role: catalog.access().name_of(session.context.role).to_owned(),
         database: session.database.clone(),
         search_path: schemas.collect::<Vec<_>>().join(", "),
     };
@@ -88,7 +88,7 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
 }
 
 fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply> {
-    let catalog = session.names()?.0;
+    let catalog = session.names().0;
     let spans = match (name, oid_of(of)) {
         // The session sees only its own database.
         (DATABASE_SIZE, oid)

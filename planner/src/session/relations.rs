@@ -101,7 +101,7 @@ pub(super) fn call(
     name: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let (catalog, path) = session.names()?;
+    let (catalog, path) = session.names();
     let (first, text) = (oid_of(&args[0]), text_of(&args[0]));
     if args[0].is_null() || name == TYPE_OID && first.is_some() {
         return Ok(oid(first));
@@ -147,7 +147,7 @@ pub(super) fn of_path(
     name: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let ((catalog, path), wanted) = (session.names()?, args.first().and_then(oid_of));
+    let ((catalog, path), wanted) = (session.names(), args.first().and_then(oid_of));
     let temporary =
         || catalog.schemas().filter(|def| quorate_catalog::named::is_temporary(&def.name));
     Ok(match name {

@@ -191,7 +191,7 @@ pub(super) fn is_accessible(
     session: &SessionValues,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let ((catalog, _), who) = (session.names()?, session.role);
+    let ((catalog, _), who) = (session.names(), session.context.role);
     let (access, Some(id)) = (catalog.access(), oid_of(&args[0]).and_then(ObjectId::of_oid)) else {
         return Ok(Datum::Bool(true));
     };
@@ -211,8 +211,8 @@ pub(super) fn call(
     name: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let (catalog, path) = session.names()?;
-    let (asked, access) = (Asked { catalog, path, own: session.role }, catalog.access());
+    let (catalog, path) = session.names();
+    let (asked, access) = (Asked { catalog, path, own: session.context.role }, catalog.access());
     if let (USER_BY_ID, Some(oid)) = (name, oid_of(&args[0])) {
         return Ok(match access.all_roles().find(|role| role_oid(role.id) == oid) {
             Some(role) => text(&role.name),
@@ -225,7 +225,9 @@ pub(super) fn call(
             Some((On::Object(id), _)) => catalog.table_by_id(id),
             _ => None,
         };
-        return Ok(Datum::Bool(table.is_some_and(|it| catalog.has_row_security(it, session.role))));
+        return Ok(Datum::Bool(
+            table.is_some_and(|it| catalog.has_row_security(it, session.context.role)),
+        ));
     }
     let mut args: Vec<&Datum<'_>> = args.iter().collect();
     let column = (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2)));

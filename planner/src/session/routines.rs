@@ -8,8 +8,8 @@ use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::session::{
-    ARGUMENT_DEFAULT, ROUTINE_ARGUMENTS, ROUTINE_IDENTITY, ROUTINE_IS_VISIBLE, ROUTINE_RESULT,
-    TO_REGPROC,
+    ARGUMENT_DEFAULT, ROUTINE_ARGUMENTS, ROUTINE_BODY, ROUTINE_IDENTITY, ROUTINE_IS_VISIBLE,
+    ROUTINE_RESULT, TO_REGPROC,
 };
 use quorate_syntax::deparse::Brackets;
 use quorate_types::error::SqlResult;
@@ -38,7 +38,7 @@ pub(super) fn call(
     name: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let (catalog, path) = session.names()?;
+    let (catalog, path) = session.names();
     let (shown, def) =
         (Shown { catalog, path, brackets: Brackets::All }, find(catalog, path, &args[0]));
     let text = match (name, def) {
@@ -66,6 +66,7 @@ pub(super) fn call(
         (ROUTINE_ARGUMENTS, Some(def)) => Some(shown.arguments(def, true)),
         (ROUTINE_IDENTITY, Some(def)) => Some(shown.arguments(def, false)),
         (ROUTINE_RESULT, Some(def)) => shown.result(def),
+        (ROUTINE_BODY, Some(def)) => shown.standard_body(def),
         (ARGUMENT_DEFAULT, Some(def)) => {
             let argument =
                 usize::try_from(args[1].int()? - 1).ok().and_then(|at| def.arguments.get(at));

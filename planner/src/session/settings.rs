@@ -25,6 +25,9 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
     /// As for `SET`.
     fn set(&self, name: &str, value: &str, local: bool, role: ObjectId) -> SqlResult<String>;
 
+    /// What the statement's calls of `set_config` have led to, if there were more than `known`.
+    fn configured(&self, known: u64) -> Option<Configured>;
+
     /// Whether `session_replication_role` is `replica`.
     fn is_replica(&self) -> bool;
 
@@ -36,6 +39,23 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
 
     /// The prepared statements that have names.
     fn prepared(&self) -> Vec<PreparedRow>;
+}
+
+/// The settings that decide how routines run, after calls of `set_config`.
+#[derive(Debug)]
+pub struct Configured {
+    /// The number of those calls.
+    pub count: u64,
+    /// The current role.
+    pub role: ObjectId,
+    /// `current_user`
+    pub user: String,
+    /// `session_user`
+    pub session_user: String,
+    /// `search_path`
+    pub path: crate::search_path::SearchPath,
+    /// How values are read and written as text.
+    pub style: quorate_types::FormatSettings,
 }
 
 /// A row of `pg_prepared_statements`.
@@ -166,8 +186,9 @@ pub(super) fn call(
         }
         SET_CONFIG => {
             let name = text_of(&args[0]);
+            session.context.restriction.check_setting(name)?;
             session.routines.iter().try_for_each(|it| it.overrides.check_change(name))?;
-            access.set(name, text_of(&args[1]), is_on(2), session.role)
+            access.set(name, text_of(&args[1]), is_on(2), session.context.role)
         }
         _ => match access.get(text_of(&args[0])) {
             Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT && is_on(1) => {

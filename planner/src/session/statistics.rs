@@ -19,7 +19,7 @@ pub(super) fn estimated_rows(
     session: &SessionValues,
     oid: &Datum<'_>,
 ) -> SqlResult<Datum<'static>> {
-    let catalog = session.names()?.0;
+    let catalog = session.names().0;
     let table = oid_of(oid).and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
     let all = table.map(|own| match own.partitioning {
         Some(_) => catalog.with_partitions(own),
@@ -35,7 +35,7 @@ pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlRes
         Some(access) => access.table_usage().await,
         None => Usage::default(),
     };
-    let tables = session.names()?.0.tables().map(|table| (table, sums.of(table.id)));
+    let tables = session.names().0.tables().map(|table| (table, sums.of(table.id)));
     Ok(rows(&Vec::from_iter(tables), view, |(table, usage), column| {
         let figure = match column {
             "relid" => return oid(Some(table.id.oid())),
@@ -87,11 +87,12 @@ fn may_read(
 
 /// The rows of `pg_stats`. They may show values of rows that a policy hides.
 pub(super) fn all(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
-    let (catalog, mut all) = (session.names()?.0, Vec::new());
-    for table in catalog.tables().filter(|it| !catalog.has_row_security(it, session.role)) {
+    let (catalog, mut all) = (session.names().0, Vec::new());
+    for table in catalog.tables().filter(|it| !catalog.has_row_security(it, session.context.role)) {
         let known = session.statistics.as_ref().and_then(|own| own.of(table));
         let Some(known) = known.filter(|own| own.rows > 0.0) else { continue };
-        let shown = subjects(table).filter(|(_, own)| may_read(catalog, session.role, table, own));
+        let shown =
+            subjects(table).filter(|(_, own)| may_read(catalog, session.context.role, table, own));
         let shown = shown.filter_map(|(name, own)| Some((name, own, known.columns.get(&own.id)?)));
         all.extend(rows(
             &Vec::from_iter(shown),

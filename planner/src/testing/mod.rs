@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use crate::infoschema::names_of;
 use crate::sample::Sample;
 use crate::session::SessionValues;
+use crate::session::context::{Restriction, RunContext};
 use parking_lot::Mutex;
 
 use quorate_bind::{Statement, StatementKind, parse};
@@ -98,19 +99,23 @@ impl MemDb {
     /// What an execution in a transaction gets.
     pub fn context(&self, txn: Arc<MemTxn>, params: Vec<Datum<'static>>) -> SqlResult<ExecContext> {
         let now = self.clock.fetch_add(1_000_000, Ordering::SeqCst);
-        let session = SessionValues {
+        let context = RunContext {
+            role: quorate_catalog::roles::FIRST,
             user: "tester".into(),
             session_user: "tester".into(),
-            role: quorate_catalog::roles::FIRST,
+            catalog: self.catalog()?,
+            path: public_alone(),
+            restriction: Restriction::None,
+        };
+        let session = SessionValues {
             database: "quorate".into(),
             backend_pid: 42,
             txn_time_us: now,
             statement_time_us: now,
             node_started_us: now,
-            names: Some((self.catalog()?, public_alone())),
             statistics: Some(Arc::clone(self.planner.statistics())),
             routines: Some(self.planner.routines(&self.settings, None)),
-            ..SessionValues::default()
+            ..SessionValues::new(context)
         };
         Ok(ExecContext {
             txn,
@@ -250,10 +255,23 @@ impl MemDb {
             let copying = self.planner.copying(def, table, &done)?;
             let session = Arc::new(SessionValues::of_owner(&done, def.id));
             self.store.load(copying.entries(&rows, &txn, &session).await?);
-            return self.planner.look_at_rows(def, &done, txn, FormatSettings::default()).await;
+            return self
+                .planner
+                .look_at_rows(
+                    def,
+                    &done,
+                    txn,
+                    (quorate_catalog::roles::FIRST, FormatSettings::default()),
+                )
+                .await;
         }
         self.planner
-            .look_at_rows(def, &catalog, Arc::clone(&txn), FormatSettings::default())
+            .look_at_rows(
+                def,
+                &catalog,
+                Arc::clone(&txn),
+                (quorate_catalog::roles::FIRST, FormatSettings::default()),
+            )
             .await?;
         let backfill = self.planner.backfill(def, &catalog)?;
         for index in def.indexes.iter().filter(|index| index.state == IndexState::Building) {

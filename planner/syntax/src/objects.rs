@@ -84,6 +84,15 @@ impl Names<'_> {
 impl VisitorMut for Names<'_> {
     type Break = ();
 
+    fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<()> {
+        if let ast::Statement::Insert(insert) = statement
+            && let ast::TableObject::TableName(name) = &mut insert.table
+        {
+            self.name(Kind::Relation, name);
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
         let named = query.with.iter().flat_map(|with| &with.cte_tables);
         self.queries.extend(named.map(|query| folded(&query.alias.name)));

@@ -94,6 +94,34 @@ pub fn query(sql: &str) -> SqlResult<Box<ast::Query>> {
     }
 }
 
+/// Parses a statement of a routine's body.
+///
+/// # Errors
+/// As [`tree`].
+pub fn query_or_write(sql: &str) -> SqlResult<ast::Statement> {
+    use ast::Statement::{Delete, Insert, Merge, Query, Update};
+    match statement(&tokens_of(sql)?, sql)? {
+        parsed @ (Query(_) | Insert(_) | Update(_) | Delete(_) | Merge(_)) => Ok(parsed),
+        _ => Err(SqlError::syntax("a query or a write is expected")),
+    }
+}
+
+/// Whether such a statement is a write, or has one in its `WITH`.
+pub fn writes(statement: &ast::Statement) -> bool {
+    struct Writes;
+    impl ast::Visitor for Writes {
+        type Break = ();
+
+        fn pre_visit_statement(&mut self, statement: &ast::Statement) -> ControlFlow<()> {
+            match statement {
+                ast::Statement::Query(_) => ControlFlow::Continue(()),
+                _ => ControlFlow::Break(()),
+            }
+        }
+    }
+    walk::visit(statement, &mut Writes).is_break()
+}
+
 /// Parses an expression of a definition.
 ///
 /// # Errors

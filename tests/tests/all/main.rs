@@ -42,6 +42,7 @@ mod quoting;
 mod recovery;
 mod references;
 mod releases;
+mod rights;
 mod security;
 mod sessions;
 mod simulation;

@@ -120,7 +120,8 @@ impl Backfiller {
         table: &Arc<TableDef>,
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<Backfill, SqlError> {
-        Ok(self.planner.backfill(table, catalog)?.within_format_of(self.cluster.clone()))
+        let backfill = self.planner.backfill(table, catalog)?;
+        backfill.check_calls().map(|()| backfill.within_format_of(self.cluster.clone()))
     }
 
     /// The session values for evaluating expressions over rows.
@@ -159,9 +160,12 @@ impl Backfiller {
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(&catalog, &table, work)?;
             self.copy_rows(&self.values(&done, author), &copying, rows_of(before)).await?;
-            return self.planner.look_at_rows(&table, &done, txn(), author.style).await;
+            return self
+                .planner
+                .look_at_rows(&table, &done, txn(), (author.role, author.style))
+                .await;
         }
-        self.planner.look_at_rows(&table, &catalog, txn(), author.style).await?;
+        self.planner.look_at_rows(&table, &catalog, txn(), (author.role, author.style)).await?;
         for index in building(&table, work) {
             match index.state {
                 IndexState::WriteOnly => {
@@ -248,9 +252,14 @@ impl Backfiller {
                     txn.write(entry).map_err(cannot_be_unique)?;
                 }
             }
-            return self.planner.look_at_rows(table, &done, reads, author.style).await;
+            return self
+                .planner
+                .look_at_rows(table, &done, reads, (author.role, author.style))
+                .await;
         }
-        self.planner.look_at_rows(table, catalog, reads.clone(), author.style).await?;
+        self.planner
+            .look_at_rows(table, catalog, reads.clone(), (author.role, author.style))
+            .await?;
         let backfill = self.backfill(table, catalog)?;
         for index in building(table, work) {
             let mut left = rows_of(table);

@@ -19,6 +19,8 @@ use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
 use quorate_txn::injected_bugs::Bug;
 
+use quorate_planner::catalog::defs::SchemaDef;
+
 use super::changer::SchemaChanger;
 use crate::jobs;
 use crate::sequences::sequence_state;
@@ -30,6 +32,29 @@ fn copied(table: &TableDef) -> Result<TableDef, SqlError> {
         true => table.clone(),
         false => table.clone().without_unfinished_work(),
     })
+}
+
+/// The privileges on the schema `public` and the default privileges of a template, for its copy.
+fn copied_rights(
+    template: &CatalogSnapshot,
+    copy: &CatalogSnapshot,
+    schemas: &[SchemaDef],
+) -> Result<Vec<WriteOp>, SqlError> {
+    let mut rows = Vec::new();
+    let public = template.access().of(template.object(Sort::Schema, PUBLIC)?);
+    if let (Some(public), On::Database(id)) = (public, copy.database()) {
+        rows.push(AccessDef { on: On::Public(id), ..AccessDef::clone(public) });
+    }
+    let schema = |id| {
+        let name = &template.schema_by_id(id)?.name;
+        schemas.iter().find(|def| def.name == *name).map(|def| def.id)
+    };
+    let defaults = template.access().row_of(template.database()).defaults;
+    let defaults = Vec::from_iter(defaults.iter().filter_map(|entry| entry.copied(schema, Some)));
+    if !defaults.is_empty() {
+        rows.push(AccessDef { defaults, ..copy.access().row_of(copy.database()) });
+    }
+    rows.iter().map(codec::put_access).collect()
 }
 
 impl SchemaChanger {
@@ -52,7 +77,8 @@ impl SchemaChanger {
         let kept = |name: &str| !is_temporary(parts(name).0);
         let tables = catalog.tables().filter(|table| kept(&table.name));
         let before = tables.map(|table| copied(table)).collect::<Result<Vec<_>, _>>()?;
-        let others = read_definitions(txn, &catalog).await?;
+        let mut others = read_definitions(txn, &catalog).await?;
+        others.access.retain(|def| matches!(def.on, On::Object(_)));
         let count = before.len() as u64;
         let storage = self.cluster.allocate_storage_ids(count + others.ids(&before) + 1).await?;
         let first = ObjectId(storage).unmarked().0;
@@ -69,15 +95,8 @@ impl SchemaChanger {
         let others = others.settle(&empty, first + count, &old_ids, &mut tables)?;
         sharding::rejoin(&Arc::new(empty), &mut tables)?;
         let mut definitions = others.writes()?;
-        let public = whole.access().of(catalog.object(Sort::Schema, PUBLIC)?);
-        if let (Some(public), On::Database(id)) =
-            (public, Arc::new(after(whole, creation)?).of(&Some(to.into())).database())
-        {
-            definitions.push(codec::put_access(&AccessDef {
-                on: On::Public(id),
-                ..AccessDef::clone(public)
-            })?);
-        }
+        let created = Arc::new(after(whole, creation)?).of(&Some(to.into()));
+        definitions.extend(copied_rights(&catalog, &created, &others.schemas)?);
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }

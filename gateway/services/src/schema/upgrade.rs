@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::grants::AccessOp;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, Link, ObjectId};
 use quorate_planner::ddl::reindex;
@@ -61,6 +62,11 @@ impl SchemaChanger {
             }
             self.catalog.refresh().await?;
         }
+        if self.catalog.current().has_defaults_of_roles()
+            && self.cluster.has(Feature::DatabaseDefaults).await?
+        {
+            self.change_as(DdlOp::Access(AccessOp::MoveDefaults), None, FIRST).await?;
+        }
         if !is_pending(&self.catalog.current(), &failed)
             || !self.cluster.has(Feature::ResolvedDefinitions).await?
         {
@@ -105,7 +111,7 @@ impl SchemaChanger {
                 match self.change_as(op, Some(home), FIRST).await {
                     // The rows themselves are at fault: a duplicate, or an expression that fails.
                     Err(error)
-                        if ["0A", "22", "23"]
+                        if ["0A", "22", "23", "42501"]
                             .iter()
                             .any(|class| error.sqlstate.code().starts_with(class)) =>
                     {
@@ -138,6 +144,8 @@ impl SchemaChanger {
         let upgraded = async {
             while is_pending(&self.catalog.current(), &*self.upgrade.failed.lock().await)
                 && self.cluster.will_have(Feature::ResolvedDefinitions).await
+                || self.catalog.current().has_defaults_of_roles()
+                    && self.cluster.will_have(Feature::DatabaseDefaults).await
             {
                 let changer = self.clone();
                 // It goes on if the session stops waiting.

@@ -15,6 +15,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -229,14 +230,16 @@ pub(crate) async fn sequence_state(
 /// A session's last values, for `currval` and `lastval`.
 #[derive(Default)]
 pub struct SessionSequences {
-    last: Mutex<Last>,
+    last: Mutex<Arc<Last>>,
+    /// The running statements may be undone and run again (rule W4).
+    is_tentative: AtomicBool,
     ahead: Ahead,
 }
 
 impl SessionSequences {
     /// The state of a new session with these grants.
     pub fn new(grants: &Arc<Grants>) -> Arc<Self> {
-        Arc::new(Self { last: Mutex::default(), ahead: Ahead::new(grants) })
+        Arc::new(Self { ahead: Ahead::new(grants), ..Self::default() })
     }
 
     /// Gives back the values that a statement has fetched ahead.
@@ -244,15 +247,24 @@ impl SessionSequences {
         self.ahead.clear();
     }
 
-    /// Keeps the values while statements run that may be undone and run again (rule W4).
-    pub fn begin_tentative(&self) {
-        let mut last = self.last.lock();
-        last.before = Some(Box::new(last.clone()));
+    /// Records whether the running statements may be undone and run again (rule W4).
+    pub fn set_tentative(&self, is_tentative: bool) {
+        self.is_tentative.store(is_tentative, Ordering::Relaxed);
+    }
+
+    /// The values now.
+    pub fn saved(&self) -> LastValues {
+        LastValues(self.last.lock().clone())
+    }
+
+    /// Restores earlier values.
+    pub fn back_to(&self, saved: &LastValues) {
+        self.last.lock().clone_from(&saved.0);
     }
 
     /// Forgets the values, and returns them with that of `lastval` at the end.
     pub fn take(&self) -> Vec<pb::SequenceValue> {
-        let Last { of, values, .. } = std::mem::take(&mut *self.last.lock());
+        let Last { of, values } = std::mem::take(Arc::make_mut(&mut self.last.lock()));
         let mut values = Vec::from_iter(values);
         values.sort_by_key(|(id, _)| (Some(*id) == of, *id));
         values
@@ -263,26 +275,21 @@ impl SessionSequences {
 
     /// Adds the values that a forwarded statement has drawn.
     pub fn absorb(&self, drawn: &[pb::SequenceValue]) {
-        let mut last = self.last.lock();
+        let mut shared = self.last.lock();
         for pb::SequenceValue { sequence_id, value } in drawn {
+            let last = Arc::make_mut(&mut shared);
             last.of = Some(ObjectId(*sequence_id));
             last.values.insert(ObjectId(*sequence_id), *value);
         }
     }
-
-    /// Ends the tentative statements. Unless they are kept, the earlier values come back.
-    pub fn end_tentative(&self, keeps: bool) {
-        let mut last = self.last.lock();
-        if let Some(before) = last.before.take().filter(|_| !keeps) {
-            *last = *before;
-        }
-    }
 }
+
+/// What `currval` and `lastval` returned at some moment.
+#[derive(Debug)]
+pub struct LastValues(Arc<Last>);
 
 #[derive(Debug, Default, Clone)]
 struct Last {
-    /// The values before the tentative statements that are running.
-    before: Option<Box<Last>>,
     of: Option<ObjectId>,
     values: HashMap<ObjectId, i64>,
 }
@@ -397,7 +404,8 @@ fn no_value(message: String) -> SqlError {
 impl Access {
     /// Records a value for `currval` and `lastval`.
     fn given(&self, sequence: ObjectId, value: i64) -> Datum<'static> {
-        let mut last = self.session.last.lock();
+        let mut shared = self.session.last.lock();
+        let last = Arc::make_mut(&mut shared);
         last.of = Some(sequence);
         last.values.insert(sequence, value);
         Datum::Int(value)
@@ -495,7 +503,7 @@ impl SequenceAccess for Access {
         value: i64,
         called: bool,
     ) -> Result<Reply, SqlError> {
-        if self.session.last.lock().before.is_some() {
+        if self.session.is_tentative.load(Ordering::Relaxed) {
             return Err(SqlError::internal("setval cannot be undone"));
         }
         let def = self.find_for(of, Rights::UPDATE)?.clone();

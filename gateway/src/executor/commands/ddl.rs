@@ -5,8 +5,10 @@ use std::sync::Arc;
 use quorate_planner::catalog::attach::missing_indexes;
 use quorate_planner::catalog::databases::DatabaseOp;
 use quorate_planner::catalog::expressions::quoted;
+use quorate_planner::catalog::grants::{AccessOp, Objects};
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::roles::{FIRST, On, Sort};
+use quorate_planner::catalog::privileges::check_owner;
+use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::rules::Timing;
 use quorate_planner::catalog::schemas::SchemaOp;
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
@@ -20,8 +22,10 @@ use quorate_planner::parse::{Reindex, StatementKind, parse};
 use quorate_planner::plan::BoundTrigger;
 use quorate_planner::rows::write::triggers::of_statement;
 use quorate_planner::rows::{Demands, Run, supervised};
+use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
+use quorate_proto::Feature;
 use quorate_services::schema::Author;
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
@@ -85,12 +89,19 @@ impl Executor {
     }
 
     async fn run_steps(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        let (notice, op) = (password::notice(op), self.privileges().issued(&self.settings, op)?);
+        let is_new_format =
+            matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
+                && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
+        let (notice, op) =
+            (password::notice(op), self.privileges().issued(&self.settings, op, is_new_format)?);
         let op = &op;
         notice.iter().for_each(|notice| self.notices.note(notice));
         if let DdlOp::Database(database) = op {
             self.restrictions().outside_a_block(op.tag())?;
             self.refuse_own(database)?;
+        }
+        if op.temporary().is_some() {
+            self.restriction.check_lasting("create temporary table")?;
         }
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
         let before = self.txn.catalog();
@@ -102,7 +113,7 @@ impl Executor {
                     self.begin_implicit();
                 }
                 for step in &ops {
-                    let step = self.privileges().issued(&self.settings, step)?;
+                    let step = self.privileges().issued(&self.settings, step, is_new_format)?;
                     let triggers = self.gateway.planner().truncate_triggers(
                         &step,
                         &self.txn.catalog(),
@@ -212,6 +223,9 @@ impl Executor {
     pub(crate) async fn reindex(&mut self, asked: &Reindex) -> Result<Outcome, SqlError> {
         let (catalog, role) = (self.txn.catalog(), self.privileges().role);
         let is_named = matches!(asked, Reindex::Index(_) | Reindex::Table(_));
+        if let Reindex::Table(name) = asked {
+            check_owner(&catalog, role, name)?;
+        }
         for (table, op) in reindex::builds(asked, &catalog)? {
             if is_named
                 || catalog
@@ -261,18 +275,22 @@ impl Executor {
         if !self.change_schema(op).await? {
             return Ok(tag(op.tag()));
         }
-        if !matches!(op, DdlOp::Refresh { .. }) {
+        let catalog = self.txn.catalog();
+        let Some(view) = catalog.table(relation).filter(|it| it.materialized.is_some()) else {
             return self.fill(op, relation).await;
+        };
+        // The query is the owner's code. It gets no other role's rights, and leaves nothing behind.
+        let (settings, cursors) = (self.settings.saved(), self.cursors.shown());
+        let owner = catalog.access().owner(On::Object(view.id));
+        if owner != self.privileges().role {
+            self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
         }
-        // The query is the owner's, so its routines must not get the rights of another role.
-        let (catalog, saved, nesting) = (self.txn.catalog(), self.settings.saved(), self.nesting);
-        let owner = catalog.access().owner(catalog.object(Sort::Table, relation)?);
-        self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
-        self.nesting.is_role_fixed = true;
+        let outer = std::mem::replace(&mut self.restriction, Restriction::OwnersCode);
         let filled = self.fill(op, relation).await;
         self.take_over_settings();
-        self.settings.restore(&saved, ROLE);
-        self.nesting = nesting;
+        self.restriction = outer;
+        self.settings.back_to(&settings);
+        self.cursors.keep_only(&cursors);
         filled
     }
 

@@ -44,7 +44,7 @@ impl Executor {
             return Ok(false);
         }
         let (catalog, privileges) = (self.txn.catalog(), self.privileges());
-        let op = &privileges.issued(&self.settings, op)?;
+        let op = &privileges.issued(&self.settings, op, false)?;
         let mut trial = self.client.watched(|| Ok(Trial::of(op, &catalog, privileges.role)))?;
         trial.add_dependencies(&catalog, objects.iter().copied());
         let is_alone = self.txn.is_idle()

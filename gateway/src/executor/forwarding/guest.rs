@@ -24,7 +24,8 @@ impl Executor {
         let session = pb::ForwardingSession::decode(session)
             .map_err(|error| SqlError::internal(error.to_string()))?;
         let settings = session.setting_names.into_iter().zip(session.setting_values);
-        let (settings, home) = (SessionSettings::of(settings), session.database.map(Arc::from));
+        let settings = SessionSettings::of(&session.user, settings);
+        let home = session.database.map(Arc::from);
         let mut guest = Self::with_settings(gateway, session.user, home, settings);
         (guest.client.role, guest.guest) = (session.role.map(ObjectId), Some(Arc::default()));
         Ok(guest)

@@ -24,7 +24,6 @@ use quorate_proto::pb::{node_request, node_response};
 use quorate_proto::{NodeId, pb};
 use quorate_txn::injected_bugs::Bug;
 
-use super::transaction::tokens::TOKEN_SETTING;
 use super::{Executor, Outcome, Params, PreparedStatement, RowSource, SessionSettings};
 use crate::config::{FORWARDED_RUN_MAX, FORWARDING_TIMEOUT};
 
@@ -64,11 +63,8 @@ impl Executor {
             && prepared.statement.kind == StatementKind::Plan
             && prepared.args.is_none()
             && prepared.statement.as_of.is_none()
-            && self.temporary.in_use.is_none()
-            // Only a commit here validates them (rule W7).
-            && !self.advisory.holds_any()
+            && self.can_travel()
             && self.settings.cached().forwards_statements
-            && self.settings.own_value(TOKEN_SETTING).is_none_or(String::is_empty)
     }
 
     /// Runs and commits a statement on the node that leads its shard key. `None` if it has to run

@@ -6,8 +6,11 @@ use crate::executor::Listed;
 use parking_lot::Mutex;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
-use quorate_planner::session::settings::{CursorRow, PreparedRow, SettingRow, SettingsAccess};
+use quorate_planner::session::settings::{
+    Configured, CursorRow, PreparedRow, SettingRow, SettingsAccess,
+};
 
+use super::defs::SESSION_USER;
 use super::{SessionSettings, is_per_transaction};
 use crate::executor::privileges::Privileges;
 
@@ -24,6 +27,8 @@ struct State {
     cursors: Vec<CursorRow>,
     listed: Arc<Listed>,
     changes: Vec<Change>,
+    /// The number of changes, with those that the session has taken.
+    change_count: u64,
 }
 
 #[derive(Debug)]
@@ -47,6 +52,7 @@ impl InUse {
             cursors,
             listed,
             changes: Vec::new(),
+            change_count: 0,
         })))
     }
 
@@ -96,7 +102,25 @@ impl SettingsAccess for InUse {
         let (name, value) = (name.to_owned(), value.to_owned());
         let shown = state.settings.get(&name)?;
         state.changes.push(Change { name, value, local });
+        state.change_count += 1;
+        state.privileges = privileges.with(&state.settings);
         Ok(shown)
+    }
+
+    fn configured(&self, known: u64) -> Option<Configured> {
+        let state = self.0.lock();
+        let State { settings, privileges, change_count, .. } = &*state;
+        (*change_count > known).then(|| {
+            let session_user = settings.builtin(SESSION_USER).into_owned();
+            Configured {
+                count: *change_count,
+                role: privileges.role,
+                user: settings.cached().role.clone().unwrap_or_else(|| session_user.clone()),
+                session_user,
+                path: settings.path().clone(),
+                style: settings.style(),
+            }
+        })
     }
 
     fn is_replica(&self) -> bool {

@@ -61,6 +61,9 @@ type Name = Cow<'static, str>;
 
 type Values = BTreeMap<Name, String>;
 
+/// The values that the end of a transaction gives some settings; `None` resets one.
+type Restored = BTreeMap<Name, Option<String>>;
+
 /// The settings of one session.
 ///
 /// # Invariants
@@ -71,9 +74,9 @@ pub struct SessionSettings {
     values: Arc<Values>,
     at_start: Arc<Values>,
     /// The values that a `ROLLBACK` restores: those from before the transaction first set them.
-    undo: Arc<BTreeMap<Name, Option<String>>>,
-    /// The settings that any end of the transaction restores (`SET LOCAL`).
-    local: Arc<BTreeSet<Name>>,
+    undo: Arc<Restored>,
+    /// The values that a `COMMIT` restores: those that a `SET LOCAL` hides.
+    local: Arc<Restored>,
     changed: BTreeSet<Name>,
     /// Custom names such as `app.user`. Once set, they reset to empty instead of becoming unknown.
     custom: Arc<BTreeSet<String>>,
@@ -87,8 +90,8 @@ pub struct SessionSettings {
 #[derive(Debug, Clone)]
 pub struct Saved {
     values: Arc<Values>,
-    undo: Arc<BTreeMap<Name, Option<String>>>,
-    local: Arc<BTreeSet<Name>>,
+    undo: Arc<Restored>,
+    local: Arc<Restored>,
 }
 
 fn folded(name: &str) -> impl Iterator<Item = u8> {
@@ -196,10 +199,10 @@ impl SessionSettings {
         unset.chain(set.map(|(name, value)| (name.to_string(), value.clone()))).collect()
     }
 
-    /// The settings of a session that has these assigned.
-    pub(super) fn of(assigned: impl Iterator<Item = (String, String)>) -> Self {
-        let at_start = Arc::new(assigned.map(|(name, value)| (name.into(), value)).collect());
-        let mut settings = Self { at_start, ..Self::new("", Duration::ZERO) };
+    /// The settings of a session of this login that has these assigned.
+    pub(super) fn of(login: &str, assigned: impl Iterator<Item = (String, String)>) -> Self {
+        let values = Arc::new(assigned.map(|(name, value)| (name.into(), value)).collect());
+        let mut settings = Self { values, ..Self::new(login, Duration::ZERO) };
         settings.update_derived();
         settings
     }
@@ -351,10 +354,10 @@ impl SessionSettings {
         }
         if in_transaction {
             let before = self.values.get(&name).cloned();
-            Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert(before);
+            Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert_with(|| before.clone());
             let of_transaction = Arc::make_mut(&mut self.local);
             if local {
-                of_transaction.insert(name.clone());
+                of_transaction.entry(name.clone()).or_insert(before);
             } else {
                 of_transaction.remove(&name);
             }
@@ -430,7 +433,8 @@ impl SessionSettings {
             PER_TRANSACTION.contains(&name)
                 || in_transaction && [defs::ROLE, defs::SESSION_USER].contains(&name)
         };
-        let names: Vec<Name> = self.values.keys().filter(|name| !is_kept(name)).cloned().collect();
+        let names = self.values.keys().chain(self.local.keys()).filter(|name| !is_kept(name));
+        let names: BTreeSet<Name> = names.cloned().collect();
         for name in names {
             let before = self.values_mut().remove(&name);
             if in_transaction {
@@ -449,11 +453,13 @@ impl SessionSettings {
         }
         let meaning = AFFECT_MEANING.iter().any(|name| self.undo.contains_key(*name));
         for (name, before) in Arc::unwrap_or_clone(std::mem::take(&mut self.undo)) {
-            if committed && !self.local.contains(&name) && !PER_TRANSACTION.contains(&&*name) {
-                continue;
-            }
+            let restored = match self.local.get(&name) {
+                _ if !committed || PER_TRANSACTION.contains(&&*name) => before,
+                Some(hidden) => hidden.clone(),
+                None => continue,
+            };
             let values = self.values_mut();
-            match before {
+            match restored {
                 Some(value) => values.insert(name.clone(), value),
                 None => values.remove(&name),
             };
@@ -493,23 +499,29 @@ impl SessionSettings {
             Some(value) => self.values_mut().insert(name.clone(), value.clone()),
             None => self.values_mut().remove(&name),
         };
-        if !saved.local.contains(&name) {
-            Arc::make_mut(&mut self.local).remove(&name);
-        }
+        let local = Arc::make_mut(&mut self.local);
+        match saved.local.get(&name) {
+            Some(hidden) => local.insert(name.clone(), hidden.clone()),
+            None => local.remove(&name),
+        };
         self.update_derived();
         self.changed.insert(name);
     }
 
-    /// Restores the settings of a savepoint.
-    pub fn back_to(&mut self, saved: &Saved) {
+    /// Restores the settings of a savepoint. Returns whether any value may have changed.
+    pub fn back_to(&mut self, saved: &Saved) -> bool {
+        self.undo.clone_from(&saved.undo);
+        self.local.clone_from(&saved.local);
+        if Arc::ptr_eq(&self.values, &saved.values) {
+            return false;
+        }
         let names = self.values.keys().chain(saved.values.keys());
         let changed = names.filter(|name| self.values.get(*name) != saved.values.get(*name));
         self.changed.extend(changed.cloned().collect::<Vec<_>>());
         self.values.clone_from(&saved.values);
         self.cached.take();
-        self.undo.clone_from(&saved.undo);
-        self.local.clone_from(&saved.local);
         self.update_derived();
+        true
     }
 }
 
@@ -543,6 +555,36 @@ mod tests {
         s.set("application_name", Some("b"), false, true).unwrap();
         s.transaction_ended(false);
         assert_eq!(s.get("application_name").unwrap(), "a");
+    }
+
+    #[test]
+    fn a_commit_restores_the_value_that_set_local_has_hidden() {
+        let (set, local) = (false, true);
+        for (steps, left) in [
+            (&[(Some("2"), set), (Some("3"), local), (Some("4"), local)][..], "2"),
+            (&[(None, set), (Some("3"), local)], ""),
+            (&[(Some("3"), local), (Some("2"), set)], "2"),
+            (&[(Some("2"), set), (None, local)], "2"),
+        ] {
+            let mut s = settings();
+            s.set("app.tenant", Some("1"), set, false).unwrap();
+            for (value, is_local) in steps {
+                s.set("app.tenant", *value, *is_local, true).unwrap();
+            }
+            let mut rolled_back = s.clone();
+            s.transaction_ended(true);
+            rolled_back.transaction_ended(false);
+            assert_eq!([s, rolled_back].map(|it| it.get("app.tenant").unwrap()), [left, "1"]);
+        }
+    }
+
+    #[test]
+    fn another_node_gets_the_session_user() {
+        let mut s = settings();
+        assert_eq!(SessionSettings::of("u", s.assigned().into_iter()).cached().session_user, None);
+        s.set(defs::SESSION_USER, Some("other"), false, false).unwrap();
+        let copy = SessionSettings::of("u", s.assigned().into_iter());
+        assert_eq!((copy.cached().session_user.as_deref(), copy.all()), (Some("other"), s.all()));
     }
 
     #[test]

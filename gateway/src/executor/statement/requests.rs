@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
-use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::parse::{ChannelCommand, Statement, StatementKind};
 use quorate_planner::rows::{Demands, Nesting};
+use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, Posted, Request, Requests, Response, nested};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_planner::session::settings::CursorRow;
@@ -36,7 +37,11 @@ fn cannot_end(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_TRANSACTION_TERMINATION, message)
 }
 
-fn check_allowed(kind: &StatementKind, overrides: &Overrides) -> Result<(), SqlError> {
+fn check_allowed(
+    kind: &StatementKind,
+    overrides: &Overrides,
+    restriction: Restriction,
+) -> Result<(), SqlError> {
     use StatementKind as Kind;
     match kind {
         Kind::Begin(_)
@@ -48,7 +53,21 @@ fn check_allowed(kind: &StatementKind, overrides: &Overrides) -> Result<(), SqlE
         Kind::Prepare { .. } | Kind::Execute { .. } | Kind::Copy(_) => {
             Err(SqlError::unsupported("PREPARE, EXECUTE or COPY in a routine"))
         }
-        Kind::Set(name, ..) | Kind::Reset(Some(name)) => overrides.check_change(name),
+        Kind::Set(name, ..) | Kind::Reset(Some(name)) => {
+            restriction.check_setting(name).and_then(|()| overrides.check_change(name))
+        }
+        Kind::Declare(declare) if declare.holds => {
+            restriction.check_lasting("create a cursor WITH HOLD")
+        }
+        Kind::Channel(ChannelCommand::Listen(_) | ChannelCommand::Unlisten(_)) => {
+            restriction.check_lasting("execute LISTEN or UNLISTEN")
+        }
+        Kind::DiscardAll | Kind::DiscardSequences | Kind::DiscardTemporary => {
+            restriction.check_lasting("execute DISCARD")
+        }
+        Kind::Deallocate(_) => restriction.check_lasting("execute DEALLOCATE"),
+        Kind::CloseCursor(None) => restriction.check_lasting("execute CLOSE ALL"),
+        Kind::SetConstraints { .. } => restriction.check_lasting("execute SET CONSTRAINTS"),
         _ => Ok(()),
     }
 }
@@ -99,15 +118,16 @@ impl Executor {
         posted: Posted,
     ) -> futures::future::BoxFuture<'a, ()> {
         nested(async move {
-            let Posted { request, overrides, nesting, reply } = posted;
+            let Posted { request, overrides, restriction, nesting, reply } = posted;
             self.take_over_settings();
             let changes_session =
                 !matches!(request, Request::Savepoint | Request::Release { keeps: true });
-            let outer = (self.in_use.clone(), self.situation, self.nesting);
-            let (depth, is_role_fixed) = (nesting.depth + COMMAND_DEPTH, overrides.role.is_some());
-            self.nesting = Nesting { depth, is_atomic: true, is_role_fixed, ..nesting };
+            let outer = (self.in_use.clone(), self.situation, self.nesting, self.restriction);
+            let depth = nesting.depth + COMMAND_DEPTH;
+            self.nesting = Nesting { depth, is_atomic: true, ..nesting };
+            self.restriction = restriction;
             let response = self.respond(serving, request, &overrides, outer.2).await;
-            (self.in_use, self.situation, self.nesting) = outer;
+            (self.in_use, self.situation, self.nesting, self.restriction) = outer;
             let published = if changes_session { self.publish(serving) } else { Ok(()) };
             // The statement is waiting for it.
             let _ = reply.send(response.and_then(|response| published.map(|()| response)));
@@ -197,7 +217,7 @@ impl Executor {
                 self.end_within_procedure(commits).await?;
             }
             Request::Command(statement) => {
-                check_allowed(&statement.kind, overrides)?;
+                check_allowed(&statement.kind, overrides, self.restriction)?;
                 serving.has_begun_block |= self.txn.enter_implicit_block();
                 return self.command_for_routine(*statement, overrides).await;
             }

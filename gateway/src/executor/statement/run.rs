@@ -9,7 +9,8 @@ use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{ExecContext, Execution, Prepared};
 use quorate_planner::session::SessionValues;
-use quorate_planner::session::nested::{Admit, NoticeSink as _};
+use quorate_planner::session::context::RunContext;
+use quorate_planner::session::nested::Admit;
 use quorate_planner::session::settings::SettingsAccess;
 use quorate_services::sequences;
 use quorate_txn::injected_bugs::Bug;
@@ -183,7 +184,7 @@ impl Executor {
         let may_follow = is_read_committed && self.nesting.depth == 0 && is_undone;
         let looks_ahead = is_read_committed && !portions;
         let mark = self.txn.running()?.mark(with_writes);
-        let (notice_count, mut restarts) = (self.notices.count(), 0);
+        let (checkpoint, mut restarts) = (self.checkpoint(), 0);
         let outcome = loop {
             if plan.asks_for_advisory_locks() || plan.may_call_routines() {
                 let info = self.txn.statement_info(&self.settings, &statement.text);
@@ -201,7 +202,7 @@ impl Executor {
                 None if std::mem::take(&mut may_start_again) => {
                     let read = attempt(plan, context, statement, true);
                     let Some(outcome) = unless_long(read, &self.txn.running()?.txn).await else {
-                        self.notices.truncate(notice_count);
+                        self.return_to(&checkpoint);
                         self.txn.start_again();
                         continue;
                     };
@@ -222,7 +223,7 @@ impl Executor {
             {
                 break outcome;
             }
-            self.notices.truncate(notice_count);
+            self.return_to(&checkpoint);
             restarts += 1;
         };
         self.txn.running()?.release(mark);
@@ -285,18 +286,22 @@ impl Executor {
         let open = self.txn.running()?;
         let begun = open.txn.begun_at().to_micros();
         let Privileges { role, newer, .. } = self.privileges();
-        Ok(SessionValues {
+        let context = RunContext {
+            role,
             user: self.client.role_name(&self.settings).to_owned(),
             session_user: self.client.session_user(&self.settings).to_owned(),
-            role,
+            catalog: open.catalog().clone(),
+            path: self.planner_settings.path.clone(),
+            restriction: self.restriction,
+        };
+        Ok(SessionValues {
+            context,
             database: self.client.database.clone(),
             backend_pid: self.client.backend_pid,
             txn_time_us: begun,
             statement_time_us: self.gateway.kv().clock().physical().to_micros(),
             node_started_us: self.gateway.began.to_micros(),
             style: self.settings.style(),
-
-            names: Some((open.catalog().clone(), self.planner_settings.path.clone())),
             settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
             sequences: Some(Arc::new(
                 sequences::Access::new(
@@ -321,7 +326,6 @@ impl Executor {
                 self.gateway
                     .planner()
                     .routines(&self.planner_settings, serving.map(|it| it.requests.link.clone()))
-                    .with_fixed_role(self.nesting.is_role_fixed.then_some(role))
             }),
             admission,
             notices: Some(self.notices.clone()),

@@ -43,11 +43,13 @@ impl Executor {
         let Privileges { catalog, role, .. } = &privileges;
         let Surroundings { values: shared, in_use } = self.surroundings.as_mut()?;
         let values = Arc::get_mut(shared)?;
-        let (known_catalog, path) = values.names.as_ref()?;
-        let holds = Arc::ptr_eq(known_catalog, catalog)
-            && *path == self.planner_settings.path
-            && values.role == *role
-            && values.user == self.client.role_name(&self.settings)
+        let known = &values.context;
+        let holds = Arc::ptr_eq(&known.catalog, catalog)
+            && known.path == self.planner_settings.path
+            && known.role == *role
+            && known.user == self.client.role_name(&self.settings)
+            && known.session_user == self.client.session_user(&self.settings)
+            && known.restriction == self.restriction
             && is_same(values.deferred.as_ref(), &open.deferred)
             && is_same(values.notify.as_ref(), &open.notifications);
         holds.then_some(())?;

@@ -5,15 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kvclient::txn::Txn;
 use quorate_planner::error::SqlError;
-use quorate_planner::session::nested::NoticeSink as _;
 
 use crate::executor::transaction::savepoints::Savepoint;
-use crate::executor::{Executor, Params, PreparedStatement, Status};
+use crate::executor::{Checkpoint, Executor, Params, PreparedStatement, Status};
 
 /// Statements that may still be undone.
 pub struct Tentative {
     savepoint: Savepoint,
-    notice_count: usize,
+    checkpoint: Checkpoint,
 }
 
 impl Executor {
@@ -42,8 +41,8 @@ impl Executor {
     pub fn begin_tentative(&mut self, rows: Vec<Bytes>) -> Result<Tentative, SqlError> {
         let savepoint = self.txn.new_savepoint(&self.settings, "")?;
         self.current_txn()?.assume(rows);
-        self.sequences.begin_tentative();
-        Ok(Tentative { savepoint, notice_count: self.notices.count() })
+        self.sequences.set_tentative(true);
+        Ok(Tentative { savepoint, checkpoint: self.checkpoint() })
     }
 
     /// The handle of the last statement.
@@ -59,10 +58,10 @@ impl Executor {
     /// # Errors
     /// No transaction is running.
     pub fn end_tentative(&mut self, begun: &Tentative, keeps: bool) -> Result<(), SqlError> {
-        self.sequences.end_tentative(keeps);
+        self.sequences.set_tentative(false);
         self.current_txn()?.stop_assuming();
         if !keeps {
-            self.notices.truncate(begun.notice_count);
+            self.return_to(&begun.checkpoint);
         }
         self.txn.end_savepoint(&mut self.settings, &begun.savepoint, keeps).map(drop)
     }

@@ -351,8 +351,14 @@ impl Transaction {
         // Rule R7: the previous holder of a lock may have changed the schema.
         let precedes_lock =
             |open: &Open| open.txn.heeded_grant() > Some(open.schema.view.base.read_at);
-        if behind.is_some_and(|it| it.txn.takes_snapshot() || precedes_lock(it) || is_outdated(it))
-        {
+        // Roles and owners decide which policies apply, and are current at each statement.
+        let has_old_roles = |open: &Open| {
+            let (known, newest) = (&open.schema.view.base.catalog, self.store.current());
+            known.binds_other_roles_than(&newest)
+        };
+        if behind.is_some_and(|it| {
+            it.txn.takes_snapshot() || precedes_lock(it) || is_outdated(it) || has_old_roles(it)
+        }) {
             self.catch_up();
         }
     }

@@ -128,7 +128,13 @@ impl Binder<'_> {
         };
         // The owner of the aggregate, not its user, must be allowed to execute its functions.
         let role_of = Some(aggregate.id);
-        let need = Need { relation: id, rights: Rights::EXECUTE, columns: None, role_of };
+        let need = Need {
+            relation: id,
+            rights: Rights::EXECUTE,
+            columns: None,
+            role_of,
+            is_stored: false,
+        };
         self.accesses.push(Access { need, is_needed: true, through: None });
         let (call, args) = self.with_inputs(&found, &written, None)?;
         let value = self.inlined_call(&call, &args).unwrap_or_else(|| self.invocation(call, args));

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use quorate_catalog::routines::{Language, Volatility};
+use quorate_catalog::routines::{Language, RoutineDef, Volatility};
 use quorate_functions::cast::Context;
 use quorate_types::{PgType, RowType};
 
@@ -21,11 +21,16 @@ const DEPTH_MAX: usize = 8;
 const REPEATED_PARTS_MAX: usize = 8;
 
 /// The inputs of a call, numbered from 0.
-struct Inputs<'c>(&'c RoutineCall);
+pub(crate) struct Inputs<'c> {
+    pub def: &'c RoutineDef,
+    /// The types of the arguments of all modes.
+    pub types: &'c [PgType],
+    pub is_resolved: bool,
+}
 
 impl Variables for Inputs<'_> {
     fn find(&self, name: &[String]) -> Option<(usize, usize)> {
-        let def = &self.0.def;
+        let def = self.def;
         let place = |name: &String| match name
             .strip_prefix('$')
             .and_then(|digits| digits.parse::<usize>().ok())
@@ -39,7 +44,7 @@ impl Variables for Inputs<'_> {
     }
 
     fn type_of(&self, variable: usize) -> PgType {
-        let all = self.0.def.arguments.iter().zip(self.0.types.iter());
+        let all = self.def.arguments.iter().zip(self.types);
         all.filter(|(argument, _)| argument.mode.is_input())
             .nth(variable)
             .map_or(PgType::Unknown, |(_, ty)| *ty)
@@ -47,6 +52,10 @@ impl Variables for Inputs<'_> {
 
     fn precedence(&self) -> Precedence {
         Precedence::Column
+    }
+
+    fn is_resolved(&self) -> bool {
+        self.is_resolved
     }
 }
 
@@ -101,7 +110,7 @@ impl Binder<'_> {
         let [statement] = statements.as_slice() else { return None };
         let tree = (statement.kind == StatementKind::Plan)
             .then(|| statement.tree_with_literals().ok())??;
-        let inputs = Inputs(call);
+        let inputs = Inputs { def, types: &call.types, is_resolved: def.has_resolved_body() };
         let mut binder =
             Binder::new(self.context, Purpose::default(), Vec::new()).with_variables(&inputs);
         binder.inlining = [&self.inlining[..], &[def.id]].concat();

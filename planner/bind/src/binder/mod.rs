@@ -54,6 +54,7 @@ use std::sync::Arc;
 use quorate_catalog::defs::{Reads, Uses};
 use quorate_catalog::named::Path;
 use quorate_catalog::policies::Viewer;
+use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
@@ -68,6 +69,7 @@ use crate::tree::{
 use access::{Access, Reader};
 use items::{Level, Named, Output};
 
+pub(crate) use inlining::Inputs;
 pub(crate) use items::{At, Source};
 pub(crate) use literals::signed_number;
 pub use modify::Referring;
@@ -261,6 +263,27 @@ impl<'a> Binder<'a> {
         });
         let uses = Uses { columns: columns.collect(), keys: notes.keys.clone() };
         Ok((self.top_query(bound)?, notes, uses))
+    }
+
+    /// Binds a statement of a routine's body, and tells what its text refers to and what it needs.
+    pub(crate) fn noted_statement(
+        mut self,
+        statement: &ast::Statement,
+    ) -> SqlResult<(Notes, Vec<Need>)> {
+        self.notes = Some(Box::default());
+        self.bind_only(statement)?;
+        Ok((*self.notes.take().unwrap_or_default(), self.needs()))
+    }
+
+    /// Binds a query or a write for what the binder finds out on the way.
+    fn bind_only(&mut self, statement: &ast::Statement) -> SqlResult<()> {
+        match statement {
+            ast::Statement::Query(query) if modify::written_by(&query.body).is_none() => {
+                self.typed_query(query).map(drop)
+            }
+            ast::Statement::Query(query) => self.modifying_query(query).map(drop),
+            other => self.modify(other).map(drop),
+        }
     }
 
     fn top_query(mut self, mut bound: query::Bound) -> SqlResult<Bound> {

@@ -56,10 +56,22 @@ pub(crate) struct Notes {
     pub user_types: HashMap<At, ObjectId>,
     /// The routine that a name calls.
     pub routines: HashMap<At, ObjectId>,
+    /// The input of a routine that a name stands for.
+    pub inputs: HashMap<At, usize>,
+    /// The routines that the text calls, and the relations that its literals name.
+    pub named: BTreeSet<ObjectId>,
     /// The type of each expression, by its address.
     pub types: HashMap<usize, PgType>,
     /// The tables whose primary key lets a grouped query read their other columns.
     pub keys: BTreeSet<ObjectId>,
+}
+
+impl Notes {
+    /// The objects whose names the text has.
+    pub fn objects(&self) -> impl Iterator<Item = ObjectId> {
+        let relations = self.items.iter().filter_map(|item| item.relation);
+        relations.chain(self.user_types.values().chain(&self.named).copied())
+    }
 }
 
 impl Binder<'_> {
@@ -81,7 +93,15 @@ impl Binder<'_> {
             return;
         }
         self.note(|notes| _ = notes.types.insert(address(expr), bound.ty));
+        let input = match bound.kind {
+            Kind::Param(at) => self.inputs.get(at).filter(|input| input.field.is_none()),
+            _ => None,
+        };
+        let input = input.map(|input| input.variable);
         match expr {
+            ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) if input.is_some() => {
+                self.note(|notes| notes.inputs.extend(input.map(|input| (at_expr(expr), input))));
+            }
             ast::Expr::Identifier(name) => self.note_name(at_ident(name), &[folded(name)]),
             ast::Expr::CompoundIdentifier(parts) => {
                 self.note_name(at_ident(&parts[0]), &parts.iter().map(folded).collect::<Vec<_>>());
@@ -184,21 +204,25 @@ impl Binder<'_> {
         self.note(|notes| notes.keys.extend(table));
     }
 
-    /// Notes a type, or the type of its elements, if it is a user's.
+    /// Notes a type, or the type of its elements, if it is a user's. Naming one needs `USAGE` on
+    /// its schema.
     pub(super) fn note_type(&mut self, ty: &ast::DataType) {
         match ty {
             ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(inner, _)) => {
                 self.note_type(inner);
             }
             ast::DataType::Custom(name, _)
-                if self.takes_notes()
+                if self.reader.depth == 0
                     && (name.0.len() > 1
                         || quorate_types::simple::is_of_extension(&name_parts(name).concat())
                         || PgType::by_name(&name_parts(name).concat()).is_none())
-                    && let Ok(full) = object_name(name, self.names()) =>
+                    && let Ok(full) = object_name(name, self.names())
+                    && let Some(id) = self.context.catalog.id_of_type(&full) =>
             {
-                let id = self.context.catalog.id_of_type(&full);
-                self.note(|notes| notes.user_types.extend(id.map(|id| (at_name(name), id))));
+                self.note(|notes| _ = notes.user_types.insert(at_name(name), id));
+                if self.notes.is_none() && self.context.catalog.type_by_id(id).is_some() {
+                    self.require_name(id.oid());
+                }
             }
             _ => {}
         }
@@ -207,6 +231,10 @@ impl Binder<'_> {
     pub(super) fn note_collation(&mut self, name: &ast::ObjectName, full: &str) {
         let id = self.context.catalog.made_collation(full).map(|(def, _)| def.id);
         self.note(|notes| notes.user_types.extend(id.map(|id| (at_name(name), id))));
+    }
+
+    pub(super) fn note_named(&mut self, id: ObjectId) {
+        self.note(|notes| _ = notes.named.insert(id));
     }
 
     pub(super) fn note_routine(&mut self, name: &ast::ObjectName, id: ObjectId) {

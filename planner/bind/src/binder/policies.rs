@@ -6,15 +6,16 @@
 use std::sync::Arc;
 
 use quorate_catalog::roles::On;
+use quorate_catalog::routines::Volatility;
 use quorate_catalog::rules::{PolicyCommand, PolicyDef};
 use quorate_catalog::{ObjectId, TableDef};
 use quorate_syntax::{tree, walk};
-use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
 use super::items::{Attribute, Place};
 use super::{Binder, error};
-use crate::tree::{Col, Command, Effect, Expr, Guard, Guarded, Modify, Op, Rel, Rule};
+use crate::tree::{Col, Command, Effect, Expr, Guard, Guarded, Kind, Modify, Op, Rel, Rule};
 
 /// A row of a table whose policies bind a role.
 #[derive(Debug, Clone)]
@@ -135,6 +136,17 @@ impl Binder<'_> {
             })
         });
         self.in_policies_of.pop();
+        let may_read = |part: &Expr| match &part.kind {
+            Kind::Routine(call) => call.def.properties.volatility != Volatility::Immutable,
+            kind => matches!(kind, Kind::Subquery(_)),
+        };
+        // It would admit the rows that the role could see then.
+        if self.purpose.past && bound.as_ref().is_ok_and(|it| it.contains(&may_read)) {
+            let name = local(&row.def.name);
+            let error =
+                SqlError::unsupported(format_args!("AS OF SYSTEM TIME on table \"{name}\""));
+            return Err(error.with_detail("One of its policies may read a table."));
+        }
         bound
     }
 

@@ -69,15 +69,18 @@ impl<'a> Binder<'a> {
         rights: Rights,
         columns: Option<Vec<ColumnId>>,
     ) -> usize {
-        let need = Need { relation, rights, columns, role_of: self.reader.role_of };
+        let Reader { role_of, is_resolved: is_stored, .. } = self.reader;
+        let need = Need { relation, rights, columns, role_of, is_stored };
         self.accesses.push(Access { need, is_needed: true, through: None });
         self.accesses.len() - 1
     }
 
-    /// A statement that names a relation in a literal needs `USAGE` on its schema. The names in a
-    /// definition were looked up when it was made.
+    /// A statement that names an object needs `USAGE` on its schema. The names in a definition were
+    /// checked when it was made.
     pub(super) fn require_name(&mut self, oid: u32) {
-        if let Some(id) = ObjectId::of_oid(oid).filter(|_| !self.reader.is_stored) {
+        let Some(id) = ObjectId::of_oid(oid) else { return };
+        self.note_named(id);
+        if !self.reader.is_stored {
             self.require(id, Rights::default(), None);
         }
     }

@@ -94,8 +94,7 @@ impl Binder<'_> {
         self.note_routine(name, found.def.id);
         self.require_name(found.def.id.oid());
         // The user of a view, not its owner, must be allowed to execute its functions.
-        let need =
-            Need { relation: found.def.id, rights: Rights::EXECUTE, columns: None, role_of: None };
+        let need = Need::of(found.def.id, Rights::EXECUTE, None);
         self.accesses.push(Access { need, is_needed: true, through: None });
         Ok(Some(found))
     }
@@ -185,7 +184,8 @@ impl Binder<'_> {
         })
     }
 
-    pub(super) fn invocation(&mut self, call: RoutineCall, args: Vec<Expr>) -> Expr {
+    pub(super) fn invocation(&mut self, mut call: RoutineCall, args: Vec<Expr>) -> Expr {
+        call.follows_setting = self.calls.configures;
         self.calls.has_routines = true;
         self.calls.may_write |= call.is_volatile();
         let ty = call.result;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::privileges::Need;
 use quorate_catalog::texts::Role;
 use quorate_catalog::{ColumnDef, ColumnId, IndexDef, TableDef};
 use quorate_syntax::tree::expression;
@@ -29,6 +30,8 @@ pub struct Definition<T> {
     pub columns: Vec<ColumnInfo>,
     /// Whether it has a literal such as `'today'`.
     pub has_moments: bool,
+    /// The privileges to execute its functions.
+    pub needs: Vec<Need>,
 }
 
 impl Binder<'_> {
@@ -185,7 +188,8 @@ impl Binder<'_> {
     }
 
     fn definition<T>(self, bound: T) -> Definition<T> {
-        Definition { bound, columns: self.columns, has_moments: self.has_moments }
+        let needs = self.needs().into_iter().filter(Need::is_call).collect();
+        Definition { bound, columns: self.columns, has_moments: self.has_moments, needs }
     }
 
     /// Binds the expressions of a table's definition.

@@ -121,7 +121,9 @@ impl ViewBase {
         let query = tree::query(sql).map_err(|_| NOT_SINGLE)?;
         let select = plain_select(&query)?;
         let mut calls = Calls { catalog, depth: 0 };
-        if let ControlFlow::Break(what) = walk::visit(&select.projection, &mut calls) {
+        let found = walk::visit(&select.projection, &mut calls).break_value();
+        if let Some(what) = found.or_else(|| walk::visit(&query.order_by, &mut calls).break_value())
+        {
             return Err(format!("that {what}"));
         }
         let [ast::TableWithJoins { relation, joins }] = &select.from[..] else {

@@ -29,6 +29,11 @@ pub trait Variables {
     /// What a name means that is also a column's.
     fn precedence(&self) -> Precedence;
 
+    /// Whether the body is stored resolved, so that the search path does not apply.
+    fn is_resolved(&self) -> bool {
+        false
+    }
+
     /// The relations that only this body can read.
     fn transition_tables(&self) -> &[crate::tree::TransitionTable] {
         &[]
@@ -110,7 +115,7 @@ impl<'a> Binder<'a> {
     #[must_use]
     pub fn with_variables(mut self, variables: &'a dyn Variables) -> Self {
         self.variables = Some(variables);
-        self
+        if variables.is_resolved() { self.without_path() } else { self }
     }
 
     pub(super) fn visible_variables(&self) -> Option<&'a dyn Variables> {
@@ -263,13 +268,7 @@ impl<'a> Binder<'a> {
         mut self,
         statement: &ast::Statement,
     ) -> SqlResult<Vec<(Range<usize>, Input)>> {
-        match statement {
-            ast::Statement::Query(query) if super::modify::written_by(&query.body).is_none() => {
-                drop(self.typed_query(query)?)
-            }
-            ast::Statement::Query(query) => drop(self.modifying_query(query)?),
-            other => drop(self.modify(other)?),
-        }
+        self.bind_only(statement)?;
         self.input_places.sort_by_key(|(place, _)| std::cmp::Reverse(place.start));
         self.input_places.dedup();
         Ok(self

@@ -128,6 +128,7 @@ pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine
         returns_set: false,
         language: Language::Sql,
         body: String::new(),
+        form: None,
         properties,
         aggregate: Some(Box::new(aggregate)),
     })

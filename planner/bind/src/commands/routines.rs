@@ -5,7 +5,9 @@ use std::mem::discriminant;
 use quorate_catalog::named::Names;
 use quorate_catalog::routines::changes::{NewRoutine, Property, RoutineAlteration, RoutineOp};
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
-use quorate_catalog::routines::{Argument, Language, Mode, Parallel, RoutineKind, Volatility};
+use quorate_catalog::routines::{
+    Argument, BodyForm, Language, Mode, Parallel, RoutineKind, Volatility,
+};
 use quorate_catalog::{DdlOp, NewType, new_type, object_name};
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::tokens::{is_word, syntax_error, tokenize};
@@ -172,7 +174,7 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
             if r.take_token(&Token::Comma) {
                 return Err(SqlError::unsupported("a function in a shared library"));
             }
-            body.replace(text).is_some()
+            body.replace((text, BodyForm::Text)).is_some()
         } else if let Some(text) = standard_body(r)? {
             if *language.get_or_insert(Language::Sql) != Language::Sql {
                 return Err(invalid("inline SQL function body only valid for language SQL"));
@@ -186,7 +188,7 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
         }
     }
     let language = language.ok_or_else(|| invalid("no language specified"))?;
-    let body = body.ok_or_else(|| invalid("no function body specified"))?;
+    let (body, form) = body.ok_or_else(|| invalid("no function body specified"))?;
     Ok(NewRoutine {
         name,
         kind,
@@ -196,6 +198,7 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
         returns_set,
         language,
         body,
+        form: (language == Language::Sql).then_some(form),
         properties,
         aggregate: None,
     })
@@ -206,7 +209,8 @@ fn invalid(message: &str) -> SqlError {
 }
 
 /// The statements of `RETURN expression` or `BEGIN ATOMIC … END`, if one of them is next.
-fn standard_body(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
+fn standard_body(r: &mut Reader<'_>) -> SqlResult<Option<(String, BodyForm)>> {
+    let form = if is_word(r.peek(), "return") { BodyForm::Return } else { BodyForm::Atomic };
     let tokens = if r.take_all(&["begin", "atomic"]) {
         match r.rest().split_last() {
             Some((end, statements)) if is_word(Some(end), "end") => statements,
@@ -224,7 +228,7 @@ fn standard_body(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
         }
         _ => Some(r.text_of(statement).to_owned()),
     });
-    Ok(Some(statements.collect::<Vec<_>>().join(";\n")))
+    Ok(Some((statements.collect::<Vec<_>>().join(";\n"), form)))
 }
 
 /// The body after `DO`.

@@ -4,20 +4,23 @@
 //! The binder takes notes while it binds the text. `rewrite` writes them into the syntax tree, with
 //! the help of `naming`, `constants` and `casts`, and the tree is printed. The result is bound
 //! again, and kept only if `comparing` finds the same tree. Otherwise a form with less detail is
-//! tried.
+//! tried. `policies` and `bodies` apply this to the texts of policies and routines.
 
+mod bodies;
 mod casts;
 mod comparing;
 mod constants;
 mod naming;
 mod policies;
 mod rewrite;
+mod writes;
 
 use std::sync::Arc;
 
 use quorate_catalog::defs::{Reads, Uses};
+use quorate_catalog::privileges::check_schema;
 use quorate_catalog::texts::Role;
-use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::print::{ToSql, literal};
 use quorate_syntax::tree;
@@ -25,7 +28,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
 
-use crate::binder::{Binder, Context, Purpose};
+use crate::binder::{Binder, Context, Purpose, Variables};
 use crate::implication::bare;
 use crate::settings::{self, WITH_SETTINGS};
 use crate::tree::{Bound, Expr};
@@ -55,6 +58,10 @@ pub struct Resolver<'a> {
     pub renamed: Option<&'a Arc<CatalogSnapshot>>,
     /// Folds constants as the planner does.
     pub simplify: &'a dyn Fn(&mut Expr) -> SqlResult<()>,
+    /// The role that has written the text, and needs `USAGE` on the schemas of what it names.
+    pub author: Option<ObjectId>,
+    /// The inputs of the routine whose body the text is part of.
+    pub variables: Option<&'a dyn Variables>,
 }
 
 fn cannot_be_stored() -> SqlError {
@@ -72,7 +79,15 @@ impl<'a> Resolver<'a> {
     }
 
     fn binder(&self) -> Binder<'a> {
-        Binder::new(self.context, Purpose { fills: true, ..Purpose::default() }, Vec::new())
+        let purpose = Purpose { fills: true, ..Purpose::default() };
+        let binder = Binder::new(self.context, purpose, Vec::new());
+        self.variables.into_iter().fold(binder, Binder::with_variables)
+    }
+
+    fn check_schemas(&self, objects: impl IntoIterator<Item = ObjectId>) -> SqlResult<()> {
+        let (Some(author), catalog) = (self.author, self.context.catalog) else { return Ok(()) };
+        let mut names = objects.into_iter().filter_map(|id| catalog.name_by_id(id));
+        names.try_for_each(|name| check_schema(catalog, author, name))
     }
 
     /// Runs `bind` as a later session would, with other settings and another search path.
@@ -91,6 +106,7 @@ impl<'a> Resolver<'a> {
         let mut query = tree::query(sql)?;
         rewrite::prepare(&mut *query, sql.len());
         let (original, notes, _) = self.binder().within_view(known).noted_query(&query)?;
+        self.check_schemas(notes.objects())?;
         let types = |bound: &Bound| -> Vec<_> {
             columns_of(bound).iter().map(|(_, ty)| (ty.oid(), ty.typmod())).collect()
         };
@@ -143,6 +159,7 @@ impl<'a> Resolver<'a> {
         let (mut expr, settings) = (inner.clone(), stated.unwrap_or_else(style::current));
         rewrite::prepare(&mut expr, sql.len());
         let (original, notes) = style::with(settings, || self.binder().noted(&expr, table, role))?;
+        self.check_schemas(notes.objects())?;
         let read = settings::read_by(&original).into_iter().filter(|read| read.is_recorded());
         let read: Vec<String> = read.map(|setting| literal(&setting.shown(&settings))).collect();
         // A query finds an index by the very tree of its expression.

@@ -573,6 +573,11 @@ impl VisitorMut for Rewriter<'_> {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> Flow {
+        // A column that is added or renamed later could take the name of a routine's input.
+        let is_name = matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+        if is_name && let Some(input) = self.notes.inputs.get(&at_expr(expr)) {
+            *expr = Expr::value(Value::Placeholder(format!("${}", input + 1)));
+        }
         match expr {
             Expr::Identifier(name) => {
                 *expr = reference(required(self.name(std::slice::from_ref(name)))?);

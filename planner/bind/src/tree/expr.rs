@@ -153,6 +153,8 @@ pub struct RoutineCall {
     pub result: PgType,
     /// For a trigger's function: the relations of `REFERENCING`.
     pub transition_tables: Vec<super::TransitionTable>,
+    /// The statement calls `set_config` before, so the call must stay in its place.
+    pub follows_setting: bool,
 }
 
 impl RoutineCall {
@@ -179,6 +181,7 @@ impl RoutineCall {
         Ok(Self {
             result: if is_row { RowType::anonymous(fields).ty() } else { declared },
             transition_tables: Vec::new(),
+            follows_setting: false,
             def,
             types,
         })
@@ -397,7 +400,7 @@ impl Expr {
     pub fn is_volatile(&self) -> bool {
         self.contains(&|part| match &part.kind {
             Kind::Call(own) | Kind::Variadic(own) => own.0.volatility == Volatility::Volatile,
-            Kind::Routine(call) => call.is_volatile(),
+            Kind::Routine(call) => call.is_volatile() || call.follows_setting,
             Kind::Subquery(own) => own.value.is_volatile() || own.rel.is_volatile(),
             _ => false,
         })

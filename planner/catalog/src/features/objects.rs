@@ -7,7 +7,8 @@ use super::{Feature, Needs};
 use crate::defs::{SchemaDef, SequenceDef, ViewDef};
 use crate::predefined;
 use crate::roles::{
-    AccessDef, Attributes, DatabaseSetting, DefaultGrant, Grant, Membership, On, RoleDef, Sort,
+    AccessDef, Attributes, DatabaseSetting, DefaultGrant, DefaultPrivileges, Grant, Membership, On,
+    RoleDef, Scope, Sort,
 };
 use crate::routines::aggregates::{AggregateDef, SupportFunction};
 use crate::routines::{
@@ -72,7 +73,8 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let RoutineDef {
             id: _, name: _, overload: _, kind, arguments, result, returns_set: _,
-            language: Language::Sql | Language::PlPgSql, body: _, properties, comment: _, aggregate,
+            language: Language::Sql | Language::PlPgSql, body: _, form: _, properties, comment: _,
+            written: _, aggregate,
         } = routine;
         #[rustfmt::skip]
         let Properties {
@@ -142,13 +144,17 @@ impl Needs<'_> {
     }
 
     pub(super) fn access(&mut self, access: &AccessDef) {
-        let AccessDef { on, owner: _, grants, columns, settings } = access;
+        let AccessDef { on, owner: _, grants, columns, settings, defaults } = access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
         self.add(Feature::Roles);
         let on_columns = columns.iter().flat_map(|(_, grants)| grants);
         grants.iter().flatten().chain(on_columns).for_each(|grant| self.grant(grant));
         for DatabaseSetting { role: _, name: _, value: _ } in settings {
             self.add(Feature::DatabaseSettings);
+        }
+        for DefaultPrivileges { maker: _, scope, sort: _, grants: _ } in defaults {
+            let (Scope::Database | Scope::Public | Scope::Schema(_)) = scope;
+            self.add(Feature::DatabaseDefaults);
         }
     }
 

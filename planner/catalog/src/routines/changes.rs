@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::aggregates::NewAggregate;
 use super::lookup::{RoutineName, WrittenType};
 use super::{
-    Argument, Language, Mode, Parallel, Properties, RoutineDef, RoutineKind, RoutineType,
+    Argument, BodyForm, Language, Mode, Parallel, Properties, RoutineDef, RoutineKind, RoutineType,
     Volatility,
 };
 use crate::change::CatalogChange;
@@ -66,6 +66,8 @@ pub struct NewRoutine {
     pub language: Language,
     /// The body.
     pub body: String,
+    /// How a body in SQL is written.
+    pub form: Option<BodyForm>,
     /// The other clauses.
     pub properties: Vec<Property>,
     /// The clauses of `CREATE AGGREGATE`.
@@ -217,6 +219,11 @@ impl RoutineDef {
             Language::Sql if takes(Pseudo::Trigger) || takes(Pseudo::Record) => {
                 invalid("SQL functions cannot have arguments of a pseudo-type")
             }
+            _ if self.has_standard_body() && self.inputs().any(|it| it.ty.is_polymorphic()) => {
+                invalid(
+                    "SQL function with unquoted function body cannot have polymorphic arguments",
+                )
+            }
             _ if takes(Pseudo::Trigger) => {
                 Err(SqlError::unsupported("an argument of type trigger"))
             }
@@ -248,7 +255,7 @@ impl RoutineDef {
             String::from("cannot change return type of existing function")
         } else if let Some(name) = renamed {
             format!("cannot change name of input parameter \"{name}\"")
-        } else if self.texts().count() < old.texts().count() {
+        } else if self.defaults().count() < old.defaults().count() {
             String::from("cannot remove parameter defaults from existing function")
         } else {
             return Ok(());
@@ -294,6 +301,8 @@ impl NewRoutine {
             returns_set: self.returns_set,
             language: self.language,
             body: self.body.clone(),
+            form: self.form,
+            written: None,
             properties: Properties::default(),
             comment: None,
         };

@@ -5,6 +5,7 @@ pub mod aggregates;
 pub mod changes;
 pub mod lookup;
 
+use quorate_syntax::tokens::{split, text_of, tokenize};
 use quorate_types::PgType;
 use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
@@ -113,6 +114,20 @@ impl Language {
     }
 }
 
+/// How a body in SQL was written, which decides when its names are looked up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum BodyForm {
+    /// `AS '…'`. Each call looks the names up along its search path.
+    Text,
+    /// `RETURN`. The body is stored as a resolved `SELECT`.
+    Return,
+    /// `BEGIN ATOMIC`. The statements are stored resolved.
+    Atomic,
+    /// An earlier release has stored the body without its form, and the upgrade has resolved it. It
+    /// may have been a text, so it keeps no object from being dropped.
+    Converted,
+}
+
 /// What the author of a function promises about its results.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
@@ -183,8 +198,14 @@ pub struct RoutineDef {
     pub returns_set: bool,
     /// The language of the body.
     pub language: Language,
-    /// The body as it was written. Its names are looked up when it runs.
+    /// The body.
     pub body: String,
+    /// `None` for other languages than SQL, and for a body that an earlier release has stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub form: Option<BodyForm>,
+    /// For a converted body: its earlier text, which is shown until a rename changes the body.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<String>,
     /// The other clauses.
     pub properties: Properties,
     /// `COMMENT ON FUNCTION`
@@ -229,8 +250,34 @@ impl RoutineDef {
     }
 
     /// The defaults of the arguments.
-    pub fn texts(&self) -> impl Iterator<Item = &str> {
+    pub fn defaults(&self) -> impl Iterator<Item = &str> {
         self.arguments.iter().filter_map(|argument| argument.default.as_deref())
+    }
+
+    /// The texts through which the routine depends on other objects.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        self.defaults().chain(if self.has_standard_body() { self.statements() } else { Vec::new() })
+    }
+
+    /// The statements of a body in SQL.
+    pub fn statements(&self) -> Vec<&str> {
+        let all = split(tokenize(&self.body).unwrap_or_default());
+        all.iter().map(|tokens| text_of(&self.body, tokens)).collect()
+    }
+
+    /// Whether the body was written after `RETURN` or `BEGIN ATOMIC`.
+    pub fn has_standard_body(&self) -> bool {
+        matches!(self.form, Some(BodyForm::Return | BodyForm::Atomic))
+    }
+
+    /// Whether the body means the same with every search path.
+    pub fn has_resolved_body(&self) -> bool {
+        self.form.is_some_and(|form| form != BodyForm::Text)
+    }
+
+    /// Whether the upgrade has yet to decide the form of the body.
+    pub fn lacks_form(&self) -> bool {
+        self.form.is_none() && self.language == Language::Sql && self.aggregate.is_none()
     }
 
     /// Whether the routine is a trigger function.
@@ -255,6 +302,8 @@ impl RoutineDef {
             returns_set: false,
             language: Language::PlPgSql,
             body: body.to_owned(),
+            form: None,
+            written: None,
             properties: Properties::default(),
             comment: None,
             aggregate: None,

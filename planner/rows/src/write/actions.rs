@@ -107,8 +107,9 @@ impl ActionPlans {
         let (planned, dependencies) = Dependencies::record(catalog, || {
             let bound =
                 binder.referring(Referring { table: child, key: def, types, action, is_update })?;
-            // A constraint is enforced whatever privileges the client has on the child.
-            let demands = Demands { needs: Vec::new(), ..Demands::of(&bound, catalog) };
+            // A constraint is enforced whatever privileges anybody has on the child.
+            let mut demands = Demands::of(&bound, catalog);
+            demands.needs.retain(|need| task != Task::Find && need.is_call());
             Executable::new(planning.plan(bound)?).map(|executable| (demands, executable))
         });
         let (demands, executable) = planned?;
@@ -224,6 +225,7 @@ impl Queue<'_> {
         }
         if let Some(deferred) = self.run.session.deferred().filter(|it| it.defers_trigger(&firing))
         {
+            self.run.session.check_may_defer_trigger()?;
             deferred.add(Check::Trigger(firing));
             return Ok(());
         }
@@ -238,15 +240,10 @@ impl Queue<'_> {
     async fn write(
         &mut self,
         plan: &Arc<Executable>,
-        child: ObjectId,
+        run: Run,
         params: Vec<Datum<'static>>,
     ) -> SqlResult<u64> {
-        let (triggers, mut run) = (plan.statement_triggers(), self.run.clone());
-        // As in PostgreSQL, `BEFORE` triggers and defaults have the rights of the child's owner.
-        if plan.planned().calls.may_write || !triggers.is_empty() {
-            run.session = run.session.as_owner(child);
-        }
-
+        let triggers = plan.statement_triggers();
         if !triggers.is_empty() {
             for firing in Box::pin(of_statement(triggers, Timing::Before, &run)).await? {
                 if self.begun.insert(key_of(&firing)) {
@@ -331,10 +328,13 @@ impl Queue<'_> {
         if !matches!(action, Action::NoAction | Action::Restrict) {
             let Some(search) = foreign_key.search(&key)? else { return Ok(()) };
             let task = if is_update { Task::OnUpdate } else { Task::OnDelete };
-            let plan = self.plans.admitted(&foreign_key, task, &self.run)?;
+            // As in PostgreSQL, the child's expressions and `BEFORE` triggers run as its owner.
+            let mut run = self.run.clone();
+            run.session = run.session.as_owner(foreign_key.child.id);
+            let plan = self.plans.admitted(&foreign_key, task, &run)?;
             let params = search.values.into_iter().chain(new.into_iter().flatten()).collect();
             let changes_rows = plan.planned().calls.may_write;
-            let count = self.write(&plan, foreign_key.child.id, params).await?;
+            let count = self.write(&plan, run, params).await?;
             // After the search, as in `has_children`.
             search.spans.into_iter().try_for_each(|span| self.run.txn.keep(span))?;
             if count == 0 && !changes_rows {

@@ -29,6 +29,7 @@ fn rights_come_with_memberships_unless_they_are_not_inherited() {
         grants: Some(grants),
         columns: vec![],
         settings: vec![],
+        defaults: vec![],
     };
     let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];
     let access = Access::new(roles, vec![def]);

@@ -1,0 +1,77 @@
+//! What happens to each part of a session's state when a statement runs again, or on another node.
+//!
+//! A restart, a retry, a replay and a pipeline all go back to one [`Checkpoint`]. The patterns here
+//! name every field of the executor, so a new one does not compile until it has its place in both.
+
+use quorate_planner::session::nested::NoticeSink as _;
+use quorate_services::sequences::LastValues;
+
+use super::Executor;
+use super::settings::Saved;
+use super::transaction::tokens::TOKEN_SETTING;
+
+/// What a statement that may run again can change in its session, outside its transaction.
+#[derive(Debug)]
+pub struct Checkpoint {
+    settings: Saved,
+    sequences: LastValues,
+    notice_count: usize,
+}
+
+impl Executor {
+    /// The state of the session now.
+    pub fn checkpoint(&self) -> Checkpoint {
+        #[rustfmt::skip]
+        let Self {
+            settings, sequences, notices,
+            // The transaction has its own marks. A statement that repeats its calls of advisory
+            // locks gets their earlier answers.
+            txn: _, advisory: _, releases: _,
+            // Only commands change these, and nothing runs again after a command.
+            channels: _, cursors: _, listed: _, temporary: _, deallocated: _, has_committed: _,
+            configured: _,
+            // Each attempt sets these anew.
+            planner_settings: _, situation: _, nesting: _, restriction: _, in_use: _,
+            // These are fixed, or caches and measurements.
+            gateway: _, client: _, guest: _, surroundings: _, boundaries: _, forwarding: _,
+            recorder: _,
+        } = self;
+        let (settings, sequences) = (settings.saved(), sequences.saved());
+        Checkpoint { settings, sequences, notice_count: notices.count() }
+    }
+
+    /// Undoes what has happened to the session since a checkpoint.
+    pub fn return_to(&mut self, checkpoint: &Checkpoint) {
+        let Checkpoint { settings, sequences, notice_count } = checkpoint;
+        self.in_use.iter().for_each(|in_use| drop(in_use.take_changes()));
+        if self.settings.back_to(settings) {
+            self.follow_settings();
+        }
+        self.sequences.back_to(sequences);
+        self.notices.truncate(*notice_count);
+    }
+
+    /// Whether a statement finds all that it may need of the session on another node (rule G3).
+    pub(super) fn can_travel(&self) -> bool {
+        #[rustfmt::skip]
+        let Self {
+            temporary, advisory, settings,
+            // These are sent with the statement, or come back with its result.
+            client: _, notices: _, sequences: _, has_committed: _,
+            // The other node gives a statement back that uses one of these.
+            channels: _, cursors: _, listed: _, deallocated: _, configured: _,
+            // No transaction and no statement is running.
+            txn: _, releases: _, situation: _, nesting: _, restriction: _, in_use: _,
+            // Each node has its own.
+            gateway: _, guest: _, planner_settings: _, surroundings: _, boundaries: _,
+            forwarding: _, recorder: _,
+        } = self;
+        let is_login = settings.cached().session_user.is_none();
+        temporary.in_use.is_none()
+            // Only a commit here validates the locks (rule W7).
+            && !advisory.holds_any()
+            && settings.own_value(TOKEN_SETTING).is_none_or(String::is_empty)
+            // Release 0.1.0 would run the statement as the login.
+            && (is_login || self.gateway.cluster.has_every_feature())
+    }
+}

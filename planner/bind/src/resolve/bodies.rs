@@ -1,0 +1,75 @@
+//! The stored form of a body after `RETURN` or `BEGIN ATOMIC`. A query is resolved like that of a
+//! view, and a write by `writes`.
+
+use std::collections::HashSet;
+
+use quorate_catalog::defs::Reads;
+use quorate_catalog::named::Names;
+use quorate_catalog::privileges::Need;
+use quorate_catalog::routines::RoutineDef;
+use quorate_syntax::tree;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use super::{Resolver, cannot_be_stored, rewrite, writes};
+use crate::binder::Inputs;
+use crate::{StatementKind, parse};
+
+fn is_unsupported(error: &SqlError) -> bool {
+    error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
+}
+
+impl Resolver<'_> {
+    /// Resolves the body of a routine in SQL.
+    ///
+    /// # Errors
+    /// Those of binding its statements; `0A000` for a command.
+    pub fn body(&self, def: &RoutineDef) -> SqlResult<String> {
+        let catalog = self.context.catalog;
+        let types = def.arguments.iter().map(|argument| argument.ty.values(catalog));
+        let types = types.map(|ty| Ok(ty?.unwrap_or(PgType::Unknown)));
+        let types: Vec<PgType> = types.collect::<SqlResult<_>>()?;
+        let inputs = Inputs { def, types: &types, is_resolved: false };
+        let resolver = Resolver { variables: Some(&inputs), ..*self };
+        let statements = def.statements().into_iter().map(|sql| resolver.statement(sql));
+        Ok(statements.collect::<SqlResult<Vec<_>>>()?.join(";\n"))
+    }
+
+    fn statement(&self, sql: &str) -> SqlResult<String> {
+        let is_command = parse(sql)?.iter().any(|it| it.kind != StatementKind::Plan);
+        let mut statement = match tree::query_or_write(sql) {
+            Ok(statement) if !is_command => statement,
+            Err(error) if !is_command => return Err(error),
+            _ => return Err(SqlError::unsupported("a command in an unquoted SQL function body")),
+        };
+        if !tree::writes(&statement) {
+            match self.query(sql, &Reads::new(), &[]) {
+                Err(error) if is_unsupported(&error) => {}
+                resolved => return resolved.map(|query| query.sql),
+            }
+        }
+        rewrite::prepare(&mut statement, sql.len());
+        let (notes, needs) = match self.binder().noted_statement(&statement) {
+            // A feature that Quorate lacks is refused by the call, so that a schema still loads.
+            Err(error) if is_unsupported(&error) => {
+                return self
+                    .check_schemas(self.context.catalog.named_in(sql))
+                    .map(|()| sql.to_owned());
+            }
+            noted => noted?,
+        };
+        let named = needs.iter().filter(|need| !need.is_stored && !need.is_call());
+        self.check_schemas(notes.objects().chain(named.map(|need| need.relation)))?;
+        let names = Names::new(self.context.catalog, self.context.path);
+        let resolved = writes::with_full_names((sql, &statement), &notes, names, self.target());
+        let compared = |needs: Vec<Need>| -> HashSet<_> {
+            needs.into_iter().map(|need| Need { is_stored: true, ..need }).collect()
+        };
+        let wanted = compared(needs);
+        let has_same_needs = |sql: &String| {
+            let later = self.later(|binder| binder.noted_statement(&tree::query_or_write(sql)?));
+            later.is_some_and(|(_, needs)| compared(needs) == wanted)
+        };
+        resolved.filter(has_same_needs).ok_or_else(cannot_be_stored)
+    }
+}

@@ -1,0 +1,110 @@
+//! Rights across sessions, databases, copies and time.
+
+use quorate_tests::bank;
+use quorate_tests::shared::Database;
+use tokio_postgres::Client;
+
+use crate::groups::{refusal, text};
+
+async fn session(database: &Database) -> Client {
+    bank::connect(&database.url(0)).await.expect("it answers")
+}
+
+async fn session_in(database: &Database, name: &str) -> Client {
+    let url = database.url(0);
+    let (server, _) = url.rsplit_once('/').expect("it names a database");
+    bank::connect(&format!("{server}/{name}")).await.expect("it answers")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_open_block_loses_the_policies_of_a_revoked_role() {
+    let database = Database::create().await;
+    let (admin, user) = (session(&database).await, session(&database).await);
+    let made = "CREATE ROLE clerk; CREATE ROLE manager; CREATE TABLE doc AS SELECT 0 AS n;
+                GRANT ALL ON doc TO clerk; ALTER TABLE doc ENABLE ROW LEVEL SECURITY;
+                CREATE POLICY managers ON doc TO manager USING (true)";
+    text(&admin, made).await;
+    text(&user, "SET ROLE clerk").await;
+    for (give, take) in [
+        ("GRANT manager TO clerk", "REVOKE manager FROM clerk"),
+        ("ALTER ROLE clerk SUPERUSER", "ALTER ROLE clerk NOSUPERUSER"),
+        ("ALTER ROLE clerk BYPASSRLS", "ALTER ROLE clerk NOBYPASSRLS"),
+    ] {
+        text(&admin, give).await;
+        text(&user, "BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+        assert_eq!(text(&user, "SELECT count(*) FROM doc").await, "1", "{give}");
+        text(&admin, take).await;
+        assert_eq!(text(&user, "SELECT count(*) FROM doc").await, "0", "{take}");
+        text(&user, "COMMIT").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_historical_read_is_refused_if_a_policy_reads_a_table() {
+    let database = Database::create().await;
+    let client = session(&database).await;
+    let made = "CREATE ROLE historian; CREATE TABLE doc AS SELECT 'historian'::text AS owner;
+                CREATE TABLE member (who text); GRANT SELECT ON doc, member TO historian;
+                ALTER TABLE doc ENABLE ROW LEVEL SECURITY;
+                CREATE FUNCTION is_member() RETURNS bool STABLE RETURN EXISTS (TABLE member);
+                CREATE POLICY p ON doc USING (owner = current_user)";
+    text(&client, made).await;
+    let read = async || {
+        let moment = text(&client, "SELECT clock_timestamp() FROM pg_sleep(0.3)").await;
+        text(&client, "SET ROLE historian").await;
+        format!("SELECT count(*) FROM doc AS OF SYSTEM TIME '{moment}'")
+    };
+    assert_eq!(text(&client, &read().await).await, "1");
+    for condition in ["owner IN (TABLE member)", "is_member()"] {
+        text(&client, &format!("RESET ROLE; ALTER POLICY p ON doc USING ({condition})")).await;
+        assert_eq!(refusal(&client, &read().await).await, "0A000", "{condition}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_privileges_stay_in_their_database_and_go_into_its_copies() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    text(&admin, "CREATE ROLE default_reader").await;
+    text(&admin, "CREATE DATABASE with_defaults").await;
+    let defaults = "CREATE SCHEMA app;
+        ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO default_reader;
+        ALTER DEFAULT PRIVILEGES IN SCHEMA app GRANT INSERT ON TABLES TO default_reader;
+        ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT UPDATE ON TABLES TO default_reader";
+    text(&session_in(&database, "with_defaults").await, defaults).await;
+    text(&admin, "CREATE DATABASE copied_defaults TEMPLATE with_defaults").await;
+    let granted = async |client: &Client| {
+        text(client, "CREATE SCHEMA IF NOT EXISTS app; CREATE TABLE app.t (); CREATE TABLE t ()")
+            .await;
+        let rights = "SELECT string_agg(t || ' ' || p, ', ' ORDER BY t, p)
+            FROM unnest('{app.t,t}'::text[]) t, unnest('{SELECT,INSERT,UPDATE}'::text[]) p
+            WHERE has_table_privilege('default_reader', t, p)";
+        text(client, &format!("SELECT coalesce(({rights}), 'none')")).await
+    };
+    assert_eq!(granted(&admin).await, "none");
+    for name in ["with_defaults", "copied_defaults"] {
+        let rights = granted(&session_in(&database, name).await).await;
+        assert_eq!(rights, "app.t INSERT, app.t SELECT, t SELECT, t UPDATE", "{name}");
+    }
+}
+
+/// A replay starts with the values and the settings that the block began with.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replayed_block_starts_with_the_same_session() {
+    let database = Database::create().await;
+    let (client, other) = (session(&database).await, session(&database).await);
+    let made = "CREATE SEQUENCE s; CREATE TABLE seen (n bigint); CREATE TABLE t AS SELECT 0 AS n;
+                SELECT nextval('s')";
+    text(&client, made).await;
+    for sql in [
+        "BEGIN",
+        "INSERT INTO seen VALUES (currval('s'))",
+        "INSERT INTO seen VALUES (-nextval('s'))",
+    ] {
+        text(&client, sql).await;
+    }
+    text(&other, "UPDATE t SET n = n + 1").await;
+    text(&client, "UPDATE t SET n = n + 1").await;
+    text(&client, "COMMIT").await;
+    assert_eq!(text(&client, "SELECT max(n), (TABLE t) FROM seen").await, "1|2");
+}
