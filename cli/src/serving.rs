@@ -186,6 +186,7 @@ impl GatewayHook for Hook {
 /// Creates the gateway of a node.
 pub fn attach_gateway(node: &Node, gc_window: Duration) -> Arc<Gateway> {
     let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
+    gateway.note_format_at_start(node.format());
     gateway.kv().table_locks.wait_for_earlier_commits(node.earlier_calls_live_for());
     node.set_gateway(Arc::new(Hook(gateway.clone(), guests::Guests::new(gateway.clone()))));
     gateway

@@ -178,6 +178,11 @@ impl Gateway {
         })
     }
 
+    /// Tells the upgrade which format the node has found its cluster in.
+    pub fn note_format_at_start(&self, format: u32) {
+        self.schema.note_format_at_start(format);
+    }
+
     /// Cleans up after dead gateways and starts scheduled backups and checks, until the caller
     /// holds the last reference to this gateway.
     pub fn run_maintenance(self: Arc<Self>) -> BoxFuture<'static, ()> {

@@ -85,6 +85,7 @@ features! {
     ExtensionTypes = 23, "hstore, ltree, unaccent and vector";
     SequenceCounters = 24, "sequences with one counter for all nodes";
     DatabaseDefaults = 24, "default privileges of one database";
+    DisabledConstraints = 24, "disabled foreign keys, and triggers disabled for one partition";
 }
 
 /// The format of the first release.

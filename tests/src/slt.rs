@@ -11,6 +11,7 @@
 //!
 //! Under the engine name [`SHARDED`], a file runs once, and each new table with a `NOT NULL` column
 //! gets a shard key. Rows of queries without `ORDER BY` may then come in any order.
+//! Under a name in [`REHEARSALS`] it runs once too, with that value of `quorate.rehearse`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -42,6 +43,10 @@ const FAILURES_SHOWN_MAX: usize = 25;
 /// The engine name for Quorate with its tables in shard groups. Such a run also has the label
 /// `quorate`.
 pub const SHARDED: &str = "sharded";
+
+/// The engine names for Quorate with every statement forwarded or restarted. Such a run also has
+/// the label `quorate`.
+pub const REHEARSALS: [&str; 2] = ["forwarding", "restarts"];
 
 /// The declared type of a result column, one letter in the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,12 +318,17 @@ pub async fn run_all(url: &str, engine_name: &str) -> io::Result<Outcome> {
 /// Like [`run_all`], for the given files only.
 pub async fn run_files(paths: &[PathBuf], url: &str, engine_name: &str) -> io::Result<Outcome> {
     let mut outcome = Outcome::default();
+    if REHEARSALS.contains(&engine_name) {
+        let sql = format!("ALTER DATABASE quorate SET quorate.rehearse = {engine_name}");
+        let reply = WireClient::connect(&Url::parse(url)?).await?.run(&sql, Mode::Simple).await?;
+        reply.error.map_or(Ok(()), |error| Err(io::Error::other(error.message())))?;
+    }
     for path in paths {
         let (mut records, mut failed) = (0, 0);
         let text_only = std::fs::read_to_string(path)?.starts_with(TEXT_ONLY);
         for mode in Mode::ALL {
             if text_only && mode == Mode::ExtendedBinary
-                || engine_name == SHARDED && mode != Mode::Simple
+                || is_variant(engine_name) && mode != Mode::Simple
             {
                 continue;
             }
@@ -339,6 +349,10 @@ pub async fn run_files(paths: &[PathBuf], url: &str, engine_name: &str) -> io::R
     Ok(outcome)
 }
 
+fn is_variant(engine_name: &str) -> bool {
+    engine_name == SHARDED || REHEARSALS.contains(&engine_name)
+}
+
 /// Runs one file to its end, whatever fails on the way: the records run, and the failures.
 pub async fn run_file(
     path: &Path,
@@ -350,7 +364,7 @@ pub async fn run_file(
     let url = Url::parse(url)?;
     drop_tables(&records, &url).await?;
     let mut runner = Runner::new(|| connect(&url, engine_name, mode));
-    if engine_name == SHARDED {
+    if is_variant(engine_name) {
         runner.add_label("quorate");
     }
     runner.with_column_validator(sqllogictest::strict_column_validator);

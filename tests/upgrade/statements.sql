@@ -216,6 +216,11 @@ INSERT INTO tagged VALUES (1, 'a=>1', '[1,2]')
 
 -- format 23: ExtensionTypes
 CREATE VIEW depth AS SELECT nlevel('a.b')
+CREATE TABLE unchecked (id int PRIMARY KEY, up int REFERENCES unchecked)
+
+-- format 24: DisabledConstraints
+ALTER TABLE unchecked DISABLE TRIGGER ALL
+INSERT INTO unchecked VALUES (1, 2)
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults

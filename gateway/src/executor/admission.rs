@@ -25,6 +25,8 @@ pub(super) struct Admission {
     pub restrictions: Restrictions,
     /// Whether the transaction reads a historical timestamp.
     pub is_historical: bool,
+    /// Whether users' views are refused.
+    pub restricts_views: bool,
     pub contention: Arc<Contention>,
     /// The statement is being retried after a conflict.
     pub had_conflict: bool,
@@ -100,6 +102,9 @@ impl Admit for Admission {
 
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> Result<(), SqlError> {
         self.check_read_only(demands)?;
+        if self.restricts_views {
+            demands.check_views(&self.privileges.catalog, || true)?;
+        }
         // A statement has waited for such a table when it took its relations.
         if let Some(table) = self.written(demands).find(|table| is_closed(table)) {
             return Err(alter_table::under_way(&table.name));

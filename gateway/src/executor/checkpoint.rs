@@ -40,6 +40,12 @@ impl Executor {
         Checkpoint { settings, sequences, notice_count: notices.count() }
     }
 
+    /// Whether a restart from a checkpoint would go unnoticed. Nothing gives back the values that a
+    /// sequence has handed out.
+    pub fn can_rehearse(&self, checkpoint: &Checkpoint) -> bool {
+        self.sequences.saved().is_same(&checkpoint.sequences)
+    }
+
     /// Undoes what has happened to the session since a checkpoint.
     pub fn return_to(&mut self, checkpoint: &Checkpoint) {
         let Checkpoint { settings, sequences, notice_count } = checkpoint;

@@ -301,6 +301,7 @@ impl Executor {
             privileges: self.privileges(),
             restrictions: self.restrictions(),
             is_historical: self.txn.is_historical(),
+            restricts_views: self.settings.cached().restricts_views,
             contention: self.gateway.contended.clone(),
             had_conflict: self.situation.had_conflict,
             now: self.gateway.kv().clock().monotonic(),
@@ -310,7 +311,9 @@ impl Executor {
 
     /// The same for the statements that run inside the current one.
     fn nested_admission(&self) -> Arc<Admission> {
-        Arc::new(Admission { nested: self.txn.nested_usage(&self.settings), ..self.admission() })
+        let nested = self.txn.nested_usage(&self.settings);
+        // A routine can change the setting, so its session checks views for each of its plans.
+        Arc::new(Admission { nested, restricts_views: false, ..self.admission() })
     }
 
     fn restrictions(&self) -> Restrictions {

@@ -346,6 +346,7 @@ impl Privileges {
             }
             _ => {}
         }
+        op.name_current(catalog.access().name_of(self.role), catalog.access().name_of(self.own));
         // Dumps from other clusters name roles that do not exist here.
         if self.is_open
             && let Some(owner) = op.owner()
@@ -353,7 +354,6 @@ impl Privileges {
         {
             *owner = None;
         }
-        op.name_current(catalog.access().name_of(self.role));
         op.check_rights(catalog, self.role)?;
         Ok(op)
     }

@@ -128,12 +128,7 @@ pub fn timestamptz(at: Option<Timestamp>) -> Datum<'static> {
 
 /// Columns of these types.
 pub fn typed_columns(columns: &[(&str, PgType)]) -> Arc<[OutColumn]> {
-    let column = |(name, ty): &(&str, PgType)| OutColumn {
-        name: (*name).to_string(),
-        ty: *ty,
-        table_oid: 0,
-        column_no: 0,
-    };
+    let column = |(name, ty): &(&str, PgType)| OutColumn::new(name, *ty);
     columns.iter().map(column).collect()
 }
 

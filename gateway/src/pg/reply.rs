@@ -152,10 +152,6 @@ pub fn data_row<'v>(
     output.put_i32(0);
     output.put_i16(i16::try_from(cells.columns.len()).map_err(|_| too_wide())?);
     for ((value, OutColumn { ty, .. }), format) in values.zip(cells.columns).zip(cells.formats) {
-        if *ty == PgType::Void {
-            output.put_i32(0);
-            continue;
-        }
         if value.is_null() {
             output.put_i32(-1);
             continue;

@@ -21,7 +21,7 @@ const ENCRYPTION_REQUESTS_MAX: usize = 2;
 const MINOR_VERSION: u16 = 0;
 
 /// Reads up to the startup packet, switching to TLS if the client asks. Returns `None` if there is
-/// no session to start: a cancel request, or the client left.
+/// no session to start: a cancel request, invalid options, or the client left.
 ///
 /// # Errors
 /// The error comes with the connection on which it can be reported, if there is one.
@@ -54,7 +54,10 @@ pub async fn receive(
             }
             PgWireFrontendMessage::Startup(startup) => {
                 negotiate(&mut wire, &startup).map_err(lost)?;
-                return Ok(Some((wire, hello(startup))));
+                return match hello(startup) {
+                    Ok(hello) => Ok(Some((wire, hello))),
+                    Err(error) => reject(&mut wire, &error).await.map(|()| None).map_err(lost),
+                };
             }
             _ => {
                 let error = WireError::Protocol(String::from("expected a startup packet"));
@@ -78,20 +81,20 @@ fn negotiate(wire: &mut Wire, startup: &Startup) -> Result<(), WireError> {
     Ok(())
 }
 
-fn hello(startup: Startup) -> Hello {
+fn hello(startup: Startup) -> Result<Hello, SqlError> {
     let mut parameters = startup.parameters;
     let user = parameters.remove("user").unwrap_or_default();
     let database = parameters.remove("database").unwrap_or_else(|| user.clone());
     let options = parameters.remove("options").unwrap_or_default();
     let mut settings: Vec<(String, String)> =
         parameters.into_iter().filter(|(name, _)| !name.starts_with("_pq_.")).collect();
-    settings.extend(parse_options(&options));
-    Hello { user, database, settings }
+    settings.extend(parse_options(&options)?);
+    Ok(Hello { user, database, settings })
 }
 
-/// Parses `-c name=value` and `--name=value`. Blanks separate words, and a backslash escapes a
-/// blank.
-fn parse_options(options: &str) -> Vec<(String, String)> {
+/// Parses `-c name=value`, `--name=value` and PostgreSQL's short switches. Blanks separate words,
+/// and a backslash escapes a blank.
+fn parse_options(options: &str) -> Result<Vec<(String, String)>, SqlError> {
     let mut words = vec![String::new()];
     let mut chars = options.chars();
     while let Some(c) = chars.next() {
@@ -105,16 +108,31 @@ fn parse_options(options: &str) -> Vec<(String, String)> {
     let mut settings = Vec::new();
     let mut words = words.into_iter().filter(|w| !w.is_empty());
     while let Some(word) = words.next() {
-        let assignment = match word.strip_prefix("--") {
-            Some(rest) => rest.to_string(),
-            None if word == "-c" => words.next().unwrap_or_default(),
-            None => word.strip_prefix("-c").unwrap_or_default().to_string(),
+        let invalid = || {
+            SqlError::syntax(format!("invalid command-line argument for server process: {word}"))
         };
-        if let Some((name, value)) = assignment.split_once('=') {
-            settings.push((name.replace('-', "_"), value.to_string()));
+        let (switch, attached) = word.split_at_checked(2).ok_or_else(invalid)?;
+        let mut argument = || match attached {
+            "" => words.next().ok_or_else(invalid),
+            _ => Ok(attached.to_owned()),
+        };
+        match (switch, attached) {
+            ("-e", "") => settings.push(("DateStyle".to_owned(), "DMY".to_owned())),
+            ("-S", _) => settings.push(("work_mem".to_owned(), argument()?)),
+            // These switches are for debugging, and change no result.
+            ("-E" | "-s" | "--", "") => {}
+            ("-d" | "-f" | "-t" | "-W", _) => drop(argument()?),
+            ("-c" | "--", _) => {
+                let assignment = argument()?;
+                let Some((name, value)) = assignment.split_once('=') else {
+                    return Err(SqlError::syntax(format!("-c {assignment} requires a value")));
+                };
+                settings.push((name.replace('-', "_"), value.to_owned()));
+            }
+            _ => return Err(invalid()),
         }
     }
-    settings
+    Ok(settings)
 }
 
 /// Completes the login: sends the cancel key and the settings that drivers read at startup.
@@ -161,10 +179,18 @@ mod tests {
 
     #[test]
     fn options_are_read_in_all_their_spellings() {
-        let pairs = parse_options(r"-c a=1 -cb=2 --search-path=x\ y -x junk");
-        let expected = [("a", "1"), ("b", "2"), ("search_path", "x y")];
+        let pairs = parse_options(r"-c a=1 -cb=2 --search-path=x\ y -d 1 -e").unwrap();
+        let expected = [("a", "1"), ("b", "2"), ("search_path", "x y"), ("DateStyle", "DMY")];
         let expected: Vec<(String, String)> =
             expected.iter().map(|(a, b)| (a.to_string(), b.to_string())).collect();
         assert_eq!(pairs, expected);
+    }
+
+    #[test]
+    fn options_that_are_not_understood_are_refused() {
+        for wrong in ["-x", "junk", "a=1", "-c", "-c a", "--a", "-c search_path=a, b", "€"] {
+            let error = parse_options(wrong).unwrap_err();
+            assert_eq!(error.sqlstate, SqlState::SYNTAX_ERROR, "{wrong}");
+        }
     }
 }

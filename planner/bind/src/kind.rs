@@ -55,8 +55,8 @@ pub enum StatementKind {
     DiscardTemporary,
     /// `SET CONSTRAINTS`
     SetConstraints {
-        /// Which; none: all.
-        names: Vec<String>,
+        /// The parts of each name; no names: all constraints.
+        names: Vec<Vec<String>>,
         /// Whether they are checked when the transaction commits.
         deferred: bool,
     },
@@ -111,6 +111,8 @@ pub enum StatementKind {
     Reindex(Reindex),
     /// A command that only sends a notice: the tag to return, and the notice.
     Noted(String, Box<SqlError>),
+    /// `CREATE STATISTICS`, which keeps nothing: a full name in the schema of the new object.
+    CreateStatistics(String),
     /// `LOCK TABLE`
     LockTable(LockTable),
 }

@@ -191,6 +191,7 @@ impl Statement {
             self.kind,
             StatementKind::Ddl(_)
                 | StatementKind::Copy(_)
+                | StatementKind::CreateStatistics(_)
                 | StatementKind::LockTable(_)
                 | StatementKind::Maintenance(_)
                 | StatementKind::Reindex(_)

@@ -250,14 +250,6 @@ impl Alteration {
     ) -> SqlResult<()> {
         match self {
             Self::SetDeferral(name, deferred) => set_deferral(table, name, *deferred),
-            Self::DisableTriggers => {
-                table
-                    .rules
-                    .triggers
-                    .iter_mut()
-                    .for_each(|it| it.enabled = crate::rules::Enabled::Never);
-                foreign_keys::refuse_to_disable(catalog, table)
-            }
             Self::AddCheck(check, not_valid) => {
                 let name = add_check(table, check, false)?;
                 table.valid_then.extend((!not_valid).then_some(name));
@@ -281,8 +273,9 @@ impl Alteration {
                 drop_constraint(catalog, table, name, *if_exists, change)
             }
             Self::Attach(parent, bound) => partitions::attach(catalog, table, parent, bound),
-            Self::Detach | Self::LookAtBound => {
-                partitions::change_bound(table, *self == Self::Detach);
+            Self::Detach(parent) => crate::parents::detach(catalog, table, parent),
+            Self::LookAtBound => {
+                partitions::change_bound(table, false);
                 Ok(())
             }
             _ => Ok(()),

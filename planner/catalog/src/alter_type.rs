@@ -34,7 +34,7 @@ pub(super) fn alter(
         }
         (TypeAlteration::RenameField(..) | TypeAlteration::Fields(_), kind) => {
             let TypeKind::Composite(row) = kind else { return wrong("a composite type") };
-            *row = with_fields(catalog, before, row.def().clone(), alteration, change)?;
+            *row = with_fields(catalog, before, RowDef::clone(&row.def()), alteration, change)?;
             // The copies follow as those of a table's rows do.
             change.writes.push(codec::put_type(&def)?);
             return Ok(());
@@ -57,7 +57,9 @@ fn rename(def: &mut TypeDef, name: String) {
     def.name.clone_from(&name);
     match &mut def.kind {
         TypeKind::Enum(own) => *own = EnumType::of(EnumDef { name, ..own.def().clone() }),
-        TypeKind::Composite(own) => *own = RowType::of(RowDef { name, ..own.def().clone() }),
+        TypeKind::Composite(own) => {
+            *own = RowType::of(RowDef { name, ..RowDef::clone(&own.def()) })
+        }
         TypeKind::Domain(_) | TypeKind::Collation(_) => {}
     }
 }

@@ -44,7 +44,7 @@ impl DdlOp {
             DdlOp::SetFrozen(table, to) => set_frozen(catalog, (*table, *to), &mut change)?,
             DdlOp::Load(work) => alter_work::load(catalog, *work, &mut change)?,
             DdlOp::TakeBack(work) => alter_work::take_back(catalog, *work, &mut change)?,
-            DdlOp::DropIndex { names, if_exists } => {
+            DdlOp::DropIndex { names, if_exists, .. } => {
                 for name in names {
                     indexes::drop(catalog, name, *if_exists, &mut change)?;
                 }
@@ -75,6 +75,7 @@ impl DdlOp {
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
             schemas::for_temporary(catalog, name, ObjectId(ids()).unmarked(), &mut change)?;
         }
+        change.notices.extend(self.deferral_warning().filter(|_| !change.writes.is_empty()));
         self.drop_dependents(catalog, &mut change)?;
         self.follow_row_types(catalog, &mut change)?;
         self.leave_altered_alone(catalog, &change)?;
@@ -203,7 +204,13 @@ fn change_triggers(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let is_drop = matches!(op.action, crate::triggers::TriggerAction::Drop(_));
-    match op.changed(catalog) {
+    let changed = match &op.action {
+        crate::triggers::TriggerAction::Enable(switched, enabled) => {
+            crate::switches::apply(op, (switched, *enabled), catalog, change).map(|()| None)
+        }
+        _ => op.changed(catalog),
+    };
+    match changed {
         Ok(None) => Ok(()),
         Ok(Some(table)) if table.before.is_some() || table.held => {
             Err(crate::alter_table::under_way(&table.name))

@@ -24,7 +24,8 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
     let (nulls_equal, deferred) = (key.nulls_equal, key.deferred);
     if key.constraint {
         let columns = key.columns.iter().map(|part| name(parent, part.column)).collect();
-        let new = NewKey { name: None, columns, include, nulls_equal, deferred };
+        let new =
+            NewKey { name: None, columns, include, nulls_equal, deferred, ignores_deferral: false };
         return match parent.is_primary_key(key) {
             true => alter(table, Alteration::AddPrimaryKey(new)),
             false => alter(table, Alteration::AddUnique(new)),

@@ -1,11 +1,15 @@
 //! Collations that users make. Each is kept as a type, whose name ends in [`MARK`] so that it can
 //! share no other's.
 
-use quorate_types::collation::{BYTEWISE, Collated, Collation};
+use crate::defs::TableDef;
+use quorate_syntax::deparse::unnested;
+use quorate_syntax::names::folded;
+use quorate_types::collation::{BYTEWISE, Collated, Collation, VERSION};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{local, parts};
 use quorate_types::{Element, PgType};
 use serde::{Deserialize, Serialize};
+use sqlparser::ast::Expr;
 
 use crate::change::CatalogChange;
 use crate::codec;
@@ -53,6 +57,7 @@ impl NewCollation {
                 .map_or((None, true), |it| (it.locale, it.is_deterministic)),
         };
         let collation = Collation::new(plain, locale.as_deref(), is_deterministic)?;
+        collation.check_options()?;
         let kind = TypeKind::Collation(Collated::of(PgType::Text, &collation));
         change.writes.push(codec::put_type(&TypeDef { id, name: name.to_owned(), kind })?);
         Ok(())
@@ -98,6 +103,24 @@ pub fn collated(ty: PgType, collation: Option<&Collation>) -> SqlResult<PgType> 
 }
 
 impl CatalogSnapshot {
+    /// The name of the column in `column COLLATE name`, if that is the column's collation anyway.
+    ///
+    /// # Errors
+    /// There is no such collation.
+    pub fn idly_collated<'t>(&self, table: &'t TableDef, sql: &str) -> SqlResult<Option<&'t str>> {
+        let expr = crate::expressions::parse(sql)?;
+        if let Expr::Collate { expr, collation } = unnested(&expr)
+            && let Expr::Identifier(name) = unnested(expr)
+            && let Some(column) = table.column_named(&folded(name))
+            && let parts = collation.0.iter().filter_map(|part| part.as_ident()).map(folded)
+            && let named = Names::UNKNOWN.existing(&Vec::from_iter(parts))?
+            && collated(column.ty, self.collation(&named)?.as_ref())? == column.ty
+        {
+            return Ok(Some(&column.name));
+        }
+        Ok(None)
+    }
+
     /// The collations that users have made, each with its schema.
     pub fn collations(&self) -> impl Iterator<Item = (&TypeDef, &'static Collation)> {
         self.types().filter_map(|def| match def.kind {
@@ -125,7 +148,8 @@ impl CatalogSnapshot {
             return Ok(None);
         }
         let made = self.made_collation(name);
-        match Collation::of_icu(plain).or_else(|| made.map(|(_, collation)| collation.clone())) {
+        let made = made.map(|(_, made)| Collation { version: VERSION.to_owned(), ..made.clone() });
+        match Collation::of_icu(plain).or(made) {
             None if plain.find('_') == Some(2) && plain[3..].starts_with(char::is_uppercase) => {
                 let hint = "Use a collation of ICU, such as \"de-x-icu\".";
                 Err(SqlError::unsupported(format_args!("the collation \"{plain}\""))

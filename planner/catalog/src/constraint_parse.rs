@@ -97,15 +97,16 @@ pub(super) fn primary_key(key: &ast::PrimaryKeyConstraint) -> SqlResult<NewKey> 
     let ast::PrimaryKeyConstraint {
         name, columns, characteristics, index_name, index_type: _, index_options: _,
     } = key;
-    deferral(characteristics.as_ref())?;
-    plain_key(name.as_ref().or(index_name.as_ref()), columns)
+    let ignores_deferral = deferral(characteristics.as_ref())?.is_some();
+    Ok(NewKey { ignores_deferral, ..plain_key(name.as_ref().or(index_name.as_ref()), columns)? })
 }
 
 /// A constraint that takes over an index, which goes on checking each row at once.
 pub(super) fn use_index(key: &ast::ConstraintUsingIndex, primary: bool) -> SqlResult<UseIndex> {
     let ast::ConstraintUsingIndex { name, index_name, characteristics } = key;
-    deferral(characteristics.as_ref())?;
-    Ok(UseIndex { name: name.as_ref().map(folded), index: folded(index_name), primary })
+    let ignores_deferral = deferral(characteristics.as_ref())?.is_some();
+    let (name, index) = (name.as_ref().map(folded), folded(index_name));
+    Ok(UseIndex { name, index, primary, ignores_deferral })
 }
 
 /// A key over these columns, without options. Their directions change no result.
@@ -120,5 +121,6 @@ fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
             _ => return Err(SqlError::syntax(format!("syntax error at or near \"{part}\""))),
         }
     }
-    Ok(NewKey { name: name.map(folded), columns, include, nulls_equal: false, deferred: None })
+    let (name, nulls_equal, ignores_deferral) = (name.map(folded), false, false);
+    Ok(NewKey { name, columns, include, nulls_equal, deferred: None, ignores_deferral })
 }

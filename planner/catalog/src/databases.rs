@@ -42,6 +42,9 @@ pub enum DatabaseOp {
         template: Option<String>,
         /// The owner.
         owner: Option<String>,
+        /// The warnings about options that are not obeyed.
+        #[serde(default)]
+        warnings: Vec<String>,
     },
     /// `DROP DATABASE`
     Drop {
@@ -75,11 +78,13 @@ impl DatabaseOp {
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
-            Self::Create { name, .. } => {
+            Self::Create { name, warnings, .. } => {
                 if whole.databases().any(|known| known == name) {
                     let message = format!("database \"{name}\" already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
                 }
+                let warning = |text: &String| SqlError::new(SqlState::WARNING, text.as_str());
+                change.notices.extend(warnings.iter().map(warning));
                 let name = schema_in_database(name, PUBLIC);
                 change.writes.push(codec::put_schema(&SchemaDef { id, name, comment: None })?);
                 Ok(())

@@ -232,10 +232,11 @@ pub(super) fn column_def(
         let message = format!("column \"{}\" has pseudo-type {ty}", column.name);
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
-    let inherited = of.as_ref().filter(|def| def.ty() == ty).and_then(|def| match &def.kind {
-        TypeKind::Domain(domain) => domain.default.clone(),
-        _ => None,
-    });
+    let inherited =
+        of.as_ref().filter(|def| def.ty().oid() == ty.oid()).and_then(|def| match &def.kind {
+            TypeKind::Domain(domain) => domain.default.clone(),
+            _ => None,
+        });
     Ok(ColumnDef {
         nullable: column.nullable,
         default: column.default.clone().or(inherited),

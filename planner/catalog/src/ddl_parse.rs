@@ -272,7 +272,8 @@ pub fn ddl_op(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp
                     DdlOp::DropTable { names, if_exists, cascade }
                 }
                 ObjectType::Index => {
-                    DdlOp::DropIndex { names: dropped(objects, if_exists, names)?, if_exists }
+                    let names = dropped(objects, if_exists, names)?;
+                    DdlOp::DropIndex { names, if_exists, cascade }
                 }
                 other => return Err(SqlError::unsupported(format_args!("DROP {other}"))),
             }

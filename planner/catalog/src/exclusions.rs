@@ -48,7 +48,11 @@ impl NewExclusion {
         }
         let mut parts: Vec<_> = self.operators.iter().copied().zip(0..).collect();
         parts.sort_unstable();
-        let sorted = Vec::from_iter(parts.iter().map(|(_, place)| new.parts[*place].clone()));
+        let mut sorted = Vec::from_iter(parts.iter().map(|(_, place)| new.parts[*place].clone()));
+        for part in &mut sorted {
+            part.check_class(table)?;
+            part.class = None;
+        }
         let columns = parts_of(table, &sorted, false)?;
         if columns.len() < parts.len() {
             return refuse("an exclusion constraint that names a column twice");

@@ -115,6 +115,7 @@ impl NewForeignKey {
             true => table,
             false => catalog.expect_table(&self.parent)?.as_ref(),
         };
+        [table, parent].iter().try_for_each(|it| crate::switches::check_enforced(catalog, it))?;
         let find = |table: &TableDef, name: &String| {
             table.column_named(name).map(|column| column.id).ok_or_else(|| {
                 let message = format!(
@@ -325,15 +326,6 @@ pub(super) fn refuse_if_referred(
     Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_detail(detail)
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
-}
-
-/// In PostgreSQL foreign keys are triggers, which can be switched off.
-pub(super) fn refuse_to_disable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
-    if table.foreign_keys.is_empty() && referring_to_rows(catalog, table.id).next().is_none() {
-        return Ok(());
-    }
-    Err(SqlError::unsupported("switching off foreign keys")
-        .with_hint("Defer them, or drop them and add them again."))
 }
 
 /// Schedules the check of a table's rows against a key whose parent has lost a partition.

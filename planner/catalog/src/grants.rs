@@ -76,6 +76,9 @@ pub enum AccessOp {
         cascade: bool,
         /// `WITH GRANT OPTION`, `GRANT OPTION FOR`
         option: bool,
+        /// `GRANTED BY`
+        #[serde(default)]
+        granted_by: Option<String>,
         /// The role that executes the statement.
         issuer: Issuer,
     },
@@ -125,10 +128,12 @@ impl AccessOp {
     /// The roles that the statement names.
     pub(super) fn roles(&mut self) -> Vec<&mut String> {
         match self {
-            Self::Grant { roles, on: Objects::Later { makers, .. }, .. } => {
-                roles.iter_mut().flatten().chain(makers).collect()
+            Self::Grant { roles, granted_by, on: Objects::Later { makers, .. }, .. } => {
+                roles.iter_mut().flatten().chain(granted_by).chain(makers).collect()
             }
-            Self::Grant { roles, .. } => roles.iter_mut().flatten().collect(),
+            Self::Grant { roles, granted_by, .. } => {
+                roles.iter_mut().flatten().chain(granted_by).collect()
+            }
             Self::Owner { to, .. } => vec![to],
             Self::Reassign { from, to } => from.iter_mut().chain([to]).collect(),
             Self::MoveDefaults => Vec::new(),
@@ -149,7 +154,8 @@ impl AccessOp {
     ) -> SqlResult<()> {
         let access = catalog.access();
         match self {
-            Self::Grant { roles, issuer, .. } => {
+            Self::Grant { roles, granted_by, issuer, .. } => {
+                granted_by.iter().try_for_each(|name| check_grantor(access, name, *issuer))?;
                 let mut to = Vec::with_capacity(roles.len());
                 for role in roles {
                     match role.as_ref().map(|name| access.expect_role(name)).transpose() {
@@ -233,19 +239,11 @@ impl AccessOp {
             let alteration = default_privileges::Alteration { sort, makers, grants, revokes };
             return alteration.apply(catalog, schemas, is_new_format, change);
         }
-        for (on, sort, name) in catalog.objects_of(on, change)? {
+        for (on, sort, name) in catalog.objects_of(on, *revoke, change)? {
             let mut def = catalog.access_or_new(on, sort);
             for named in what {
                 let rights = named.rights.unwrap_or(sort.all());
-                if !sort.all().has(rights) {
-                    let (_, _, right) = RIGHTS
-                        .iter()
-                        .find(|(r, ..)| !sort.all().has(*r) && rights.has(*r))
-                        .copied()
-                        .unwrap_or(RIGHTS[0]);
-                    let message = format!("invalid privilege type {right} for {}", sort.word());
-                    return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
-                }
+                check_applicable(rights, sort)?;
                 let by = grantor(catalog.access(), &def, by, rights);
                 let options = catalog.access().options(by, on, sort);
                 let granted = Rights(rights.0 & options.0);
@@ -278,6 +276,40 @@ impl AccessOp {
         }
         Ok(())
     }
+}
+
+/// Refuses a privilege that objects of a sort do not have.
+fn check_applicable(rights: Rights, sort: Sort) -> SqlResult<()> {
+    match RIGHTS.iter().find(|(right, ..)| rights.has(*right) && !sort.all().has(*right)) {
+        Some((.., right)) => {
+            let message = format!("invalid privilege type {right} for {}", sort.word());
+            Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
+        }
+        None => Ok(()),
+    }
+}
+
+/// `GRANTED BY` can only name the current role.
+fn check_grantor(access: &Access, name: &str, issuer: Issuer) -> SqlResult<()> {
+    let named = match access.expect_role(name) {
+        Ok(role) => role.id,
+        // In an open cluster, a user that is no role acts as the first role.
+        Err(_) if issuer.skips_missing => FIRST,
+        Err(missing) => return Err(missing),
+    };
+    match named == issuer.role.unwrap_or(FIRST) {
+        true => Ok(()),
+        false => {
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"))
+        }
+    }
+}
+
+/// The warning for a `REVOKE` on a built-in function.
+fn not_revoked(name: &RoutineName) -> SqlError {
+    let name = name.written.join(".");
+    let message = format!("nothing was revoked: function {name} is built in, and its rights stay");
+    SqlError::new(SqlState::WARNING, message)
 }
 
 fn skipped(missing: &SqlError, change: &mut CatalogChange) {
@@ -400,6 +432,7 @@ impl CatalogSnapshot {
     fn objects_of(
         &self,
         on: &Objects,
+        revokes: bool,
         change: &mut CatalogChange,
     ) -> SqlResult<Vec<(On, Sort, String)>> {
         let shown = |sort, name: &str| match sort {
@@ -437,6 +470,7 @@ impl CatalogSnapshot {
                 for name in names {
                     match name.find_defined(self)? {
                         Some(def) => all.push((On::Object(def.id), Sort::Routine, sql(&def.name))),
+                        None if revokes => change.notices.push(not_revoked(name)),
                         None => change.notices.push(built_in_notice(name)),
                     }
                 }

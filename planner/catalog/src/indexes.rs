@@ -1,12 +1,10 @@
 //! Indexes: `CREATE INDEX`, `DROP INDEX`, and the keys of constraints.
 
 use quorate_functions::terms::Scheme;
-use quorate_syntax::names::folded;
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::beside;
+use quorate_types::{PgType, Simple};
 use serde::{Deserialize, Serialize};
-use sqlparser::ast::Expr;
 
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, exists, missing, short_name};
@@ -57,6 +55,29 @@ pub struct NewPart {
 }
 
 impl NewPart {
+    /// The type of the column or expression, if it is known.
+    fn ty(&self, table: &TableDef) -> Option<PgType> {
+        match &self.of {
+            PartOf::Column(name) => table.column_named(name).map(|column| column.ty),
+            PartOf::Expression(expression, _) => expression.ty,
+        }
+    }
+
+    /// Refuses an operator class that has another equality than the type, which keys always use.
+    pub(super) fn check_class(&self, table: &TableDef) -> SqlResult<()> {
+        let (Some(class), Some(ty)) = (&self.class, self.ty(table)) else { return Ok(()) };
+        let class = class.rsplit('.').next().unwrap_or_default().trim_matches('"').to_lowercase();
+        let family = class.trim_end_matches("_ops").trim_end_matches("_pattern");
+        match (ty.uncollated(), family) {
+            (PgType::Text | PgType::Varchar(_), "bpchar")
+            | (PgType::Simple(Simple::Citext), "text" | "varchar") => {
+                let ty = ty.sql_name();
+                Err(SqlError::unsupported(format_args!("{class} in a key of type {ty}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Makes a plain column of `column COLLATE name`, if that is the column's collation anyway.
     pub fn drop_idle_collation(
         &mut self,
@@ -64,15 +85,9 @@ impl NewPart {
         table: &TableDef,
     ) -> SqlResult<()> {
         if let PartOf::Expression(NewExpression { sql, .. }, _) = &self.of
-            && let Expr::Collate { expr, collation } = crate::expressions::parse(sql)?
-            && let Expr::Identifier(name) = *expr
-            && let Some(column) = table.column_named(&folded(&name))
-            && let parts = collation.0.iter().filter_map(|part| part.as_ident()).map(folded)
-            && let named = crate::named::Names::UNKNOWN.existing(&Vec::from_iter(parts))?
-            && crate::collations::collated(column.ty, catalog.collation(&named)?.as_ref())?
-                == column.ty
+            && let Some(column) = catalog.idly_collated(table, sql)?
         {
-            self.of = PartOf::Column(column.name.clone());
+            self.of = PartOf::Column(column.to_owned());
         }
         Ok(())
     }
@@ -185,14 +200,22 @@ impl NewIndex {
         Ok(())
     }
 
+    /// Checks the operator classes of a unique index that a client makes.
+    ///
+    /// # Errors
+    /// `0A000` for a class under which other values are equal.
+    pub fn check_classes(&self, catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
+        let is_taken = |name: &String| catalog.is_taken(&beside(&table.name, &short_name(name)));
+        if !self.unique || self.name.as_ref().is_some_and(is_taken) {
+            return Ok(());
+        }
+        self.parts.iter().try_for_each(|part| part.check_class(table))
+    }
+
     /// Whether the index can be built as an inverted one.
     fn is_inverted(&self, table: &TableDef) -> bool {
         let has_terms = |part: &NewPart| {
-            let ty = match &part.of {
-                PartOf::Column(name) => table.column_named(name).map(|own| own.ty),
-                PartOf::Expression(expression, _) => expression.ty,
-            };
-            ty.is_some_and(|ty| Scheme::of(ty, part.class.as_deref()).is_some())
+            part.ty(table).is_some_and(|ty| Scheme::of(ty, part.class.as_deref()).is_some())
         };
         self.inverted.is_some() && !self.unique && self.parts.iter().all(has_terms)
     }
@@ -423,8 +446,7 @@ pub(super) fn drop(
     crate::foreign_keys::refuse_if_referred(catalog, table, &format!("index {name}"), |key| {
         let index_in = |table| crate::foreign_keys::key_index(table, &key.parent_columns);
         index_in(table).is_some() && index_in(&def).is_none()
-    })
-    .map_err(|error| error.with_hint("Drop the foreign key first."))?;
+    })?;
     def.forget_unused_parts();
     changed(def, change)
 }

@@ -94,6 +94,7 @@ pub(super) fn parts(
             let columns = names.map(|column| column.name.clone()).collect();
             let include = index.include.iter().filter_map(|id| source.column(*id));
             let key = NewKey {
+                ignores_deferral: false,
                 include: include.map(|column| column.name.clone()).collect(),
                 name: None,
                 columns,

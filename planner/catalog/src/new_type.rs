@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::PgType;
 use quorate_types::array::array_of;
+use quorate_types::collation::Collation;
 use quorate_types::error::{SqlError, SqlResult};
 use serde::{Deserialize, Serialize};
 
@@ -49,17 +50,9 @@ impl NewType {
         match self {
             Self::Known(ty) => Ok((*ty, None)),
             Self::Collated(base, name) => {
-                match (base.resolve(catalog)?, catalog.collation(name)?) {
-                    ((ty, None), collation) => {
-                        Ok((crate::collations::collated(ty, collation.as_ref())?, None))
-                    }
-                    ((ty, def), collation)
-                        if crate::collations::collated(ty, collation.as_ref())? == ty =>
-                    {
-                        Ok((ty, def))
-                    }
-                    _ => Err(SqlError::unsupported("another collation than that of a domain")),
-                }
+                let ((ty, def), collation) = (base.resolve(catalog)?, catalog.collation(name)?);
+                collation.iter().try_for_each(Collation::check_options)?;
+                Ok((crate::collations::collated(ty, collation.as_ref())?, def))
             }
             Self::Named { name, array } => {
                 let def = catalog.user_type(name);

@@ -16,7 +16,7 @@ use crate::named::is_temporary;
 use crate::naming::constraint_name;
 pub use crate::new_type::NewType;
 use crate::options::{OnCommit, TableOptions};
-use crate::role_ops::{CURRENT, RoleOp};
+use crate::role_ops::{CURRENT, RoleOp, SESSION};
 use crate::routines::changes::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOptions;
@@ -110,6 +110,9 @@ pub struct NewKey {
     pub deferred: Option<bool>,
     /// `INCLUDE`
     pub include: Vec<String>,
+    /// A primary key is written with `DEFERRABLE`, which has no effect.
+    #[serde(default)]
+    pub ignores_deferral: bool,
 }
 
 /// One part of an `ALTER TABLE`.
@@ -161,8 +164,8 @@ pub enum Alteration {
     Only,
     /// `ATTACH PARTITION`, applied to the partition: the parent table and the bound.
     Attach(String, NewBound),
-    /// `DETACH PARTITION`, applied to the partition.
-    Detach,
+    /// `DETACH PARTITION`, applied to the partition: the parent table.
+    Detach(String),
     /// Validates the partition's rows against its bound, which has changed.
     LookAtBound,
     /// Checks the rows against a foreign key again, because its parent has lost a partition.
@@ -194,8 +197,6 @@ pub enum Alteration {
     RetypeExpression(ColumnId, PgType),
     /// Replaces the text of checks and index expressions that a column's new type does not suit.
     Rewrite(String, String),
-    /// `DISABLE TRIGGER ALL`
-    DisableTriggers,
     /// An action that is a separate statement. It runs after the other alterations.
     Then(Box<DdlOp>),
     /// `ALTER COLUMN … ADD GENERATED … AS IDENTITY`
@@ -311,6 +312,9 @@ pub enum DdlOp {
         names: Vec<String>,
         /// `IF EXISTS`
         if_exists: bool,
+        /// `CASCADE`
+        #[serde(default)]
+        cascade: bool,
     },
     /// `TRUNCATE`
     Truncate {
@@ -442,12 +446,12 @@ pub enum Commented {
 }
 
 impl DdlOp {
-    /// The temporary relation that the statement creates, and its `ON COMMIT` action.
+    /// The temporary object that the statement creates, and its `ON COMMIT` action.
     pub fn temporary(&self) -> Option<(&str, Option<OnCommit>)> {
         let (name, on_commit) = match self {
             Self::CreateTable { name, options, .. } => (name, options.on_commit),
             Self::CreateOf(new) => (&new.name, new.on_commit),
-            Self::CreateSequence { name, .. } => (name, None),
+            Self::CreateSequence { name, .. } | Self::CreateType { name, .. } => (name, None),
             Self::Routine(RoutineOp::Create(new)) => (&new.name, None),
             _ => return None,
         };
@@ -525,8 +529,8 @@ impl DdlOp {
 }
 
 impl DdlOp {
-    /// Replaces `CURRENT_USER` by this role wherever the statement names a role.
-    pub fn name_current(&mut self, role: &str) {
+    /// Replaces `CURRENT_USER` and `SESSION_USER` wherever the statement names a role.
+    pub fn name_current(&mut self, current: &str, session: &str) {
         let named = match self {
             Self::Role(op) => op.roles(),
             Self::Access(op) => op.roles(),
@@ -537,7 +541,13 @@ impl DdlOp {
             Self::Database(DatabaseOp::Create { owner, .. }) => owner.iter_mut().collect(),
             _ => Vec::new(),
         };
-        named.into_iter().filter(|name| *name == CURRENT).for_each(|name| *name = role.to_owned());
+        for name in named {
+            match name.as_str() {
+                CURRENT => current.clone_into(name),
+                SESSION => session.clone_into(name),
+                _ => {}
+            }
+        }
     }
 
     /// The owner that the statement names for the schema or database it creates.

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
 use crate::bounds::{BOUND, Bound, NewBound, Partitioning, overlap};
 use crate::defs::{ColumnId, ForeignKeyDef, ObjectId, PartitionOf, TableDef};
-use crate::expressions::quoted;
+use crate::expressions::{columns_of, quoted};
 use crate::objects::Link;
 use crate::snapshot::CatalogSnapshot;
 
@@ -32,7 +33,16 @@ impl Partitioning {
                 let id = table.column_named(name).map(|column| column.id);
                 index.columns.iter().any(|part| Some(part.column) == id)
             };
-            if let Some(name) = self.columns().iter().find(|name| !has(name)) {
+            // An expression could send values that the key takes for equal to several partitions.
+            let is_split = |name: &String| {
+                let text = table.column_named(name).and_then(|it| Collated::in_type(it.ty));
+                text.is_some_and(|it| !it.collation().is_deterministic)
+                    && self
+                        .keys
+                        .iter()
+                        .any(|key| *key != quoted(name) && columns_of(key).contains(name))
+            };
+            if let Some(name) = self.columns().iter().find(|name| !has(name) || is_split(name)) {
                 let kind = if table.is_primary_key(index) { "PRIMARY KEY" } else { "UNIQUE" };
                 let message = "unique constraint on partitioned table must include all \
                                partitioning columns";

@@ -17,8 +17,11 @@ use crate::roles::{Access, On, Rights, Sort, denied, not_owner};
 use crate::routines::RoutineDef;
 use crate::routines::changes::{Property, RoutineAlteration, RoutineOp};
 use crate::routines::lookup::{RoutineName, WrittenType};
+use crate::rules::Enabled;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
+use crate::switches::Switched;
+use crate::triggers::TriggerAction;
 use crate::type_ddl::TypeAlteration;
 
 /// The privileges that a statement needs on a relation.
@@ -154,6 +157,15 @@ pub fn may_use_schema(catalog: &CatalogSnapshot, who: ObjectId, schema: &str) ->
 /// `42501`
 pub fn check_owner(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
     Checked { catalog, access: catalog.access(), who }.owns(Sort::Table, name)
+}
+
+/// Checks that a role may create an object of this name.
+///
+/// # Errors
+/// `42501`
+pub fn check_creates(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
+    let access = catalog.access();
+    if access.is_superuser(who) { Ok(()) } else { Checked { catalog, access, who }.creates(name) }
 }
 
 /// A role that wants to change the catalog.
@@ -293,7 +305,9 @@ impl Checked<'_> {
 
     fn alters(&self, table: &str, alteration: &Alteration) -> SqlResult<()> {
         match alteration {
-            Alteration::Attach(parent, _) => self.owns(Sort::Table, parent),
+            Alteration::Attach(parent, _) | Alteration::Detach(parent) => {
+                self.owns(Sort::Table, parent)
+            }
             Alteration::AddForeignKey(key, _) => self.refers(key),
             Alteration::AddColumn { column, .. } => self.uses(&column.ty),
             Alteration::SetType(_, ty, _) => self.uses(ty),
@@ -373,8 +387,26 @@ impl Checked<'_> {
         name.find(self.catalog).map_or(Ok(()), |def| self.owns_routine(def))
     }
 
+    /// The index of a partition follows from that of its parent, whose schema alone counts.
+    fn indexes(&self, new: &crate::indexes::NewIndex) -> SqlResult<()> {
+        self.owns(Sort::Table, &new.table)?;
+        if new.only { Ok(()) } else { self.creates(&new.table) }
+    }
+
     fn trigger(&self, op: &crate::triggers::TriggerOp) -> SqlResult<()> {
-        let crate::triggers::TriggerAction::Create(new) = &op.action else {
+        if let TriggerAction::Enable(Switched::All, enabled) = op.action
+            && let Some(table) = self.catalog.table(&op.table)
+        {
+            // The owner could enable all triggers in release 0.1.0.
+            let is_affected = |it: &std::sync::Arc<crate::TableDef>| match enabled {
+                Enabled::Never => self.catalog.has_foreign_keys(it),
+                _ => it.rules.skips_foreign_keys,
+            };
+            if self.catalog.with_partitions(table).iter().any(is_affected) {
+                return lacks("permission denied: only a superuser can switch foreign keys");
+            }
+        }
+        let TriggerAction::Create(new) = &op.action else {
             return self.owns(Sort::Table, &op.table);
         };
         self.may(&op.table, Rights::TRIGGER)?;
@@ -522,6 +554,16 @@ impl Checked<'_> {
         }
     }
 
+    /// Checks a transfer of a database, which needs `CREATEDB` unless the owner stays the same.
+    fn gives_database(&self, database: On, to: &str) -> SqlResult<()> {
+        let owner = self.access.owner(database);
+        let stays = self.access.role_named(to).is_none_or(|role| role.id == owner);
+        match stays || self.access.role(self.who).is_some_and(|role| role.can.create_db) {
+            true => Ok(()),
+            false => lacks("permission denied to change owner of database"),
+        }
+    }
+
     fn database(&self, op: &DatabaseOp) -> SqlResult<()> {
         let owns = |name: &str| {
             let on = On::Database(self.catalog.database_id(Some(name)));
@@ -563,9 +605,21 @@ impl Checked<'_> {
             AccessOp::Owner { sort, name, routine, to, .. } => {
                 self.owns(*sort, name)?;
                 routine.iter().try_for_each(|name| self.owns_named(name))?;
-                may_become(to)
+                may_become(to)?;
+                match self.catalog.object(*sort, name) {
+                    Ok(on @ On::Database(_)) => self.gives_database(on, to),
+                    _ => Ok(()),
+                }
             }
-            AccessOp::Reassign { from, to } => from.iter().chain([to]).try_for_each(may_become),
+            AccessOp::Reassign { from, to } => {
+                from.iter().chain([to]).try_for_each(may_become)?;
+                let owners = from.iter().filter_map(|name| self.access.role_named(name));
+                let owners: Vec<ObjectId> = owners.map(|role| role.id).collect();
+                self.access
+                    .objects()
+                    .filter(|def| matches!(def.on, On::Database(_)) && owners.contains(&def.owner))
+                    .try_for_each(|def| self.gives_database(def.on, to))
+            }
         }
     }
 
@@ -611,7 +665,9 @@ impl DdlOp {
             Self::CreateOf(new) if new.replace && catalog.view(&new.name).is_some() => {
                 checked.owns(Sort::Table, &new.name).and(checked.creates(&new.name))
             }
-            Self::CreateOf(new) => checked.creates(&new.name).and(checked.joins(&new.sharding)),
+            Self::CreateOf(new) => {
+                checked.creates(&new.name).and(checked.joins(&new.storage.sharding))
+            }
             Self::CreateSequence { name, options, .. } => {
                 checked.creates(name).and(checked.owns_sequence_table(options))
             }
@@ -625,7 +681,7 @@ impl DdlOp {
                 let all = all.unwrap_or_else(|_| names.clone());
                 all.iter().try_for_each(|name| checked.truncates(name, &all))
             }
-            Self::CreateIndex(new) => checked.owns(Sort::Table, &new.table),
+            Self::CreateIndex(new) => checked.indexes(new),
             Self::Rebuild { index, .. } => checked.owns_index(index),
             Self::SetOptions { table, options, .. } => checked.sets_options(table, options),
             Self::AlterTable { table, alterations, .. }

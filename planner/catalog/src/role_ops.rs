@@ -17,6 +17,8 @@ use crate::snapshot::CatalogSnapshot;
 
 /// The placeholder name for `CURRENT_USER`.
 pub const CURRENT: &str = "\u{1}current";
+/// The placeholder name for `SESSION_USER`.
+pub const SESSION: &str = "\u{1}session";
 
 /// A password of a statement.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

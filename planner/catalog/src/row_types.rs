@@ -82,7 +82,7 @@ impl CatalogSnapshot {
             Some(def) => RowType::in_type(def.ty()),
             None => self.table_by_id(id).map(|table| table.row_type()),
         });
-        let mut def = defined.unwrap_or(row).def().clone();
+        let mut def = RowDef::clone(&defined.unwrap_or(row).def());
         def.fields.iter_mut().for_each(|(_, field)| *field = self.current(*field));
         RowType::of(def).ty()
     }

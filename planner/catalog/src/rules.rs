@@ -16,6 +16,9 @@ pub struct Rules {
     pub has_row_security: bool,
     /// `FORCE ROW LEVEL SECURITY`
     pub forces_row_security: bool,
+    /// `DISABLE TRIGGER ALL`: writes to the table check no foreign key and cause no action.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skips_foreign_keys: bool,
 }
 
 impl Rules {
@@ -30,6 +33,9 @@ impl Rules {
             TriggerFunction::Routine(id) => ids.get(id).map(|new| *id = *new).is_some(),
             TriggerFunction::BuiltIn(_) => true,
         });
+        for trigger in &mut self.triggers {
+            trigger.exceptions.retain_mut(|(id, _)| ids.get(id).map(|new| *id = *new).is_some());
+        }
     }
 
     /// What decides which rows a role may use.
@@ -106,6 +112,9 @@ pub struct TriggerDef {
     pub arguments: Vec<String>,
     /// Whether it is enabled.
     pub enabled: Enabled,
+    /// The partitions for which it is enabled otherwise than for their parent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exceptions: Vec<(ObjectId, Enabled)>,
     /// Set for a constraint trigger.
     pub constraint: Option<Deferral>,
     /// `REFERENCING OLD TABLE`

@@ -71,8 +71,27 @@ fn drops_of_copies(catalog: &CatalogSnapshot, names: &[String]) -> Vec<DdlOp> {
         for partition in catalog.with_partitions(parent).iter().skip(1) {
             drops.extend(copy_in(partition, (parent, index)).map(|copy| match copy.constraint {
                 true => drop_constraint(partition, local(&copy.name).to_owned()),
-                false => DdlOp::DropIndex { names: vec![copy.name.clone()], if_exists: true },
+                false => {
+                    let names = vec![copy.name.clone()];
+                    DdlOp::DropIndex { names, if_exists: true, cascade: false }
+                }
             }));
+        }
+    }
+    drops
+}
+
+/// The drops of the foreign keys that need one of these indexes.
+fn drops_of_foreign_keys(catalog: &CatalogSnapshot, names: &[String]) -> Vec<DdlOp> {
+    let mut drops = Vec::new();
+    for (table, _) in names.iter().filter_map(|name| catalog.index(name)) {
+        let mut left = TableDef::clone(table);
+        left.indexes.retain(|index| !names.contains(&index.name));
+        for (child, key) in referring(catalog, table.id) {
+            let step = drop_constraint(child, key.name.clone());
+            if key_index(&left, &key.parent_columns).is_none() && !drops.contains(&step) {
+                drops.push(step);
+            }
         }
     }
     drops
@@ -85,7 +104,7 @@ impl Alteration {
             table.checks.iter().any(|check| check.name == *name)
                 || table.foreign_keys.iter().any(|key| key.name == *name)
         };
-        let unnamed = |key: &NewKey| NewKey { name: None, ..key.clone() };
+        let unnamed = |key: &NewKey| NewKey { name: None, ignores_deferral: false, ..key.clone() };
         Some(match self {
             Self::AddUnique(key) => Self::AddUnique(unnamed(key)),
             Self::AddPrimaryKey(key) => Self::AddPrimaryKey(unnamed(key)),
@@ -222,7 +241,8 @@ impl DdlOp {
     /// No row may be left that references one in a detached partition.
     fn after_detach(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
         let Self::AlterTable { table, alterations, .. } = self else { return Vec::new() };
-        let table = catalog.table(table).filter(|_| alterations.contains(&Alteration::Detach));
+        let detaches = matches!(alterations.last(), Some(Alteration::Detach(_)));
+        let table = catalog.table(table).filter(|_| detaches);
         let above = table.into_iter().flat_map(|table| catalog.ancestors(table));
         let keys = above.flat_map(|parent| referring(catalog, parent.id));
         keys.filter(|(child, _)| child.partitioning.is_none())
@@ -230,8 +250,11 @@ impl DdlOp {
             .collect()
     }
 
-    /// Drops of the views and foreign keys that go with a column or constraint.
+    /// Drops of the views and foreign keys that go with a column, a constraint or an index.
     pub fn cascaded(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
+        if let Self::DropIndex { names, cascade: true, .. } = self {
+            return drops_of_foreign_keys(catalog, names);
+        }
         let Self::AlterTable { table, alterations, .. } = self else { return Vec::new() };
         let Some(table) = catalog.table(table) else { return Vec::new() };
         let mut ops = Vec::new();

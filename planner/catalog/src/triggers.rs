@@ -17,6 +17,7 @@ use crate::expressions::{columns_of, parse, printed};
 use crate::routines::lookup::RoutineName;
 use crate::rules::{Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction};
 use crate::snapshot::CatalogSnapshot;
+use crate::switches::Switched;
 
 /// Fills a `tsvector` column from text columns.
 pub const TSVECTOR_UPDATE: &str = "tsvector_update_trigger";
@@ -47,8 +48,8 @@ pub enum TriggerAction {
     Rename(String, String),
     /// `COMMENT ON TRIGGER`
     Comment(String, Option<String>),
-    /// `ALTER TABLE … ENABLE TRIGGER` and its variants; `None` for all triggers.
-    Enable(Option<String>, Enabled),
+    /// `ALTER TABLE … ENABLE TRIGGER` and its variants.
+    Enable(Switched, Enabled),
 }
 
 /// What `CREATE TRIGGER` says.
@@ -209,7 +210,7 @@ impl TriggerOp {
         }
     }
 
-    fn table(&self, catalog: &CatalogSnapshot) -> SqlResult<Arc<TableDef>> {
+    pub(crate) fn table(&self, catalog: &CatalogSnapshot) -> SqlResult<Arc<TableDef>> {
         let table = match catalog.view(&self.table) {
             Some(view) => Arc::new(view.as_table()),
             None => Arc::clone(catalog.expect_table(&self.table)?),
@@ -226,7 +227,7 @@ impl TriggerOp {
         if is_allowed { Ok(table) } else { error(SqlState::WRONG_OBJECT_TYPE, message()) }
     }
 
-    fn missing(&self, name: &str) -> SqlError {
+    pub(crate) fn missing(&self, name: &str) -> SqlError {
         SqlError::new(
             SqlState::UNDEFINED_OBJECT,
             format!("trigger \"{name}\" for table \"{}\" does not exist", local(&self.table)),
@@ -272,10 +273,7 @@ impl TriggerOp {
             TriggerAction::Comment(name, text) => {
                 triggers[place(name)?].comment = text.clone().filter(|text| !text.is_empty())
             }
-            TriggerAction::Enable(Some(name), enabled) => triggers[place(name)?].enabled = *enabled,
-            TriggerAction::Enable(None, enabled) => {
-                triggers.iter_mut().for_each(|it| it.enabled = *enabled)
-            }
+            TriggerAction::Enable(..) => return Err(SqlError::internal("a switch of triggers")),
         }
         triggers.sort_by(|a, b| a.name.cmp(&b.name));
         Ok((table != **old).then_some(table))

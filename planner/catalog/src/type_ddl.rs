@@ -6,6 +6,7 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::collation::Collated;
 use quorate_types::enums::Side;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::composite::RowDef;
 use quorate_types::simple::composite::RowType;
 use quorate_types::{PgType, full_name};
 use serde::{Deserialize, Serialize};
@@ -201,7 +202,7 @@ impl TypeDef {
     pub fn is_in(&self, ty: PgType) -> bool {
         let ty = element_of(ty).unwrap_or(ty);
         let in_fields = |row: RowType| row.types().any(|field| self.is_in(field));
-        let collation = |ty| Collated::in_type(ty).map(Collated::collation);
+        let collation = |ty| Collated::in_type(ty).map(|text| text.collation().oid());
         let is_collated =
             matches!(self.kind, TypeKind::Collation(_)) && collation(ty) == collation(self.ty());
         is_collated || ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
@@ -218,10 +219,12 @@ impl Counterparts {
     /// old one of another type.
     pub fn of(&self, ty: PgType) -> PgType {
         match (element_of(ty), RowType::in_type(ty)) {
+            // `int2vector` is not the array type of its elements.
+            (Some(element), _) if self.of(element) == element => ty,
             (Some(element), _) => array_of(self.of(element)).unwrap_or(ty),
             _ if let Some(def) = self.0.get(&ty.oid()) => def.ty(),
             (_, Some(row)) => {
-                let mut def = row.def().clone();
+                let mut def = RowDef::clone(&row.def());
                 def.fields.iter_mut().for_each(|(_, field)| *field = self.of(*field));
                 if let Some(table) = ObjectId::of_oid(ty.oid()).and_then(|id| self.1.get(&id)) {
                     def.oids = table.row_type_oids();
@@ -263,7 +266,7 @@ fn replaced(ty: PgType, old: &TypeDef, new: PgType) -> PgType {
         _ if !old.is_in(ty) || matches!(old.kind, TypeKind::Collation(_)) => ty,
         (Some(element), _) => array_of(replaced(element, old, new)).unwrap_or(ty),
         (_, Some(row)) if ty.oid() != old.id.oid() => {
-            let mut def = row.def().clone();
+            let mut def = RowDef::clone(&row.def());
             def.fields.iter_mut().for_each(|(_, field)| *field = replaced(*field, old, new));
             RowType::of(def).ty()
         }

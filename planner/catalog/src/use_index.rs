@@ -18,6 +18,9 @@ pub struct UseIndex {
     pub index: String,
     /// `PRIMARY KEY`, else `UNIQUE`.
     pub primary: bool,
+    /// The constraint is written with `DEFERRABLE`, which has no effect.
+    #[serde(default)]
+    pub ignores_deferral: bool,
 }
 
 impl UseIndex {

@@ -136,7 +136,7 @@ impl TypeDef {
 
     /// What values of type `ty` remember, which is this type or that of its arrays.
     pub fn domain_of(&self, ty: PgType) -> Option<DomainUse> {
-        self.domain().map(|domain| DomainUse { is_array: ty != self.ty(), ..domain })
+        self.domain().map(|domain| DomainUse { is_array: ty.oid() != self.ty().oid(), ..domain })
     }
 
     /// A copy of the type under another id, which changes its oid and that of its array type.
@@ -150,7 +150,7 @@ impl TypeDef {
             TypeKind::Domain(_) | TypeKind::Collation(_) => self.kind.clone(),
             TypeKind::Composite(own) => {
                 let oids = (id.oid(), array_oid(id));
-                TypeKind::Composite(RowType::of(RowDef { oids, ..own.def().clone() }))
+                TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&own.def()) }))
             }
         };
         Self { id, name: self.name.clone(), kind }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
+use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::sql_with_schema;
 use serde::{Deserialize, Serialize};
@@ -18,10 +19,12 @@ use crate::defs::{
     ColumnDef, ColumnId, IndexDef, IndexId, Materialized, ObjectId, Reads, TableDef, Uses, ViewDef,
 };
 use crate::kv::WriteOp;
+use crate::new_type::NewType;
 use crate::objects::Link;
 use crate::operations::NewColumn;
-use crate::options::OnCommit;
-use crate::sharding::{ShardOptions, stored_key};
+use crate::options::{OnCommit, TableOptions};
+use crate::rules::{Timing, TriggerEvent};
+use crate::sharding::stored_key;
 use crate::snapshot::{CatalogSnapshot, all, by_id, by_name};
 use crate::view_options::ViewOptions;
 
@@ -32,6 +35,9 @@ pub struct NewQuery {
     pub sql: String,
     /// The query's columns, found out when the statement is planned.
     pub columns: Vec<(String, PgType)>,
+    /// The domain of each column, found out likewise.
+    #[serde(default)]
+    pub domains: Vec<Option<ObjectId>>,
     /// The relations that the query reads, determined when the statement is planned.
     pub reads: Reads,
     /// What the query needs of them, determined likewise.
@@ -41,7 +47,8 @@ pub struct NewQuery {
 impl NewQuery {
     /// A query that is not planned yet.
     pub fn of(sql: &str) -> Self {
-        Self { sql: sql.trim().to_owned(), columns: Vec::new(), reads: Vec::new(), uses: None }
+        let (columns, domains, reads, uses) = Default::default();
+        Self { sql: sql.trim().to_owned(), columns, domains, reads, uses }
     }
 }
 
@@ -77,9 +84,9 @@ pub struct NewRelation {
     pub on_commit: Option<OnCommit>,
     /// The options of a view.
     pub options: ViewOptions,
-    /// The shard key and group of a table.
+    /// The storage parameters of a table.
     #[serde(default)]
-    pub sharding: ShardOptions,
+    pub storage: TableOptions,
 }
 
 fn invalid(message: String) -> SqlError {
@@ -129,6 +136,12 @@ impl TableDef {
     pub fn is_view(&self) -> bool {
         self.indexes.is_empty()
     }
+
+    /// Whether a trigger runs instead of a command.
+    pub fn has_instead_trigger(&self, event: TriggerEvent) -> bool {
+        let mut triggers = self.rules.triggers.iter();
+        triggers.any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event))
+    }
 }
 
 impl NewRelation {
@@ -171,14 +184,25 @@ impl NewRelation {
             return Ok(());
         }
         let column = |(name, ty): &(String, PgType)| NewColumn::of(name.clone(), *ty);
-        let columns: Vec<NewColumn> = columns.iter().map(column).collect();
+        let mut columns: Vec<NewColumn> = columns.iter().map(column).collect();
+        // Only its query writes to a materialized view.
+        let domains = self.query.domains.iter().filter(|_| self.kind == RelationKind::Table);
+        for (column, domain) in columns.iter_mut().zip(domains) {
+            if let (Some(def), NewType::Known(ty)) =
+                (domain.and_then(|id| catalog.type_by_id(id)), &column.ty)
+                && [Some(*ty), element_of(*ty)].contains(&Some(def.ty()))
+            {
+                column.ty = NewType::Named { name: def.name.clone(), array: *ty != def.ty() };
+            }
+        }
         let mut table = ddl::new_table(catalog, &name, &columns, (None, &[]), id)?;
         table.storage_since = now;
         if self.kind == RelationKind::Materialized {
             let populated = self.with_data;
             table.materialized = Some(Materialized { sql, reads, uses, populated });
         }
-        self.sharding.apply(catalog, &mut table, ids)?;
+        self.storage.apply(&mut table);
+        self.storage.sharding.apply(catalog, &mut table, ids)?;
         stored_key::put_in(catalog, &mut table, None);
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
@@ -199,7 +223,7 @@ impl NewRelation {
                     "Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead.",
                 ));
             }
-            if old.ty != new.ty {
+            if old.ty != new.ty && old.ty != new.ty.uncollated() {
                 let (from, to) = (old.ty.sql_name(), new.ty.sql_name());
                 return Err(invalid(format!(
                     "cannot change data type of view column \"{name}\" from {from} to {to}"

@@ -120,20 +120,25 @@ fn allowed_for_rows(from: RowType, to: RowType) -> Option<Context> {
     // Outside of columns, the rows of a table have an anonymous type.
     let is_open = from.is_anonymous()
         || from.def().oids == to.def().oids
-        || to.is_anonymous() && from.names().eq(to.names());
+        || to.is_anonymous() && have_same_names(from, to);
     let least = (is_open && from.types().len() == to.types().len()).then_some(Context::Implicit)?;
     from.types().zip(to.types()).try_fold(least, |all, types| Some(all.max(field(types)?)))
 }
 
 /// Whether two types are versions of one, between which fields were added or dropped.
 fn is_reshaped(from: RowType, to: RowType) -> bool {
-    !from.is_anonymous() && from.def().oids == to.def().oids && !from.names().eq(to.names())
+    !from.is_anonymous() && from.def().oids == to.def().oids && !have_same_names(from, to)
+}
+
+fn have_same_names(from: RowType, to: RowType) -> bool {
+    from.has_names(to.def().fields.iter().map(|(name, _)| name.as_str()))
 }
 
 fn convert_row(row: &[u8], from: RowType, to: RowType, explicit: bool) -> SqlResult<Vec<u8>> {
     let mut fields = from.unpack(row)?;
     if is_reshaped(from, to) {
-        let old = || from.def().fields.iter().zip(&fields);
+        let def = from.def();
+        let old = || def.fields.iter().zip(&fields);
         let field = |(name, ty): &(String, PgType)| match old().find(|(it, _)| it.0 == *name) {
             Some((_, Datum::Null)) | None => Ok(Datum::Null),
             Some(((_, was), value)) if was == ty => Ok(value.clone()),

@@ -24,7 +24,8 @@ fn field(ty: PgType, name: &str) -> SqlResult<(usize, PgType)> {
         );
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     };
-    let found = own.def().fields.iter().enumerate().find(|(_, (own, _))| own == name);
+    let def = own.def();
+    let found = def.fields.iter().enumerate().find(|(_, (own, _))| own == name);
     found.map(|(at, (_, ty))| (at, *ty)).ok_or_else(|| {
         let message = format!("column \"{name}\" not found in data type {shown}");
         SqlError::new(SqlState::UNDEFINED_COLUMN, message)

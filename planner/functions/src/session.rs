@@ -202,7 +202,12 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
     // A sequence by its name, or by the oid that the name was found to have.
     let of = if args.first().is_some_and(|arg| arg.ty.is_oid()) { Oid } else { Text };
     let advisory = Function::named(name);
+    let relations = PgType::Array(quorate_types::Element::RegClass);
     let wanted: Vec<PgType> = match (name, args.len()) {
+        (RELATION_NAME, 1) if args[0].ty == relations => {
+            let ret = PgType::Array(quorate_types::Element::Text);
+            return Some(Resolved { args: vec![relations], ret });
+        }
         ("pg_sleep", 1) => vec![PgType::Float8],
         ("pg_sleep_for", 1) => vec![PgType::Interval],
         ("pg_sleep_until", 1) => vec![PgType::TimestampTz],

@@ -32,7 +32,8 @@ fn place_in(array: &mut PgArray, subscripts: &[i32]) -> SqlResult<usize> {
             (subscripts.iter().map(|first| (1, *first)).collect(), vec![Datum::Null]);
     }
     if let ([(length, lower)], [subscript]) = (array.dimensions.as_mut_slice(), subscripts) {
-        let (first, last) = ((*lower).min(*subscript), (*lower + (*length - 1)).max(*subscript));
+        let upper = lower.saturating_add(*length - 1);
+        let (first, last) = ((*lower).min(*subscript), upper.max(*subscript));
         let count = first.abs_diff(last) as usize + 1;
         if count > ELEMENTS_MAX {
             return Err(SqlError::new(

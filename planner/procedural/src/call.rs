@@ -7,8 +7,9 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::routines::RoutineKind;
+use quorate_catalog::routines::{Language, RoutineKind};
 use quorate_rows::{Firing, Nesting, Returned, RowBuffer, Run};
+use quorate_types::PgType;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::parts;
@@ -126,8 +127,11 @@ pub fn call(
             *variable = Value::new(value, variable.ty)?;
         }
         activation.interpret().await?;
+        // As in PostgreSQL, a `void` function in SQL returns NULL.
+        let is_void = call.result == PgType::Void && call.def.language == Language::PlPgSql;
         Ok(match call.def.returns_set {
             true => Returned::Set(std::mem::take(&mut activation.set)),
+            false if is_void => Returned::Value(Datum::VOID),
             false => Returned::Value(activation.result.datum(None)?),
         })
     })
@@ -152,7 +156,7 @@ fn about_trigger(Firing { trigger, event, .. }: &Firing) -> SqlResult<[Datum<'st
         text(table),
         text(schema),
         Datum::Int(count.into()),
-        if count == 0 { Datum::Null } else { arguments.datum(quorate_types::PgType::Text)? },
+        if count == 0 { Datum::Null } else { arguments.datum(PgType::Text)? },
     ])
 }
 

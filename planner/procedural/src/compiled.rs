@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_bind::Declared;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::routines::{Language, RoutineDef};
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
@@ -89,8 +90,11 @@ impl Compiled {
         };
         program.transition_tables.clone_from(&call.transition_tables);
         let mut declared = Vec::new();
+        // A variable without a collation has that of the arguments.
+        let collation = call.types.iter().find_map(|ty| Collated::in_type(*ty));
         for variable in &program.variables {
-            declared.push(type_of(&variable.ty, &declared, call, host)?);
+            let Declared { ty, domain } = type_of(&variable.ty, &declared, call, host)?;
+            declared.push(Declared { ty: ty.with_collation(collation), domain });
         }
         let (result, plans) =
             (Declared::of(def.result, call.result, catalog), Plans::new(&program));

@@ -15,6 +15,7 @@ use quorate_rows::plan::{Variants, simplify};
 use quorate_rows::statistics::Basis;
 use quorate_rows::{Demands, Scalar};
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
 
 use crate::Host;
@@ -187,7 +188,7 @@ impl Plan {
             }
             StatementKind::Do(body) => binder.block(body)?,
             StatementKind::Plan if !explains => {
-                binder.statement(&statement.tree_with_literals()?)?
+                binder.leasing_row_types().statement(&statement.tree_with_literals()?)?
             }
             _ if reads_transition_table(&statement, variables) => {
                 return Err(SqlError::unsupported("a transition table in this command"));
@@ -202,6 +203,8 @@ impl Plan {
                 });
             }
         };
+        // A variable may keep a value longer than the plan exists.
+        bound.results.iter().flatten().for_each(|column| Lease::forever(column.ty));
         if bound.current_of.is_some() {
             return Err(SqlError::unsupported("WHERE CURRENT OF in a routine"));
         }

@@ -26,7 +26,7 @@ pub(crate) fn check_columns(
         let message = format!(
             "return type mismatch in function declared to return {}",
             RowType::in_type(wanted)
-                .map_or(wanted.sql_name(), |row| quorate_types::full_name::local(&row.def().name))
+                .map_or(wanted.sql_name(), |_| quorate_types::full_name::local(wanted.typname()))
         );
         Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail))
     };

@@ -29,7 +29,8 @@ pub(crate) fn record_of(columns: &[quorate_bind::tree::OutColumn]) -> SqlResult<
 
 /// The place and the type of a field in a record of some name.
 pub(crate) fn field_of(row: RowType, field: &str, record: &str) -> SqlResult<(usize, PgType)> {
-    let found = row.def().fields.iter().enumerate().find(|(_, (name, _))| name == field);
+    let def = row.def();
+    let found = def.fields.iter().enumerate().find(|(_, (name, _))| name == field);
     found.map(|(place, (_, ty))| (place, *ty)).ok_or_else(|| {
         SqlError::new(
             SqlState::UNDEFINED_COLUMN,

@@ -7,6 +7,7 @@ use quorate_catalog::policies::Viewer;
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
 
 use crate::relations::relations_of;
 
@@ -71,6 +72,24 @@ session"
             left.extend(referring_to_rows(after, id).map(|(child, _)| child.id));
         }
         Ok(())
+    }
+
+    /// Checks a plan against `restrict_nonsystem_relation_kind`. `is_restricted` is called only if
+    /// the plan reads or writes a user's view.
+    ///
+    /// # Errors
+    /// `55000`
+    pub fn check_views(
+        &self,
+        catalog: &CatalogSnapshot,
+        is_restricted: impl FnOnce() -> bool,
+    ) -> SqlResult<()> {
+        // A need without privileges only names its relation.
+        let mut used = self.needs.iter().filter(|need| need.rights.any());
+        let view = used.find_map(|need| catalog.view_by_id(need.relation));
+        let Some(view) = view.filter(|_| is_restricted()) else { return Ok(()) };
+        let message = format!("access to non-system view \"{}\" is restricted", local(&view.name));
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 
     /// The demands of showing a statement's plan without running it.

@@ -49,7 +49,8 @@ pub struct Formula {
 impl Formula {
     /// Compiles an expression over so many columns.
     pub fn new(expr: &Expr, columns: usize) -> SqlResult<Self> {
-        let column = ColumnInfo { name: String::new(), ty: quorate_types::PgType::Unknown };
+        let column =
+            ColumnInfo { name: String::new(), ty: quorate_types::PgType::Unknown, domain: None };
         let mut own = Detached::new(vec![column; columns]);
         let (program, slots) = own.builder().program([expr])?;
         Ok(Self { frame: own.frame, program, result: slots[0] })

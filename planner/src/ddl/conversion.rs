@@ -11,11 +11,12 @@ use quorate_catalog::expressions::{parse, with_settings_parts};
 use quorate_catalog::named::{Path, public_alone};
 use quorate_catalog::texts::Role;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ObjectId, TableDef, TypeDef, TypeKind, codec, ddl,
+    CatalogChange, CatalogSnapshot, ColumnDef, ObjectId, TableDef, TypeDef, TypeKind, codec, ddl,
 };
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, PUBLIC};
 use quorate_types::{FormatSettings, style};
@@ -39,6 +40,8 @@ pub(super) fn convert(before: &CatalogSnapshot, change: &mut CatalogChange) -> S
         conversion.tables(change)?;
         conversion.catalog = Arc::new(after(before, change)?);
         conversion.views(change)?;
+        conversion.catalog = Arc::new(after(before, change)?);
+        conversion.collated_calls(change)?;
         let catalog = Arc::new(after(before, change)?);
         super::old_bodies::convert(&catalog, change)
     })?;
@@ -145,6 +148,38 @@ impl Conversion {
         Ok(())
     }
 
+    /// Marks the indexes for a rebuild that pass a collated text to a routine of release 0.1.0,
+    /// which compared it by its bytes.
+    fn collated_calls(&self, change: &mut CatalogChange) -> SqlResult<()> {
+        let path = public_alone();
+        let build = Build::stored(&self.catalog, &path, "");
+        for table in self.catalog.tables().filter(|table| is_ready(table)) {
+            let is_affected = |part: &&ColumnDef| {
+                let is_old = |id: &ObjectId| {
+                    self.catalog.routine_by_id(*id).is_some_and(|def| def.lacks_form())
+                };
+                let sql = part.generated.as_deref().unwrap_or_default();
+                let is_collated =
+                    |it: &quorate_bind::tree::Expr| Collated::in_type(it.ty).is_some();
+                self.catalog.named_in(sql).into_iter().any(|id| is_old(&id))
+                    && (build.plain().over_row(table, &[(sql, None)], "an index"))
+                        .is_ok_and(|bound| bound.bound.1[0].contains(&is_collated))
+            };
+            let affected =
+                Vec::from_iter(table.computed.iter().filter(is_affected).map(|it| it.id));
+            if affected.is_empty() {
+                continue;
+            }
+            let mut new = TableDef::clone(table);
+            for index in &mut new.indexes {
+                let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+                index.stale |= parts.any(|id| affected.contains(&id));
+            }
+            ddl::changed(new, change)?;
+        }
+        Ok(())
+    }
+
     /// The stored form of a query whose columns must keep their types.
     fn query(&mut self, id: ObjectId, sql: &str, reads: &Reads) -> Option<ResolvedQuery> {
         let (name, columns) =
@@ -234,7 +269,7 @@ fn renamed_table(factor: &TableFactor, catalog: &CatalogSnapshot) -> Option<Tabl
     let [schema, local] = name.0.as_slice() else { return None };
     let def = catalog
         .table(&full_name::in_schema(&folded(schema.as_ident()?), &folded(local.as_ident()?)))?;
-    let column = |(item, column): (&SelectItem, &quorate_catalog::ColumnDef)| {
+    let column = |(item, column): (&SelectItem, &ColumnDef)| {
         let (read, seen) = match item {
             SelectItem::UnnamedExpr(Expr::Identifier(name)) => (name, name),
             SelectItem::ExprWithAlias { expr: Expr::Identifier(name), alias } => (name, alias),

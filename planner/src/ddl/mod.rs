@@ -167,7 +167,7 @@ pub fn apply(
 
 /// The same change with its defaults settled.
 pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
-    let mut op = op.clone();
+    let mut op = op.checked_against_partitions(build.catalog)?;
     match &mut op {
         DdlOp::CreateTable { name, columns, partition_of, .. } => {
             if let Some((parent, bound)) = partition_of.as_deref_mut() {
@@ -217,6 +217,7 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
             // Without the table it is refused when it is done.
             if let Some(table) = build.catalog.table(&new.table).cloned() {
                 settle_index(new, &table, build)?;
+                new.check_classes(build.catalog, &table)?;
             }
             return Ok(op);
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_catalog::defs::MAIN;
 use quorate_catalog::expressions::may_contain;
 use quorate_catalog::roles::On;
-use quorate_catalog::routines::{BodyForm, RoutineDef, Volatility};
+use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, codec};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, PUBLIC, local, parts};
@@ -19,7 +19,9 @@ use super::Build;
 use super::routines::own_path;
 
 fn may_be_standard(def: &RoutineDef) -> bool {
-    def.statements().join(";\n") == def.body && !def.inputs().any(|it| it.ty.is_polymorphic())
+    def.language == Language::Sql
+        && def.statements().join(";\n") == def.body
+        && !def.inputs().any(|it| it.ty.is_polymorphic())
 }
 
 /// The routines that run as their owner or are immutable, that a definition calls, or that any of

@@ -69,7 +69,7 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
 /// The change that drops what the rebuild of an index has replaced.
 pub fn clean_up(catalog: &CatalogSnapshot, table: ObjectId) -> Option<DdlOp> {
     let names = replaced(catalog.table_by_id(table)?);
-    (!names.is_empty()).then_some(DdlOp::DropIndex { names, if_exists: true })
+    (!names.is_empty()).then_some(DdlOp::DropIndex { names, if_exists: true, cascade: false })
 }
 
 /// The statement that recorded an index, with the names that its columns have now.

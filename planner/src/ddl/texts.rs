@@ -118,6 +118,10 @@ pub(super) fn of_table(op: &mut DdlOp, table: &TableDef, build: &Build<'_>) -> S
         build.resolve(&mut check.sql, Some(table), &Role::Check)?;
     }
     for key in keys.into_iter().filter(|key| !key.starts_with('"')) {
+        if let Some(column) = build.catalog.idly_collated(table, key)? {
+            *key = quoted(column);
+            continue;
+        }
         build.resolve(key, Some(table), &Role::PartitionKey)?;
         *key = key_sql(&parse(key)?);
     }

@@ -44,6 +44,7 @@ pub(super) fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bo
 pub(super) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> {
     let query = &mut new.query;
     let bound = bound(&query.sql, &Reads::new(), build)?;
+    query.domains = bound.domains();
     query.columns =
         bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
     query.reads = bound.reads;

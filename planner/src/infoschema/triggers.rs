@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quorate_catalog::TableDef;
 use quorate_catalog::routines::lookup::visible_name;
-use quorate_catalog::rules::{Deferral, Timing, TriggerDef, TriggerEvent, TriggerFunction};
+use quorate_catalog::rules::{
+    Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction,
+};
 use quorate_syntax::deparse::{Brackets, name};
 use quorate_syntax::print::literal;
 use quorate_types::PgType::{Bool, Byte, Bytea, Int2, Int4, Name, Oid, Text};
@@ -44,10 +46,26 @@ fn optional(value: Option<&String>) -> Datum<'static> {
     value.map_or(Datum::Null, text)
 }
 
+/// The triggers that partitions inherit, but have enabled otherwise than their parents. Each comes
+/// with its oid and that of the original. The oids count down from the last one of the partition.
+fn exceptions<'a>(about: &About<'a>) -> Vec<(u32, u32, &'a TableDef, &'a TriggerDef, Enabled)> {
+    let mut found = Vec::new();
+    for table in about.tables().filter(|table| table.partition_of.is_some()) {
+        for (place, (original, _, def)) in (0..).zip(all(about.catalog.ancestors(table))) {
+            let enabled = about.catalog.enabled_for(def, table);
+            let id = (1 << 30 | table.id.oid().wrapping_mul(64) | 63).wrapping_sub(place);
+            found
+                .extend((enabled != def.enabled).then_some((id, original, &**table, def, enabled)));
+        }
+    }
+    found
+}
+
 fn pg_trigger(about: &About<'_>) -> Relation {
     let mut out = Relation::new(&[
         ("oid", Oid),
         ("tgrelid", Oid),
+        ("tgparentid", Oid),
         ("tgname", Name),
         ("tgfoid", Oid),
         ("tgtype", Int2),
@@ -62,7 +80,8 @@ fn pg_trigger(about: &About<'_>) -> Relation {
         ("tgnewtable", Name),
     ]);
     let relations = about.with_triggers();
-    for (id, table, def) in all(relations.iter()) {
+    let defined = all(relations.iter()).map(|(id, table, def)| (id, 0, table, def, def.enabled));
+    for (id, parent, table, def, enabled) in defined.chain(exceptions(about)) {
         let function = match &def.function {
             TriggerFunction::Routine(id) => id.oid(),
             TriggerFunction::BuiltIn(name) => {
@@ -78,10 +97,11 @@ fn pg_trigger(about: &About<'_>) -> Relation {
         out.push(vec![
             oid(id),
             oid(table.id.oid()),
+            oid(parent),
             text(&def.name),
             oid(function),
             Datum::Int(events + i64::from(def.is_for_each_row) + [2, 0, 64][def.timing as usize]),
-            text(["O", "R", "A", "D"][def.enabled as usize]),
+            text(["O", "R", "A", "D"][enabled as usize]),
             boolean(def.constraint.is_some_and(|it| it != Deferral::NotDeferrable)),
             boolean(def.constraint == Some(Deferral::InitiallyDeferred)),
             Datum::Int(i64::try_from(def.arguments.len()).unwrap_or_default()),

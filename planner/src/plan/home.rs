@@ -81,6 +81,11 @@ pub enum Course {
 pub type Values<'a> = (&'a [Datum<'static>], &'a [Literal], Option<&'a Call>);
 
 impl Prepared {
+    /// Whether the statement needs its own session.
+    pub fn has_to_stay(&self) -> bool {
+        self.explain.is_some() || self.advisory || self.current_of.is_some()
+    }
+
     fn home<'a>(&'a self, call: Option<&'a Call>) -> &'a Mutex<Known> {
         call.map_or(&self.home.0, |call| &call.home.0)
     }
@@ -107,7 +112,7 @@ impl Prepared {
 
     /// Counts an execution that is a transaction of its own, and chooses where it runs.
     pub fn course(&self, values: Values<'_>) -> Course {
-        if self.explain.is_some() || self.advisory || self.current_of.is_some() {
+        if self.has_to_stay() {
             return Course::Stay;
         }
         let mut known = self.home(values.2).lock();

@@ -288,7 +288,8 @@ impl Planner {
         lifted: &[Literal],
     ) -> SqlResult<Prepared> {
         let ((explain, tree), count) = (explain::options_of(tree)?, params.len());
-        let bound = settings.build(catalog).binder(settings.purpose(), params).statement(tree)?;
+        let build = settings.build(catalog);
+        let bound = build.binder(settings.purpose(), params).leasing_row_types().statement(tree)?;
         // The first plan is made for the literals at hand, unless the client's values come first.
         let literals = lifted.iter().zip(&bound.params[own..count]).take_while(|_| own == 0);
         let values: Vec<_> =

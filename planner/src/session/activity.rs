@@ -325,7 +325,7 @@ pub(super) fn reset(session: &SessionValues, name: &str) -> SqlResult<Datum<'sta
         ));
     }
     session.activity.iter().for_each(|access| access.forget_statements());
-    Ok(Datum::Null)
+    Ok(Datum::VOID)
 }
 
 fn access_of(session: &SessionValues) -> SqlResult<Arc<dyn ActivityAccess>> {

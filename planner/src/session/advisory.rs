@@ -58,7 +58,7 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
             let message = format!("you don't own a lock of type {mode}");
             notices.raise(Notice::warning(SqlState::WARNING, message));
         }
-        if function.answers() { Datum::Bool(done) } else { Datum::Null }
+        if function.answers() { Datum::Bool(done) } else { Datum::VOID }
     };
     Ok(Reply::Later(access.call(call).map_ok(value).boxed()))
 }

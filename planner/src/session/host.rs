@@ -160,7 +160,7 @@ impl SessionValues {
     }
 
     /// A setting as the running routine sees it.
-    fn setting_in_use(&self, name: &str) -> Option<String> {
+    pub(super) fn setting_in_use(&self, name: &str) -> Option<String> {
         let setting = self.routines.as_ref().and_then(|it| it.overrides.setting(name));
         setting.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
     }

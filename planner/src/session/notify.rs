@@ -31,5 +31,5 @@ pub(super) fn call(session: &SessionValues, args: &[Datum<'_>]) -> SqlResult<Dat
             "channel name cannot be empty",
         ));
     }
-    access.notify(text_of(&args[0]), text_of(&args[1])).map(|()| Datum::Null)
+    access.notify(text_of(&args[0]), text_of(&args[1])).map(|()| Datum::VOID)
 }

@@ -12,6 +12,7 @@ use quorate_functions::session::{
 };
 use quorate_functions::text::strings::format_type;
 use quorate_syntax::deparse::Brackets;
+use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
 use quorate_types::simple::procedure;
@@ -112,6 +113,14 @@ pub(super) fn call(
     }
     let asked = Asked { catalog, known: Definitions(catalog), path };
     Ok(match name {
+        RELATION_NAME if first.is_none() => {
+            let mut array = PgArray::from_bytes(args[0].bytes()?, PgType::RegClass)?;
+            for item in &mut array.items {
+                *item =
+                    oid_of(item).map_or(Datum::Null, |it| asked.known.relation(it, path).into());
+            }
+            array.datum(PgType::Text)?
+        }
         IS_VISIBLE => first
             .and_then(|oid| asked.known.full_name(oid))
             .map_or(Datum::Null, |full| Datum::Bool(is_visible(&full, path))),

@@ -11,6 +11,14 @@ use quorate_types::keyenc::Datum;
 
 use super::{Rows, SessionValues, rows, text, text_of};
 
+/// The setting that lists the kinds of users' relations that a session refuses to use.
+pub const RESTRICTED_KINDS: &str = "restrict_nonsystem_relation_kind";
+
+/// Whether a valid value of [`RESTRICTED_KINDS`] lists views.
+pub fn restricts_views(kinds: &str) -> bool {
+    kinds.to_ascii_lowercase().contains("view")
+}
+
 /// The settings of a session, as functions read and change them.
 pub trait SettingsAccess: fmt::Debug + Send + Sync {
     /// A setting as `SHOW` shows it.

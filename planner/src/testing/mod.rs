@@ -225,7 +225,7 @@ impl MemDb {
             values.push((ty, value));
         }
         let mut op = with_values(op, values)?;
-        op.name_current(FIRST_NAME);
+        op.name_current(FIRST_NAME, FIRST_NAME);
         let mut ids = || self.ids.fetch_add(1, Ordering::SeqCst);
         let change = crate::ddl::apply(&op, &catalog, &mut ids, Timestamp::ZERO)?;
         self.store.load(change.writes);

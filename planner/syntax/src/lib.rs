@@ -11,7 +11,8 @@
 //! * `asof` reads `AS OF SYSTEM TIME`; `locking` describes locking clauses, and `only` the tables
 //!   after `ONLY`; `balanced` builds shallow trees from long lists.
 //! * `operators` splits operators as PostgreSQL does; `offsets` converts token positions;
-//!   `assignments` rewrites assignments to elements and fields; `lacking` names unsupported syntax.
+//!   `assignments` rewrites assignments to elements and fields; `lacking` names unsupported syntax;
+//!   `escapes` reads bytes in escape strings.
 
 pub mod asof;
 pub mod assignments;
@@ -22,6 +23,7 @@ pub mod clauses;
 pub mod ddl_spelling;
 pub mod deparse;
 pub mod dialect;
+mod escapes;
 pub mod fingerprint;
 pub mod inference;
 pub mod keywords;

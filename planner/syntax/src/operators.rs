@@ -23,7 +23,8 @@ pub const COMMENTS_MAX: usize = 16;
 pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
     let mut out: Vec<TokenWithSpan> = Vec::new();
     let (mut rest, mut from) = (text, Location { line: 1, column: 1 });
-    for comments in 0.. {
+    let mut comments = 0;
+    loop {
         let first = out.len();
         let mut tokenizer = Tokenizer::new(&PostgreSqlDialect {}, rest);
         let done = tokenizer.tokenize_with_location_into_buf_with_mapper(&mut out, |token| {
@@ -41,9 +42,17 @@ pub fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
             token.span = Span::new(behind(from, token.span.start), behind(from, token.span.end));
         }
         let Some((bytes, place)) = next else {
-            done.map_err(|e| TokenizerError { location: behind(from, e.location), ..e })?;
-            break;
+            let Err(error) = done else { break };
+            rest = rest.get(byte_at(Offsets::of(rest).at(error.location))..).unwrap_or("");
+            let start = behind(from, error.location);
+            let error = TokenizerError { location: start, ..error };
+            let (value, length) = crate::escapes::read(rest, error)?;
+            (rest, from) = (&rest[length..], behind(start, end_of(&rest[..length])));
+            let token = Token::EscapedStringLiteral(value);
+            out.push(TokenWithSpan::new(token, Span::new(start, from)));
+            continue;
         };
+        comments += 1;
         (rest, from) = (rest.get(bytes..).unwrap_or(""), place);
     }
     if text.contains(TAXICAB) {
@@ -98,6 +107,12 @@ fn behind(from: Location, place: Location) -> Location {
         1 => Location { line: from.line, column: from.column + place.column - 1 },
         line => Location { line: from.line + line - 1, column: place.column },
     }
+}
+
+/// The place after the last character of a text.
+fn end_of(text: &str) -> Location {
+    let column = text.chars().rev().take_while(|c| *c != '\n').count() as u64 + 1;
+    Location { line: text.matches('\n').count() as u64 + 1, column }
 }
 
 /// A place some characters further on in its line.

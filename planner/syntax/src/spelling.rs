@@ -468,12 +468,11 @@ fn direction(operator: Option<&TokenWithSpan>) -> Option<&'static str> {
     }
 }
 
-/// Whether a `COLLATE "C"` can change anything. In the definition of a table or a type it is the
-/// default, and is left out.
+/// Whether a `COLLATE "C"` can change anything. The fields of a composite type have no other
+/// collation, so it is left out there.
 fn keeps_bytewise(tokens: &[TokenWithSpan]) -> bool {
-    let has = |word| tokens.iter().take(4).any(|token| is_word(Some(token), word));
     let defines = is_word(tokens.first(), "create") || is_word(tokens.first(), "alter");
-    !defines || has("index")
+    !(defines && is_word(tokens.get(1), "type"))
 }
 
 /// How many tokens `COLLATE` and its name are, and whether it orders by bytes.

@@ -14,7 +14,9 @@ use quorate_types::text::cut_name;
 /// The tokens of a text without white space and comments.
 pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     let mut tokens = crate::operators::tokenize(text).map_err(|e| {
+        let place = position(Offsets::of(text).at(e.location));
         let message = match e.message.as_str() {
+            crate::escapes::INVALID_BYTES => return quorate_types::binary::not_utf8().at(place),
             m if m.contains("string literal") => "unterminated quoted string".into(),
             m if m.contains("comment") => "unterminated /* comment".into(),
             m if m.contains("delimited identifier") || m.contains("close delimiter") => {
@@ -22,7 +24,7 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
             }
             other => format!("syntax error: {other}"),
         };
-        SqlError::syntax(message).at(position(Offsets::of(text).at(e.location)))
+        SqlError::syntax(message).at(place)
     })?;
     tokens.retain(|t| !matches!(t.token, Token::Whitespace(_)));
     if let Some(token) = tokens.iter().find(|token| is_hexadecimal_number(token)) {

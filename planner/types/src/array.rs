@@ -71,7 +71,15 @@ impl PgArray {
     }
 
     /// Encodes the value for storage.
+    ///
+    /// # Errors
+    /// `54000` unless every upper bound is below the greatest `integer`.
     pub fn to_bytes(&self, element: PgType) -> SqlResult<Vec<u8>> {
+        let overflows = |(length, lower): &&(i32, i32)| lower.checked_add(*length).is_none();
+        if let Some((_, lower)) = self.dimensions.iter().find(overflows) {
+            let message = format!("array lower bound is too large: {lower}");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
         let mut out = self.key(element)?;
         if is_kept_twice(element) {
             for item in self.items.iter().filter(|item| !matches!(item, Datum::Null)) {
@@ -141,8 +149,21 @@ impl PgArray {
         array
     }
 
+    /// Checks that the array can be an `int2vector` or `oidvector`.
+    ///
+    /// # Errors
+    /// `42846` if an element is NULL.
+    pub fn check_vector(&self) -> SqlResult<()> {
+        if self.items.iter().any(|item| matches!(item, Datum::Null)) {
+            let message = "cannot cast an array with nulls to int2vector or oidvector";
+            return Err(SqlError::new(SqlState::CANNOT_COERCE, message));
+        }
+        Ok(())
+    }
+
     /// Appends the array in the text format of an `int2vector` or `oidvector`.
     pub fn write_vector(&self, element: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+        self.check_vector()?;
         for (i, item) in self.items.iter().enumerate() {
             if i > 0 {
                 out.push(b' ');
@@ -152,6 +173,14 @@ impl PgArray {
         Ok(())
     }
 
+    /// The bounds as text, such as `[0:1][1:3]`. Those of a stored array may exceed an `integer`.
+    pub fn bounds_text(&self) -> String {
+        let text = |(length, lower): &(i32, i32)| {
+            format!("[{lower}:{}]", i64::from(*lower) + i64::from(*length) - 1)
+        };
+        self.dimensions.iter().map(text).collect()
+    }
+
     /// Appends the array as text.
     pub fn write(&self, element: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
         if self.items.is_empty() {
@@ -159,9 +188,7 @@ impl PgArray {
             return Ok(());
         }
         if self.dimensions.iter().any(|(_, lower)| *lower != 1) {
-            for (length, lower) in &self.dimensions {
-                out.extend_from_slice(format!("[{lower}:{}]", lower + length - 1).as_bytes());
-            }
+            out.extend_from_slice(self.bounds_text().as_bytes());
             out.push(b'=');
         }
         let mut at = 0;
@@ -335,7 +362,7 @@ impl Reader<'_> {
                 let message = "upper bound cannot be less than lower bound";
                 return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
             }
-            bounds.push((upper - lower + 1, lower));
+            bounds.push((upper.saturating_sub(lower).saturating_add(1), lower));
             self.rest = after;
         }
         if !bounds.is_empty() && !self.take('=') {
@@ -494,6 +521,17 @@ mod tests {
         let stored = stored.to_bytes(PgType::Char(Some(2))).unwrap();
         let read = PgArray::from_bytes(&stored, PgType::Char(None)).unwrap();
         assert_eq!(read, PgArray::parse("{de,f,NULL}", PgType::Char(None)).unwrap());
+    }
+
+    #[test]
+    fn bounds_that_overflow_are_refused_but_can_be_read() {
+        let array = PgArray { dimensions: vec![(2, i32::MAX)], items: vec![Datum::Int(1); 2] };
+        let error = array.to_bytes(PgType::Int4).unwrap_err();
+        assert_eq!(error.sqlstate, SqlState::PROGRAM_LIMIT_EXCEEDED);
+        let stored = PgArray::from_bytes(&array.key(PgType::Int4).unwrap(), PgType::Int4).unwrap();
+        let mut out = Vec::new();
+        stored.write(PgType::Int4, &mut out).unwrap();
+        assert_eq!(out, b"[2147483647:2147483648]={1,1}");
     }
 
     #[test]

@@ -77,7 +77,7 @@ pub fn from_binary(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'static>> {
             let value = std::str::from_utf8(bytes).map_err(|_| not_utf8())?;
             return text::from_text(value, ty);
         }
-        PgType::Void => Datum::Null,
+        PgType::Void => Datum::VOID,
         PgType::Json => {
             return text::from_text(std::str::from_utf8(bytes).map_err(|_| not_utf8())?, ty);
         }

@@ -4,26 +4,50 @@
 //! keys follows it. Clients see the plain type.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::sync::LazyLock;
 
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, Strength};
-use icu_collator::{Collator, CollatorBorrowed, CollatorPreferences};
+use icu_collator::{CollationKeySink, Collator, CollatorBorrowed, CollatorPreferences};
 use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::simple::Record;
-use crate::{PgType, Simple};
+use crate::{PgType, Simple, watchdog};
 
 /// Collations that order by bytes, as plain texts are stored.
 pub const BYTEWISE: [&str; 6] = ["default", "C", "POSIX", "ucs_basic", "C.UTF-8", "C.utf8"];
 /// What follows the locale in the name of a built-in collation of ICU.
 pub const ICU_SUFFIX: &str = "-x-icu";
-/// The version of the sort keys. Indexes store them, so a release with other keys must keep these
-/// for the columns that name this version, or rebuild their indexes.
+/// The version of the sort keys, which indexes store. A column that names another version can be
+/// read, and gets these keys from `ALTER COLUMN … TYPE`.
 pub const VERSION: &str = "icu4x 2.4";
 
 const TAG: &str = "quorate_collated";
+
+/// The bytes that ICU may buffer for each byte of a text before it writes any of the key.
+const BUFFERED_PER_BYTE: usize = 8;
+
+/// A sort key that is being written. A key can be forty times as long as its text.
+struct WatchedKey(Vec<u8>);
+
+impl CollationKeySink for WatchedKey {
+    type Error = Infallible;
+    type State = ();
+    type Output = ();
+
+    fn write(&mut self, (): &mut (), bytes: &[u8]) -> Result<(), Infallible> {
+        watchdog::reserve(bytes.len());
+        watchdog::step();
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finish(&mut self, (): ()) -> Result<(), Infallible> {
+        Ok(())
+    }
+}
 
 /// A collation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -42,6 +66,10 @@ pub struct Collation {
 const OLD_NAMES: &str = "colstrength=ks colalternate=ka colcaselevel=kc colnumeric=kn collation=co \
     colcasefirst=kf primary=level1 secondary=level2 tertiary=level3 quaternary=level4 \
     identical=identic yes=true no=false non-ignorable=noignore phonebook=phonebk traditional=trad";
+
+/// The options that would change the order of a language, but that the collator does not follow.
+const IGNORED_OPTIONS: [(&str, &str); 4] =
+    [("th-", "-ka-noignore-"), ("fr-ca-", "-kb-false-"), ("", "-posix-"), ("", "-vt-")];
 
 /// The language tag of a locale such as `de_AT@colStrength=primary`.
 fn language_tag(locale: &str) -> String {
@@ -89,6 +117,25 @@ impl Collation {
         }
         let (name, locale) = (name.to_owned(), locale.map(str::to_owned));
         Ok(Self { name, locale, is_deterministic, version: VERSION.to_owned() })
+    }
+
+    /// Refuses a new use of a locale with an option that would be ignored. Stored definitions keep
+    /// the order that they have had.
+    ///
+    /// # Errors
+    /// `0A000`
+    pub fn check_options(&self) -> SqlResult<()> {
+        let tag = format!("{}-", language_tag(self.locale.as_deref().unwrap_or_default()));
+        let is_ignored =
+            |(language, option): &&(&str, &str)| tag.starts_with(language) && tag.contains(option);
+        match IGNORED_OPTIONS.iter().find(is_ignored) {
+            Some((_, option)) => Err(SqlError::unsupported(format_args!(
+                "the option \"{}\" of the collation \"{}\"",
+                option.trim_matches('-'),
+                self.name
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The built-in collation of a name such as `de-AT-x-icu`.
@@ -176,12 +223,27 @@ impl Collated {
         &self.entry().record
     }
 
+    /// Refuses a type whose stored keys this release cannot compute.
+    pub(crate) fn check_version(self) -> SqlResult<()> {
+        let Collation { name, version, .. } = self.collation();
+        if version == VERSION {
+            return Ok(());
+        }
+        let message = format!("a column of collation \"{name}\" has the sort keys of {version}");
+        let hint = format!(
+            "Give it those of {VERSION} with ALTER TABLE ... ALTER COLUMN ... TYPE ... COLLATE."
+        );
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
+    }
+
     /// Bytes that are in the order of the collation. A deterministic one ends them with the text.
     pub(crate) fn key(self, text: &[u8]) -> Vec<u8> {
-        let (Entry { collation, collator, .. }, mut key) = (self.entry(), Vec::new());
+        let (Entry { collation, collator, .. }, mut key) = (self.entry(), WatchedKey(Vec::new()));
         if let Some(collator) = collator {
+            watchdog::reserve(text.len().saturating_mul(BUFFERED_PER_BYTE));
             let Ok(()) = collator.write_sort_key_utf8_to(text, &mut key);
         }
+        let WatchedKey(mut key) = key;
         if collation.is_deterministic {
             key.push(0);
             key.extend_from_slice(text);
@@ -201,6 +263,17 @@ impl Collated {
     }
 }
 
+impl PgType {
+    /// The type with a collation, if it is a text that has none.
+    #[must_use]
+    pub fn with_collation(self, collation: Option<Collated>) -> Self {
+        match (self, collation) {
+            (Self::Text | Self::Varchar(_), Some(collated)) => collated.with_base(self).ty(),
+            _ => self,
+        }
+    }
+}
+
 impl Serialize for Collated {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.base(), self.collation()).serialize(serializer)
@@ -210,12 +283,6 @@ impl Serialize for Collated {
 impl<'de> Deserialize<'de> for Collated {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (base, collation) = <(PgType, Collation)>::deserialize(deserializer)?;
-        if collation.version != VERSION {
-            let Collation { name, version, .. } = collation;
-            return Err(serde::de::Error::custom(format!(
-                "collation {name} has keys of {version}"
-            )));
-        }
         Ok(Self::of(base, &collation))
     }
 }

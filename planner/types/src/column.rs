@@ -91,7 +91,7 @@ impl ColumnBuilder {
             PgType::Numeric(None) | PgType::Wide(..) => {
                 Self::Numeric(LargeBinaryBuilder::with_capacity(rows, 0))
             }
-            PgType::Text | PgType::Varchar(_) | PgType::Name | PgType::Byte => {
+            PgType::Text | PgType::Varchar(_) | PgType::Name | PgType::Byte | PgType::Void => {
                 Self::Text(StringBuilder::with_capacity(rows, 0))
             }
             PgType::Char(_) => Self::Char(LargeStringBuilder::with_capacity(rows, 0)),
@@ -103,7 +103,7 @@ impl ColumnBuilder {
             ),
             PgType::Uuid => Self::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
             PgType::Interval => Self::Interval(IntervalMonthDayNanoBuilder::with_capacity(rows)),
-            PgType::Unknown | PgType::Void => Self::Null(NullBuilder::new()),
+            PgType::Unknown => Self::Null(NullBuilder::new()),
             PgType::Json | PgType::Jsonb => Self::Json(StringViewBuilder::with_capacity(rows)),
             PgType::Array(_) | PgType::Simple(_) => {
                 Self::Array(BinaryViewBuilder::with_capacity(rows))

@@ -212,7 +212,8 @@ fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
         }
         _ => {}
     }
-    let mut reader = StampReader { text, ty, date: None, time: None, place: None, bc: false };
+    let bc = lower.split([' ', ',', '\t']).any(|word| word == "bc");
+    let mut reader = StampReader { text, ty, date: None, time: None, place: None, bc };
     // An ISO `T` between date and time is a blank.
     let words = split_iso(&lower);
     let mut names = Vec::new();
@@ -220,7 +221,7 @@ fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
         reader.word(word, &mut names)?;
     }
     if !names.is_empty() {
-        reader.date = Some(named_date(&names).ok_or_else(|| invalid(ty, text))?);
+        reader.date = Some(named_date(&names, reader.bc).ok_or_else(|| invalid(ty, text))?);
     }
     let (year, month, day) = reader.date.ok_or_else(|| invalid(ty, text))?;
     if year == 0 {
@@ -266,8 +267,7 @@ impl StampReader<'_> {
 
     fn word(&mut self, word: &str, names: &mut Vec<String>) -> SqlResult<()> {
         match word {
-            "bc" => self.bc = true,
-            "ad" => {}
+            "ad" | "bc" => {}
             "am" | "pm" => {
                 let time = self.time.ok_or_else(|| self.invalid())?;
                 let hour = time / (3600 * SECOND);
@@ -288,7 +288,7 @@ impl StampReader<'_> {
             _ if let (Some(_), None, Some(clock)) = (self.date, self.time, with_colons(word)) => {
                 self.clock(&clock)?;
             }
-            _ if self.date.is_none() && begins_a_date(word) => match numeric_date(word) {
+            _ if self.date.is_none() && begins_a_date(word) => match numeric_date(word, self.bc) {
                 Some(date) => self.date = Some(date),
                 None => names.push(word.to_owned()),
             },
@@ -474,9 +474,9 @@ pub fn parse_offset(text: &str) -> Option<i64> {
 }
 
 /// `YYYY-MM-DD`, `YYYYMMDD`, `MM/DD/YYYY` (or as the order of the session is), `DD-Mon-YYYY`.
-fn numeric_date(word: &str) -> Option<(i64, i64, i64)> {
+fn numeric_date(word: &str, is_bc: bool) -> Option<(i64, i64, i64)> {
     if word.bytes().all(|b| b.is_ascii_digit()) {
-        return run_together(word);
+        return run_together(word, is_bc);
     }
     let separator = word.chars().find(|c| !c.is_ascii_alphanumeric())?;
     if !matches!(separator, '-' | '/' | '.') {
@@ -493,7 +493,7 @@ fn numeric_date(word: &str) -> Option<(i64, i64, i64)> {
     for number in numbers {
         fields.number(number)?;
     }
-    fields.date()
+    fields.date(is_bc)
 }
 
 fn month_named(word: &str) -> Option<i64> {
@@ -502,7 +502,7 @@ fn month_named(word: &str) -> Option<i64> {
 }
 
 /// `January 8 1999`, `8 Jan 1999`, `1999 Jan 8`; names of days are ignored.
-fn named_date(names: &[String]) -> Option<(i64, i64, i64)> {
+fn named_date(names: &[String], is_bc: bool) -> Option<(i64, i64, i64)> {
     let mut fields = Fields::default();
     for word in names {
         if let Some(month) = month_named(word) {
@@ -511,7 +511,7 @@ fn named_date(names: &[String]) -> Option<(i64, i64, i64)> {
             fields.number(word)?;
         }
     }
-    fields.date()
+    fields.date(is_bc)
 }
 
 fn two(out: &mut Vec<u8>, n: i64) {

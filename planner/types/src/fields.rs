@@ -58,9 +58,10 @@ impl Fields {
         Some(())
     }
 
-    /// Year, month and day, if all are there.
-    pub fn date(&self) -> Option<(i64, i64, i64)> {
+    /// Year, month and day, if all are there. A short year is near the present, unless it is BC.
+    pub fn date(&self, is_bc: bool) -> Option<(i64, i64, i64)> {
         let year = match self.year? {
+            (year, _) if is_bc => year,
             (year, true) if year < 70 => year + 2000,
             (year, true) => year + 1900,
             (year, false) => year,
@@ -70,7 +71,7 @@ impl Fields {
 }
 
 /// A date without separators: `20240201`, `240201`.
-pub(super) fn run_together(digits: &str) -> Option<(i64, i64, i64)> {
+pub(super) fn run_together(digits: &str, is_bc: bool) -> Option<(i64, i64, i64)> {
     if digits.len() < 6 || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
@@ -78,7 +79,7 @@ pub(super) fn run_together(digits: &str) -> Option<(i64, i64, i64)> {
     let mut fields =
         Fields { month: rest[..2].parse().ok(), day: rest[2..].parse().ok(), ..Fields::default() };
     fields.number(year)?;
-    fields.date()
+    fields.date(is_bc)
 }
 
 #[cfg(test)]

@@ -97,6 +97,9 @@ impl<'a> Datum<'a> {
 }
 
 impl Datum<'static> {
+    /// The value of `void`, which is not NULL.
+    pub const VOID: Self = Datum::Bytes(Cow::Borrowed(&[]));
+
     /// Overwrites the value, and reuses its buffer.
     pub fn assign(&mut self, value: &Datum<'_>) {
         match (&mut *self, value) {
@@ -189,6 +192,10 @@ pub fn sort_bytes(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
     Ok(match (value, ty.plain()) {
         (Datum::Interval(value), _) => (value.order() as u128 ^ 1 << 127).to_be_bytes().to_vec(),
         (_, PgType::Jsonb) => json::key(value.bytes()?)?,
+        (_, PgType::Simple(crate::Simple::Collated(text))) => {
+            text.check_version()?;
+            text.key(value.bytes()?)
+        }
         (_, PgType::Simple(own)) => own.key(value.bytes()?),
         (_, PgType::Array(of)) => PgArray::from_bytes(value.bytes()?, of.ty())?.key(of.ty())?,
         _ => value.bytes()?.to_vec(),

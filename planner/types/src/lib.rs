@@ -192,7 +192,7 @@ pub enum PgType {
     RegType,
     /// Not known yet: a string literal or parameter that nothing gave a type
     Unknown,
-    /// `void`: no value
+    /// `void`, whose only value is [`keyenc::Datum::VOID`]
     Void,
     /// `json`: a text
     Json,
@@ -455,7 +455,8 @@ impl PgType {
             PgType::Uuid => DataType::FixedSizeBinary(16),
             PgType::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
             PgType::Oid | PgType::RegType | PgType::RegClass => DataType::UInt32,
-            PgType::Unknown | PgType::Void => DataType::Null,
+            PgType::Unknown => DataType::Null,
+            PgType::Void => DataType::Utf8,
             PgType::Json | PgType::Jsonb => DataType::Utf8View,
             PgType::Time => DataType::Time64(TimeUnit::Microsecond),
             PgType::Array(_) | PgType::Simple(_) => DataType::BinaryView,
@@ -756,7 +757,6 @@ mod tests {
     fn a_field_remembers_its_type() {
         for (_, ty) in NAMES {
             let ty = match ty {
-                PgType::Void => continue,
                 PgType::Varchar(_) => PgType::Varchar(Some(7)),
                 PgType::Numeric(_) => PgType::Numeric(Some((12, 2))),
                 other => *other,

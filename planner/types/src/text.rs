@@ -40,7 +40,7 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::TimestampTz => Datum::Int(datetime::parse_timestamp(text, true)?),
         PgType::Uuid => Datum::from(parse_uuid(text)?.to_vec()),
         PgType::Interval => cell::interval_datum(datetime::parse_interval(text)?)?,
-        PgType::Void => Datum::Null,
+        PgType::Void => Datum::VOID,
         PgType::Json => {
             crate::json::parse(text)?;
             Datum::from(text.to_owned())

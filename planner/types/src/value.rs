@@ -125,7 +125,8 @@ pub fn value_from(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'_>> {
             days: i32::from_le_bytes(bytes[4..8].try_into().map_err(|_| wrong())?),
             micros: i64::from_le_bytes(bytes[8..].try_into().map_err(|_| wrong())?),
         }),
-        PgType::Uuid | PgType::Interval | PgType::Unknown | PgType::Void => return Err(wrong()),
+        PgType::Void => Datum::VOID,
+        PgType::Uuid | PgType::Interval | PgType::Unknown => return Err(wrong()),
     })
 }
 

@@ -17,6 +17,7 @@
 //!
 //! These tables are too small for most plans. So [`paths`] compares a larger one with its twin.
 //! [`scenarios`] adds foreign keys, modifiers, volatile calls, time zones and the batch engine.
+//! [`rights`] adds roles, owners and stored expressions.
 
 pub mod answer;
 pub mod definitions;
@@ -29,6 +30,7 @@ pub mod pair;
 pub mod paths;
 pub mod query;
 pub mod report;
+pub mod rights;
 pub mod run;
 pub mod scenarios;
 pub mod schema;
@@ -68,9 +70,10 @@ pub fn main(args: &[String]) -> ExitCode {
     }
     let seed = options.seed.unwrap_or_else(fresh_seed);
     println!("seed {seed}");
-    let found = match (options.paths, options.scenarios) {
-        (Some(rounds), _) => Some(compare_paths(&options, seed, rounds)),
-        (None, rounds) => rounds.map(|rounds| compare_scenarios(&options, seed, rounds)),
+    let found = match (options.paths, options.rights, options.scenarios) {
+        (Some(rounds), ..) => Some(compare_paths(&options, seed, rounds)),
+        (_, Some(rounds), _) => Some(compare_rights(&options, seed, rounds)),
+        (.., rounds) => rounds.map(|rounds| compare_scenarios(&options, seed, rounds)),
     };
     if let Some(found) = found {
         return match found {
@@ -137,6 +140,12 @@ fn servers(options: &Options) -> io::Result<Servers> {
     let ours = options.url.clone().or(demo.as_ref().map(|demo| demo.url().to_owned()));
     let [ours, theirs] = [ours, theirs].map(|url| Url::parse(&url.expect("given or started")));
     Ok(([ours?, theirs?], demo, postgres))
+}
+
+fn compare_rights(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {
+    let (urls, _demo, _postgres) = servers(options)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(rights::compare(urls.each_ref(), seed, options.round..options.round + rounds))
 }
 
 fn compare_scenarios(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {

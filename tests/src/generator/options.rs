@@ -19,6 +19,8 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
                    which is on the server of --postgres if that is given
   --scenarios ROUNDS
                    compare foreign keys, modifiers, volatile calls, time zones and large tables
+  --rights ROUNDS  compare whose rights apply; replaces the roles ra, rb and rc and the schemas
+                   s1 and s2
   --help           this text
 Tables named t, l or r with an underscore and a number are dropped and made anew.";
 
@@ -49,6 +51,8 @@ pub struct Options {
     pub paths: Option<u64>,
     /// The rounds in which scenarios are compared instead.
     pub scenarios: Option<u64>,
+    /// The scenarios about rights that are compared instead.
+    pub rights: Option<u64>,
     /// Whether only the usage is asked for.
     pub help: bool,
 }
@@ -68,6 +72,7 @@ impl Default for Options {
             refusals: false,
             paths: None,
             scenarios: None,
+            rights: None,
             help: false,
         }
     }
@@ -99,6 +104,7 @@ impl Options {
                 "--out" => options.out = Some(text()?),
                 "--paths" => options.paths = Some(number(text())?),
                 "--scenarios" => options.scenarios = Some(number(text())?),
+                "--rights" => options.rights = Some(number(text())?),
                 "--harmful" => options.harmful = true,
                 "--refusals" => options.refusals = true,
                 "--help" | "-h" => options.help = true,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
-use quorate_tests::generator::{fresh_seed, paths, scenarios};
+use quorate_tests::generator::{fresh_seed, paths, rights, scenarios};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
@@ -47,6 +47,18 @@ async fn foreign_keys_modifiers_volatile_calls_and_time_zones_agree_with_postgre
     let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
     let setup = scenarios::Setup { seed: SEED, rounds: 0..2, statements: 600, slow_from: None };
     let found = scenarios::compare(urls.each_ref(), &setup).await.expect("both servers answer");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+}
+
+#[tokio::test]
+async fn generated_scenarios_about_rights_end_as_on_postgresql() {
+    let _permit = permit::busy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
+        return;
+    };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
+    let found = rights::compare(urls.each_ref(), SEED, 0..60).await.expect("both servers answer");
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
 }
 

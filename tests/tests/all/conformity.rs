@@ -63,6 +63,16 @@ async fn tables_in_shard_groups_give_the_results_of_the_sqllogictest_files() {
     run_files(slt::SHARDED, &["--nodes", "1"]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forwarded_statements_give_the_results_of_the_sqllogictest_files() {
+    run_files(slt::REHEARSALS[0], &["--nodes", "1"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_statements_give_the_results_of_the_sqllogictest_files() {
+    run_files(slt::REHEARSALS[1], &["--nodes", "1"]).await;
+}
+
 async fn run_files(engine: &'static str, flags: &'static [&str]) {
     let run = async |files: &[PathBuf]| {
         let _permit = permit::busy().await;

@@ -29,6 +29,7 @@ mod forwarding;
 mod functions;
 mod groups;
 mod harness;
+mod ignored;
 mod large;
 mod limits;
 mod metrics;

@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::grants::AccessOp;
-use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::roles::{FIRST, On, Rights};
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, Link, ObjectId};
 use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
-use quorate_proto::Feature;
+use quorate_proto::{Feature, OLDEST_FORMAT};
 
 use super::changer::SchemaChanger;
 use crate::config::{FORMAT_POLL_INTERVAL, UPGRADE_WAIT};
@@ -28,6 +28,8 @@ pub struct Upgrade {
     failed: tokio::sync::Mutex<BTreeSet<(ObjectId, IndexId)>>,
     /// New sessions no longer wait for the upgrade.
     is_awaited: AtomicBool,
+    /// The grants on views are from before views were updatable, and have not been logged yet.
+    has_older_grants: AtomicBool,
 }
 
 /// A table to repair. One that cannot be counts as a failure of its primary index.
@@ -48,7 +50,37 @@ fn is_pending(catalog: &CatalogSnapshot, failed: &BTreeSet<(ObjectId, IndexId)>)
         || indexes.any(|(table, index)| index.stale && !failed.contains(&(table, index.id)))
 }
 
+/// Logs each grant that permits writes to a view, which releases before 0.1.0 refused.
+fn log_widened_grants(whole: &Arc<CatalogSnapshot>) {
+    let writes = [Rights::INSERT, Rights::UPDATE, Rights::DELETE];
+    let others = whole.databases().map(|name| Some(Arc::from(name)));
+    for home in std::iter::once(None).chain(others).collect::<Vec<DatabaseName>>() {
+        let catalog = whole.of(&home);
+        for view in catalog.views() {
+            let Some(def) = catalog.access().of(On::Object(view.id)) else { continue };
+            let grants = def.grants.iter().flatten().filter(|it| it.to != Some(def.owner));
+            for grant in grants.filter(|it| writes.iter().any(|right| it.rights.has(*right))) {
+                let role = grant.to.map_or("PUBLIC", |role| catalog.access().name_of(role));
+                tracing::warn!(
+                    database = home.as_deref(),
+                    view = full_name::sql(&view.name),
+                    role,
+                    "views are now updatable, so an earlier grant may permit writes; revoke it if \
+                     it is not meant"
+                );
+            }
+        }
+    }
+}
+
 impl SchemaChanger {
+    /// Notes the cluster's format from before this node could raise it. A node that has no replica
+    /// of the first range assumes the oldest format, which had no grants.
+    pub fn note_format_at_start(&self, format: u32) {
+        let is_older = format != OLDEST_FORMAT && !Feature::WritableViews.is_in(format);
+        self.upgrade.has_older_grants.store(is_older, Ordering::Relaxed);
+    }
+
     /// Does what is left of the upgrade, if the cluster's format permits it. Returns a warning for
     /// each definition that stays as it was; these are logged too.
     ///
@@ -56,6 +88,10 @@ impl SchemaChanger {
     /// The cluster does not answer.
     pub async fn upgrade(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
         let (mut failed, mut warnings) = (self.upgrade.failed.lock().await, Vec::new());
+        if self.upgrade.has_older_grants.load(Ordering::Relaxed) {
+            log_widened_grants(&self.catalog.refresh().await?);
+            self.upgrade.has_older_grants.store(false, Ordering::Relaxed);
+        }
         while let Some(table) = overwritten(&self.catalog.current(), &failed) {
             if !self.repair(table).await? {
                 failed.insert((table, IndexId::PRIMARY));

@@ -288,6 +288,13 @@ impl SessionSequences {
 #[derive(Debug)]
 pub struct LastValues(Arc<Last>);
 
+impl LastValues {
+    /// Whether no value has been drawn or set between two moments.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 #[derive(Debug, Default, Clone)]
 struct Last {
     of: Option<ObjectId>,

@@ -1,8 +1,8 @@
 //! Begins, commits and rolls back the transaction of a session.
 
 use quorate_kvclient::commit::Committed;
+use quorate_planner::catalog::deferrals::constraints_named;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::local;
 use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
@@ -335,38 +335,19 @@ impl Executor {
     /// `SET CONSTRAINTS`
     pub(crate) async fn set_constraints(
         &mut self,
-        names: &[String],
+        names: &[Vec<String>],
         deferred: bool,
     ) -> Result<Outcome, SqlError> {
-        let catalog = self.txn.catalog();
+        let (catalog, mut constraints) = (self.txn.catalog(), Vec::new());
         for name in names {
-            let keys = catalog.tables().flat_map(|table| &table.foreign_keys);
-            let keys = keys.map(|key| (key.name.as_str(), key.deferrable));
-            let indexes = catalog.tables().flat_map(|table| &table.indexes);
-            let indexes = indexes.map(|index| (local(&index.name), index.deferred.is_some()));
-            let triggers = catalog.tables().flat_map(|table| &table.rules.triggers);
-            let triggers = triggers.filter_map(|it| {
-                Some((
-                    it.name.as_str(),
-                    it.constraint? != quorate_planner::catalog::rules::Deferral::NotDeferrable,
-                ))
-            });
-            let Some((_, deferrable)) =
-                keys.chain(indexes).chain(triggers).find(|(own, _)| own == name)
-            else {
-                let message = format!("constraint \"{name}\" does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-            };
-            if !deferrable {
-                let message = format!("constraint \"{name}\" is not deferrable");
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
+            let path = &self.planner_settings.path;
+            constraints.extend(constraints_named(&catalog, path, name, deferred)?);
         }
         if self.warn_outside_a_block("SET CONSTRAINTS") {
             return Ok(tag("SET CONSTRAINTS"));
         }
         if let State::Block(open) | State::Implicit(open) = &self.txn.state {
-            open.deferred.set(names, deferred);
+            open.deferred.set(&constraints, deferred);
         }
         if !deferred {
             self.check_deferred(false).await?;

@@ -7,7 +7,7 @@ use quorate_planner::catalog::databases::DatabaseOp;
 use quorate_planner::catalog::expressions::quoted;
 use quorate_planner::catalog::grants::{AccessOp, Objects};
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::privileges::check_owner;
+use quorate_planner::catalog::privileges::{check_creates, check_owner};
 use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::rules::Timing;
 use quorate_planner::catalog::schemas::SchemaOp;
@@ -244,6 +244,20 @@ impl Executor {
             }
         }
         Ok(tag("REINDEX"))
+    }
+
+    /// Runs a command that only sends a notice.
+    pub(super) fn noted(&self, done: &str, why: &SqlError) -> Outcome {
+        self.notices.note(why);
+        tag(done)
+    }
+
+    /// `CREATE STATISTICS`, which only checks the right to create the object.
+    pub(super) fn create_statistics(&self, name: &str) -> Result<Outcome, SqlError> {
+        check_creates(&self.txn.catalog(), self.privileges().role, name)?;
+        let message = "statistics over several columns are not kept, skipping";
+        let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
+        Ok(self.noted("CREATE STATISTICS", &notice))
     }
 
     /// Refuses to drop the session's database, and to create or drop the first database.

@@ -93,10 +93,8 @@ impl Executor {
             Kind::Schedule(command) => Box::pin(self.admin().schedule_command(command)).await,
             Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
             Kind::Channel(command) => self.channel(command),
-            Kind::Noted(done, why) => {
-                self.notices.note(why);
-                Ok(tag(done.clone()))
-            }
+            Kind::Noted(done, why) => Ok(self.noted(done, why)),
+            Kind::CreateStatistics(name) => self.create_statistics(name),
             Kind::LockTable(lock) => {
                 Box::pin(self.lock_tables(lock, &prepared.statement.text)).await
             }

@@ -59,7 +59,7 @@ impl Executor {
     pub fn may_forward(&mut self, prepared: &PreparedStatement) -> bool {
         self.forwarding.observed = None;
         self.txn.is_idle()
-            && self.gateway.catalog().has_groups()
+            && (self.gateway.catalog().has_groups() || self.settings.cached().rehearses_forwarding)
             && prepared.statement.kind == StatementKind::Plan
             && prepared.args.is_none()
             && prepared.statement.as_of.is_none()
@@ -82,6 +82,10 @@ impl Executor {
         let plan = self.planner().current_plan(prepared).await?;
         let call = self.gateway.calls.find(&plan, &statement.text);
         let leader = match plan.course((params, &statement.lifted, call.as_ref())) {
+            _ if self.settings.cached().rehearses_forwarding && !plan.has_to_stay() => {
+                let route = self.gateway.kv().sender().route_before(&[u8::MAX]).await.ok();
+                route.map(|route| (route.range.range_id, NodeId(route.leader_node_id)))
+            }
             Course::Go(key) => self.gateway.kv().sender().remote_leader(&key),
             Course::Stay => None,
             Course::Observe => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_planner::parse::IsolationLevel;
+use quorate_planner::session::settings::{RESTRICTED_KINDS, restricts_views};
 
 use super::SessionSettings;
 use super::defs::{NO_ROLE, ROLE, SESSION_USER, millis};
@@ -20,10 +21,16 @@ pub struct CachedSettings {
     pub repeats_statements: bool,
     /// Whether autocommit statements may run at the leader of their shard key.
     pub forwards_statements: bool,
+    /// Whether every statement is forwarded that can be.
+    pub rehearses_forwarding: bool,
+    /// Whether every statement is restarted once that can be.
+    pub rehearses_restarts: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
     /// `row_security`
     pub row_security: bool,
+    /// Whether `restrict_nonsystem_relation_kind` lists views.
+    pub restricts_views: bool,
     /// Whether `CREATE FUNCTION` checks the body.
     pub checks_bodies: bool,
     /// Whether `session_replication_role` is `replica`.
@@ -54,6 +61,7 @@ impl CachedSettings {
         let role = settings.builtin(ROLE);
         Self {
             row_security: is_on("row_security"),
+            restricts_views: restricts_views(&settings.builtin(RESTRICTED_KINDS)),
             checks_bodies: is_on("check_function_bodies"),
             is_replica: settings.builtin("session_replication_role") == "replica",
             read_only: is_on("transaction_read_only"),
@@ -64,6 +72,8 @@ impl CachedSettings {
             },
             is_default_level_chosen: settings.own_value("default_transaction_isolation").is_some(),
             repeats_statements: is_on("quorate.repeat_statements"),
+            rehearses_forwarding: settings.builtin("quorate.rehearse") == "forwarding",
+            rehearses_restarts: settings.builtin("quorate.rehearse") == "restarts",
             forwards_statements: is_on("quorate.forward_statements"),
             repeats_transactions: is_on("quorate.repeat_transactions"),
             lock_timeout: limit("lock_timeout"),

@@ -7,6 +7,7 @@ use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
 use quorate_planner::parse::SearchPath;
+use quorate_planner::session::settings::RESTRICTED_KINDS;
 use quorate_planner::types::Zone;
 use quorate_planner::types::datetime::{SECOND, parse_interval};
 use quorate_planner::types::style::DateStyle;
@@ -127,7 +128,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("allow_in_place_tablespaces", Kind::Only("off"), "off"),
     setting("allow_system_table_mods", Kind::Only("off"), "off"),
     setting("application_name", Kind::Name, "").reported(),
-    setting("array_nulls", Kind::Bool, "on"),
+    setting("array_nulls", Kind::Only("on"), "on"),
     setting("autovacuum_naptime", Kind::Fixed, "1min"),
     setting("autovacuum_vacuum_scale_factor", Kind::Fixed, "0.2"),
     setting("autovacuum_vacuum_threshold", Kind::Fixed, "50"),
@@ -255,7 +256,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("parallel_leader_participation", Kind::Bool, "on"),
     inert("parallel_setup_cost", Kind::Real(0.0, f64::MAX), "1000"),
     inert("parallel_tuple_cost", Kind::Real(0.0, f64::MAX), "0.1"),
-    setting("password_encryption", Kind::OneOf(&["md5", "scram-sha-256"]), "scram-sha-256"),
+    inert("password_encryption", Kind::OneOf(&["md5", "scram-sha-256"]), "scram-sha-256"),
     setting("pg_trgm.similarity_threshold", Kind::Real(0.0, 1.0), "0.3"),
     setting("pg_trgm.strict_word_similarity_threshold", Kind::Real(0.0, 1.0), "0.5"),
     setting("pg_trgm.word_similarity_threshold", Kind::Real(0.0, 1.0), "0.6"),
@@ -263,12 +264,13 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("quorate.check_interval", Kind::Millis, "7d"),
     setting("quorate.commit_token", Kind::Text, ""),
     setting("quorate.forward_statements", Kind::Bool, "on"),
+    setting("quorate.rehearse", Kind::OneOf(&["off", "forwarding", "restarts"]), "off"),
     setting("quorate.repeat_statements", Kind::Bool, "on"),
     setting("quorate.repeat_transactions", Kind::Bool, "on"),
     setting("quote_all_identifiers", Kind::Only("off"), "off"),
     inert("random_page_cost", Kind::Real(0.0, f64::MAX), "4"),
     inert("recursive_worktable_factor", Kind::Real(0.001, 1e6), "10"),
-    setting("restrict_nonsystem_relation_kind", Kind::Text, ""),
+    setting(RESTRICTED_KINDS, Kind::Text, ""),
     setting("role", Kind::Role, "none"),
     setting("row_security", Kind::Bool, "on"),
     setting("search_path", Kind::Path, "\"$user\", public"),
@@ -361,6 +363,7 @@ impl SettingDef {
         match self.kind {
             Kind::Name => Ok(cut_name(value).to_owned()),
             Kind::Text if value.len() > TEXT_BYTES_MAX => Err(too_long(self, value)),
+            Kind::Text if self.name == RESTRICTED_KINDS && !lists_kinds(value) => Err(invalid()),
             Kind::Text => Ok(value.to_owned()),
             Kind::Fixed => Err(cannot_be_changed(self)),
             Kind::Bool => bool_of(self, value).map(str::to_owned),
@@ -506,6 +509,12 @@ fn one_of(def: &SettingDef, values: &[&str], value: &str) -> Result<usize, SqlEr
         let hint = format!("Available values: {}.", values.join(", "));
         invalid(def, value).with_hint(hint)
     })
+}
+
+/// Whether a value is a list of the kinds of relations that can be restricted.
+fn lists_kinds(value: &str) -> bool {
+    let is_kind = |word: &str| matches!(word.trim().trim_matches('"'), "view" | "foreign-table");
+    value.is_empty() || value.to_ascii_lowercase().split(',').all(is_kind)
 }
 
 fn too_long(def: &SettingDef, value: &str) -> SqlError {

@@ -180,6 +180,10 @@ impl SessionSettings {
             at_start: Arc::new(BTreeMap::from([
                 (defs::SESSION_USER.into(), user.to_string()),
                 ("max_clock_offset".into(), max_clock_offset),
+                (
+                    "ssl".into(),
+                    String::from(if quorate_proto::tls::own().is_some() { "on" } else { "off" }),
+                ),
             ])),
             undo: Arc::default(),
             local: Arc::default(),
@@ -242,6 +246,11 @@ impl SessionSettings {
     fn checked(&mut self, name: &str, value: &str) -> Result<(Name, String), SqlError> {
         if let Some(def) = find(name) {
             return Ok((def.name.into(), def.check(value, &self.value(def))?));
+        }
+        let is_none = value.trim().is_empty() || value.trim().eq_ignore_ascii_case("none");
+        if name.eq_ignore_ascii_case("plpgsql.extra_errors") && !is_none {
+            let error = SqlError::unsupported(format_args!("\"{name}\" = \"{value}\""));
+            return Err(error.with_hint("Only \"none\" is."));
         }
         let own = self.custom_name(name)?;
         if value.len() > TEXT_BYTES_MAX {

@@ -114,6 +114,7 @@ impl Executor {
             columns,
             query,
             args: None,
+            declared: Vec::new(),
             settled,
         }))
     }
@@ -209,7 +210,8 @@ impl Executor {
             (Some(statement), true) if statement.kind == StatementKind::Plan => statement,
             _ => return Err(SqlError::syntax("only a query or a write can be prepared")),
         };
-        let named = self.prepare(statement, &declared).await.map_err(moved)?;
+        let mut named = self.prepare(statement, &declared).await.map_err(moved)?;
+        Arc::get_mut(&mut named).into_iter().for_each(|it| it.declared.clone_from(types));
         Ok(Some((name.clone(), named)))
     }
 
@@ -217,7 +219,7 @@ impl Executor {
     async fn type_of_parameter(&mut self, name: &str) -> Result<PgType, SqlError> {
         let unknown = match type_named(name, Names::UNKNOWN) {
             Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => error,
-            known => return known,
+            known => return known.map(|ty| ty.without_modifier()),
         };
         let Some(cast) = parse(&format!("SELECT $1::{name}"))?.pop() else { return Err(unknown) };
         let cast = self.prepare(cast, &[]).await.map_err(|_| unknown.clone())?;
@@ -270,7 +272,10 @@ impl Executor {
                 )
                 .with_hint("You will need to rewrite or cast the expression."));
             }
-            casts.push(format!("CAST({arg} AS {})", to.without_modifier()));
+            let user_type =
+                prepared.declared.get(i).filter(|it| type_named(it, Names::UNKNOWN).is_err());
+            let ty = user_type.cloned().unwrap_or_else(|| to.without_modifier().to_string());
+            casts.push(format!("CAST({arg} AS {ty})"));
         }
         self.computed(&casts).await
     }

@@ -42,6 +42,8 @@ pub struct PreparedStatement {
     pub(crate) query: Option<Arc<PreparedStatement>>,
     /// The arguments of an `EXECUTE`, as SQL.
     pub(crate) args: Option<Arc<[String]>>,
+    /// The types that a `PREPARE` has declared, as SQL. They may be domains.
+    pub(crate) declared: Vec<String>,
     pub(crate) settled: Option<Box<Settled>>,
 }
 
@@ -72,6 +74,7 @@ impl PreparedStatement {
             columns: self.columns.clone(),
             query: None,
             args: Some(args.into()),
+            declared: self.declared.clone(),
             settled: self.settled.clone(),
         }))
     }

@@ -177,7 +177,8 @@ impl Executor {
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
         self.txn.defer(&self.settings).await?;
         let mut may_start_again = self.begin_statement(statement, plan)? && !portions;
-        let with_writes = restart_undoes_writes(plan);
+        let rehearses = self.settings.cached().rehearses_restarts && self.nesting.depth == 0;
+        let with_writes = rehearses || restart_undoes_writes(plan);
         let is_read_committed = self.txn.running()?.txn.takes_snapshot();
         // Only a routine meets a schema change this late, and no write may outlast the attempt.
         let is_undone = plan.may_call_routines() && (with_writes || !plan.can_nest());
@@ -210,17 +211,16 @@ impl Executor {
                 }
                 None => attempt(plan, context, statement, looks_ahead).await,
             };
-            if outcome.is_ok() {
+            let has_run_commands = serving.is_some_and(|it| it.requests.link.commands_run() > 0);
+            let is_rehearsal = rehearses && restarts == 0 && self.can_rehearse(&checkpoint);
+            if outcome.is_ok() && (has_run_commands || !is_rehearsal) {
                 break outcome;
             }
             self.txn.running()?.roll_back(mark);
-            let has_run_commands = serving.is_some_and(|it| it.requests.link.commands_run() > 0);
-            let is_conflict = failed_with_conflict(&outcome);
-            if restarts == RESTARTS_MAX
-                || has_run_commands
-                || !(self.txn.was_overtaken()
-                    || may_follow && is_conflict && self.txn.restart_with_newer_catalog())
-            {
+            let follows = may_follow && failed_with_conflict(&outcome);
+            let mut is_needed =
+                || self.txn.was_overtaken() || follows && self.txn.restart_with_newer_catalog();
+            if restarts == RESTARTS_MAX || has_run_commands || !(is_needed() || is_rehearsal) {
                 break outcome;
             }
             self.return_to(&checkpoint);

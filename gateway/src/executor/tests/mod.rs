@@ -2,6 +2,7 @@
 
 mod altering;
 mod damage;
+mod earlier;
 mod features;
 mod garbage;
 mod implicit;

@@ -81,6 +81,7 @@ impl Binder<'_> {
             let message = "count(*) must be used to call a parameterless aggregate function";
             return error(SqlState::WRONG_OBJECT_TYPE, message);
         }
+        let args = self.shown_by(name, args)?;
         let resolved =
             aggregates::resolve(name, &args.iter().map(Expr::as_arg).collect::<Vec<_>>())?;
         let convert = |(arg, ty)| self.convert(arg, ty, false);

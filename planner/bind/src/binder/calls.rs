@@ -330,17 +330,6 @@ impl Binder<'_> {
     fn system_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
         let hides_public = !self.context.path.iter().any(|schema| schema == PUBLIC);
         match (name, args.as_slice()) {
-            // Only the catalog has the names of relations.
-            ("concat" | "concat_ws" | "format", _)
-                if args.iter().any(|arg| arg.ty == PgType::RegClass) =>
-            {
-                let named = |arg: Expr| match arg.ty {
-                    PgType::RegClass => self.convert(arg, PgType::Text, true),
-                    _ => Ok(arg),
-                };
-                let args = args.into_iter().map(named).collect::<SqlResult<_>>()?;
-                self.call(name, args)
-            }
             // The value may change during the statement, so it cannot be read once.
             (CURRENT_SETTING, _) if self.calls.configures || self.calls.may_write => {
                 self.call(CHANGED_SETTING, args)
@@ -365,6 +354,9 @@ impl Binder<'_> {
                 } else {
                     // The statement may be about to create the sequence.
                     self.note_literal(sequence, None);
+                    if let Some(notes) = self.notes.as_mut().filter(|_| self.reader.depth == 0) {
+                        notes.missing_sequence = sequence.as_arg().text().map(str::to_owned);
+                    }
                 }
                 self.call(name, args)
             }
@@ -406,9 +398,10 @@ impl Binder<'_> {
     pub(super) fn call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
         if let Some(collation) = self.take_collation(name, &mut args)? {
             let result = self.call(name, args)?;
-            let ty = super::collations::with_collation(result.ty, Some(collation));
+            let ty = result.ty.with_collation(Some(collation));
             return self.convert(result, ty, false);
         }
+        let args = self.shown_by(name, args)?;
         let (function, args, ty) = self.resolve(name, args)?;
         self.calls.configures |= name == SET_CONFIG;
         self.waits |= quorate_functions::advisory::Function::named(name).is_some();

@@ -16,9 +16,10 @@ use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast;
 
 use super::literals::{signed_number, unknown};
+use super::object_names::has_relation;
 use super::{Binder, error};
 use crate::commands::routine_named;
-use crate::tree::{Expr, Kind, Scope};
+use crate::tree::{Expr, Kind};
 
 /// Types that show an oid as a name, beside `regclass`, `regtype` and `regproc`.
 const OBJECT_TYPES: [&str; 7] = [
@@ -88,6 +89,10 @@ impl Binder<'_> {
         };
         match (from, to) {
             (PgType::RegClass, _) if to.is_string() => through(self, RELATION_NAME, expr),
+            _ if element_of(to).unwrap_or(to).is_string() && has_relation(from) => {
+                let named = self.with_names(expr)?;
+                self.convert(named, to, is_explicit)
+            }
             (PgType::Simple(Simple::RegProc), _) if to.is_string() => {
                 let oid = cast(expr, PgType::Oid, false);
                 let name = self.call(OBJECT_NAME, vec![oid, Expr::text("regproc")])?;
@@ -236,6 +241,7 @@ impl Binder<'_> {
             return self.object_cast(operand, &name);
         }
         let ty = self.data_type(target)?;
+        self.note_row_table(target, ty);
         let operand = self.expr_for(operand, ty)?;
         self.cast_to(operand, target)
     }
@@ -268,8 +274,10 @@ impl Binder<'_> {
 
     pub(super) fn cast_to(&mut self, operand: Expr, target: &ast::DataType) -> SqlResult<Expr> {
         let collation = quorate_types::collation::Collated::in_type(operand.ty);
-        let ty = super::collations::with_collation(self.data_type(target)?, collation);
+        let ty = self.data_type(target)?.with_collation(collation);
+        let is_new = operand.ty != ty || operand.kind == Kind::Row;
         let value = self.cast(operand, ty)?;
+        let value = if is_new { self.with_checked_fields(value)? } else { value };
         self.domain_named(target).map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
     }
 
@@ -357,51 +365,6 @@ impl Binder<'_> {
             Some(text) => self.call(OBJECT_OID, vec![Expr::text(text), Expr::text(kind)]),
             None => self.call(OBJECT_NAME, vec![operand, Expr::text(kind)]),
         }
-    }
-
-    /// What a value of a domain must not fail, from the innermost domain on. Each condition comes
-    /// with the names of the domain in messages and of the constraint, which `NOT NULL` lacks.
-    pub(super) fn domain_conditions<'d>(
-        &mut self,
-        value: &Expr,
-        domain: &'d DomainUse,
-        shown: &'d str,
-    ) -> SqlResult<Vec<(&'d str, &'d str, Expr)>> {
-        let element = element_of(value.ty).filter(|_| domain.is_array);
-        let operand = |scope, ty| Expr::new(Kind::Operand(scope, 0), ty, Vec::new());
-        let (checked, shown) = match element {
-            Some(ty) => (operand(Scope::Domain, ty), domain.name.as_str()),
-            None => (value.clone(), shown),
-        };
-        let base = domain.base.as_ref().map(|base| self.domain_conditions(&checked, base, shown));
-        let mut all = base.transpose()?.unwrap_or_default();
-        all.extend((!domain.nullable).then(|| (shown, "", checked.clone().is_null().negated())));
-        for check in &domain.checks {
-            all.push((shown, &check.name, self.domain_condition(&check.sql, checked.clone())?));
-        }
-        let Some(ty) = element else { return Ok(all) };
-        for (_, _, condition) in &mut all {
-            let fails = [operand(Scope::Element, ty), std::mem::take(condition).negated()];
-            let fails = Expr::test(Kind::Let(Scope::Domain), fails);
-            *condition = Expr::test(Kind::SomeElement, [value.clone(), fails]).negated();
-        }
-        Ok(all)
-    }
-
-    /// The value, once it has passed the constraints of a domain.
-    pub(super) fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
-        let ty = value.ty;
-        let operand = Expr::new(Kind::Operand(Scope::Domain, 0), ty, Vec::new());
-        let conditions = self.domain_conditions(&operand, domain, &domain.name)?;
-        if conditions.is_empty() {
-            return Ok(value);
-        }
-        let mut body = operand;
-        for (domain, name, condition) in conditions {
-            body = self
-                .call("pg_domain", vec![body, condition, Expr::text(domain), Expr::text(name)])?;
-        }
-        Ok(Expr::new(Kind::Let(Scope::Domain), ty, vec![value, body]))
     }
 }
 

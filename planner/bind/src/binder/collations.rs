@@ -5,7 +5,7 @@ use quorate_catalog::collations::collated;
 use quorate_functions::cast::is_text;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
-use quorate_types::collation::{BYTEWISE, Collated};
+use quorate_types::collation::{BYTEWISE, Collated, Collation};
 use quorate_types::error::{SqlResult, SqlState};
 use sqlparser::ast;
 
@@ -19,6 +19,9 @@ impl Binder<'_> {
         let (value, parts) = (self.expr(expr)?, name_parts(name));
         let full = self.names().of_collation(&parts)?;
         let collation = self.context.catalog.collation(&full)?;
+        if self.reader.depth == 0 && !self.reader.is_resolved {
+            collation.iter().try_for_each(Collation::check_options)?;
+        }
         self.note_collation(name, &full);
         let ty = match value.ty {
             PgType::Unknown if collation.is_none() => PgType::Unknown,
@@ -63,6 +66,24 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// The collation in which a routine compares texts: the explicit one of its arguments, or else
+    /// the one that those with a collation share.
+    pub(super) fn shared_collation<'e>(
+        &self,
+        args: impl Iterator<Item = &'e Expr>,
+    ) -> Option<Collated> {
+        let (mut shared, mut is_mixed) = (None::<Collated>, false);
+        for arg in args {
+            let text = Collated::in_type(element_of(arg.ty).unwrap_or(arg.ty));
+            if self.collation_of(arg).is_some() {
+                return text;
+            }
+            is_mixed |= shared.zip(text).is_some_and(|(a, b)| a.collation() != b.collation());
+            shared = shared.or(text);
+        }
+        shared.filter(|_| !is_mixed)
+    }
+
     /// Makes plain texts of the arguments of a function that compares none of them with another.
     /// Returns the collation that a text which it returns has.
     pub(super) fn take_collation(
@@ -88,14 +109,6 @@ impl Binder<'_> {
             .first()
             .copied()
             .filter(|first| all.iter().all(|it| it.collation() == first.collation())))
-    }
-}
-
-/// A text's type with a collation, if it can have that.
-pub(super) fn with_collation(ty: PgType, collation: Option<Collated>) -> PgType {
-    match (ty, collation) {
-        (PgType::Text | PgType::Varchar(_), Some(collated)) => collated.with_base(ty).ty(),
-        _ => ty,
     }
 }
 

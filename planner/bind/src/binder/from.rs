@@ -95,7 +95,7 @@ impl Binder<'_> {
                 let before = std::mem::replace(&mut self.level().is_sealed, !is_lateral);
                 let bound = self.typed_query(query);
                 self.level().is_sealed = before;
-                let (rel, item) = bound?.into_item();
+                let (rel, item) = self.with_distinct_columns(bound?).into_item();
                 (
                     rel,
                     Item { name: Some(String::from("unnamed_subquery")), ..item }
@@ -264,6 +264,10 @@ impl Binder<'_> {
         let presence = self.new_column("presence", PgType::Bool);
         for item in &mut items {
             item.presence.get_or_insert(presence);
+            item.columns
+                .iter()
+                .filter_map(|it| it.expr.as_column())
+                .for_each(|it| self.admit_null(it));
             if !item.stored.rows.is_empty() {
                 item.stored.obstacle = Some("the nullable side of an outer join");
             }

@@ -96,6 +96,40 @@ impl Binder<'_> {
         })
     }
 
+    /// Makes outputs differ that have one value but are named as two keys of grouping sets, since a
+    /// set may have only one of them.
+    pub(super) fn separate_keys(&mut self, clause: &ast::GroupByExpr, list: &mut Listed<'_>) {
+        use ast::Expr::{Cube, GroupingSets, Rollup};
+        let ast::GroupByExpr::Expressions(items, _) = clause else { return };
+        let sets = items.iter().filter_map(|item| match item {
+            Rollup(lists) | Cube(lists) | GroupingSets(lists) => Some(lists),
+            _ => None,
+        });
+        let mut keys: Vec<usize> = Vec::new();
+        for key in sets.flatten().flatten() {
+            let place = list.place_named(key, "GROUP BY").ok().flatten();
+            let Some(place) = place.filter(|it| !keys.contains(it)) else { continue };
+            if self.is_input(key).unwrap_or(true) {
+                continue;
+            }
+            while keys.iter().any(|other| list.outputs[*other].expr == list.outputs[place].expr)
+                && list.outputs[place].expr.ty != PgType::Unknown
+            {
+                let output = &mut list.outputs[place].expr;
+                *output =
+                    Expr::new(Kind::Cast { is_explicit: true }, output.ty, vec![output.clone()]);
+            }
+            keys.push(place);
+        }
+    }
+
+    /// Whether an expression is the name of a column of `FROM`.
+    fn is_input(&self, expr: &ast::Expr) -> SqlResult<bool> {
+        let ast::Expr::Identifier(name) = super::expr::unnested(expr) else { return Ok(false) };
+        let level = self.levels.last().expect("a query has a level");
+        Ok(Self::column_in(level, &quorate_syntax::names::folded(name))?.is_some())
+    }
+
     /// The place of an expression among the keys. A column of `FROM` comes before an output's name.
     fn key_of(
         &mut self,
@@ -103,15 +137,10 @@ impl Binder<'_> {
         list: &mut Listed<'_>,
         keys: &mut Vec<Expr>,
     ) -> SqlResult<usize> {
-        let is_input = match super::expr::unnested(expr) {
-            ast::Expr::Identifier(name) => {
-                let level = self.levels.last().expect("a query has a level");
-                Self::column_in(level, &quorate_syntax::names::folded(name))?.is_some()
-            }
-            _ => false,
+        let key = match self.is_input(expr)? {
+            true => self.expr(expr)?,
+            false => self.listed_or_new(expr, list, "GROUP BY")?,
         };
-        let key =
-            if is_input { self.expr(expr)? } else { self.listed_or_new(expr, list, "GROUP BY")? };
         let (key, level) = (self.known(key)?, self.level());
         let columns = key.columns();
         if level.aggregates.iter().any(|(col, _)| columns.contains(col)) {
@@ -144,6 +173,7 @@ impl Binder<'_> {
     ) -> SqlResult<Rel> {
         let keys: Vec<(Col, Expr)> =
             keys.into_iter().map(|key| (self.key_column(&key), key)).collect();
+        keys.iter().filter(|_| sets.len() > 1).for_each(|(col, _)| self.admit_null(*col));
         let mut calls = std::mem::take(&mut self.level().aggregates);
         let (inputs, dependent) = (rel.defined(), self.dependent_columns(&keys, &sets));
         let mut ungrouped = None;

@@ -257,8 +257,9 @@ impl Binder<'_> {
         );
         let mut values: Vec<(usize, Expr)> = places.iter().copied().zip(given).collect();
         for (place, column) in def.columns.iter().enumerate() {
-            // The defaults of a view are those of its base, which adds them.
-            if column.default.is_some() && !def.is_view() && !places.contains(&place) {
+            // The defaults of an updatable view are those of its base, which adds them.
+            let is_of_base = def.is_view() && !def.has_instead_trigger(TriggerEvent::Insert);
+            if column.default.is_some() && !is_of_base && !places.contains(&place) {
                 values.push((place, self.default_of(column)?));
             }
         }
@@ -393,7 +394,8 @@ impl Binder<'_> {
         names: &[String],
         condition: Option<&str>,
     ) -> SqlResult<(Bound, Vec<ColumnDef>)> {
-        if self.secured(table, None, &[])?.is_some() {
+        let leaf = self.new_column("tableoid", PgType::Oid);
+        if self.secured(table, None, (&[], leaf))?.is_some() {
             let message = "COPY FROM not supported with row-level security";
             let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
             return Err(error.with_hint("Use INSERT statements instead."));

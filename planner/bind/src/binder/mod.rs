@@ -3,7 +3,7 @@
 //! * The fields of sqlparser's nodes: `parts`.
 //! * Names: `items`, `scope`; relations and privileges: `relations`, `access`, `policies`; joins:
 //!   `from`.
-//! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
+//! * Expressions: `expr`, `operators`, `calls`, `casts`, `domains`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
 //! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
@@ -14,6 +14,7 @@ mod aggregates;
 mod calls;
 mod casts;
 mod collations;
+mod domains;
 mod expr;
 mod folds;
 mod from;
@@ -26,6 +27,7 @@ mod literals;
 mod merge;
 mod modify;
 mod notes;
+mod object_names;
 mod operators;
 mod overloads;
 mod partitions;
@@ -57,8 +59,9 @@ use quorate_catalog::policies::Viewer;
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::composite::Lease;
+use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 
@@ -180,6 +183,10 @@ pub struct Binder<'a> {
     input_places: Vec<(std::ops::Range<usize>, usize)>,
     /// The routines whose bodies enclose the text, because they are being inlined.
     inlining: Vec<ObjectId>,
+    /// The tables with domains whose row types the statement has named. Such a type is anonymous.
+    row_tables: Vec<(RowType, &'a TableDef)>,
+    /// What keeps the statement's anonymous row types; `None` if they are to be permanent.
+    leases: Option<Vec<Lease>>,
 }
 
 /// An error with a code and a message.
@@ -220,7 +227,17 @@ impl<'a> Binder<'a> {
             inputs: Vec::new(),
             input_places: Vec::new(),
             inlining: Vec::new(),
+            row_tables: Vec::new(),
+            leases: None,
         }
+    }
+
+    /// Binds a statement whose anonymous row types last only as long as its [`Bound::leases`], or
+    /// as the column of a result that has such a type.
+    #[must_use]
+    pub fn leasing_row_types(mut self) -> Self {
+        self.leases = Some(Vec::new());
+        self
     }
 
     /// Binds as the query of a stored view, which does not see columns that are younger than it.
@@ -299,7 +316,7 @@ impl<'a> Binder<'a> {
         let column = |Output { name, expr }: &Output| {
             let facts = expr.as_column().map(|col| &self.facts[col.index()]);
             let (table_oid, column_no) = facts.map_or((0, 0), |facts| facts.origin);
-            OutColumn { name: name.clone(), ty: self.declared_type(expr), table_oid, column_no }
+            OutColumn { table_oid, column_no, ..OutColumn::new(name, self.declared_type(expr)) }
         };
         outputs.iter().map(column).collect()
     }
@@ -374,13 +391,18 @@ impl<'a> Binder<'a> {
             calls: self.calls,
             inputs: self.inputs,
             procedure: None,
+            leases: self.leases.unwrap_or_default(),
         })
     }
 
     /// A new column of the current query level.
     fn new_column(&mut self, name: &str, ty: PgType) -> Col {
         let col = Col(u32::try_from(self.columns.len()).expect("a text has fewer names"));
-        self.columns.push(ColumnInfo { name: name.to_owned(), ty: Expr::null(ty).ty });
+        self.columns.push(ColumnInfo {
+            name: name.to_owned(),
+            ty: Expr::null(ty).ty,
+            domain: None,
+        });
         let level = self.levels.len().saturating_sub(1);
         self.facts.push(Facts {
             level,
@@ -396,6 +418,7 @@ impl<'a> Binder<'a> {
         let col = self.new_column(name, expr.ty);
         let origin = expr.as_column().map_or((0, 0), |own| self.facts[own.index()].origin);
         let declared = self.declared_type(expr);
+        self.columns[col.index()].domain = self.domain_of(expr);
         let facts = &mut self.facts[col.index()];
         (facts.declared, facts.origin) = (declared, origin);
         col

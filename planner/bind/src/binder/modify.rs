@@ -19,7 +19,7 @@ use super::expr::{is_default, name_parts, unnested};
 use super::items::{Attribute, Item, Place, check_names};
 use super::parts::{Delete, Factor, TableItem, Update};
 use super::query::{Output, Tail};
-use super::relations::{Opened, Relation};
+use super::relations::{Opened, Relation, WHOLE_TABLE};
 use super::views::{Target, refuse_view};
 use super::{Binder, error};
 use crate::tree::{
@@ -205,6 +205,7 @@ impl Binder<'_> {
             conflict: None,
             new: self.row_columns(table, "new"),
             taken: self.new_column("action", PgType::Text),
+            leaf: self.new_column("tableoid", PgType::Oid),
             returning: None,
             triggers: Vec::new(),
             instead: None,
@@ -392,7 +393,15 @@ impl Binder<'_> {
             let branches = vec![self.column(modify.old[place]).is_null(), number(0), number(1)];
             Attribute::new("xmax", Expr::new(Kind::Case, PgType::Oid, branches))
         });
+        let leaf = Attribute::new("tableoid", self.column(modify.leaf));
+        let leaf = Attribute { guard: Some((access, WHOLE_TABLE)), ..leaf };
+        let has_leaf =
+            !def.is_view() && matches!(modify.command, Command::Insert | Command::Update);
         let items = &mut self.level().items;
+        if has_leaf {
+            items[0].system.retain(|column| column.name != leaf.name);
+            items[0].system.push(leaf);
+        }
         if modify.command != Command::Delete {
             items[0].columns.clone_from(&new.columns);
             // The key that was read may not be the key of the new row.

@@ -38,6 +38,8 @@ pub(crate) struct ItemNote {
 pub(crate) struct Notes {
     /// The items, each after those in its `outer`.
     pub items: Vec<ItemNote>,
+    /// A name in `nextval` or its like that no relation has.
+    pub missing_sequence: Option<String>,
     /// What a name refers to.
     pub columns: HashMap<At, Source>,
     /// The item whose whole row a name stands for.

@@ -411,8 +411,7 @@ impl Binder<'_> {
             Side::Value(row) if RowType::in_type(row.ty).is_some() => {
                 self.call("pg_row_is", vec![row, Expr::boolean(is_null)])
             }
-            // The one value of `void` is represented as NULL.
-            Side::Value(value) => Ok(negated_if(value.ty == PgType::Void, test(value))),
+            Side::Value(value) => Ok(test(value)),
         }
     }
 
@@ -428,7 +427,11 @@ impl Binder<'_> {
             return self.call("cosine_distance", [left, right].concat());
         }
         let pair = |(left, right): (Expr, Expr)| match (left, right) {
-            (null, value) | (value, null) if null == Expr::default() => Ok(value.is_null()),
+            (null, value) | (value, null)
+                if null.ty == PgType::Unknown && null.as_const().is_some_and(Datum::is_null) =>
+            {
+                Ok(value.is_null())
+            }
             (left, right) => Ok(Expr::test(Kind::Same, self.comparable("=", left, right)?)),
         };
         Ok(Expr::all(left.into_iter().zip(right).map(pair).collect::<SqlResult<_>>()?))

@@ -25,8 +25,10 @@ pub(super) struct Secured {
     /// The view whose owner the role is.
     role_of: Option<ObjectId>,
     columns: Vec<Col>,
-    /// The columns of `ctid` and `tableoid`, if the row has been read.
-    system: Option<[Col; 2]>,
+    /// The column of `ctid`, if the row has been read.
+    key: Option<Col>,
+    /// The column of `tableoid`.
+    leaf: Col,
 }
 
 /// Puts conditions below the lowest barrier above the table that has a key.
@@ -44,7 +46,7 @@ impl Binder<'_> {
         &mut self,
         def: &Arc<TableDef>,
         role_of: Option<ObjectId>,
-        columns: &[Col],
+        (columns, leaf): (&[Col], Col),
     ) -> SqlResult<Option<Secured>> {
         let Some(viewer) = self.purpose.viewer.filter(|_| def.rules.has_row_security) else {
             return Ok(None);
@@ -63,19 +65,21 @@ impl Binder<'_> {
             return error(SqlState::INSUFFICIENT_PRIVILEGE, message);
         }
         let (def, columns) = (Arc::clone(def), columns.to_vec());
-        Ok(Some(Secured { def, role, role_of, columns, system: None }))
+        Ok(Some(Secured { def, role, role_of, columns, key: None, leaf }))
     }
 
-    /// Puts a barrier above the rows of a table, if policies bind the reader. `system` are the
-    /// columns of `ctid` and `tableoid`.
+    /// Puts a barrier above the rows of a table, if policies bind the reader. `key` and `leaf` are
+    /// the columns of `ctid` and `tableoid`.
     pub(super) fn behind_barrier(
         &mut self,
         rel: Rel,
         (def, columns): (&Arc<TableDef>, &[Col]),
-        system: [Col; 2],
+        [key, leaf]: [Col; 2],
     ) -> SqlResult<Rel> {
-        let Some(row) = self.secured(def, self.reader.role_of, columns)? else { return Ok(rel) };
-        self.secured_rows.insert(system[0], Secured { system: Some(system), ..row });
+        let Some(row) = self.secured(def, self.reader.role_of, (columns, leaf))? else {
+            return Ok(rel);
+        };
+        self.secured_rows.insert(key, Secured { key: Some(key), ..row });
         Ok(rel.then(Op::Barrier))
     }
 
@@ -122,11 +126,8 @@ impl Binder<'_> {
             return error(SqlState::INVALID_OBJECT_DEFINITION, message);
         }
         let mut item = self.table_item(&row.def, &row.columns, None, u32::MAX);
-        let system = match row.system {
-            Some([key, oid]) => vec![("ctid", self.column(key)), ("tableoid", self.column(oid))],
-            None => vec![("tableoid", Expr::oid(row.def.id))],
-        };
-        item.system.extend(system.into_iter().map(|(name, value)| Attribute::new(name, value)));
+        item.system.extend(row.key.map(|key| Attribute::new("ctid", self.column(key))));
+        item.system.push(Attribute::new("tableoid", self.column(row.leaf)));
         self.in_policies_of.push(row.def.id);
         let bound = self.as_stored(None, |binder| {
             binder.reader.role_of = row.role_of;
@@ -159,7 +160,9 @@ impl Binder<'_> {
         is_read: bool,
     ) -> SqlResult<()> {
         use PolicyCommand::{Delete, Insert, Select, Update};
-        let Some(new) = self.secured(&modify.table, role_of, &modify.new)? else { return Ok(()) };
+        let Some(new) = self.secured(&modify.table, role_of, (&modify.new, modify.leaf))? else {
+            return Ok(());
+        };
         let old = self.secured_rows.get(&modify.key).cloned();
         let old = old.unwrap_or_else(|| Secured { columns: modify.old.clone(), ..new.clone() });
         let (is_merge, mut tests) = (modify.command == Command::Merge, Vec::new());
@@ -183,6 +186,8 @@ impl Binder<'_> {
             let guard = |(name, condition)| Guard { row, condition, rule: Rule::Policy(name) };
             modify.guards.extend(all.into_iter().map(guard));
         }
+        // The condition of a view must not see a row that a policy hides.
+        modify.guards.sort_by_key(|guard| matches!(guard.rule, Rule::View(_)));
         match modify.command {
             Command::Update => self.admit(&mut modify.source, modify.key, Update)?,
             Command::Delete => self.admit(&mut modify.source, modify.key, Delete)?,

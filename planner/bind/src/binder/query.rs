@@ -13,7 +13,7 @@ use super::items::{Attribute, Item, Place, Stored};
 use super::parts::{Query, keeps_duplicates};
 use super::select::Listed;
 use super::{Binder, error};
-use crate::tree::{Col, Expr, Op, Rel, SetOperator};
+use crate::tree::{Col, Cols, Expr, Op, Rel, SetOperator};
 
 /// How deep the operators of a query may be, with those of its views and subqueries.
 const DEPTH_MAX: usize = 4_000;
@@ -123,6 +123,18 @@ impl Binder<'_> {
     pub(super) fn typed_query(&mut self, query: &ast::Query) -> SqlResult<Bound> {
         let bound = self.query(query)?;
         self.with_known_types(bound)
+    }
+
+    /// Gives an output that repeats another a column of its own. A grouping set may have only one.
+    pub(super) fn with_distinct_columns(&mut self, mut bound: Bound) -> Bound {
+        let (mut seen, mut values) = (Cols::new(), Vec::new());
+        for Output { name, expr } in &mut bound.outputs {
+            if expr.as_column().is_some_and(|col| !seen.insert(col)) {
+                let col = self.column_for(name, expr);
+                values.push((col, std::mem::replace(expr, self.column(col))));
+            }
+        }
+        Bound { rel: bound.rel.compute(values), ..bound }
     }
 
     pub(super) fn with_known_types(&mut self, mut bound: Bound) -> SqlResult<Bound> {

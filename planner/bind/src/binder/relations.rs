@@ -30,7 +30,7 @@ const VIEWS_DEEP_MAX: usize = 100;
 pub(super) const ROW_KEY: PgType = PgType::Simple(Simple::Tid);
 
 /// A column on which nothing can be granted, so reading it needs `SELECT` on the whole table.
-const WHOLE_TABLE: ColumnId = ColumnId(u32::MAX);
+pub(super) const WHOLE_TABLE: ColumnId = ColumnId(u32::MAX);
 
 /// What the name of a relation refers to.
 pub(super) enum Relation<'c> {
@@ -289,6 +289,8 @@ impl<'a> Binder<'a> {
     pub(super) fn row_columns(&mut self, def: &TableDef, name: &str) -> Vec<Col> {
         let column = |own: &ColumnDef| {
             let col = self.new_column(&format!("{name}.{}", own.name), own.ty);
+            self.columns[col.index()].domain =
+                own.domain.as_ref().and_then(|domain| ObjectId::of_oid(domain.oid));
             let facts = &mut self.facts[col.index()];
             (facts.declared, facts.origin) = (own.ty, (def.id.oid(), def.column_number(own)));
             col

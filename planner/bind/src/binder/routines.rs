@@ -9,6 +9,7 @@ use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType};
 use quorate_functions::resolve::{self, postgres};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
+use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
@@ -201,13 +202,16 @@ impl Binder<'_> {
     ) -> SqlResult<(RoutineCall, Vec<Expr>)> {
         let (def, catalog) = (Arc::clone(&found.def), self.context.catalog);
         let (mut types, mut args) = (Vec::new(), Vec::new());
+        let collation = self.shared_collation(written.values()).filter(|_| def.aggregate.is_none());
+        let collated = |ty: PgType| ty.with_collation(collation);
         for (place, argument) in def.arguments.iter().enumerate() {
-            let mut ty = found.type_of(argument.ty, catalog)?;
-            let all = found.places.iter().zip(written.values().zip(&found.wanted));
+            let mut ty = collated(found.type_of(argument.ty, catalog)?);
+            let wanted = found.wanted.iter().copied().map(collated);
+            let all = found.places.iter().zip(written.values().zip(wanted));
             let mut values = Vec::new();
             for (_, (value, wanted)) in all.filter(|(known, _)| **known == place) {
-                values.push(self.convert(value.clone(), *wanted, false)?);
-                ty = if found.is_element(place) { ty } else { *wanted };
+                values.push(self.convert(value.clone(), wanted, false)?);
+                ty = if found.is_element(place) { ty } else { wanted };
             }
             types.push(ty);
             let value = match (values.pop(), &argument.default) {
@@ -224,6 +228,8 @@ impl Binder<'_> {
         }
         let result =
             listed_type(&def, columns)?.map_or_else(|| found.type_of(def.result, catalog), Ok)?;
-        Ok((RoutineCall::new(def, types.into(), result)?, args))
+        // The routine's compiled body and its cursors outlive the statement.
+        types.iter().chain([&result]).for_each(|ty| Lease::forever(*ty));
+        Ok((RoutineCall::new(def, types.into(), collated(result))?, args))
     }
 }

@@ -170,9 +170,7 @@ impl Binder<'_> {
             return Ok(value.clone());
         }
         let fields = item.columns.iter().map(|own| (own.name.clone(), self.read(own))).collect();
-        let is_named = |ty: &RowType| {
-            ty.def().fields.iter().map(|own| &own.0).eq(item.columns.iter().map(|own| &own.name))
-        };
+        let is_named = |ty: &RowType| ty.has_names(item.columns.iter().map(|it| it.name.as_str()));
         let row = match item.row_type.filter(is_named) {
             Some(ty) => self.row_of_type(fields, ty, false)?,
             None => self.row(fields)?,
@@ -188,8 +186,17 @@ impl Binder<'_> {
             if own.ty == PgType::Unknown { PgType::Text } else { own.ty.without_modifier() }
         };
         let types: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), ty(value))).collect();
-        RowType::check(&types)?;
-        self.row_of_type(fields, RowType::anonymous(types), false)
+        let ty = self.anonymous_type(types)?;
+        self.row_of_type(fields, ty, false)
+    }
+
+    /// The type of a row without a name.
+    pub(super) fn anonymous_type(&mut self, fields: Vec<(String, PgType)>) -> SqlResult<RowType> {
+        RowType::check(&fields)?;
+        let Some(leases) = &mut self.leases else { return Ok(RowType::anonymous(fields)) };
+        let (row, lease) = RowType::leased(fields);
+        leases.extend(lease);
+        Ok(row)
     }
 
     pub(super) fn row_of_type(

@@ -29,6 +29,45 @@ pub(super) struct Listed<'q> {
 }
 
 impl Listed<'_> {
+    /// The output that an item of a clause means by its name, its number or its text.
+    pub fn place_named(&self, expr: &ast::Expr, clause: &str) -> SqlResult<Option<usize>> {
+        Ok(match (unnested(expr), super::literals::signed_number(expr)) {
+            (ast::Expr::Identifier(name), _) => {
+                let name = folded(name);
+                let mut named = self.outputs.iter().enumerate().filter(|(_, own)| own.name == name);
+                let first = named.next();
+                if named.any(|(_, own)| first.is_some_and(|(_, first)| first.expr != own.expr)) {
+                    return error(
+                        SqlState::AMBIGUOUS_COLUMN,
+                        format!("{clause} \"{name}\" is ambiguous"),
+                    );
+                }
+                first.map(|(place, _)| place)
+            }
+            (_, Some(digits)) if let Ok(number) = digits.parse::<i32>() => {
+                let place =
+                    usize::try_from(number - 1).ok().filter(|place| *place < self.outputs.len());
+                let message = || format!("{clause} position {number} is not in select list");
+                Some(
+                    place.ok_or_else(|| {
+                        SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message())
+                    })?,
+                )
+            }
+            (ast::Expr::Value(value), _) if matches!(value.value, ast::Value::Placeholder(_)) => {
+                None
+            }
+            (ast::Expr::Value(_), _) | (_, Some(_)) => {
+                return Err(SqlError::syntax(format!("non-integer constant in {clause}")));
+            }
+            // Bound twice, a subquery would have other columns and so not be equal to itself.
+            (own, _) => self
+                .written
+                .iter()
+                .position(|written| written.is_some_and(|other| unnested(other) == own)),
+        })
+    }
+
     pub fn of(outputs: Vec<Output>) -> Self {
         Self { written: vec![None; outputs.len()], outputs }
     }
@@ -116,41 +155,7 @@ impl Binder<'_> {
         list: &mut Listed<'_>,
         clause: &str,
     ) -> SqlResult<Expr> {
-        let place = match (unnested(expr), super::literals::signed_number(expr)) {
-            (ast::Expr::Identifier(name), _) => {
-                let name = folded(name);
-                let mut named = list.outputs.iter().enumerate().filter(|(_, own)| own.name == name);
-                let first = named.next();
-                if named.any(|(_, own)| first.is_some_and(|(_, first)| first.expr != own.expr)) {
-                    return error(
-                        SqlState::AMBIGUOUS_COLUMN,
-                        format!("{clause} \"{name}\" is ambiguous"),
-                    );
-                }
-                first.map(|(place, _)| place)
-            }
-            (_, Some(digits)) if let Ok(number) = digits.parse::<i32>() => {
-                let place =
-                    usize::try_from(number - 1).ok().filter(|place| *place < list.outputs.len());
-                let message = || format!("{clause} position {number} is not in select list");
-                Some(
-                    place.ok_or_else(|| {
-                        SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message())
-                    })?,
-                )
-            }
-            (ast::Expr::Value(value), _) if matches!(value.value, ast::Value::Placeholder(_)) => {
-                None
-            }
-            (ast::Expr::Value(_), _) | (_, Some(_)) => {
-                return Err(SqlError::syntax(format!("non-integer constant in {clause}")));
-            }
-            // Bound twice, a subquery would have other columns and so not be equal to itself.
-            (own, _) => list
-                .written
-                .iter()
-                .position(|written| written.is_some_and(|other| unnested(other) == own)),
-        };
+        let place = list.place_named(expr, clause)?;
         let Some(place) = place else { return self.expr(expr) };
         self.note_listed(expr, place);
         let output = &mut list.outputs[place].expr;
@@ -177,6 +182,7 @@ impl Binder<'_> {
         let mut having = having.transpose()?;
         let qualify = select.qualify.map(|condition| self.qualify(condition, select.projection));
         let mut qualify = qualify.transpose()?;
+        self.separate_keys(select.group_by, &mut list);
         let mut finish = self.order_and_distinct(tail, select.distinct, &mut list)?;
         let grouping = self.group_by(select.group_by, &mut list)?;
         let level = self.level();

@@ -31,6 +31,16 @@ fn output_of(function: &str) -> Option<&'static str> {
     }
 }
 
+/// Checks that a column definition list, if there is one, has the types of a row's fields.
+fn check_defined(fields: &[(String, PgType)], defined: &[(String, PgType)]) -> SqlResult<()> {
+    let oid = |(_, ty): &(String, PgType)| ty.oid();
+    if defined.is_empty() || fields.iter().map(oid).eq(defined.iter().map(oid)) {
+        return Ok(());
+    }
+    let message = "function return row and query-specified return row do not match";
+    error(SqlState::DATATYPE_MISMATCH, message)
+}
+
 impl Binder<'_> {
     pub(super) fn table_function(
         &mut self,
@@ -181,13 +191,15 @@ impl Binder<'_> {
             ("populate_record", [base, source]) => (Some(base), source),
             _ => return Ok(None),
         };
-        let fields =
-            base.and_then(|own| RowType::in_type(own.ty)).map_or(defined, |ty| &ty.def().fields);
+        let ty = base.and_then(|own| RowType::in_type(own.ty));
+        let def = ty.map(RowType::def);
+        let fields = def.as_ref().map_or(defined, |def| &def.fields);
         if fields.is_empty() {
             return Err(SqlError::syntax(
                 "a column definition list is required for functions returning \"record\"",
             ));
         }
+        check_defined(fields, defined)?;
         let source = self.argument(
             source.clone(),
             if kind == "json" { PgType::Json } else { PgType::Jsonb },
@@ -202,6 +214,8 @@ impl Binder<'_> {
             self.column(call.column),
             fields,
         )?;
+        let domains = ty.map(|ty| self.domains_of_fields(ty)).unwrap_or_default();
+        let row = self.in_domains(row, &domains)?;
         Ok(Some((
             call,
             fields
@@ -225,9 +239,12 @@ impl Binder<'_> {
         }
         let ty = args[0].ty;
         super::operators::share(vec![args.remove(0), source], |own| {
-            let fields = RowType::in_type(ty).map_or(&[][..], |own| &own.def().fields);
+            let def = RowType::in_type(ty).map(RowType::def);
+            let fields = def.as_ref().map_or(&[][..], |def| &def.fields);
+            let fields = self.populated(Some(&own[0]), own[1].clone(), fields)?;
+            let domains = RowType::in_type(ty).map(|ty| self.domains_of_fields(ty));
             let row =
-                Expr::new(Kind::Row, ty, self.populated(Some(&own[0]), own[1].clone(), fields)?);
+                Expr::new(Kind::Row, ty, self.in_domains(fields, &domains.unwrap_or_default())?);
             Ok(Expr::new(Kind::Case, ty, vec![own[1].clone().is_null(), own[0].clone(), row]))
         })
     }

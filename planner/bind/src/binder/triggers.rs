@@ -111,6 +111,7 @@ impl Binder<'_> {
         let mut changes = Changes::of(&modify);
         modify.triggers = self.statement_triggers(&modify.table, &changes)?;
         if modify.table.is_view() {
+            self.check_domains_of_view(&mut modify)?;
             let all = catalog.row_triggers(&modify.table);
             modify.instead = Some(self.triggers(&modify.table, &all, &changes)?);
         }
@@ -149,6 +150,8 @@ impl Binder<'_> {
     ) -> SqlResult<Triggers> {
         let (mut triggers, catalog) = (Triggers::default(), self.context.catalog);
         for (owner, def) in all {
+            let enabled = catalog.enabled_for(def, table);
+            let def = &TriggerDef { enabled, ..TriggerDef::clone(def) };
             let events = changes.firing(owner, def);
             if events.is_empty() {
                 continue;

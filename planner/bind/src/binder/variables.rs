@@ -156,7 +156,8 @@ impl<'a> Binder<'a> {
         let Some(variables) = self.visible_variables() else { return Ok(None) };
         let Some((variable, length)) = variables.find(name) else { return Ok(None) };
         let (ty, record) = (variables.type_of(variable), &name[length - 1]);
-        let fields = RowType::in_type(ty).map(|row| &row.def().fields);
+        let def = RowType::in_type(ty).map(RowType::def);
+        let fields = def.as_ref().map(|def| &def.fields);
         let field =
             name.get(length).map(|field| fields?.iter().position(|(known, _)| known == field));
         if !self.levels.is_empty() && self.is_in_from(name)? {

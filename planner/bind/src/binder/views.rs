@@ -10,6 +10,7 @@ use quorate_catalog::roles::Rights;
 use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_catalog::view_options::CheckOption;
 use quorate_catalog::{ColumnDef, ObjectId, TableDef};
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{local, parts};
 
@@ -19,7 +20,9 @@ use super::parts::Factor;
 use super::relations::{Opened, ROW_KEY};
 use super::updatable::ViewBase;
 use super::{Binder, error};
-use crate::tree::{Action, Col, Command, Effect, Expr, Guard, Guarded, Modify, Op, Rule};
+use crate::tree::{
+    Action, Col, Cols, Command, Effect, Expr, Guard, Guarded, Modify, Op, Rel, Rule,
+};
 
 /// An automatically updatable view on the way of a command.
 pub(super) struct Layer {
@@ -29,6 +32,8 @@ pub(super) struct Layer {
     old: Vec<Col>,
     /// The access through which the view reads its base.
     access: usize,
+    /// The columns of the view's old row.
+    shown: Vec<Col>,
 }
 
 /// The relation that a command names.
@@ -141,7 +146,8 @@ impl Binder<'_> {
             })?;
         base.def = def;
         let (view, old) = (Arc::clone(view), below.columns);
-        let layer = Layer { view, base, old, access: self.target_reads[of_base] };
+        let access_of_base = self.target_reads[of_base];
+        let layer = Layer { view, base, old, access: access_of_base, shown: Vec::new() };
         let (values, condition) = self.seen_through(&layer, below.item)?;
         let mut rel = below.rel.filter(condition.map(Expr::conjuncts).unwrap_or_default());
         if layer.base.is_only && layer.base.def.partitioning.is_some() {
@@ -154,7 +160,7 @@ impl Binder<'_> {
         let columns = self.row_columns(&def, local(&def.name));
         let rel = rel.compute(columns.iter().copied().zip(values).collect());
         let item = self.view_item(&def, &columns, access);
-        layers.push(layer);
+        layers.push(Layer { shown: columns.clone(), ..layer });
         Ok((Target { def, layers }, Opened { rel, item, columns, key: below.key }))
     }
 
@@ -163,7 +169,7 @@ impl Binder<'_> {
         view: &ViewDef,
         event: TriggerEvent,
     ) -> SqlResult<(Target, Opened)> {
-        let (def, access) = (Arc::new(view.as_table()), self.unread_access(view.id));
+        let (def, access) = (Arc::new(self.with_domains(view)?), self.unread_access(view.id));
         let (rel, columns) = match event {
             TriggerEvent::Insert => (Default::default(), self.row_columns(&def, "old")),
             _ => self.view_query(view, access).map(|(rel, _, columns)| (rel, columns))?,
@@ -198,10 +204,10 @@ impl Binder<'_> {
     }
 
     /// An item for a row of a base that has not been read from it.
-    fn written_item(&self, def: &TableDef, row: &[Col]) -> Item {
+    fn written_item(&self, def: &TableDef, row: &[Col], leaf: Col) -> Item {
         let mut item = self.table_item(def, row, None, u32::MAX);
         item.schema = Some(parts(&def.name).0.to_owned());
-        item.system.push(Attribute::new("tableoid", Expr::oid(def.id)));
+        item.system.push(Attribute::new("tableoid", self.column(leaf)));
         item.system.push(Attribute::new("ctid", Expr::null(ROW_KEY)));
         item
     }
@@ -236,7 +242,10 @@ impl Binder<'_> {
         first: usize,
     ) -> SqlResult<bool> {
         target.layers.iter().for_each(|layer| self.accesses[layer.access].is_needed = false);
-        let is_read = self.target_reads[first..].iter().any(|it| self.accesses[*it].is_needed);
+        let upserts = modify.conflict.iter().any(|it| it.action.effect == Effect::Update);
+        // The conditions of the views read the row that an upsert has found.
+        let is_read = upserts && !target.layers.is_empty()
+            || self.target_reads[first..].iter().any(|it| self.accesses[*it].is_needed);
         let mut cascades = false;
         for layer in target.layers.iter().rev() {
             self.accesses[layer.access].is_needed = is_read;
@@ -249,14 +258,51 @@ impl Binder<'_> {
             }
             modify.table = Arc::clone(&layer.base.def);
             if is_checked && modify.command != Command::Delete {
-                let row = self.written_item(&modify.table, &modify.new);
-                if let (_, Some(condition)) = self.seen_through(layer, row)? {
-                    let rule = Rule::View(local(&layer.view.name).to_owned());
-                    modify.guards.insert(0, Guard { row: Guarded::Written, condition, rule });
-                }
+                self.require_visible(modify, layer, Guarded::Written)?;
+            }
+            if upserts {
+                self.require_visible(modify, layer, Guarded::Conflicting)?;
             }
         }
+        target.layers.iter().rev().for_each(|layer| self.drop_unread(modify, layer));
         Ok(is_read)
+    }
+
+    /// Makes a command fail for a row that a view does not show. Inner views are tested first.
+    fn require_visible(
+        &mut self,
+        modify: &mut Modify,
+        layer: &Layer,
+        row: Guarded,
+    ) -> SqlResult<()> {
+        let columns = if row == Guarded::Written { &modify.new } else { &modify.old };
+        let item = self.written_item(&modify.table, columns, modify.leaf);
+        if let (_, Some(condition)) = self.seen_through(layer, item)? {
+            let rule = Rule::View(local(&layer.view.name).to_owned());
+            modify.guards.insert(0, Guard { row, condition, rule });
+        }
+        Ok(())
+    }
+
+    /// Leaves out the columns of a view that a command does not read. The planner would keep the
+    /// volatile ones, as it does for a query.
+    fn drop_unread(&self, modify: &mut Modify, layer: &Layer) {
+        let mut read = Cols::new();
+        modify.exprs_mut().into_iter().for_each(|expr| expr.add_columns(&mut read));
+        modify.source.add_used(&mut read);
+        for cte in self.ctes.iter().flatten() {
+            cte.rel.add_used(&mut read);
+            cte.outputs.iter().for_each(|expr| expr.add_columns(&mut read));
+        }
+        let mut left = vec![&mut modify.source];
+        while let Some(Rel { op, inputs }) = left.pop() {
+            if let Op::Compute(values) = op {
+                values.retain(|(col, value)| {
+                    read.contains(col) || !layer.shown.contains(col) || !value.is_volatile()
+                });
+            }
+            left.extend(inputs);
+        }
     }
 
     /// Gives the values of an action to the base's columns, for which the view needs privileges.
@@ -293,12 +339,14 @@ impl Binder<'_> {
             Command::Insert => rows.push(lowered(&mut modify.old, "old")),
             _ => modify.old.clone_from(&layer.old),
         }
+        let leaf = modify.leaf;
         for (above, below) in rows {
             let (mut values, mut failure) = (Vec::<Option<Expr>>::new(), Ok(()));
             let mut value_of = |part: &Expr| {
                 let place = above.iter().position(|col| Some(*col) == part.as_column())?;
                 if values.get(place).is_none_or(Option::is_none) {
-                    match self.seen_through(layer, self.written_item(&layer.base.def, &below)) {
+                    match self.seen_through(layer, self.written_item(&layer.base.def, &below, leaf))
+                    {
                         Ok((all, _)) => values = all.into_iter().map(Some).collect(),
                         Err(error) => failure = Err(error),
                     }
@@ -315,7 +363,9 @@ impl Binder<'_> {
 
     /// A value of a view's query in the type that the view's column has had from the start.
     pub(super) fn as_view_column(&mut self, value: Expr, column: &ColumnDef) -> SqlResult<Expr> {
-        match column.ty.without_modifier() == value.ty.without_modifier() {
+        // Releases before 0.1.0 stored no collation with the column.
+        let is_same = |ty: PgType| column.ty.without_modifier() == ty.without_modifier();
+        match is_same(value.ty) || is_same(value.ty.uncollated()) {
             true => Ok(value),
             false => self.convert(value, column.ty, false),
         }

@@ -235,7 +235,7 @@ impl Binder<'_> {
         let mut outputs = start.outputs.clone();
         for Output { name, expr } in &mut outputs {
             let (ty, col) = (self.declared_type(expr), self.column_for(name, expr));
-            self.columns[col.index()].ty = ty;
+            (self.columns[col.index()].ty, self.columns[col.index()].domain) = (ty, None);
             *expr = self.column(col);
         }
         let is_distinct = !keeps_duplicates(*set_quantifier)?;

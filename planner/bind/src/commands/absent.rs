@@ -2,6 +2,7 @@
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
 use quorate_syntax::table_modes::TableMode;
+use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
@@ -61,12 +62,11 @@ pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
     let command = format!("{} {}", first.to_uppercase(), kind.to_uppercase());
     r.take_all(&["if", "not", "exists"]);
     let if_exists = r.take_all(&["if", "exists"]);
+    if first == "create" && *kind == "statistics" {
+        return statistics(r).map(Some);
+    }
     let name = r.name().unwrap_or_default();
     match first {
-        "create" if *kind == "statistics" => {
-            let message = "statistics over several columns are not kept";
-            Ok(Some(noted(command, SqlState::SUCCESSFUL_COMPLETION, message, r)))
-        }
         "drop" if *kind != "database" => {
             let message = format!("{kind} \"{name}\" does not exist");
             match if_exists {
@@ -76,6 +76,19 @@ pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
         }
         _ => Err(SqlError::unsupported(command)),
     }
+}
+
+/// What follows `CREATE STATISTICS`. An object without a name goes into the schema of its table.
+fn statistics(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    let name = if r.take("on") || r.take_token(&Token::LParen) {
+        let from = r.tokens.iter().rposition(|token| is_word(Some(token), "from"));
+        r.at = from.map_or(r.tokens.len(), |at| at + 1);
+        r.object()?
+    } else {
+        r.new_object()?
+    };
+    r.rest();
+    Ok(StatementKind::CreateStatistics(name))
 }
 
 fn noted(command: String, state: SqlState, message: &str, r: &mut Reader<'_>) -> StatementKind {
@@ -90,10 +103,18 @@ fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let name = r.name()?;
     let command = format!("{} EXTENSION", first.to_uppercase());
     if built_in().contains(&name.as_str()) {
+        if first == "alter" && (r.take("add") || r.take("drop")) {
+            return Err(SqlError::unsupported("changing the objects of an extension"));
+        }
         r.rest();
         return Ok(match first {
             "create" => StatementKind::Nothing("CREATE EXTENSION"),
-            "drop" => StatementKind::Nothing("DROP EXTENSION"),
+            "drop" => {
+                let message = format!("extension \"{name}\" is built in, and stays");
+                let warning = SqlError::new(SqlState::WARNING, message)
+                    .with_detail("The columns and other objects that use it are not dropped.");
+                StatementKind::Noted(command, Box::new(warning))
+            }
             _ => StatementKind::Nothing("ALTER EXTENSION"),
         });
     }

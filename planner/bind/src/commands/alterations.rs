@@ -7,7 +7,7 @@ use quorate_catalog::policies::PolicyOp;
 use quorate_catalog::view_options::ViewOptions;
 use quorate_catalog::{DdlOp, TableOptions};
 use quorate_syntax::tokens::is_word;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::exclusions;
@@ -39,7 +39,7 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     let name = r.object_if(if_exists)?;
     r.take_token(&Token::Mul);
     if kind == ["table"]
-        && let Some(op) = of_partition(r, &name)?
+        && let Some(op) = of_partition(r, &name, if_exists)?
     {
         return Ok(Some(op));
     }
@@ -116,18 +116,26 @@ fn parsed(r: &mut Reader<'_>, table: &str, parse: Parse<'_>) -> SqlResult<Vec<Al
     }
 }
 
-/// `ATTACH PARTITION` and `DETACH PARTITION`, as alterations of the partition.
-fn of_partition(r: &mut Reader<'_>, parent: &str) -> SqlResult<Option<DdlOp>> {
-    let (table, alteration) = if r.take_all(&["attach", "partition"]) {
-        (r.object()?, Alteration::Attach(parent.to_owned(), partition_bound(r.rest())?.into()))
-    } else if r.take_all(&["detach", "partition"]) {
-        (r.object()?, Alteration::Detach)
-    } else {
+/// `ATTACH PARTITION` and `DETACH PARTITION`, as alterations of the partition. `IF EXISTS` is about
+/// the parent: see [`DdlOp::checked_against_partitions`].
+fn of_partition(r: &mut Reader<'_>, parent: &str, if_exists: bool) -> SqlResult<Option<DdlOp>> {
+    let attaches = r.take_all(&["attach", "partition"]);
+    if !attaches && !r.take_all(&["detach", "partition"]) {
         return Ok(None);
+    }
+    let (table, parent) = (r.object_if(if_exists)?, parent.to_owned());
+    let alteration = match attaches {
+        true => Alteration::Attach(parent, partition_bound(r.rest())?.into()),
+        false => Alteration::Detach(parent),
     };
-    let _ = r.take("concurrently") || r.take("finalize");
+    if !r.take("concurrently") && r.take("finalize") {
+        let name = quorate_types::full_name::local(&table);
+        let message = format!("cannot complete detaching partition \"{name}\"");
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail("There's no pending concurrent detach."));
+    }
     r.end()?;
-    Ok(Some(DdlOp::AlterTable { table, if_exists: false, alterations: vec![alteration] }))
+    Ok(Some(DdlOp::AlterTable { table, if_exists, alterations: vec![alteration] }))
 }
 
 /// The next action, unless it is one for sqlparser.
@@ -162,8 +170,6 @@ fn action(
     } else if kind == ["index"] && r.take_all(&["attach", "partition"]) {
         // The partition's index is attached already.
         r.object().map(|_| Alteration::Nothing)?
-    } else if r.take_all(&["disable", "trigger", "all"]) {
-        Alteration::DisableTriggers
     } else if let Some(action) = super::triggers::enabling(r)? {
         then(DdlOp::Trigger(quorate_catalog::triggers::TriggerOp {
             table: name.to_owned(),

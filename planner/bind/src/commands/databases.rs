@@ -15,10 +15,7 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     let if_exists = verb == "drop" && r.take_all(&["if", "exists"]);
     let name = r.name()?;
     let op = match verb {
-        "create" => {
-            let (template, owner) = options(r)?;
-            DatabaseOp::Create { name, template, owner }
-        }
+        "create" => create(name, r)?,
         _ => {
             // Sessions connected to the database find it empty from then on.
             r.take("with");
@@ -32,9 +29,9 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     Ok(Some(DdlOp::Database(op)))
 }
 
-/// The template and the owner. The other options only restate what holds here anyway.
-fn options(r: &mut Reader<'_>) -> SqlResult<(Option<String>, Option<String>)> {
-    let (mut template, mut owner) = (None, None);
+/// The options of a `CREATE DATABASE`. Only the template and the owner have an effect.
+fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
+    let (mut template, mut owner, mut others) = (None, None, Vec::new());
     r.take("with");
     while r.peek().is_some() {
         let option = match r.take_all(&["connection", "limit"]) {
@@ -59,9 +56,9 @@ fn options(r: &mut Reader<'_>) -> SqlResult<(Option<String>, Option<String>)> {
             "encoding" if !["UTF8", "UTF-8", "DEFAULT"].contains(&&*value.to_uppercase()) => {
                 return Err(SqlError::unsupported(format_args!("the encoding {value}")));
             }
-            "encoding" | "locale" | "lc_collate" | "lc_ctype" | "strategy"
-            | "collation_version" | "tablespace" | "allow_connections" | "connection limit"
-            | "is_template" | "oid" | "locale_provider" => {}
+            "encoding" | "lc_ctype" | "strategy" | "collation_version" | "tablespace" | "oid" => {}
+            "locale" | "lc_collate" | "icu_locale" | "locale_provider" | "allow_connections"
+            | "connection limit" | "is_template" => others.push((option, value.to_lowercase())),
             _ => {
                 let message = format!("option \"{option}\" not recognized");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -69,5 +66,33 @@ fn options(r: &mut Reader<'_>) -> SqlResult<(Option<String>, Option<String>)> {
         }
     }
     let begun = |name: &String| !matches!(&**name, "template0" | "template1" | "default");
-    Ok((template.filter(begun), owner))
+    let (template, warnings) = (template.filter(begun), warnings(&others)?);
+    Ok(DatabaseOp::Create { name, template, owner, warnings })
+}
+
+/// The warnings about options that are not obeyed. Those that would keep everybody out are refused.
+fn warnings(options: &[(String, String)]) -> SqlResult<Vec<String>> {
+    const BYTE_ORDERS: [&str; 4] = ["c", "posix", "c.utf-8", "c.utf8"];
+    let given = |name: &str| {
+        let found = options.iter().find(|(option, value)| option == name && value != "default");
+        found.map(|(_, value)| value.as_str())
+    };
+    if matches!(given("allow_connections"), Some("false" | "off" | "0")) {
+        return Err(SqlError::unsupported("ALLOW_CONNECTIONS false"));
+    }
+    let limit = given("connection limit").and_then(|value| value.parse::<i64>().ok());
+    if limit == Some(0) {
+        return Err(SqlError::unsupported("CONNECTION LIMIT 0 for a database"));
+    }
+    let locale = given("lc_collate").or(given("locale"));
+    let has_other_order = locale.is_some_and(|name| !BYTE_ORDERS.contains(&name))
+        || given("icu_locale").is_some()
+        || given("locale_provider") == Some("icu");
+    let is_template = matches!(given("is_template"), Some("true" | "on" | "1"));
+    let all = [
+        (limit > Some(0), "CONNECTION LIMIT is ignored: the database has no limit of its own"),
+        (is_template, "IS_TEMPLATE is ignored: the database is an ordinary one"),
+        (has_other_order, "the locale is ignored: the database sorts text by its bytes"),
+    ];
+    Ok(all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect())
 }

@@ -108,7 +108,6 @@ pub(super) fn read(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<NewExclusi
     r.end()?;
     let Some(DdlOp::CreateIndex(mut index)) = parse(&index)? else { return Err(r.error()) };
     index.name = name;
-    index.parts.iter_mut().for_each(|part| part.class = None);
     let deferred = (is_deferrable || is_deferred).then_some(is_deferred);
     Ok(NewExclusion { index, method, operators, deferred })
 }

@@ -2,10 +2,11 @@
 
 use quorate_catalog::DdlOp;
 use quorate_catalog::grants::{AccessOp, Issuer, Named, Objects};
-use quorate_catalog::role_ops::{CURRENT, NewPassword, RoleOp, RoleOptions};
+use quorate_catalog::role_ops::{CURRENT, NewPassword, RoleOp, RoleOptions, SESSION};
 use quorate_catalog::roles::{RIGHTS, Rights, Sort};
 use quorate_catalog::routines::RoutineKind;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_syntax::tokens::is_word;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::objects::ReadObjects;
@@ -190,12 +191,14 @@ fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
     Ok(())
 }
 
-/// The name of a role; [`CURRENT`] for the session's own.
+/// The name of a role, or one of the placeholders [`CURRENT`] and [`SESSION`].
 pub(super) fn role(r: &mut Reader<'_>) -> SqlResult<String> {
     r.take("group");
-    let own = ["current_user", "current_role", "session_user"];
-    if own.iter().any(|word| r.take(word)) {
+    if r.take("current_user") || r.take("current_role") {
         return Ok(CURRENT.to_owned());
+    }
+    if r.take("session_user") {
+        return Ok(SESSION.to_owned());
     }
     r.name()
 }
@@ -220,10 +223,17 @@ pub(super) fn grant(revoke: bool, r: &mut Reader<'_>) -> SqlResult<StatementKind
             return members(revoke, admin, r);
         }
     };
+    let is_language = is_word(r.peek(), "language");
     let Some(on) = objects(r)? else {
         r.rest();
-        let message = "there are no such objects that rights could be on";
-        let notice = SqlError::new(quorate_types::error::SqlState::SUCCESSFUL_COMPLETION, message);
+        let (state, message) = match revoke && is_language {
+            true => (SqlState::WARNING, "nothing was revoked: every role can use the languages"),
+            false => (
+                SqlState::SUCCESSFUL_COMPLETION,
+                "there are no such objects that rights could be on",
+            ),
+        };
+        let notice = SqlError::new(state, message);
         let tag = if revoke { "REVOKE" } else { "GRANT" };
         return Ok(StatementKind::Noted(tag.to_owned(), Box::new(notice)));
     };
@@ -244,12 +254,10 @@ fn to_whom(
     let roles = roles(r)?.into_iter();
     let roles = roles.map(|name| (name != "public").then_some(name)).collect();
     let option = option || r.take_all(&["with", "grant", "option"]);
-    if r.take_all(&["granted", "by"]) {
-        role(r)?;
-    }
-    let cascade = r.take("cascade");
+    let granted_by = r.take_all(&["granted", "by"]).then(|| role(r)).transpose()?;
+    let (cascade, issuer) = (r.take("cascade"), Issuer::default());
     r.take("restrict");
-    Ok(AccessOp::Grant { what, on, roles, revoke, cascade, option, issuer: Issuer::default() })
+    Ok(AccessOp::Grant { what, on, roles, revoke, cascade, option, granted_by, issuer })
 }
 
 fn members(revoke: bool, admin: bool, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
@@ -310,6 +318,14 @@ fn several(r: &mut Reader<'_>) -> SqlResult<(Sort, Option<RoutineKind>)> {
 
 /// The objects of a grant; `None` for kinds on which Quorate has no privileges.
 fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
+    // A table may have the name of a kind of object.
+    let next = r.tokens.get(r.at + 1);
+    if next.is_some_and(|it| matches!(it.token, Token::Comma | Token::Period))
+        || is_word(next, "to")
+        || is_word(next, "from")
+    {
+        return Ok(Some(Objects::Named(Sort::Table, names(r, Sort::Table)?)));
+    }
     if r.take("all") {
         let (sort, kind) = several(r)?;
         if !r.take_all(&["in", "schema"]) {

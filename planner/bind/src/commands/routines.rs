@@ -198,7 +198,7 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
         returns_set,
         language,
         body,
-        form: (language == Language::Sql).then_some(form),
+        form: Some(if language == Language::Sql { form } else { BodyForm::Text }),
         properties,
         aggregate: None,
     })

@@ -96,11 +96,8 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
         _ => {
             let if_exists = r.take_all(&["if", "exists"]);
             let name = r.object_if(if_exists)?;
-            if r.take("rename") || r.take("set") {
+            if r.take("rename") || r.take("set") || r.take("owner") {
                 return Ok(None);
-            }
-            if r.take_all(&["owner", "to"]) {
-                r.name()?;
             }
             DdlOp::AlterSequence { name, if_exists, options: options(r)? }
         }

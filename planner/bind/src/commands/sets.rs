@@ -79,9 +79,9 @@ fn special(r: &mut Reader<'_>) -> SqlResult<(String, SetValue)> {
 fn constraints(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let mut names = Vec::new();
     if !r.take("all") {
-        names.extend(r.parts()?.pop());
+        names.push(r.parts()?);
         while r.take_token(&Token::Comma) {
-            names.extend(r.parts()?.pop());
+            names.push(r.parts()?);
         }
     }
     let deferred = r.take("deferred");

@@ -6,6 +6,7 @@ use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::rules::{
     Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction,
 };
+use quorate_catalog::switches::Switched;
 use quorate_catalog::triggers::{NewTrigger, TriggerAction, TriggerOp};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
@@ -60,8 +61,14 @@ pub(super) fn enabling(r: &mut Reader<'_>) -> SqlResult<Option<TriggerAction>> {
     let Some((_, enabled)) = forms.into_iter().find(|(words, _)| r.take_all(words)) else {
         return Ok(None);
     };
-    let name = (!r.take("all") && !r.take("user")).then(|| r.name()).transpose()?;
-    Ok(Some(TriggerAction::Enable(name, enabled)))
+    let switched = if r.take("all") {
+        Switched::All
+    } else if r.take("user") {
+        Switched::User
+    } else {
+        Switched::Named(r.name()?)
+    };
+    Ok(Some(TriggerAction::Enable(switched, enabled)))
 }
 
 /// The events, and the columns of `UPDATE OF`.
@@ -170,6 +177,7 @@ fn create(
     };
     let (function, arguments) = function(r)?;
     let def = TriggerDef {
+        exceptions: Vec::new(),
         name,
         timing,
         events,

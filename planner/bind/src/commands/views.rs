@@ -2,14 +2,13 @@
 //! Their queries are kept as they were written.
 
 use quorate_catalog::expressions::quoted;
-use quorate_catalog::named::Names;
-use quorate_catalog::sharding::ShardOptions;
+use quorate_catalog::named::{Names, is_temporary};
 use quorate_catalog::view_options::{CheckOption, ViewOptions};
 use quorate_catalog::views::{NewQuery, NewRelation, RelationKind};
-use quorate_catalog::{DdlOp, OnCommit};
+use quorate_catalog::{DdlOp, OnCommit, TableOptions};
 use quorate_syntax::tokens::{is_word, text_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::full_name::{local, parts};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::objects::ReadObjects;
@@ -79,8 +78,8 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         },
         false => Vec::new(),
     };
-    let (mut options, sharding) = options(r, kind)?;
-    let on_commit = on_commit(r)?;
+    let (mut options, storage) = options(r, kind)?;
+    let on_commit = on_commit(r, &name)?;
     if r.take("tablespace") {
         r.name()?;
     }
@@ -107,32 +106,32 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         with_data,
         on_commit,
         options,
-        sharding,
+        storage,
     })))
 }
 
-/// `WITH (…)`. Of the storage parameters of a table, only those of sharding count.
-fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<(ViewOptions, ShardOptions)> {
-    let (mut view, mut sharding) = <(ViewOptions, ShardOptions)>::default();
+/// `WITH (…)`: the options of a view, or the storage parameters of a table.
+fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<(ViewOptions, TableOptions)> {
     if !r.take("with") {
-        return Ok((view, sharding));
+        return Ok(Default::default());
     }
     if !r.take_token(&Token::LParen) {
         return Err(r.error());
     }
     let given = storage::list(r, true)?;
-    if kind == RelationKind::View {
-        view = ViewOptions::of(&given)?;
-    }
-    for (name, value) in &given {
-        sharding.take(name, value.as_deref())?;
-    }
-    Ok((view, sharding))
+    Ok(match kind {
+        RelationKind::View => (ViewOptions::of(&given)?, TableOptions::default()),
+        _ => (ViewOptions::default(), storage::of_table(&given)?),
+    })
 }
 
-fn on_commit(r: &mut Reader<'_>) -> SqlResult<Option<OnCommit>> {
+fn on_commit(r: &mut Reader<'_>, table: &str) -> SqlResult<Option<OnCommit>> {
     if !r.take_all(&["on", "commit"]) {
         return Ok(None);
+    }
+    if !is_temporary(parts(table).0) {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
     if r.take("drop") {
         return Ok(Some(OnCommit::Drop));
@@ -228,6 +227,6 @@ pub(super) fn select_into(
         with_data: true,
         on_commit: None,
         options: ViewOptions::default(),
-        sharding: ShardOptions::default(),
+        storage: TableOptions::default(),
     })))
 }

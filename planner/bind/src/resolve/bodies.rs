@@ -60,6 +60,8 @@ impl Resolver<'_> {
         };
         let named = needs.iter().filter(|need| !need.is_stored && !need.is_call());
         self.check_schemas(notes.objects().chain(named.map(|need| need.relation)))?;
+        self.check_types(notes.user_types.values().copied())?;
+        self.check_sequences(&notes)?;
         let names = Names::new(self.context.catalog, self.context.path);
         let resolved = writes::with_full_names((sql, &statement), &notes, names, self.target());
         let compared = |needs: Vec<Need>| -> HashSet<_> {

@@ -17,18 +17,20 @@ mod writes;
 
 use std::sync::Arc;
 
+use quorate_catalog::collations::MARK;
 use quorate_catalog::defs::{Reads, Uses};
-use quorate_catalog::privileges::check_schema;
+use quorate_catalog::privileges::{Need, check_needs, check_schema};
+use quorate_catalog::roles::Rights;
 use quorate_catalog::texts::Role;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::print::{ToSql, literal};
 use quorate_syntax::tree;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
 
-use crate::binder::{Binder, Context, Purpose, Variables};
+use crate::binder::{Binder, Context, Notes, Purpose, Variables};
 use crate::implication::bare;
 use crate::settings::{self, WITH_SETTINGS};
 use crate::tree::{Bound, Expr};
@@ -90,6 +92,28 @@ impl<'a> Resolver<'a> {
         names.try_for_each(|name| check_schema(catalog, author, name))
     }
 
+    /// Checks that the author of a new text has `USAGE` on the types that it names.
+    fn check_types(&self, types: impl Iterator<Item = ObjectId>) -> SqlResult<()> {
+        let (Some(author), None) = (self.author, self.renamed) else { return Ok(()) };
+        let catalog = self.context.catalog;
+        let defs = types.filter_map(|id| catalog.type_by_id(id));
+        let defs = defs.filter(|def| !def.name.ends_with(MARK));
+        let mut needs: Vec<Need> = defs.map(|def| Need::of(def.id, Rights::USAGE, None)).collect();
+        needs.sort_by_key(|need| need.relation);
+        check_needs(catalog, author, &needs)
+    }
+
+    /// Refuses a new query or body that would look a sequence up along its caller's path.
+    fn check_sequences(&self, notes: &Notes) -> SqlResult<()> {
+        match (&notes.missing_sequence, self.author, self.renamed) {
+            (Some(name), Some(_), None) => {
+                let message = format!("relation \"{name}\" does not exist");
+                Err(SqlError::new(SqlState::UNDEFINED_TABLE, message))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Runs `bind` as a later session would, with other settings and another search path.
     fn later<T>(&self, bind: impl FnOnce(Binder<'_>) -> SqlResult<T>) -> Option<T> {
         let context = Context { catalog: self.target(), ..self.context };
@@ -107,6 +131,8 @@ impl<'a> Resolver<'a> {
         rewrite::prepare(&mut *query, sql.len());
         let (original, notes, _) = self.binder().within_view(known).noted_query(&query)?;
         self.check_schemas(notes.objects())?;
+        self.check_types(notes.user_types.values().copied())?;
+        self.check_sequences(&notes)?;
         let types = |bound: &Bound| -> Vec<_> {
             columns_of(bound).iter().map(|(_, ty)| (ty.oid(), ty.typmod())).collect()
         };
@@ -160,6 +186,7 @@ impl<'a> Resolver<'a> {
         rewrite::prepare(&mut expr, sql.len());
         let (original, notes) = style::with(settings, || self.binder().noted(&expr, table, role))?;
         self.check_schemas(notes.objects())?;
+        self.check_types(notes.user_types.values().copied())?;
         let read = settings::read_by(&original).into_iter().filter(|read| read.is_recorded());
         let read: Vec<String> = read.map(|setting| literal(&setting.shown(&settings))).collect();
         // A query finds an index by the very tree of its expression.

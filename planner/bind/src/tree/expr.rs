@@ -172,7 +172,10 @@ impl RoutineCall {
         let fields: Vec<_> = (1..)
             .zip(outputs)
             .map(|(number, (argument, ty))| {
-                (argument.name.clone().unwrap_or_else(|| format!("column{number}")), *ty)
+                (
+                    argument.name.clone().unwrap_or_else(|| format!("column{number}")),
+                    ty.uncollated(),
+                )
             })
             .collect();
         let is_row =

@@ -8,6 +8,7 @@ use quorate_catalog::privileges::Need;
 use quorate_catalog::{IndexId, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
+use quorate_types::simple::composite::Lease;
 
 use super::{Col, CteId, Expr, Rel};
 
@@ -50,6 +51,8 @@ pub struct Bound {
     pub inputs: Vec<Input>,
     /// Set for `CALL` and `DO`.
     pub procedure: Option<Procedure>,
+    /// What keeps the statement's anonymous row types. Its plans must hold them.
+    pub leases: Vec<Lease>,
 }
 
 /// The call of a procedure as a statement.
@@ -112,6 +115,8 @@ pub struct ColumnInfo {
     pub name: String,
     /// The type.
     pub ty: PgType,
+    /// The domain that the values, or their elements, are known to belong to.
+    pub domain: Option<ObjectId>,
 }
 
 /// A column of a result.
@@ -125,12 +130,14 @@ pub struct OutColumn {
     pub table_oid: u32,
     /// Which column of the table, from 1; 0 if it is none.
     pub column_no: i16,
+    /// What keeps the type, if it is an anonymous row.
+    pub lease: Option<Lease>,
 }
 
 impl OutColumn {
     /// A column that belongs to no table.
     pub fn new(name: &str, ty: PgType) -> Self {
-        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0 }
+        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0, lease: Lease::on(ty) }
     }
 }
 
@@ -175,6 +182,8 @@ pub struct Modify {
     pub new: Vec<Col>,
     /// A column with the name of the action that was taken, for `returning`.
     pub taken: Col,
+    /// The oid of the table or partition that stores the new row.
+    pub leaf: Col,
     /// `RETURNING`
     pub returning: Option<Vec<Expr>>,
     /// The statement triggers that it fires.
@@ -218,7 +227,7 @@ pub enum Guarded {
 pub enum Rule {
     /// A restrictive policy by its name, or all permissive ones.
     Policy(Option<String>),
-    /// The view of this name, with a check option.
+    /// The view of this name, which must show the row.
     View(String),
 }
 

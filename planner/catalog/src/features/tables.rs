@@ -173,7 +173,11 @@ impl Needs<'_> {
 
     pub(super) fn rules(&mut self, rules: &Rules) {
         use PolicyCommand::{All, Delete, Insert, Select, Update};
-        let Rules { triggers, policies, has_row_security, forces_row_security } = rules;
+        #[rustfmt::skip]
+        let Rules {
+            triggers, policies, has_row_security, forces_row_security, skips_foreign_keys,
+        } = rules;
+        self.add_if(*skips_foreign_keys, Feature::DisabledConstraints);
         triggers.iter().for_each(|trigger| self.trigger(trigger));
         self.add_if(*has_row_security || *forces_row_security, Feature::RowSecurity);
         for policy in policies {
@@ -196,8 +200,9 @@ impl Needs<'_> {
             function: TriggerFunction::Routine(_) | TriggerFunction::BuiltIn(_), arguments: _,
             enabled: Enabled::Origin | Enabled::Replica | Enabled::Always | Enabled::Never,
             constraint: None | Some(NotDeferrable | InitiallyImmediate | InitiallyDeferred),
-            old_table, new_table, comment: _,
+            old_table, new_table, comment: _, exceptions,
         } = trigger;
+        self.add_if(!exceptions.is_empty(), Feature::DisabledConstraints);
         self.add(match timing {
             Timing::Before | Timing::After => Feature::Routines,
             Timing::InsteadOf => Feature::WritableViews,

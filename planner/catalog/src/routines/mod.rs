@@ -277,7 +277,7 @@ impl RoutineDef {
 
     /// Whether the upgrade has yet to decide the form of the body.
     pub fn lacks_form(&self) -> bool {
-        self.form.is_none() && self.language == Language::Sql && self.aggregate.is_none()
+        self.form.is_none() && self.aggregate.is_none()
     }
 
     /// Whether the routine is a trigger function.

@@ -118,7 +118,9 @@ fn of_one(name: &str, ty: PgType) -> SqlResult<Option<(PgType, PgType)>> {
         ("range_intersect_agg", _) if subtype_of(ty).is_some() => (ty, ty),
         ("sum", Int2 | Int4) => (ty, Int8),
         ("sum", Int8) => (ty, Numeric(Some((38, 0)))),
-        ("sum", Numeric(Some((_, scale)))) => (ty, Numeric(Some((38, scale)))),
+        // That leaves room for 10^14 rows.
+        ("sum", Numeric(Some((..=24, scale)))) => (ty, Numeric(Some((38, scale)))),
+        ("sum", Numeric(Some(_))) => (ty, Numeric(None)),
         ("sum", Numeric(None) | Float4 | Float8 | PgType::Simple(Simple::Money)) => (ty, ty),
         ("avg", Int2 | Int4 | Int8 | Numeric(_)) => (ty, Numeric(None)),
         ("avg", Float4 | Float8) => (ty, Float8),

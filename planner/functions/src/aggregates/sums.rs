@@ -159,8 +159,7 @@ impl Accumulator for Sum {
         match self.ret {
             ret if self.average => of_number(sum.div(&Numeric::of_int(self.count))?, ret),
             PgType::Int8 => sum.to_i64()?.map(Datum::Int).ok_or_else(|| out_of_range("bigint")),
-            ret => of_number(sum, ret)
-                .map_err(|_| SqlError::unsupported("a sum of more than 38 digits")),
+            ret => of_number(sum, ret),
         }
     }
 }

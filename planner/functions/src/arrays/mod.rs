@@ -193,13 +193,10 @@ fn measure(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         "cardinality" => Datum::Int(array.items.len() as i64),
         _ if array.dimensions.is_empty() => Datum::Null,
         "array_ndims" => Datum::Int(array.dimensions.len() as i64),
-        "array_dims" => {
-            let each = array.dimensions.iter();
-            of_string(each.map(|(n, low)| format!("[{low}:{}]", low + n - 1)).collect::<String>())
-        }
+        "array_dims" => of_string(array.bounds_text()),
         "array_length" => dimension.map_or(Datum::Null, |(length, _)| number(*length)),
         "array_lower" => dimension.map_or(Datum::Null, |(_, lower)| number(*lower)),
-        _ => dimension.map_or(Datum::Null, |(length, lower)| number(lower + length - 1)),
+        _ => dimension.map_or(Datum::Null, |(n, lower)| number(lower.saturating_add(n - 1))),
     })
 }
 
@@ -400,6 +397,9 @@ pub fn convert(
 ) -> SqlResult<Datum<'static>> {
     let (from_element, to_element) = (element(from)?, element(to)?);
     let mut array = array(value, from)?;
+    if matches!(to, PgType::Array(of) if of.is_vector()) {
+        array.check_vector()?;
+    }
     for item in array.items.iter_mut().filter(|item| !matches!(item, Datum::Null)) {
         *item = cast::convert(item, from_element, to_element, explicit)?;
     }

@@ -124,15 +124,18 @@ fn replace(old: PgArray, part: &Bounds, values: Vec<Datum<'static>>) -> SqlResul
     if part.iter().any(|(from, to)| from > to) {
         return Err(wrong("upper bound cannot be less than lower bound"));
     }
-    if count(part) > values.len() as i64 {
-        return Err(wrong("source array too small"));
-    }
     let mut whole = part.clone();
     whole
         .iter_mut()
         .zip(&before)
         .for_each(|(own, old)| *own = (own.0.min(old.0), own.1.max(old.1)));
-    if before.len() > 1 && whole != before || whole.iter().any(|own| own.1 == i64::from(i32::MAX)) {
+    if before.len() == 1 {
+        within_limit(count(&whole))?;
+    }
+    if count(part) > values.len() as i64 {
+        return Err(wrong("source array too small"));
+    }
+    if before.len() > 1 && whole != before {
         return Err(wrong("array subscript out of range"));
     }
     let mut items = vec![Datum::Null; within_limit(count(&whole))?];

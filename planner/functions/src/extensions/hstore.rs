@@ -140,7 +140,8 @@ fn fields(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let pair = |((name, ty), value): (&(String, PgType), Datum<'_>)| {
         Ok((name.clone(), to_text(&value, *ty)?))
     };
-    let pairs = row.def().fields.iter().zip(row.unpack(v[0].bytes()?)?).map(pair);
+    let def = row.def();
+    let pairs = def.fields.iter().zip(row.unpack(v[0].bytes()?)?).map(pair);
     Ok(pack(pairs.collect::<SqlResult<_>>()?).into())
 }
 

@@ -10,7 +10,9 @@ use quorate_functions::aggregates::{self, Accumulator};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::numeric::{DECIMAL_NAN, Numeric};
 use quorate_types::order::{Comparator, Direction, append_key};
+use quorate_types::text::from_text;
 use quorate_types::value::exact;
 
 use super::aggregate::guarded;
@@ -136,6 +138,12 @@ impl Call {
             Units::Range if own[2].is_null() => Ok(end(all.peers(group as i64))),
             Units::Range => {
                 let by = Comparator::of(values[2].ty, values[1].ty).unwrap_or(Comparator::Plain);
+                // Infinity minus an infinite offset admits every number.
+                let is_open = is_nan(&own[1], values[1].ty) && !is_nan(&own[2], values[2].ty);
+                let is_lower = (side == 0) != self.direction.descending;
+                let far = if is_lower { "-Infinity" } else { "Infinity" };
+                let far = is_open.then(|| from_text(far, values[1].ty)).transpose()?;
+                let edge = far.as_ref().unwrap_or(&own[1]);
                 let (mut low, mut high) = (0, len);
                 while low < high {
                     let (middle, Direction { descending, nulls_first }) =
@@ -148,8 +156,8 @@ impl Call {
                                 Ordering::Greater
                             }
                         }
-                        key if descending => by.compare(key, &own[1])?.reverse(),
-                        key => by.compare(key, &own[1])?,
+                        key if descending => by.compare(key, edge)?.reverse(),
+                        key => by.compare(key, edge)?,
                     };
                     if order.is_lt() || side == 1 && order.is_eq() {
                         low = middle + 1
@@ -260,6 +268,18 @@ impl Call {
                 self.aggregate(name, all, frame)?
             }
         })
+    }
+}
+
+fn is_nan(value: &Datum<'_>, ty: PgType) -> bool {
+    match (value, ty) {
+        (Datum::Float4(value), _) => value.is_nan(),
+        (Datum::Float8(value), _) => value.is_nan(),
+        (Datum::Decimal(value), _) => *value == DECIMAL_NAN,
+        (Datum::Bytes(bytes), PgType::Numeric(None)) => {
+            matches!(Numeric::from_bytes(bytes), Ok(Numeric::NaN))
+        }
+        _ => false,
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
 use super::distinct::Seen;
-use super::{Boxed, Builder, Next, Operator, Reset, row, slots};
+use super::{Boxed, Builder, Next, Operator, Reset, Wanted, row, slots};
 use crate::frame::Dependencies;
 use crate::plan::{Plan, Selection};
 use crate::{Frame, RowBuffer, Slot};
@@ -72,10 +72,12 @@ struct Reader {
     id: usize,
     columns: Vec<Slot>,
     at: Option<usize>,
+    /// What the query is yet to be told of the rows that will be asked for.
+    wanted: Option<Wanted>,
 }
 
 pub(super) fn reader(id: CteId, columns: &[Col]) -> Boxed {
-    Box::new(Reader { id: id.0, columns: slots(columns), at: None })
+    Box::new(Reader { id: id.0, columns: slots(columns), at: None, wanted: None })
 }
 
 impl Reader {
@@ -106,6 +108,12 @@ impl Operator for Reader {
             if shared.outer.changed(frame) {
                 shared.restart(Reset::Rescan);
             }
+            // Another reader may ask for more, so the number is never exact.
+            if let (Some((source, _)), Some(wanted)) = (&mut shared.source, self.wanted.take())
+                && shared.rows.is_empty()
+            {
+                source.expect(wanted.roughly());
+            }
             frame.shared[self.id] = shared;
         }
         let mut at = *self.at.get_or_insert(0);
@@ -119,7 +127,11 @@ impl Operator for Reader {
     }
 
     fn reset(&mut self, _: Reset) {
-        self.at = None;
+        (self.at, self.wanted) = (None, None);
+    }
+
+    fn expect(&mut self, wanted: Wanted) {
+        self.wanted = Some(wanted);
     }
 }
 

@@ -38,7 +38,7 @@ impl Planning<'_> {
         bound: Bound,
         values: Values<'_>,
     ) -> SqlResult<(Planned, Answers)> {
-        let Bound { body, ctes, writes, columns, params, calls, .. } = bound;
+        let Bound { leases, body, ctes, writes, columns, params, calls, .. } = bound;
         let (mut planner, mut queries) = (Planner::new(self, values), Vec::new());
         for query in ctes {
             let own = query.map(|query| planner.selection(query)).transpose()?;
@@ -53,6 +53,7 @@ impl Planning<'_> {
         };
         let answers = planner.estimator.asker.take_answers();
         let planned = Planned {
+            leases,
             main,
             ctes: queries,
             writes,

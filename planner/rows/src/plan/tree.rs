@@ -148,6 +148,8 @@ pub struct Planned {
     pub bases: Vec<Basis>,
     /// Where the operators count their scans and writes.
     pub(crate) usage: Arc<crate::statistics::usage::Usage>,
+    /// What keeps the anonymous row types of the statement.
+    pub leases: Vec<quorate_types::simple::composite::Lease>,
 }
 
 /// What planning may use.
@@ -171,6 +173,7 @@ impl Planned {
             (Main::Query(Selection { plan, outputs: Vec::new() }), Default::default());
         Self {
             usage: Arc::default(),
+            leases: Vec::new(),
             main,
             ctes,
             writes,

@@ -293,13 +293,13 @@ impl Queue<'_> {
     async fn check_parents(&self, mut batch: Vec<Referenced>) -> SqlResult<()> {
         // A deferred key locks its parent only at the commit, unless that takes too much memory.
         if let Some(deferred) = self.run.session.deferred().filter(|it| it.count() < DEFERRED_MAX) {
-            let later = batch.extract_if(.., |key| deferred.waits(&key.foreign_key.def));
+            let later = batch.extract_if(.., |key| deferred.waits(&key.foreign_key));
             later.for_each(|key| deferred.add(Check::Foreign(key)));
         }
         for missing in without_parents(batch, &self.run).await? {
             let Referenced { foreign_key, key, .. } = &missing;
             if let Some(deferred) = self.run.session.deferred()
-                && deferred.waits(&foreign_key.def)
+                && deferred.waits(foreign_key)
             {
                 deferred.add(Check::Foreign(missing));
                 continue;
@@ -368,7 +368,7 @@ impl Queue<'_> {
         let may_wait = action != Action::Restrict;
         let orphaned = Referenced::new(foreign_key, key, Cause::Parent)?;
         match self.run.session.deferred() {
-            Some(deferred) if may_wait && deferred.waits(&orphaned.foreign_key.def) => {
+            Some(deferred) if may_wait && deferred.waits(&orphaned.foreign_key) => {
                 deferred.add(Check::Foreign(orphaned));
                 Ok(())
             }

@@ -54,7 +54,7 @@ pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
                 let current = current_keys.entry(Arc::as_ptr(earlier).addr());
                 let current = current.or_insert_with(|| current_key(earlier, &run.catalog));
                 let Some(foreign_key) = current.clone()? else { continue };
-                if run.session.deferred().is_none_or(|modes| !modes.waits(&foreign_key.def)) {
+                if run.session.deferred().is_none_or(|modes| !modes.waits(&foreign_key)) {
                     let key = foreign_key.key_of_earlier(earlier, key)?;
                     due.push(Referenced::new(foreign_key, key, *cause)?);
                 }

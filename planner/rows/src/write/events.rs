@@ -44,6 +44,12 @@ pub(super) struct References {
 }
 
 impl References {
+    pub const NONE: Self = Self { outgoing: Vec::new(), incoming: Vec::new() };
+
+    pub fn is_empty(&self) -> bool {
+        self.outgoing.is_empty() && self.incoming.is_empty()
+    }
+
     /// The foreign keys of one of a command's tables that the command may violate.
     pub fn of(
         catalog: &CatalogSnapshot,
@@ -71,6 +77,9 @@ impl References {
             })
         };
         let mut references = Self::default();
+        if table.rules.skips_foreign_keys {
+            return Ok(references);
+        }
         for key in &table.foreign_keys {
             if let Some(parent) = catalog.table_by_id(key.parent)
                 && (has(Effect::Insert) || changes(&key.columns))

@@ -16,7 +16,12 @@ fn violation(Guard { row, rule, .. }: &Guard, modify: &Modify) -> SqlError {
     let name = match rule {
         Rule::Policy(name) => name,
         Rule::View(view) => {
-            let message = format!("new row violates check option for view \"{view}\"");
+            let message = match row {
+                Guarded::Conflicting => {
+                    format!("conflicting row is not visible through view \"{view}\"")
+                }
+                _ => format!("new row violates check option for view \"{view}\""),
+            };
             return SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message);
         }
     };

@@ -59,6 +59,13 @@ pub struct Target {
 }
 
 impl Target {
+    /// The foreign keys that a run enforces: none while `session_replication_role` is `replica`.
+    fn enforced(&self, frame: &crate::Frame) -> SqlResult<&References> {
+        static NONE: References = References::NONE;
+        let is_replica = !self.references.is_empty() && frame.run()?.session.is_replica();
+        Ok(if is_replica { &NONE } else { &self.references })
+    }
+
     /// A target whose foreign keys are not checked.
     pub fn detached(def: &Arc<TableDef>) -> SqlResult<Self> {
         Ok(Self {

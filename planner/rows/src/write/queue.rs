@@ -4,9 +4,10 @@ use std::collections::{BTreeSet, HashSet};
 
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
-use quorate_catalog::defs::ForeignKeyDef;
+use quorate_catalog::deferrals::Constraint;
 
 use super::events::{Referenced, UniqueValues};
+use super::foreign::ForeignKey;
 use crate::Firing;
 use quorate_catalog::rules::Deferral;
 
@@ -25,7 +26,7 @@ pub(super) enum Check {
 pub struct Deferred {
     checks: Mutex<Vec<Check>>,
     /// The modes from `SET CONSTRAINTS`, for one constraint or for all.
-    modes: Mutex<Vec<(Option<String>, bool)>>,
+    modes: Mutex<Vec<(Option<Constraint>, bool)>>,
 }
 
 /// The number of checks and modes at some point of a transaction.
@@ -59,34 +60,34 @@ impl Deferred {
         self.modes.lock().truncate(mark.modes);
     }
 
-    /// `SET CONSTRAINTS`; without names it applies to all constraints.
-    pub fn set(&self, names: &[String], deferred: bool) {
+    /// `SET CONSTRAINTS`; an empty list stands for all constraints.
+    pub fn set(&self, constraints: &[Constraint], deferred: bool) {
         let mut modes = self.modes.lock();
-        match names {
+        match constraints {
             [] => modes.push((None, deferred)),
-            names => modes.extend(names.iter().map(|name| (Some(name.clone()), deferred))),
+            named => modes.extend(named.iter().map(|it| (Some(it.clone()), deferred))),
         }
     }
 
     /// Whether a foreign key's check is deferred.
-    pub fn waits(&self, key: &ForeignKeyDef) -> bool {
-        key.deferrable && self.defers(&key.name, key.deferred)
+    pub(super) fn waits(&self, key: &ForeignKey) -> bool {
+        key.def.deferrable && self.defers(key.child.id, &key.def.name, key.def.deferred)
     }
 
-    /// Whether a deferrable constraint of any kind is deferred.
-    pub fn defers(&self, constraint: &str, initially: bool) -> bool {
+    /// Whether a table's deferrable constraint of any kind is deferred.
+    pub fn defers(&self, table: ObjectId, constraint: &str, initially: bool) -> bool {
         let modes = self.modes.lock();
-        let mode =
-            modes.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| n == constraint));
+        let is_meant = |(id, name): &Constraint| *id == table && name == constraint;
+        let mode = modes.iter().rev().find(|(named, _)| named.as_ref().is_none_or(is_meant));
         mode.map_or(initially, |(_, deferred)| *deferred)
     }
 
     /// Whether a trigger waits for the commit.
     pub(super) fn defers_trigger(&self, firing: &Firing) -> bool {
-        let def = &firing.trigger.def;
+        let (table, def) = (firing.trigger.table.id, &firing.trigger.def);
         def.constraint.is_some_and(|it| {
             it != Deferral::NotDeferrable
-                && self.defers(&def.name, it == Deferral::InitiallyDeferred)
+                && self.defers(table, &def.name, it == Deferral::InitiallyDeferred)
         })
     }
 

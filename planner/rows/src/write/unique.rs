@@ -25,7 +25,7 @@ pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
     let Some(index) = table.index(*index) else { return Ok(false) };
     let name = quorate_types::full_name::local(&index.name);
     let modes = index.deferred.zip(run.session.deferred());
-    if modes.is_some_and(|(initially, all)| all.defers(name, initially)) {
+    if modes.is_some_and(|(initially, all)| all.defers(table.id, name, initially)) {
         return Ok(true);
     }
     if let Some(exclusion) = &index.exclusion {

@@ -68,6 +68,8 @@ pub(super) struct Leaf {
     usage: Arc<TableUsage>,
     /// For each of its columns, the place in the statement's table; `None` if it is that table.
     places: Option<Vec<Option<usize>>>,
+    /// Where the statement reads `tableoid` of a written row.
+    oid: Slot,
     pub arbiters: Vec<IndexId>,
     /// Decodes conflicting rows; built at the first conflict.
     pub decoding: Option<quorate_catalog::row::Decoding>,
@@ -143,6 +145,7 @@ impl Leaf {
 
     /// Copies a row of this table into the slots of the statement's table.
     pub fn show(&self, row: &Row, frame: &mut Frame, slots: &[Slot]) {
+        frame[self.oid] = Datum::Int(self.target.def.id.oid().into());
         for (at, value) in row.iter().enumerate().take(self.target.def.columns.len()) {
             let place = self.places.as_ref().map_or(Some(at), |places| places[at]);
             place.into_iter().for_each(|place| frame[slots[place]].assign(value));
@@ -180,6 +183,7 @@ impl Writer {
                 shape: Shape::new(builder, shape)?,
                 triggers: RowTriggers::new(builder, &shape.triggers)?,
                 decoding: None,
+                oid: modify.leaf.into(),
                 usage: builder.planned.usage.of(shape.def.id),
                 places: (shape.def.id != table.id)
                     .then(|| shape.def.columns.iter().map(place).collect()),
@@ -487,7 +491,7 @@ impl Writer {
         );
         let before = entries_before(target, &old)?;
         let stored = new.as_ref().map(|(leaf, row)| (&*self.leaves[*leaf].target.def, row));
-        pending.events.replaced(&target.references, (&target.def, &old), stored)?;
+        pending.events.replaced(target.enforced(frame)?, (&target.def, &old), stored)?;
         match (stays, &new) {
             (Some(row), _) => {
                 let after = entries_of(target, row)?;
@@ -495,7 +499,7 @@ impl Writer {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
                 pending.claim(target, &after, &frame.run()?.catalog)?;
-                pending.events.written(&target.def, &target.references, row, Some(&old))?;
+                pending.events.written(&target.def, target.enforced(frame)?, row, Some(&old))?;
                 pending.writes.update(before, after)?;
             }
             (None, Some((other, row))) => {
@@ -619,7 +623,7 @@ impl Pending {
         frame: &Frame,
     ) -> SqlResult<()> {
         self.claim(target, &entries, &frame.run()?.catalog)?;
-        self.events.written(&target.def, &target.references, row, None)?;
+        self.events.written(&target.def, target.enforced(frame)?, row, None)?;
         self.writes.insert(entries)
     }
 }

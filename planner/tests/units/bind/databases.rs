@@ -14,6 +14,7 @@ fn options_of_other_systems_are_read() {
         name: String::from("shop"),
         template: template.map(str::to_owned),
         owner: owner.map(str::to_owned),
+        warnings: Vec::new(),
     };
     assert_eq!(op("CREATE DATABASE shop"), create(None, None));
     let text = "create database shop with owner = me encoding 'UTF8' lc_collate='C' \
@@ -26,4 +27,21 @@ fn options_of_other_systems_are_read() {
     let drop = DatabaseOp::Drop { name: String::from("shop"), if_exists: true };
     assert_eq!(op("DROP DATABASE IF EXISTS shop WITH (FORCE)"), drop);
     assert!(parse("CREATE DATABASE shop ENCODING 'LATIN1'").is_err());
+}
+
+#[test]
+fn options_that_are_not_obeyed_give_warnings() {
+    for (options, count) in [
+        ("LOCALE_PROVIDER libc LOCALE 'C.UTF-8' IS_TEMPLATE false ALLOW_CONNECTIONS true", 0),
+        ("LOCALE 'en_US.UTF-8' LC_COLLATE 'POSIX'", 0),
+        ("LOCALE 'en_US.UTF-8'", 1),
+        ("LOCALE_PROVIDER icu ICU_LOCALE 'de'", 1),
+        ("CONNECTION LIMIT 5 IS_TEMPLATE true", 2),
+    ] {
+        let kind = parse(&format!("CREATE DATABASE shop {options}")).expect(options).remove(0).kind;
+        let StatementKind::Ddl(DdlOp::Database(DatabaseOp::Create { warnings, .. })) = kind else {
+            panic!("{options}")
+        };
+        assert_eq!(warnings.len(), count, "{options}");
+    }
 }

@@ -35,6 +35,7 @@ fn table() -> std::sync::Arc<TableDef> {
             column("h", PgType::Int8, true),
         ],
         primary_key: Some(NewKey {
+            ignores_deferral: false,
             name: None,
             columns: vec!["b".into(), "a".into()],
             nulls_equal: false,
@@ -42,6 +43,7 @@ fn table() -> std::sync::Arc<TableDef> {
             include: vec![],
         }),
         uniques: vec![NewKey {
+            ignores_deferral: false,
             name: None,
             columns: vec!["h".into()],
             nulls_equal: false,

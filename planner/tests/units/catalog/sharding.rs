@@ -49,8 +49,14 @@ fn comparable(value: i64) -> Vec<u8> {
 fn table(key: u32, is_hashed: bool) -> TableDef {
     let columns = ["a", "b"].map(|name| NewColumn::of(name.into(), PgType::Int4));
     let (name, include, nulls_equal, deferred) = Default::default();
-    let primary =
-        NewKey { name, columns: vec!["a".into(), "b".into()], include, nulls_equal, deferred };
+    let primary = NewKey {
+        name,
+        columns: vec!["a".into(), "b".into()],
+        include,
+        nulls_equal,
+        deferred,
+        ignores_deferral: false,
+    };
     let (catalog, keys) = (CatalogSnapshot::default(), (Some(&primary), &[][..]));
     let table =
         quorate_catalog::ddl::new_table(&catalog, "t", &columns, keys, ObjectId(7)).unwrap();

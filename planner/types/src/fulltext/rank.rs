@@ -29,6 +29,8 @@ fn entries<'a>(document: &'a Vector, operand: &Operand) -> &'a [Entry] {
 fn operands(node: &Node) -> Vec<&Operand> {
     let mut out: Vec<&Operand> = Vec::new();
     node.operands(&mut |operand| out.push(operand));
+    // Of a word and its prefix form, PostgreSQL keeps the one that is written last.
+    out.reverse();
     out.sort_by(|a, b| a.lexeme.cmp(&b.lexeme));
     out.dedup_by(|a, b| a.lexeme == b.lexeme);
     out

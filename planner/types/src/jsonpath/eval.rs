@@ -3,14 +3,20 @@
 //! Items are handed on one at a time, so that a search can end with the first, and what was found
 //! before an error is known.
 
+use std::cell::OnceCell;
+use std::ptr::from_ref;
 use std::sync::Arc;
 
+use super::offsets::{Offsets, of_objects};
 use super::tree::{Expr, LAST_LEVEL, Path, Step};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::json::Json;
 use crate::numeric::Numeric;
 use crate::pattern::{Options, Pattern};
 use crate::watchdog;
+
+/// The id of an object that is no part of the document, such as that of a variable.
+const OTHER_OBJECT_ID: i64 = 10_000_000_000;
 
 /// Why a search ends early.
 enum Stop {
@@ -57,15 +63,20 @@ pub(super) fn pattern_of(pattern: &str, flags: &str) -> SqlResult<Arc<Pattern>> 
 }
 
 impl Path {
-    fn scope<'a>(&self, root: &'a Json, variables: &'a Json) -> Scope<'a> {
-        Scope { root, variables, current: root, last: 0, lax: !self.strict, skips: !self.strict }
+    fn scope<'a>(
+        &self,
+        (root, offsets): (&'a Json, &'a OnceCell<Offsets>),
+        variables: &'a Json,
+    ) -> Scope<'a> {
+        let is_lax = !self.strict;
+        Scope { root, offsets, variables, current: root, last: 0, lax: is_lax, skips: is_lax }
     }
 
     /// Returns the items that the path finds. With `silent`, a data error ends the search and is
     /// not reported.
     pub fn query(&self, root: &Json, variables: &Json, silent: bool) -> SqlResult<Vec<Json>> {
-        let mut found = Vec::new();
-        let ended = self.scope(root, variables).each(&self.expr, &mut |item| {
+        let (mut found, offsets) = (Vec::new(), OnceCell::new());
+        let ended = self.scope((root, &offsets), variables).each(&self.expr, &mut |item| {
             found.push(item.clone());
             Ok(())
         });
@@ -77,7 +88,8 @@ impl Path {
 
     /// Whether the path finds any item; `None` after a suppressed error.
     pub fn exists(&self, root: &Json, variables: &Json, silent: bool) -> SqlResult<Option<bool>> {
-        match self.scope(root, variables).exists(&self.expr) {
+        let offsets = OnceCell::new();
+        match self.scope((root, &offsets), variables).exists(&self.expr) {
             Err(Stop::Failed(error)) if !silent => Err(error),
             ended => quietly(ended),
         }
@@ -87,6 +99,8 @@ impl Path {
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     root: &'a Json,
+    /// The offsets of the root's objects, once they are needed.
+    offsets: &'a OnceCell<Offsets>,
     variables: &'a Json,
     /// `@`
     current: &'a Json,
@@ -298,9 +312,9 @@ impl Scope<'_> {
                 }
             }
             (Step::Method("keyvalue"), Json::Object(members)) => {
-                // An object's id is the offset of its first value.
-                let first = members.first().filter(|_| !std::ptr::eq(item, self.root));
-                let id = whole(first.map_or(0, |(_, node)| node.span.0 as i64));
+                let offset =
+                    self.offsets.get_or_init(|| of_objects(self.root)).get(&from_ref(item));
+                let id = whole(offset.map_or(OTHER_OBJECT_ID, |offset| *offset as i64));
                 members.iter().try_for_each(|(key, node)| {
                     let pair = [
                         ("id", id.clone()),

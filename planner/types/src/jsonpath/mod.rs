@@ -4,6 +4,7 @@
 //! and [`Path::query`] finds items in a document.
 
 mod eval;
+mod offsets;
 mod parse;
 mod required;
 mod tree;

@@ -1,16 +1,17 @@
 //! Composite types, both user-defined and anonymous.
 //!
-//! A [`PgType`] is copied everywhere, so each distinct definition is interned for the life of the
-//! process.
+//! A [`PgType`] is copied everywhere, so it has only the number of a definition. The types of the
+//! catalog are permanent. Any query can make an anonymous one, so a plan holds a [`Lease`] on those
+//! that it has made, and the last lease frees the definition. A type keeps those of its fields.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::parts::{self, Reader};
-use super::{Kind, Order, Record, Simple};
+use super::{Io, Kind, Order, Record, Simple};
 use crate::array::element_of;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
@@ -37,39 +38,30 @@ pub struct RowDef {
     pub fields: Vec<(String, PgType)>,
 }
 
-/// A composite type: the place of its definition among those that this process has met.
+/// A composite type: the number of its definition in this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RowType(u32);
 
-#[derive(Default)]
-struct Known {
-    all: Vec<(&'static RowDef, &'static Record)>,
-    by_def: HashMap<&'static RowDef, RowType>,
-    /// The latest type for each oid.
-    by_oid: HashMap<u32, PgType>,
+impl RowDef {
+    fn anonymous(fields: Vec<(String, PgType)>) -> Self {
+        Self { oids: RECORD_OIDS, name: String::from("record"), fields }
+    }
 }
 
-static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
-
 impl RowType {
-    /// The type of a definition.
+    /// The type of a definition, which stays for the life of the process.
     pub fn of(def: RowDef) -> Self {
-        if let Some(known) = KNOWN.read().by_def.get(&def) {
-            return *known;
-        }
-        let mut known = KNOWN.write();
-        let next = Self(u32::try_from(known.all.len()).unwrap_or(u32::MAX));
-        let def: &'static RowDef = Box::leak(Box::new(def));
-        let own = *known.by_def.entry(def).or_insert(next);
-        known.all.push((def, Box::leak(Box::new(record(own, def)))));
-        known.by_oid.insert(def.oids.0, own.ty());
-        known.by_oid.insert(def.oids.1, PgType::Array(Element::Simple(Simple::Row(own))));
-        own
+        permanent(def)
     }
 
-    /// The type of a row without a name.
+    /// The type of a row without a name, which stays for the life of the process.
     pub fn anonymous(fields: Vec<(String, PgType)>) -> Self {
-        Self::of(RowDef { oids: RECORD_OIDS, name: String::from("record"), fields })
+        Self::of(RowDef::anonymous(fields))
+    }
+
+    /// The type of a row without a name. It may be used as long as the lease exists.
+    pub fn leased(fields: Vec<(String, PgType)>) -> (Self, Option<Lease>) {
+        leased(RowDef::anonymous(fields))
     }
 
     /// Checks that a composite type may have these fields. Code that handles its values recurses
@@ -78,16 +70,17 @@ impl RowType {
     /// # Errors
     /// `54001`
     pub fn check(fields: &[(String, PgType)]) -> SqlResult<()> {
-        let (mut level, mut count) = (vec![fields], 0);
+        let (mut level, mut count) = (Vec::from_iter(fields.iter().map(|(_, ty)| *ty)), 0);
         for _ in 0..DEPTH_MAX {
-            count += level.iter().map(|fields| fields.len()).sum::<usize>();
+            count += level.len();
             if count > FIELDS_MAX {
                 break;
             }
-            let inner = |(_, ty): &(String, PgType)| {
-                Some(Self::in_type(element_of(*ty).unwrap_or(*ty))?.def().fields.as_slice())
-            };
-            level = level.into_iter().flatten().filter_map(inner).collect();
+            let rows = Vec::from_iter(level.into_iter().filter_map(Self::within));
+            if rows.iter().map(|row| row.types().len()).sum::<usize>() > FIELDS_MAX {
+                break;
+            }
+            level = rows.into_iter().flat_map(Self::types).collect();
             if level.is_empty() {
                 return Ok(());
             }
@@ -101,18 +94,23 @@ impl RowType {
         if let PgType::Simple(Simple::Row(own)) = ty { Some(own) } else { None }
     }
 
+    /// The composite type that a type or its elements are.
+    pub fn within(ty: PgType) -> Option<Self> {
+        Self::in_type(element_of(ty).unwrap_or(ty))
+    }
+
     /// Converts to the general type.
     pub fn ty(self) -> PgType {
         PgType::Simple(Simple::Row(self))
     }
 
     /// The type's definition.
-    pub fn def(self) -> &'static RowDef {
-        KNOWN.read().all[self.0 as usize].0
+    pub fn def(self) -> Arc<RowDef> {
+        def_of(self)
     }
 
     pub(super) fn record(self) -> &'static Record {
-        KNOWN.read().all[self.0 as usize].1
+        known_record(self)
     }
 
     /// Whether the type has no name.
@@ -120,14 +118,18 @@ impl RowType {
         self.def().oids == RECORD_OIDS
     }
 
-    /// The names of its fields.
-    pub fn names(self) -> impl Iterator<Item = &'static str> {
-        self.def().fields.iter().map(|(name, _)| name.as_str())
+    /// Whether the fields have these names.
+    pub fn has_names<'n>(self, names: impl Iterator<Item = &'n str>) -> bool {
+        let def = self.def();
+        let mut fields = def.fields.iter();
+        names.into_iter().all(|name| fields.next().is_some_and(|(field, _)| field == name))
+            && fields.next().is_none()
     }
 
     /// The types of its fields.
     pub fn types(self) -> impl ExactSizeIterator<Item = PgType> {
-        self.def().fields.iter().map(|(_, ty)| *ty)
+        let def = self.def();
+        (0..def.fields.len()).map(move |place| def.fields[place].1)
     }
 
     /// The tag that identifies the type in Arrow field metadata.
@@ -137,13 +139,12 @@ impl RowType {
 
     /// The type of a tag.
     pub fn tagged(tag: &str) -> Option<Self> {
-        let place: u32 = tag.strip_prefix(TAG)?.parse().ok()?;
-        ((place as usize) < KNOWN.read().all.len()).then_some(Self(place))
+        Some(Self(tag.strip_prefix(TAG)?.parse().ok()?)).filter(|row| exists(*row))
     }
 
     /// The type that has an oid, or whose arrays have it.
     pub fn by_oid(oid: u32) -> Option<PgType> {
-        KNOWN.read().by_oid.get(&oid).copied()
+        by_oid(oid)
     }
 
     /// The bytes that a row of these values is kept as.
@@ -165,8 +166,8 @@ impl RowType {
 
     pub(super) fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
         // The rows of a table have an anonymous type too, but their fields are not numbered.
-        if self.is_anonymous() && (1..).zip(self.names()).all(|(at, name)| name == format!("f{at}"))
-        {
+        let is_numbered = |(at, (name, _)): (u32, &(String, PgType))| *name == format!("f{at}");
+        if self.is_anonymous() && (1..).zip(&self.def().fields).all(is_numbered) {
             return Err(SqlError::unsupported("input of anonymous composite types"));
         }
         let malformed = || {
@@ -217,24 +218,199 @@ impl RowType {
     }
 }
 
-fn record(own: RowType, def: &'static RowDef) -> Record {
+struct Entry {
+    def: Arc<RowDef>,
+    record: &'static Record,
+    /// The leases and the other types that keep it; `None` if it is permanent.
+    holders: Option<usize>,
+}
+
+#[derive(Default)]
+struct Known {
+    entries: HashMap<RowType, Entry>,
+    by_def: HashMap<Arc<RowDef>, RowType>,
+    /// The latest permanent type for each oid.
+    by_oid: HashMap<u32, PgType>,
+    /// The number that was given out last.
+    last: u32,
+}
+
+static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
+
+/// The record of all anonymous types.
+static ANONYMOUS: Record = Record {
+    ty: Simple::Row(RowType(0)),
+    name: "record",
+    array: "_record",
+    sql_names: ("record", "record[]"),
+    oids: RECORD_OIDS,
+    length: -1,
+    kind: Kind::Own,
+    order: Order::ByKey(super::key_of_parts),
+    io: Io::Row,
+};
+
+fn record_of(row: RowType, def: &RowDef) -> &'static Record {
+    if def.oids == RECORD_OIDS {
+        return &ANONYMOUS;
+    }
     let sql_name: &str = full_name::sql(&def.name).leak();
-    Record {
-        ty: Simple::Row(own),
-        name: &def.name,
+    Box::leak(Box::new(Record {
+        ty: Simple::Row(row),
+        name: def.name.clone().leak(),
         array: full_name::map_local(&def.name, |name| format!("_{name}")).leak(),
         sql_names: (sql_name, format!("{sql_name}[]").leak()),
         oids: def.oids,
         length: -1,
         kind: Kind::Own,
         order: Order::ByKey(super::key_of_parts),
-        io: super::Io::Row(own),
+        io: Io::Row,
+    }))
+}
+
+fn rows_in(def: &RowDef) -> impl Iterator<Item = RowType> {
+    def.fields.iter().filter_map(|(_, ty)| RowType::within(*ty))
+}
+
+impl Known {
+    /// The type of a definition. A new one has no holder yet.
+    fn intern(&mut self, def: RowDef) -> RowType {
+        if let Some(row) = self.by_def.get(&def) {
+            return *row;
+        }
+        self.last = self.last.wrapping_add(1);
+        while self.entries.contains_key(&RowType(self.last)) {
+            self.last = self.last.wrapping_add(1);
+        }
+        let (row, def) = (RowType(self.last), Arc::new(def));
+        for field in rows_in(&def) {
+            self.hold(field);
+        }
+        self.by_def.insert(Arc::clone(&def), row);
+        self.entries.insert(row, Entry { record: record_of(row, &def), def, holders: Some(0) });
+        row
     }
+
+    fn holders(&mut self, row: RowType) -> Option<&mut usize> {
+        self.entries.get_mut(&row)?.holders.as_mut()
+    }
+
+    /// Adds a holder; `None` if the type is permanent.
+    fn hold(&mut self, row: RowType) -> Option<RowType> {
+        *self.holders(row)? += 1;
+        Some(row)
+    }
+
+    fn release(&mut self, row: RowType) {
+        let mut left = vec![row];
+        while let Some(row) = left.pop() {
+            let Some(holders) = self.holders(row) else { continue };
+            *holders -= 1;
+            if *holders == 0
+                && let Some(Entry { def, .. }) = self.entries.remove(&row)
+            {
+                self.by_def.remove(&def);
+                left.extend(rows_in(&def));
+            }
+        }
+    }
+
+    fn is_permanent(&self, row: RowType) -> bool {
+        self.entries.get(&row).is_some_and(|entry| entry.holders.is_none())
+    }
+
+    fn keep(&mut self, row: RowType) {
+        let Some(entry) = self.entries.get_mut(&row) else { return };
+        if entry.holders.take().is_some() {
+            self.by_oid.insert(entry.def.oids.0, row.ty());
+            self.by_oid.insert(entry.def.oids.1, PgType::Array(Element::Simple(Simple::Row(row))));
+        }
+    }
+}
+
+/// Keeps an anonymous type from being freed. Leases do not count when their holders are compared.
+#[derive(Debug, Clone)]
+pub struct Lease(#[expect(dead_code, reason = "it acts when it is dropped")] Arc<Held>);
+
+#[derive(Debug)]
+struct Held(RowType);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        KNOWN.write().release(self.0);
+    }
+}
+
+impl PartialEq for Lease {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Lease {}
+
+impl Lease {
+    fn of(row: RowType) -> Self {
+        Self(Arc::new(Held(row)))
+    }
+
+    /// A lease on the row type of a value, or of its elements; `None` if it needs none.
+    pub fn on(ty: PgType) -> Option<Self> {
+        let row = RowType::within(ty).filter(|row| !KNOWN.read().is_permanent(*row))?;
+        KNOWN.write().hold(row).map(Self::of)
+    }
+
+    /// Keeps the row type of a value, or of its elements, for the life of the process.
+    pub fn forever(ty: PgType) {
+        let row = RowType::within(ty).filter(|row| !KNOWN.read().is_permanent(*row));
+        row.into_iter().for_each(|row| KNOWN.write().keep(row));
+    }
+}
+
+fn if_permanent(def: &RowDef) -> Option<RowType> {
+    let known = KNOWN.read();
+    known.by_def.get(def).copied().filter(|row| known.is_permanent(*row))
+}
+
+fn permanent(def: RowDef) -> RowType {
+    if_permanent(&def).unwrap_or_else(|| {
+        let mut known = KNOWN.write();
+        let row = known.intern(def);
+        known.keep(row);
+        row
+    })
+}
+
+fn leased(def: RowDef) -> (RowType, Option<Lease>) {
+    if let Some(row) = if_permanent(&def) {
+        return (row, None);
+    }
+    let mut known = KNOWN.write();
+    let row = known.intern(def);
+    (row, known.hold(row).map(Lease::of))
+}
+
+const HELD: &str = "whatever uses a row type holds a lease on it";
+
+fn def_of(row: RowType) -> Arc<RowDef> {
+    Arc::clone(&KNOWN.read().entries.get(&row).expect(HELD).def)
+}
+
+fn known_record(row: RowType) -> &'static Record {
+    KNOWN.read().entries.get(&row).map_or(&ANONYMOUS, |entry| entry.record)
+}
+
+fn exists(row: RowType) -> bool {
+    KNOWN.read().entries.contains_key(&row)
+}
+
+fn by_oid(oid: u32) -> Option<PgType> {
+    KNOWN.read().by_oid.get(&oid).copied()
 }
 
 impl Serialize for RowType {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.def().serialize(serializer)
+        RowDef::serialize(&self.def(), serializer)
     }
 }
 
@@ -249,6 +425,23 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_type_goes_with_its_last_holder() {
+        let field = |name: &str, ty| vec![(name.to_owned(), ty)];
+        let (inner, first) = RowType::leased(field("leased inner", PgType::Int4));
+        let (outer, second) = RowType::leased(field("leased outer", inner.ty()));
+        let third = Lease::on(outer.ty());
+        drop((first, second));
+        assert!(exists(inner) && exists(outer));
+        drop(third);
+        assert!(!exists(inner) && !exists(outer));
+
+        let (inner, first) = RowType::leased(field("kept inner", PgType::Int4));
+        let outer = RowType::anonymous(field("kept outer", inner.ty()));
+        drop(first);
+        assert!(exists(inner) && Lease::on(outer.ty()).is_none());
+    }
 
     proptest! {
         #[test]

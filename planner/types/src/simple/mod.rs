@@ -137,7 +137,7 @@ enum Io {
     /// A range uses the functions of its bounds; `true`: a multirange.
     Ranges(Subtype, bool),
     /// A row uses the functions of its fields.
-    Row(RowType),
+    Row,
     /// A collated text is read like this type.
     Text(PgType),
 }
@@ -480,6 +480,10 @@ impl Simple {
         }
     }
 
+    fn row(self) -> RowType {
+        RowType::in_type(PgType::Simple(self)).expect("only a row has the record of one")
+    }
+
     /// The length that it is declared with.
     pub fn length(self) -> Option<u32> {
         if let Self::Bit(length) | Self::VarBit(length) | Self::Vector(length) = self {
@@ -538,7 +542,7 @@ impl Simple {
         match &self.record().io {
             Io::Own(own) => self.fit((own.parse)(text)?),
             Io::Ranges(of, multi) => range::parse(*of, *multi, text),
-            Io::Row(own) => own.parse(text),
+            Io::Row => self.row().parse(text),
             Io::Text(base) => Ok(crate::text::from_text(text, *base)?.bytes()?.to_vec()),
         }
     }
@@ -551,7 +555,7 @@ impl Simple {
         match &self.record().io {
             Io::Own(own) => (own.write)(bytes, out),
             Io::Ranges(of, multi) => range::write(*of, *multi, bytes, out),
-            Io::Row(own) => own.write(bytes, out),
+            Io::Row => self.row().write(bytes, out),
             Io::Text(_) => plain(bytes, out),
         }
     }
@@ -564,7 +568,7 @@ impl Simple {
         let value = match &self.record().io {
             Io::Own(own) => (own.receive)(bytes).map(|value| self.fit(value)).transpose()?,
             Io::Ranges(of, multi) => range::receive(*of, *multi, bytes),
-            Io::Row(own) => own.receive(bytes),
+            Io::Row => self.row().receive(bytes),
             Io::Text(_) => {
                 std::str::from_utf8(bytes).ok().map(|text| self.parse(text)).transpose()?
             }
@@ -584,7 +588,7 @@ impl Simple {
         match &self.record().io {
             Io::Own(own) => (own.send)(bytes, out),
             Io::Ranges(of, multi) => range::send(*of, *multi, bytes, out),
-            Io::Row(own) => own.send(bytes, out),
+            Io::Row => self.row().send(bytes, out),
             Io::Text(_) => plain(bytes, out),
         }
     }

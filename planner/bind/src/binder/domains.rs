@@ -1,0 +1,187 @@
+//! Domains. A value has the base type, so the binder checks it wherever it enters a domain, and
+//! notes which columns are known to belong to one.
+
+use quorate_catalog::defs::ViewDef;
+use quorate_catalog::routines::RoutineType;
+use quorate_catalog::{DomainUse, ObjectId, TableDef, TypeKind, object_name};
+use quorate_functions::cast::string;
+use quorate_syntax::tree;
+use quorate_types::array::element_of;
+use quorate_types::error::SqlResult;
+use quorate_types::{PgType, RowType};
+use sqlparser::ast;
+
+use super::operators::share;
+use super::{Binder, Purpose};
+use crate::tree::{Body, Bound, Col, Expr, Kind, Modify, Scope};
+
+/// The function that returns a value if it has passed a constraint of a domain.
+const CHECKED: &str = "pg_domain";
+
+impl Bound {
+    /// For each column of a query, the domain that it belongs to.
+    pub fn domains(&self) -> Vec<Option<ObjectId>> {
+        let Body::Query(query) = &self.body else { return Vec::new() };
+        query.outputs.iter().map(|it| self.columns[it.as_column()?.index()].domain).collect()
+    }
+}
+
+/// Whether a domain may refuse NULL.
+fn may_refuse_null(domain: &DomainUse) -> bool {
+    !domain.nullable
+        || domain.checks.iter().any(|check| check.sql.to_uppercase().contains("NULL"))
+        || domain.base.as_deref().is_some_and(may_refuse_null)
+}
+
+impl Binder<'_> {
+    /// What a value of a domain must not fail, from the innermost domain on. Each condition comes
+    /// with the names of the domain in messages and of the constraint, which `NOT NULL` lacks.
+    pub(super) fn domain_conditions<'d>(
+        &mut self,
+        value: &Expr,
+        domain: &'d DomainUse,
+        shown: &'d str,
+    ) -> SqlResult<Vec<(&'d str, &'d str, Expr)>> {
+        let element = element_of(value.ty).filter(|_| domain.is_array);
+        let operand = |scope, ty| Expr::new(Kind::Operand(scope, 0), ty, Vec::new());
+        let (checked, shown) = match element {
+            Some(ty) => (operand(Scope::Domain, ty), domain.name.as_str()),
+            None => (value.clone(), shown),
+        };
+        let base = domain.base.as_ref().map(|base| self.domain_conditions(&checked, base, shown));
+        let mut all = base.transpose()?.unwrap_or_default();
+        all.extend((!domain.nullable).then(|| (shown, "", checked.clone().is_null().negated())));
+        for check in &domain.checks {
+            all.push((shown, &check.name, self.domain_condition(&check.sql, checked.clone())?));
+        }
+        let Some(ty) = element else { return Ok(all) };
+        for (_, _, condition) in &mut all {
+            let fails = [operand(Scope::Element, ty), std::mem::take(condition).negated()];
+            let fails = Expr::test(Kind::Let(Scope::Domain), fails);
+            *condition = Expr::test(Kind::SomeElement, [value.clone(), fails]).negated();
+        }
+        Ok(all)
+    }
+
+    /// The value, once it has passed the constraints of a domain.
+    pub(super) fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
+        let ty = value.ty;
+        let operand = Expr::new(Kind::Operand(Scope::Domain, 0), ty, Vec::new());
+        let conditions = self.domain_conditions(&operand, domain, &domain.name)?;
+        if conditions.is_empty() {
+            return Ok(value);
+        }
+        let mut body = operand;
+        for (domain, name, condition) in conditions {
+            body =
+                self.call(CHECKED, vec![body, condition, Expr::text(domain), Expr::text(name)])?;
+        }
+        Ok(Expr::new(Kind::Let(Scope::Domain), ty, vec![value, body]))
+    }
+
+    /// The domain of a column, of a cast, or of the result of a routine.
+    pub(super) fn domain_of(&self, expr: &Expr) -> Option<ObjectId> {
+        let catalog = self.context.catalog;
+        match &expr.kind {
+            Kind::Column(col) => self.columns[col.index()].domain,
+            Kind::Routine(call) if let RoutineType::Defined { id, .. } = call.def.result => {
+                catalog.type_by_id(id)?.domain().filter(|it| !may_refuse_null(it)).map(|_| id)
+            }
+            Kind::Let(Scope::Domain) => {
+                let is_check =
+                    |it: &&Expr| matches!(it.kind, Kind::Call(call) if call.0.name == CHECKED);
+                let name = string(expr.args.last().filter(is_check)?.args[2].as_const()?).ok()?;
+                Some(catalog.user_type(name)?.id)
+            }
+            _ => None,
+        }
+    }
+
+    /// Notes that a column gets NULL from a join or a grouping set, which no domain has checked.
+    pub(super) fn admit_null(&mut self, col: Col) {
+        let catalog = self.context.catalog;
+        self.columns[col.index()].domain.take_if(|id| {
+            catalog
+                .type_by_id(*id)
+                .and_then(|def| def.domain())
+                .is_none_or(|it| may_refuse_null(&it))
+        });
+    }
+
+    /// Notes the table whose row type a cast names, if one of its columns has a domain.
+    pub(super) fn note_row_table(&mut self, name: &ast::DataType, ty: PgType) {
+        let catalog = self.context.catalog;
+        if let (Some(row), ast::DataType::Custom(name, _)) = (RowType::in_type(ty), name) {
+            let table = object_name(name, self.names()).ok().and_then(|name| catalog.table(&name));
+            let table = table.filter(|table| table.columns.iter().any(|it| it.domain.is_some()));
+            // Another table may have the same columns.
+            self.row_tables.retain(|(known, _)| *known != row);
+            self.row_tables.extend(table.map(|table| (row, &**table)));
+        }
+    }
+
+    /// The domains of the fields of a table's row type; empty if none has one.
+    pub(super) fn domains_of_fields(&self, row: RowType) -> Vec<Option<DomainUse>> {
+        let Some((_, table)) = self.row_tables.iter().find(|(known, _)| *known == row) else {
+            return Vec::new();
+        };
+        let of_field = |(name, _): &(String, _)| table.column_named(name)?.domain.clone();
+        row.def().fields.iter().map(of_field).collect()
+    }
+
+    /// The fields of a row, once they have passed their domains.
+    pub(super) fn in_domains(
+        &mut self,
+        mut fields: Vec<Expr>,
+        domains: &[Option<DomainUse>],
+    ) -> SqlResult<Vec<Expr>> {
+        for (field, domain) in fields.iter_mut().zip(domains) {
+            if let Some(domain) = domain {
+                *field = self.in_domain(std::mem::take(field), domain)?;
+            }
+        }
+        Ok(fields)
+    }
+
+    /// A value of a table's row type, once its fields have passed their domains.
+    pub(super) fn with_checked_fields(&mut self, value: Expr) -> SqlResult<Expr> {
+        let Some(row) = RowType::in_type(value.ty) else { return Ok(value) };
+        let (ty, domains) = (value.ty, self.domains_of_fields(row));
+        if domains.is_empty() || value.as_const().is_some_and(|it| it.is_null()) {
+            return Ok(value);
+        }
+        share(vec![value], |value| {
+            let field = |(place, ty)| Expr::new(Kind::Field(place), ty, value.clone());
+            let fields = self.in_domains(row.types().enumerate().map(field).collect(), &domains)?;
+            let (is_null, checked) = (value[0].clone().is_null(), Expr::new(Kind::Row, ty, fields));
+            Ok(Expr::new(Kind::Case, ty, vec![is_null, Expr::null(ty), checked]))
+        })
+    }
+
+    /// A view as a table whose columns have the domains that its query gives them.
+    pub(super) fn with_domains(&self, view: &ViewDef) -> SqlResult<TableDef> {
+        let (mut table, catalog) = (view.as_table(), self.context.catalog);
+        let binder = Binder::new(self.context, Purpose::default(), Vec::new());
+        let query = ast::Statement::Query(tree::query(&view.sql)?);
+        // An error in the query shows when the view is read.
+        let bound = binder.within_view(&view.reads).without_path().statement(&query);
+        for (column, id) in table.columns.iter_mut().zip(bound.iter().flat_map(Bound::domains)) {
+            let Some(def) = id.and_then(|id| catalog.type_by_id(id)) else { continue };
+            column.domain = def.domain_of(column.ty);
+            if let (TypeKind::Domain(domain), true) = (&def.kind, def.ty() == column.ty) {
+                column.default.clone_from(&domain.default);
+            }
+        }
+        Ok(table)
+    }
+
+    /// Checks the values that a command gives to the triggers of a view. A table checks its rows.
+    pub(super) fn check_domains_of_view(&mut self, modify: &mut Modify) -> SqlResult<()> {
+        for (place, value) in modify.actions.iter_mut().flat_map(|action| &mut action.values) {
+            if let Some(domain) = &modify.table.columns[*place].domain {
+                *value = self.in_domain(std::mem::take(value), domain)?;
+            }
+        }
+        Ok(())
+    }
+}

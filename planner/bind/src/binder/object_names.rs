@@ -1,0 +1,55 @@
+//! A `regclass` is shown as its relation's name, which only the session's catalog has. So a value
+//! that contains one gets the name before any function makes text of it.
+
+use quorate_functions::session::RELATION_NAME;
+use quorate_types::array::element_of;
+use quorate_types::error::SqlResult;
+use quorate_types::{PgType, RowType};
+
+use super::Binder;
+use super::operators::share;
+use crate::tree::{Expr, Kind};
+
+/// The functions and aggregates that show an argument of any type.
+const SHOWING: &str = "concat concat_ws format quote_literal quote_nullable array_to_string \
+    to_json to_jsonb row_to_json array_to_json json_build_object jsonb_build_object \
+    json_build_array jsonb_build_array json_agg jsonb_agg json_object_agg jsonb_object_agg";
+
+/// Whether a type is `regclass`, an array of it, or a row that has such a field.
+pub(super) fn has_relation(ty: PgType) -> bool {
+    element_of(ty).unwrap_or(ty) == PgType::RegClass
+        || RowType::in_type(ty).is_some_and(|row| row.types().any(has_relation))
+}
+
+impl Binder<'_> {
+    /// The arguments of a function, with names in the place of relations if it shows them.
+    pub(super) fn shown_by(&mut self, function: &str, args: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+        let shows = || match function {
+            "pg_concat" => args.iter().all(|arg| element_of(arg.ty).is_none()),
+            _ => SHOWING.split(' ').any(|name| name == function),
+        };
+        match args.iter().any(|arg| has_relation(arg.ty)) && shows() {
+            true => args.into_iter().map(|arg| self.with_names(arg)).collect(),
+            false => Ok(args),
+        }
+    }
+
+    /// A value with texts in the place of its relations.
+    pub(super) fn with_names(&mut self, value: Expr) -> SqlResult<Expr> {
+        if !has_relation(value.ty) {
+            return Ok(value);
+        }
+        let Some(row) = RowType::in_type(value.ty) else {
+            return self.call(RELATION_NAME, vec![value]);
+        };
+        share(vec![value], |value| {
+            let mut fields = Vec::new();
+            for (place, (name, ty)) in row.def().fields.iter().enumerate() {
+                let field = Expr::new(Kind::Field(place), *ty, value.clone());
+                fields.push((name.clone(), self.with_names(field)?));
+            }
+            let (is_null, shown) = (value[0].clone().is_null(), self.row(fields)?);
+            Ok(Expr::new(Kind::Case, shown.ty, vec![is_null, Expr::null(shown.ty), shown]))
+        })
+    }
+}

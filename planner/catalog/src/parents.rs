@@ -1,0 +1,100 @@
+//! What an `ALTER TABLE` says about a partitioned table: `ONLY`, and the parent of a partition.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+
+use crate::defs::TableDef;
+use crate::operations::{Alteration, DdlOp};
+use crate::snapshot::CatalogSnapshot;
+
+impl DdlOp {
+    /// A client's statement as it is run. `ALTER TABLE IF EXISTS` attaches and detaches nothing if
+    /// the parent is missing.
+    ///
+    /// # Errors
+    /// `42P16` if `ONLY` would make a table differ from its partitions.
+    pub fn checked_against_partitions(&self, catalog: &CatalogSnapshot) -> SqlResult<Self> {
+        let Self::AlterTable { table, if_exists, alterations } = self else {
+            return Ok(self.clone());
+        };
+        if let [Alteration::Attach(parent, _) | Alteration::Detach(parent)] = &alterations[..] {
+            let is_skipped = *if_exists && !catalog.is_taken(parent);
+            let (table, alterations) = match is_skipped {
+                true => (parent.clone(), vec![Alteration::Nothing]),
+                false => (table.clone(), alterations.clone()),
+            };
+            return Ok(Self::AlterTable { table, if_exists: is_skipped, alterations });
+        }
+        if alterations.contains(&Alteration::Only)
+            && let Some(parent) = catalog.table(table)
+            && catalog.partitions(parent.id).next().is_some()
+            && let Some(message) = alterations.iter().find_map(|it| refusal(catalog, parent, it))
+        {
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                .with_hint("Do not specify the ONLY keyword."));
+        }
+        Ok(self.clone())
+    }
+}
+
+/// Why an alteration cannot be made to a table without its partitions.
+fn refusal(
+    catalog: &CatalogSnapshot,
+    parent: &TableDef,
+    alteration: &Alteration,
+) -> Option<String> {
+    const ALONE: &str = "from only the partitioned table when partitions exist";
+    const NOT_ADDED: &str = "constraint must be added to child tables too";
+    let is_column = |name: &str| parent.column_named(name).is_some();
+    let is_check = |name: &str| parent.checks.iter().any(|check| check.name == name);
+    let is_nullable_below = |name: &str| {
+        catalog.partitions(parent.id).any(|it| it.column_named(name).is_some_and(|it| it.nullable))
+    };
+    Some(match alteration {
+        Alteration::AddColumn { column, .. } if !is_column(&column.name) => {
+            String::from("column must be added to child tables too")
+        }
+        Alteration::RenameColumn(name, _) if is_column(name) => {
+            format!("inherited column \"{name}\" must be renamed in child tables too")
+        }
+        Alteration::DropColumn { name, .. } if is_column(name) => {
+            format!("cannot drop column {ALONE}")
+        }
+        Alteration::SetType(name, ..) if is_column(name) => {
+            format!("type of inherited column \"{name}\" must be changed in child tables too")
+        }
+        Alteration::AddCheck(..) => String::from(NOT_ADDED),
+        Alteration::SetNullable(name, false) if is_nullable_below(name) => String::from(NOT_ADDED),
+        Alteration::SetNullable(name, true) if is_column(name) => {
+            format!("cannot remove constraint {ALONE}")
+        }
+        Alteration::DropConstraint { name, .. } if is_check(name) => {
+            format!("cannot remove constraint {ALONE}")
+        }
+        Alteration::RenameConstraint(name, _) if is_check(name) => {
+            format!("inherited constraint \"{name}\" must be renamed in child tables too")
+        }
+        _ => return None,
+    })
+}
+
+/// `DETACH PARTITION`
+pub(super) fn detach(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    parent: &str,
+) -> SqlResult<()> {
+    let (def, parent) = (catalog.expect_table(parent)?, local(parent));
+    if def.partitioning.is_none() {
+        let message = format!("table \"{parent}\" is not partitioned");
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    if table.partition_of.as_ref().is_none_or(|of| of.parent != def.id) {
+        let name = local(&table.name);
+        let message = format!("relation \"{name}\" is not a partition of relation \"{parent}\"");
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
+    }
+    crate::switches::check_detachable(catalog, table)?;
+    crate::partitions::change_bound(table, true);
+    Ok(())
+}
