@@ -516,7 +516,8 @@ impl Demo {
         let log_path = folder.path().join("log");
         let log = File::create(&log_path)?;
         let mut command = Command::new(binary());
-        command.args(["demo", "--no-shell"]).args(args);
+        // A demo that is killed cannot remove its data, so the data goes with the folder.
+        command.args(["demo", "--no-shell"]).args(args).env("TMPDIR", folder.path());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let mut demo = Demo { child: command.spawn()?, url: String::new(), folder };
         let began = Instant::now();

@@ -273,7 +273,7 @@ impl Alteration {
                 drop_constraint(catalog, table, name, *if_exists, change)
             }
             Self::Attach(parent, bound) => partitions::attach(catalog, table, parent, bound),
-            Self::Detach(parent) => crate::parents::detach(catalog, table, parent),
+            Self::Detach(parent) => partitions::detach(catalog, table, parent),
             Self::LookAtBound => {
                 partitions::change_bound(table, false);
                 Ok(())

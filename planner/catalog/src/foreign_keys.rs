@@ -115,7 +115,7 @@ impl NewForeignKey {
             true => table,
             false => catalog.expect_table(&self.parent)?.as_ref(),
         };
-        [table, parent].iter().try_for_each(|it| crate::switches::check_enforced(catalog, it))?;
+        [table, parent].iter().try_for_each(|it| crate::partitions::check_enforced(catalog, it))?;
         let find = |table: &TableDef, name: &String| {
             table.column_named(name).map(|column| column.id).ok_or_else(|| {
                 let message = format!(

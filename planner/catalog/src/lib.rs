@@ -101,7 +101,7 @@ pub mod sharding;
 pub mod snapshot;
 pub mod stand_in;
 mod steps;
-pub mod switches;
+mod switches;
 pub mod texts;
 pub mod triggers;
 pub mod type_ddl;

@@ -1,13 +1,18 @@
 //! What an `ALTER TABLE` says about a partitioned table: `ONLY`, and the parent of a partition.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 
 use crate::defs::TableDef;
 use crate::operations::{Alteration, DdlOp};
 use crate::snapshot::CatalogSnapshot;
+use crate::triggers::{TriggerAction, TriggerOp};
 
 impl DdlOp {
+    /// Whether the statement enables or disables triggers.
+    pub fn switches_triggers(&self) -> bool {
+        matches!(self, Self::Trigger(TriggerOp { action: TriggerAction::Enable(..), .. }))
+    }
+
     /// A client's statement as it is run. `ALTER TABLE IF EXISTS` attaches and detaches nothing if
     /// the parent is missing.
     ///
@@ -50,6 +55,8 @@ fn refusal(
     let is_nullable_below = |name: &str| {
         catalog.partitions(parent.id).any(|it| it.column_named(name).is_some_and(|it| it.nullable))
     };
+    let is_inherited =
+        || !catalog.row_triggers(parent).is_empty() || catalog.has_foreign_keys(parent);
     Some(match alteration {
         Alteration::AddColumn { column, .. } if !is_column(&column.name) => {
             String::from("column must be added to child tables too")
@@ -62,6 +69,9 @@ fn refusal(
         }
         Alteration::SetType(name, ..) if is_column(name) => {
             format!("type of inherited column \"{name}\" must be changed in child tables too")
+        }
+        Alteration::Then(op) if op.switches_triggers() && is_inherited() => {
+            String::from("triggers must be enabled or disabled in child tables too")
         }
         Alteration::AddCheck(..) => String::from(NOT_ADDED),
         Alteration::SetNullable(name, false) if is_nullable_below(name) => String::from(NOT_ADDED),
@@ -76,25 +86,4 @@ fn refusal(
         }
         _ => return None,
     })
-}
-
-/// `DETACH PARTITION`
-pub(super) fn detach(
-    catalog: &CatalogSnapshot,
-    table: &mut TableDef,
-    parent: &str,
-) -> SqlResult<()> {
-    let (def, parent) = (catalog.expect_table(parent)?, local(parent));
-    if def.partitioning.is_none() {
-        let message = format!("table \"{parent}\" is not partitioned");
-        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-    }
-    if table.partition_of.as_ref().is_none_or(|of| of.parent != def.id) {
-        let name = local(&table.name);
-        let message = format!("relation \"{name}\" is not a partition of relation \"{parent}\"");
-        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
-    }
-    crate::switches::check_detachable(catalog, table)?;
-    crate::partitions::change_bound(table, true);
-    Ok(())
 }

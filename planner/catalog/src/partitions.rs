@@ -298,3 +298,55 @@ pub(super) fn change_bound(table: &mut TableDef, detached: bool) {
         false => table.valid_then.push(BOUND.to_owned()),
     }
 }
+
+/// `DETACH PARTITION`
+pub(super) fn detach(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    parent: &str,
+) -> SqlResult<()> {
+    let (def, parent) = (catalog.expect_table(parent)?, local(parent));
+    if def.partitioning.is_none() {
+        let message = format!("table \"{parent}\" is not partitioned");
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    if table.partition_of.as_ref().is_none_or(|of| of.parent != def.id) {
+        let name = local(&table.name);
+        let message = format!("relation \"{name}\" is not a partition of relation \"{parent}\"");
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
+    }
+    check_detachable(catalog, table)?;
+    change_bound(table, true);
+    Ok(())
+}
+
+fn switched_off(table: &TableDef, what: &str, command: &str) -> SqlError {
+    let name = local(&table.name);
+    let message = format!("cannot {what} because triggers of table \"{name}\" are disabled");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(command)
+}
+
+/// Refuses a new foreign key from or to a table that would not enforce it.
+pub(crate) fn check_enforced(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
+    let partitions = catalog.table_by_id(table.id).map(|it| catalog.with_partitions(it));
+    match partitions.iter().flatten().find(|it| it.rules.skips_foreign_keys) {
+        Some(table) => {
+            Err(switched_off(table, "add a foreign key", "Run ENABLE TRIGGER ALL first."))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Refuses to detach a partition that would still be an exception if it were attached again.
+fn check_detachable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
+    let triggers = catalog.ancestors(table).flat_map(|ancestor| &ancestor.rules.triggers);
+    let excepted =
+        triggers.flat_map(|it| &it.exceptions).filter_map(|(id, _)| catalog.table_by_id(*id));
+    for partition in excepted {
+        if partition.id == table.id || catalog.ancestors(partition).any(|it| it.id == table.id) {
+            let hint = "Enable its triggers as they are enabled for its parent.";
+            return Err(switched_off(partition, "detach a partition", hint));
+        }
+    }
+    Ok(())
+}

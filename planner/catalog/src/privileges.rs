@@ -20,8 +20,7 @@ use crate::routines::lookup::{RoutineName, WrittenType};
 use crate::rules::Enabled;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
-use crate::switches::Switched;
-use crate::triggers::TriggerAction;
+use crate::triggers::{Switched, TriggerAction};
 use crate::type_ddl::TypeAlteration;
 
 /// The privileges that a statement needs on a relation.

@@ -5,27 +5,14 @@
 
 use std::sync::Arc;
 
-use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
-use serde::{Deserialize, Serialize};
+use quorate_types::error::SqlResult;
 
 use crate::CatalogChange;
 use crate::defs::TableDef;
 use crate::foreign_keys::referring_to_rows;
 use crate::rules::{Enabled, TriggerDef};
 use crate::snapshot::CatalogSnapshot;
-use crate::triggers::TriggerOp;
-
-/// The triggers that a statement enables or disables.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Switched {
-    /// One trigger.
-    Named(String),
-    /// `USER`: all triggers.
-    User,
-    /// `ALL`: all triggers, and the foreign keys from and to the table.
-    All,
-}
+use crate::triggers::{Switched, TriggerOp};
 
 impl Switched {
     fn includes(&self, trigger: &TriggerDef) -> bool {
@@ -97,37 +84,6 @@ pub(crate) fn apply(
             }
         }
         write(old, new)?;
-    }
-    Ok(())
-}
-
-fn switched_off(table: &TableDef, what: &str, command: &str) -> SqlError {
-    let name = local(&table.name);
-    let message = format!("cannot {what} because triggers of table \"{name}\" are disabled");
-    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(command)
-}
-
-/// Refuses a new foreign key from or to a table that would not enforce it.
-pub(crate) fn check_enforced(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
-    let partitions = catalog.table_by_id(table.id).map(|it| catalog.with_partitions(it));
-    match partitions.iter().flatten().find(|it| it.rules.skips_foreign_keys) {
-        Some(table) => {
-            Err(switched_off(table, "add a foreign key", "Run ENABLE TRIGGER ALL first."))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Refuses to detach a partition that would still be an exception if it were attached again.
-pub(crate) fn check_detachable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
-    let triggers = catalog.ancestors(table).flat_map(|ancestor| &ancestor.rules.triggers);
-    let excepted =
-        triggers.flat_map(|it| &it.exceptions).filter_map(|(id, _)| catalog.table_by_id(*id));
-    for partition in excepted {
-        if partition.id == table.id || catalog.ancestors(partition).any(|it| it.id == table.id) {
-            let hint = "Enable its triggers as they are enabled for its parent.";
-            return Err(switched_off(partition, "detach a partition", hint));
-        }
     }
     Ok(())
 }

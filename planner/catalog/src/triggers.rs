@@ -17,7 +17,6 @@ use crate::expressions::{columns_of, parse, printed};
 use crate::routines::lookup::RoutineName;
 use crate::rules::{Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction};
 use crate::snapshot::CatalogSnapshot;
-use crate::switches::Switched;
 
 /// Fills a `tsvector` column from text columns.
 pub const TSVECTOR_UPDATE: &str = "tsvector_update_trigger";
@@ -35,6 +34,17 @@ pub struct TriggerOp {
     pub if_exists: bool,
     /// What is done.
     pub action: TriggerAction,
+}
+
+/// The triggers that a statement enables or disables.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Switched {
+    /// One trigger.
+    Named(String),
+    /// `USER`: all triggers.
+    User,
+    /// `ALL`: all triggers, and the foreign keys from and to the table.
+    All,
 }
 
 /// What a statement does with triggers.

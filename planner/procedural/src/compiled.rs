@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_bind::Declared;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::routines::{Language, RoutineDef};
+use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
@@ -91,10 +92,16 @@ impl Compiled {
         program.transition_tables.clone_from(&call.transition_tables);
         let mut declared = Vec::new();
         // A variable without a collation has that of the arguments.
-        let collation = call.types.iter().find_map(|ty| Collated::in_type(*ty));
+        let collation =
+            call.types.iter().find_map(|ty| Collated::in_type(element_of(*ty).unwrap_or(*ty)));
         for variable in &program.variables {
             let Declared { ty, domain } = type_of(&variable.ty, &declared, call, host)?;
-            declared.push(Declared { ty: ty.with_collation(collation), domain });
+            let ty = match variable.ty {
+                _ if variable.is_bytewise => ty.uncollated(),
+                TypeSource::Like(..) | TypeSource::Column(..) => ty,
+                _ => ty.with_collation(collation),
+            };
+            declared.push(Declared { ty, domain });
         }
         let (result, plans) =
             (Declared::of(def.result, call.result, catalog), Plans::new(&program));

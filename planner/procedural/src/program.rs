@@ -46,6 +46,8 @@ pub(crate) struct Variable {
     pub ty: TypeSource,
     pub is_constant: bool,
     pub is_not_null: bool,
+    /// Whether it is declared with `COLLATE "C"` or the like.
+    pub is_bytewise: bool,
 }
 
 /// Where the type of a variable comes from.
@@ -256,6 +258,7 @@ impl Program {
             ty,
             is_constant: false,
             is_not_null: false,
+            is_bytewise: false,
         });
         self.variables.len() - 1
     }

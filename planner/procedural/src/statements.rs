@@ -93,7 +93,12 @@ impl Activation {
             (self.text(*text).await?.ok_or_else(null)?, Vec::new(), Outcome::default());
         for value in using {
             let (value, ty) = self.evaluate(*value, None).await?;
-            values.push(Value::new(value, ty)?);
+            // As in PostgreSQL, a parameter has the default collation.
+            let value = match ty.uncollated() {
+                plain if plain == ty => value,
+                plain => quorate_rows::eval::cast(&value, ty, plain, false)?,
+            };
+            values.push(Value::new(value, ty.uncollated())?);
         }
         for statement in parse(&text)?.into_iter().filter(|it| it.kind != StatementKind::Empty) {
             outcome.count().await?;

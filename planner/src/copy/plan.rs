@@ -6,6 +6,7 @@ use quorate_bind::copy::options::CopyOptions;
 use quorate_bind::copy::{Copy, Of};
 use quorate_bind::tree::OutColumn;
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_functions::cast::keeps_value;
 use quorate_rows::Demands;
@@ -55,6 +56,8 @@ pub struct CopyIn {
     insert: Arc<Executable>,
     columns: Vec<(String, PgType)>,
     options: CopyOptions,
+    /// The privileges to execute the functions of the table's expressions and of the condition.
+    calls: Vec<Need>,
 }
 
 impl Planner {
@@ -75,15 +78,15 @@ impl Planner {
         let plan = || {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
             let (bound, columns) = binder.copy_from(table, columns, copy.condition.as_deref())?;
-            Ok::<_, SqlError>((
-                Executable::new(self.planning(catalog, settings).plan(bound)?)?,
-                columns,
-            ))
+            let calls = Vec::from_iter(bound.needs.iter().filter(|it| it.is_call()).cloned());
+            let insert = Executable::new(self.planning(catalog, settings).plan(bound)?)?;
+            Ok::<_, SqlError>((insert, columns, calls))
         };
-        let (insert, columns) = style::with(settings.style, || guarded(plan))??;
+        let (insert, columns, calls) = style::with(settings.style, || guarded(plan))??;
         let columns =
             columns.into_iter().map(|column| (column.name, column.ty.without_modifier())).collect();
-        Ok(CopyIn { table: Arc::clone(table), insert, columns, options: copy.options.clone() })
+        let options = copy.options.clone();
+        Ok(CopyIn { table: Arc::clone(table), insert, columns, options, calls })
     }
 }
 
@@ -103,11 +106,12 @@ impl CopyIn {
         self.table.id
     }
 
-    /// What loading rows demands, apart from privileges: those of `COPY` are not those of `INSERT`.
+    /// What loading rows demands, apart from the privileges on the table.
     pub fn demands(&self) -> Demands {
         let leaves = self.insert.planned().writing().flat_map(|modify| &modify.leaves);
         let tables = leaves.map(|leaf| leaf.def.id).collect();
-        Demands { command: Some("COPY FROM"), tables, ..Demands::default() }
+        let needs = self.calls.clone();
+        Demands { needs, command: Some("COPY FROM"), tables, ..Demands::default() }
     }
 
     /// The relations that loading rows uses.

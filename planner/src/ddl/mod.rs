@@ -83,7 +83,7 @@ impl<'a> Build<'a> {
         self.binder(Purpose::default(), Vec::new())
     }
 
-    fn resolver(&self) -> Resolver<'a> {
+    pub fn resolver(&self) -> Resolver<'a> {
         let Self { catalog, path, database, author } = *self;
         let context = Context { catalog, path, database, system: &System };
         Resolver { context, renamed: None, simplify: &simplify, author, variables: None }

@@ -1,10 +1,13 @@
 //! Dependencies between objects, from which pg_dump derives the order in which to create them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use quorate_catalog::defs::{Reads, Uses};
-use quorate_catalog::expressions::columns_of;
+use quorate_catalog::expressions::{columns_of, may_contain, mentions};
 use quorate_catalog::foreign_keys::key_index;
+use quorate_catalog::named::public_alone;
+use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text};
 
@@ -12,6 +15,7 @@ use super::layout::oid_of;
 use super::parts::{check_oid, constraint_oid, default_oid, foreign_oid};
 use super::pg::shown_indexes;
 use super::{About, Relation, boolean, int, oid, text};
+use crate::ddl::Build;
 
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     match name {
@@ -72,7 +76,7 @@ type Object = (u32, u32);
 
 /// The rows of `pg_depend`.
 struct Dependencies<'a> {
-    catalog: &'a CatalogSnapshot,
+    catalog: &'a Arc<CatalogSnapshot>,
     out: Relation,
 }
 
@@ -127,6 +131,27 @@ impl Dependencies<'_> {
         for table in keys.filter_map(|id| self.catalog.table_by_id(*id)) {
             for key in table.indexes.iter().filter(|index| table.is_primary_key(index)) {
                 self.add(rule, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+            }
+        }
+    }
+
+    /// Adds the keys without which a standard body cannot be stored: those that it groups by, and
+    /// those that it names after `ON CONFLICT`.
+    fn keys_of_body(&mut self, def: &RoutineDef) {
+        let (catalog, path) = (self.catalog, public_alone());
+        let routine = object("pg_proc", def.id.oid());
+        let grouped = match may_contain(&def.body, "group") {
+            true => Build::stored(catalog, &path, "").resolver().grouping_keys(def),
+            false => Vec::new(),
+        };
+        let names_key = may_contain(&def.body, "constraint");
+        let tables = catalog.named_in(&def.body).into_iter();
+        for table in tables.filter_map(|id| catalog.table_by_id(id)) {
+            for key in &table.indexes {
+                let is_grouped = table.is_primary_key(key) && grouped.contains(&table.id);
+                if is_grouped || names_key && key.constraint && mentions(&def.body, &key.name) {
+                    self.add(routine, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+                }
             }
         }
     }
@@ -233,6 +258,9 @@ fn dependencies(about: &About<'_>) -> Relation {
         );
         let named = BTreeSet::from_iter(def.texts().flat_map(|sql| catalog.named_in(sql)));
         all.add_on(routine, named.into_iter().filter(|id| *id != def.id));
+        if def.has_standard_body() {
+            all.keys_of_body(def);
+        }
     }
     all.out
 }

@@ -413,7 +413,9 @@ fn pg_class(about: &About<'_>) -> Relation {
 
 /// Foreign keys count, as in PostgreSQL, where triggers enforce them: psql looks for them then.
 fn has_triggers(about: &About<'_>, table: &TableDef) -> bool {
+    let mut inherited = about.catalog.ancestors(table).flat_map(|it| &it.rules.triggers);
     !table.rules.triggers.is_empty()
+        || inherited.any(|trigger| trigger.is_for_each_row)
         || !table.foreign_keys.is_empty()
         || referring(about.catalog, table.id).next().is_some()
 }

@@ -11,6 +11,7 @@ use quorate_catalog::foreign_keys::truncated;
 use quorate_catalog::lookups::Dependencies;
 use quorate_catalog::named::{Path, public_alone};
 use quorate_catalog::policies::Viewer;
+use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, DdlOp, TableDef};
 use quorate_rows::explain::Options;
 use quorate_rows::guard::guarded;
@@ -298,7 +299,7 @@ impl Planner {
         Prepared::of(bound, planning, explain, (own..count, &values))
     }
 
-    /// The triggers that a statement fires, if it is a `TRUNCATE`.
+    /// The triggers that a statement fires, if it is a `TRUNCATE`, and the privileges for them.
     ///
     /// # Errors
     /// Those of binding their conditions.
@@ -307,17 +308,20 @@ impl Planner {
         op: &DdlOp,
         catalog: &Arc<CatalogSnapshot>,
         settings: &Settings,
-    ) -> SqlResult<Vec<BoundTrigger>> {
-        let DdlOp::Truncate { names, cascade, .. } = op else { return Ok(Vec::new()) };
+    ) -> SqlResult<(Vec<BoundTrigger>, Vec<Need>)> {
+        let DdlOp::Truncate { names, cascade, .. } = op else { return Ok(Default::default()) };
         // The statement reports its own errors.
         let names =
             truncated(catalog, names, *cascade, &mut Default::default()).unwrap_or_default();
-        let mut all = Vec::new();
+        let (mut all, mut needs) = (Vec::new(), Vec::new());
         for table in names.iter().filter_map(|name| catalog.table(name)) {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
-            all.extend(style::with(settings.style, || binder.truncate_triggers(table))?);
+            let bind = || binder.truncate_triggers(table);
+            let (triggers, calls) = style::with(settings.style, bind)?;
+            all.extend(triggers);
+            needs.extend(calls);
         }
-        Ok(all)
+        Ok((all, needs))
     }
 
     /// Plans the query for a row of a table that violates a constraint.

@@ -91,6 +91,19 @@ pub fn restore(psql: &Path, url: &str, dump: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_keeps_the_state_of_an_inherited_trigger() {
+    let _permit = permit::busy().await;
+    let Some(pg_dump) = program("pg_dump") else { return };
+    let demo = quorate_tests::cluster::Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let schema = include_str!("../../compat/format-24-switches/make.sql");
+    client.batch_execute(schema).await.expect("made");
+    let dumped = dump(&pg_dump, demo.url());
+    assert!(dumped.contains("ALTER TABLE public.p1 DISABLE TRIGGER mark;"), "{dumped}");
+    assert_eq!(dumped.matches(" TRIGGER mark").count(), 2, "{dumped}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
     let _permit = permit::busy().await;
     let (Some(pg_dump), Some(psql)) = (program("pg_dump"), program("psql")) else {

@@ -114,11 +114,12 @@ impl Executor {
                 }
                 for step in &ops {
                     let step = self.privileges().issued(&self.settings, step, is_new_format)?;
-                    let triggers = self.gateway.planner().truncate_triggers(
+                    let (triggers, needs) = self.gateway.planner().truncate_triggers(
                         &step,
                         &self.txn.catalog(),
                         &self.planner_settings,
                     )?;
+                    self.privileges().check_needs(&needs)?;
                     Box::pin(self.fire(&triggers, Timing::Before)).await?;
                     self.change_schema(&step).await?;
                     Box::pin(self.fire(&triggers, Timing::After)).await?;

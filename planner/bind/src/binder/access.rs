@@ -15,6 +15,8 @@ pub(super) struct Reader {
     pub path: Path,
     /// Whether the text is a stored definition, which has no parameters.
     pub is_stored: bool,
+    /// Whether the text's values are stored too, so that they cannot depend on the session.
+    pub is_fixed: bool,
     /// Whether the text calls users' routines only by their stored names.
     pub is_resolved: bool,
     /// The relations as they were when the definition was made.
@@ -31,6 +33,7 @@ impl Reader {
             role_of: None,
             path: Arc::clone(path),
             is_stored: false,
+            is_fixed: false,
             is_resolved: false,
             known: Vec::new(),
             first_level: 0,

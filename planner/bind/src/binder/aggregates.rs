@@ -11,8 +11,8 @@ use quorate_types::order::Direction;
 use sqlparser::ast;
 
 use super::items::Place;
-use super::operators::share;
 use super::parts::{Call, order_item};
+use super::sharing::share;
 use super::{Binder, error};
 use crate::tree::{AggregateCall, Cols, Expr, Fold, Kind, SortKey};
 

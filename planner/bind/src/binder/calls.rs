@@ -23,11 +23,12 @@ use quorate_types::{Moment, PgType};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::casts::is_assignable;
+use super::collations::plain_array;
 use super::expr::name_parts;
 use super::literals::unknown;
-use super::operators::share;
 use super::overloads::Arguments;
 use super::parts::Call;
+use super::sharing::share;
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Function, Kind, SetCall, SubqueryKind, WindowFunction};
 
@@ -365,6 +366,7 @@ impl Binder<'_> {
                     && !relation.ty.is_oid()
                     && !relation.ty.is_integer() =>
             {
+                self.take_collation(name, &mut args)?;
                 args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
                 self.call(name, args)
             }
@@ -385,7 +387,17 @@ impl Binder<'_> {
         if let Signature::Any(ret) = first.signature {
             return Ok((Function(first), Vec::new(), ret));
         }
-        let resolved = resolve::function(first.name, &types)?;
+        let resolved = match resolve::function(first.name, &types) {
+            Err(_) if args.iter().any(|arg| plain_array(arg.ty).is_some()) => {
+                let plain = |arg: Expr| match plain_array(arg.ty) {
+                    Some(ty) => self.convert(arg, ty, false),
+                    None => Ok(arg),
+                };
+                let args = args.into_iter().map(plain).collect::<SqlResult<_>>()?;
+                return self.resolve(name, args);
+            }
+            resolved => resolved?,
+        };
         resolve::check_arguments(first.name, &types, &resolved)?;
         let convert = |(arg, ty): (Expr, &PgType)| self.convert(arg, *ty, false);
         let args: Vec<Expr> =

@@ -89,7 +89,10 @@ impl Binder<'_> {
         };
         match (from, to) {
             (PgType::RegClass, _) if to.is_string() => through(self, RELATION_NAME, expr),
-            _ if element_of(to).unwrap_or(to).is_string() && has_relation(from) => {
+            _ if element_of(to).unwrap_or(to).is_string()
+                && has_relation(from)
+                && !self.reader.is_fixed =>
+            {
                 let named = self.with_names(expr)?;
                 self.convert(named, to, is_explicit)
             }

@@ -4,7 +4,7 @@
 use quorate_catalog::collations::collated;
 use quorate_functions::cast::is_text;
 use quorate_types::PgType;
-use quorate_types::array::element_of;
+use quorate_types::array::{array_of, element_of};
 use quorate_types::collation::{BYTEWISE, Collated, Collation};
 use quorate_types::error::{SqlResult, SqlState};
 use sqlparser::ast;
@@ -110,6 +110,11 @@ impl Binder<'_> {
             .copied()
             .filter(|first| all.iter().all(|it| it.collation() == first.collation())))
     }
+}
+
+/// For an array of collated texts, the type of an array of plain ones.
+pub(super) fn plain_array(ty: PgType) -> Option<PgType> {
+    array_of(Collated::in_type(element_of(ty)?)?.base()).ok()
 }
 
 /// Refuses a pattern for a text that is equal to others, as PostgreSQL does.

@@ -3,7 +3,7 @@
 
 use quorate_catalog::defs::ViewDef;
 use quorate_catalog::routines::RoutineType;
-use quorate_catalog::{DomainUse, ObjectId, TableDef, TypeKind, object_name};
+use quorate_catalog::{CatalogSnapshot, DomainUse, ObjectId, TableDef, TypeKind, object_name};
 use quorate_functions::cast::string;
 use quorate_syntax::tree;
 use quorate_types::array::element_of;
@@ -11,7 +11,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
-use super::operators::share;
+use super::sharing::share;
 use super::{Binder, Purpose};
 use crate::tree::{Body, Bound, Col, Expr, Kind, Modify, Scope};
 
@@ -26,11 +26,20 @@ impl Bound {
     }
 }
 
+/// Parts of the operators and functions that may give a value for NULL.
+const SEEING_NULL: [&str; 8] =
+    ["NULL", " IS ", "CASE", "COALESCE", "CONCAT", "FORMAT", "GREATEST", "LEAST"];
+
 /// Whether a domain may refuse NULL.
-fn may_refuse_null(domain: &DomainUse) -> bool {
+fn may_refuse_null(domain: &DomainUse, catalog: &CatalogSnapshot) -> bool {
+    let sees_null = |sql: &str| {
+        let words = sql.to_uppercase();
+        SEEING_NULL.iter().any(|word| words.contains(word))
+            || catalog.named_in(sql).into_iter().any(|id| catalog.routine_by_id(id).is_some())
+    };
     !domain.nullable
-        || domain.checks.iter().any(|check| check.sql.to_uppercase().contains("NULL"))
-        || domain.base.as_deref().is_some_and(may_refuse_null)
+        || domain.checks.iter().any(|check| sees_null(&check.sql))
+        || domain.base.as_deref().is_some_and(|base| may_refuse_null(base, catalog))
 }
 
 impl Binder<'_> {
@@ -85,7 +94,8 @@ impl Binder<'_> {
         match &expr.kind {
             Kind::Column(col) => self.columns[col.index()].domain,
             Kind::Routine(call) if let RoutineType::Defined { id, .. } = call.def.result => {
-                catalog.type_by_id(id)?.domain().filter(|it| !may_refuse_null(it)).map(|_| id)
+                let domain = catalog.type_by_id(id)?.domain()?;
+                (!may_refuse_null(&domain, catalog)).then_some(id)
             }
             Kind::Let(Scope::Domain) => {
                 let is_check =
@@ -97,6 +107,13 @@ impl Binder<'_> {
         }
     }
 
+    /// Notes that a column is read as a value of its base type. Such a cast has no node.
+    pub(super) fn leave_domain(&mut self, value: &Expr) {
+        if let Some(col) = value.as_column() {
+            self.columns[col.index()].domain = None;
+        }
+    }
+
     /// Notes that a column gets NULL from a join or a grouping set, which no domain has checked.
     pub(super) fn admit_null(&mut self, col: Col) {
         let catalog = self.context.catalog;
@@ -104,7 +121,7 @@ impl Binder<'_> {
             catalog
                 .type_by_id(*id)
                 .and_then(|def| def.domain())
-                .is_none_or(|it| may_refuse_null(&it))
+                .is_none_or(|it| may_refuse_null(&it, catalog))
         });
     }
 

@@ -11,8 +11,8 @@ use quorate_types::{PgType, RowType, watchdog};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::literals::{number, signed_number, unknown};
-use super::operators::share;
 use super::query::{Bound, Output};
+use super::sharing::share;
 use super::{Binder, error};
 pub(super) use crate::places::name_parts;
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, Subquery, SubqueryKind};

@@ -231,6 +231,9 @@ impl Binder<'_> {
                     }
                 });
             }
+            if self.domain_of(&both[0]) != self.domain_of(&both[1]) {
+                both.iter().for_each(|side| self.leave_domain(side));
+            }
             let (mut values, ty) = self.unify("JOIN/USING", both.clone())?;
             on.push(self.compare(CompareOp::Eq, both.remove(0), both.remove(0))?);
             let value = match keeps {

@@ -381,7 +381,8 @@ impl Binder<'_> {
         if found.iter().any(|index| index.deferred.is_some()) {
             return Err(deferrable_arbiter());
         }
-        if found.is_empty() {
+        // A dump stores a routine's body before it creates the indexes.
+        if found.is_empty() && self.notes.is_none() {
             return Err(no_arbiter());
         }
         Ok(found.iter().map(|index| index.id).collect())

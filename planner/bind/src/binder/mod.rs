@@ -39,6 +39,7 @@ mod relations;
 mod routines;
 mod scope;
 mod select;
+mod sharing;
 mod stored;
 mod table_functions;
 mod triggers;

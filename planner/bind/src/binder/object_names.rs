@@ -1,5 +1,6 @@
 //! A `regclass` is shown as its relation's name, which only the session's catalog has. So a value
-//! that contains one gets the name before any function makes text of it.
+//! that contains one gets the name before any function makes text of it. The expressions of
+//! indexes, generated columns and partition keys show the oid, which no rename changes.
 
 use quorate_functions::session::RELATION_NAME;
 use quorate_types::array::element_of;
@@ -7,7 +8,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::{PgType, RowType};
 
 use super::Binder;
-use super::operators::share;
+use super::sharing::share;
 use crate::tree::{Expr, Kind};
 
 /// The functions and aggregates that show an argument of any type.
@@ -28,7 +29,7 @@ impl Binder<'_> {
             "pg_concat" => args.iter().all(|arg| element_of(arg.ty).is_none()),
             _ => SHOWING.split(' ').any(|name| name == function),
         };
-        match args.iter().any(|arg| has_relation(arg.ty)) && shows() {
+        match !self.reader.is_fixed && args.iter().any(|arg| has_relation(arg.ty)) && shows() {
             true => args.into_iter().map(|arg| self.with_names(arg)).collect(),
             false => Ok(args),
         }

@@ -15,57 +15,11 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::expr::unnested;
 use super::query::Bound;
+use super::sharing::{share, share_unless_volatile};
 use super::{Binder, error};
 use crate::tree::{Col, CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
 
 const CITEXT: PgType = PgType::Simple(Simple::Citext);
-
-/// Builds an expression that reads some values several times, and evaluates each once.
-pub(super) fn share(
-    values: Vec<Expr>,
-    body: impl FnOnce(Vec<Expr>) -> SqlResult<Expr>,
-) -> SqlResult<Expr> {
-    let mut args = Vec::new();
-    let operands = values.into_iter().map(|value| as_operand(value, &mut args)).collect();
-    let body = body(operands)?;
-    if args.is_empty() {
-        return Ok(body);
-    }
-    let ty = body.ty;
-    args.push(body);
-    Ok(Expr::new(Kind::Let(Scope::Construct), ty, args))
-}
-
-/// [`share`] for the left side of `IN`, which PostgreSQL evaluates for each item that it does not
-/// put into one array.
-fn share_unless_volatile(
-    value: Expr,
-    body: impl FnOnce(&Expr) -> SqlResult<Expr>,
-) -> SqlResult<Expr> {
-    if value.is_volatile() && !is_large(&value) {
-        body(&value)
-    } else {
-        share(vec![value], |all| body(&all[0]))
-    }
-}
-
-fn is_large(value: &Expr) -> bool {
-    let parts = std::cell::Cell::new(0);
-    value.contains(&|part| {
-        parts.set(parts.get() + 1);
-        parts.get() > 8 || matches!(part.kind, Kind::Operand(..) | Kind::Subquery(_))
-    })
-}
-
-/// A small pure expression is repeated instead, so that it can still match an index.
-fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
-    if value.ty == PgType::Unknown || !is_large(&value) && !value.is_volatile() {
-        return value;
-    }
-    let operand = Expr::new(Kind::Operand(Scope::Construct, args.len()), value.ty, Vec::new());
-    args.push(value);
-    operand
-}
 
 fn symbol_of(op: &BinaryOperator) -> String {
     match op {

@@ -411,6 +411,7 @@ impl<'a> Binder<'a> {
             role_of: view.filter(|own| !own.security_invoker).map(|own| own.id),
             path: public_alone(),
             is_stored: true,
+            is_fixed: false,
             is_resolved: true,
             known: view.map(|own| own.reads.clone()).unwrap_or_default(),
             first_level: self.levels.len(),

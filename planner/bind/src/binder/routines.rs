@@ -10,7 +10,7 @@ use quorate_functions::resolve::{self, postgres};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::composite::Lease;
-use quorate_types::{PgType, RowType};
+use quorate_types::{Element, PgType, RowType};
 use sqlparser::ast;
 
 use super::access::Access;
@@ -205,7 +205,12 @@ impl Binder<'_> {
         let collation = self.shared_collation(written.values()).filter(|_| def.aggregate.is_none());
         let collated = |ty: PgType| ty.with_collation(collation);
         for (place, argument) in def.arguments.iter().enumerate() {
-            let mut ty = collated(found.type_of(argument.ty, catalog)?);
+            let mut ty = match found.type_of(argument.ty, catalog)? {
+                ty @ PgType::Array(element) if found.is_element(place) => {
+                    Element::of(collated(element.ty())).map_or(ty, PgType::Array)
+                }
+                ty => collated(ty),
+            };
             let wanted = found.wanted.iter().copied().map(collated);
             let all = found.places.iter().zip(written.values().zip(wanted));
             let mut values = Vec::new();

@@ -118,6 +118,12 @@ impl Binder<'_> {
                     return Err(SqlError::syntax("syntax error at or near \"(\""));
                 }
             };
+            if let Some(ast::Expr::Cast { data_type, kind: _, expr: _, array: _, format: _ }) =
+                written.map(unnested)
+                && self.domain_named(data_type).is_none()
+            {
+                outputs.iter().for_each(|output| self.leave_domain(&output.expr));
+            }
             list.written.extend(outputs.iter().map(|_| written.filter(|_| outputs.len() == 1)));
             list.outputs.extend(outputs);
         }

@@ -59,6 +59,7 @@ impl Binder<'_> {
         bind: impl FnOnce(&mut Self, &ast::Expr) -> SqlResult<Expr>,
     ) -> SqlResult<Expr> {
         self.stored_expr((sql, place), item, |binder, expr| {
+            binder.reader.is_fixed = true;
             let (expr, stated) = split(expr)?;
             let settings = stated.unwrap_or_default();
             style::with(settings, || bind(binder, expr)).map(|value| fixed(value, settings))
@@ -264,6 +265,10 @@ impl Binder<'_> {
         };
         item.iter_mut().for_each(|item| Self::name_sources(item, At(0)));
         self.reader.is_stored = true;
+        self.reader.is_fixed = matches!(
+            role,
+            Role::IndexPart | Role::Predicate | Role::PartitionKey | Role::Generated(_)
+        );
         let value = self.in_level(Place::stored(role.place()), |binder| {
             binder.level().items.extend(item);
             if let (Role::Trigger, Some(def)) = (role, table) {

@@ -238,7 +238,7 @@ impl Binder<'_> {
             source = self.set_in_list(&format!("{kind}_array_elements"), vec![source])?;
         }
         let ty = args[0].ty;
-        super::operators::share(vec![args.remove(0), source], |own| {
+        super::sharing::share(vec![args.remove(0), source], |own| {
             let def = RowType::in_type(ty).map(RowType::def);
             let fields = def.as_ref().map_or(&[][..], |def| &def.fields);
             let fields = self.populated(Some(&own[0]), own[1].clone(), fields)?;

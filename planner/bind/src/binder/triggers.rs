@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_catalog::TableDef;
 use quorate_catalog::expressions::{columns_of, quoted};
+use quorate_catalog::privileges::Need;
 use quorate_catalog::rules::{Enabled, TriggerDef, TriggerEvent, TriggerFunction};
 use quorate_catalog::texts::Role;
 use quorate_catalog::triggers::{SUPPRESS_REDUNDANT, TSVECTOR_UPDATE};
@@ -134,12 +135,14 @@ impl Binder<'_> {
         Ok(self.triggers(table, &all.map(|def| (&**table, def)).collect::<Vec<_>>(), changes)?.list)
     }
 
-    /// The triggers that `TRUNCATE` fires for a table.
-    pub fn truncate_triggers(mut self, table: &Arc<TableDef>) -> SqlResult<Vec<BoundTrigger>> {
-        self.statement_triggers(
-            table,
-            &Changes { events: vec![TriggerEvent::Truncate], updated: Vec::new() },
-        )
+    /// The triggers that `TRUNCATE` fires for a table, and the privileges for their conditions.
+    pub fn truncate_triggers(
+        mut self,
+        table: &Arc<TableDef>,
+    ) -> SqlResult<(Vec<BoundTrigger>, Vec<Need>)> {
+        let changes = Changes { events: vec![TriggerEvent::Truncate], updated: Vec::new() };
+        let triggers = self.statement_triggers(table, &changes)?;
+        Ok((triggers, self.needs().into_iter().filter(Need::is_call).collect()))
     }
 
     fn triggers(

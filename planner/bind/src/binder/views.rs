@@ -130,7 +130,11 @@ impl Binder<'_> {
         if triggers.any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event)) {
             return self.open_for_triggers(view, event);
         }
-        let mut base = base_of(self, view, event)?;
+        let mut base = match base_of(self, view, event) {
+            // A dump stores a routine's body before it creates the triggers.
+            Err(_) if self.notes.is_some() => return self.open_for_triggers(view, event),
+            base => base?,
+        };
         let access = self.unread_access(view.id);
         let of_base = self.target_reads.len();
         let (Target { def, mut layers }, below) =

@@ -76,7 +76,9 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
         }
         return Ok(Some(DdlOp::AlterRelation { tag, name, if_exists, alterations }));
     }
-    if let [Alteration::Then(op)] = alterations.as_slice() {
+    if let [Alteration::Then(op)] = alterations.as_slice()
+        && !(only && op.switches_triggers())
+    {
         return Ok(Some(DdlOp::clone(op)));
     }
     alterations.extend(only.then_some(Alteration::Only));

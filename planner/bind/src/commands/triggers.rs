@@ -6,8 +6,7 @@ use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::rules::{
     Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction,
 };
-use quorate_catalog::switches::Switched;
-use quorate_catalog::triggers::{NewTrigger, TriggerAction, TriggerOp};
+use quorate_catalog::triggers::{NewTrigger, Switched, TriggerAction, TriggerOp};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use quorate_catalog::ObjectId;
 use quorate_catalog::defs::Reads;
 use quorate_catalog::named::Names;
 use quorate_catalog::privileges::Need;
@@ -25,14 +26,27 @@ impl Resolver<'_> {
     /// # Errors
     /// Those of binding its statements; `0A000` for a command.
     pub fn body(&self, def: &RoutineDef) -> SqlResult<String> {
-        let catalog = self.context.catalog;
-        let types = def.arguments.iter().map(|argument| argument.ty.values(catalog));
-        let types = types.map(|ty| Ok(ty?.unwrap_or(PgType::Unknown)));
-        let types: Vec<PgType> = types.collect::<SqlResult<_>>()?;
+        let types = self.types_of(def)?;
         let inputs = Inputs { def, types: &types, is_resolved: false };
         let resolver = Resolver { variables: Some(&inputs), ..*self };
         let statements = def.statements().into_iter().map(|sql| resolver.statement(sql));
         Ok(statements.collect::<SqlResult<Vec<_>>>()?.join(";\n"))
+    }
+
+    /// The tables whose primary key lets a resolved body read columns that it does not group by.
+    pub fn grouping_keys(&self, def: &RoutineDef) -> Vec<ObjectId> {
+        let Ok(types) = self.types_of(def) else { return Vec::new() };
+        let inputs = Inputs { def, types: &types, is_resolved: true };
+        let resolver = Resolver { variables: Some(&inputs), ..*self };
+        let uses = def.statements().into_iter().filter_map(|sql| {
+            resolver.later(|binder| Ok(binder.noted_query(&*tree::query(sql)?)?.2))
+        });
+        uses.flat_map(|uses| uses.keys).collect()
+    }
+
+    fn types_of(&self, def: &RoutineDef) -> SqlResult<Vec<PgType>> {
+        let types = def.arguments.iter().map(|argument| argument.ty.values(self.context.catalog));
+        types.map(|ty| Ok(ty?.unwrap_or(PgType::Unknown))).collect()
     }
 
     fn statement(&self, sql: &str) -> SqlResult<String> {

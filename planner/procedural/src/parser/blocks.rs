@@ -136,9 +136,9 @@ impl Parser<'_> {
     fn variable_declaration(&mut self, name: &str) -> SqlResult<()> {
         let is_constant = self.take("constant");
         let ty = self.data_type(&[";", "not", "collate", "default", ":=", "="])?;
-        if self.take("collate")
-            && !matches!(self.dotted_name()?.concat().as_str(), "C" | "POSIX" | "default")
-        {
+        let collation = self.take("collate").then(|| self.dotted_name()).transpose()?;
+        let collation = collation.map(|parts| parts.concat());
+        if !matches!(collation.as_deref(), None | Some("C" | "POSIX" | "default")) {
             return Err(SqlError::unsupported("a variable with the collation of a language"));
         }
         let is_not_null = self.take("not") && self.expect("null").map(|()| true)?;
@@ -153,6 +153,7 @@ impl Parser<'_> {
         let variable = self.declare(name, ty);
         let declared = &mut self.program.variables[variable];
         (declared.is_constant, declared.is_not_null) = (is_constant, is_not_null);
+        declared.is_bytewise = collation.is_some();
         self.emit(default.map_or(Op::Clear(variable), |value| Op::Assign(variable.into(), value)));
         Ok(())
     }
