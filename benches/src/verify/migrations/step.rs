@@ -153,6 +153,10 @@ impl<'a> Step<'a> {
             format!("LOCK TABLE {GATES} IN SHARE ROW EXCLUSIVE MODE"),
         ];
         let gate = self.rng.random_range(0..locks.len());
+        // At REPEATABLE READ, PostgreSQL keeps the snapshot from before the lock.
+        if !self.workload.setting.is_quorate && self.level == Isolation::RepeatableRead {
+            self.level = Isolation::ReadCommitted;
+        }
         self.begin(link, false).await?;
         link.run("SELECT 1").await?;
         self.run(link, &locks[gate]).await?;

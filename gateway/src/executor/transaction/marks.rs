@@ -4,12 +4,15 @@ use quorate_planner::kv::{KvTxn as _, Mark};
 use quorate_planner::rows::write::queue::DeferredMark;
 
 use quorate_planner::session::notify::NotifyAccess as _;
+use quorate_proto::TxnId;
 
 use super::open::Open;
 
 /// The work that a transaction had done at some point.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WorkMark {
+    /// A procedure may end this transaction, and the mark with it.
+    txn: TxnId,
     /// `None` if nothing is written before a rollback.
     writes: Option<Mark>,
     deferred: DeferredMark,
@@ -20,6 +23,7 @@ impl Open {
     /// Sets a mark. A mark `with_writes` keeps replaced values until it is released.
     pub(crate) fn mark(&self, with_writes: bool) -> WorkMark {
         WorkMark {
+            txn: self.txn.id(),
             writes: with_writes.then(|| self.txn.mark()),
             deferred: self.deferred.mark(),
             notifications: self.notifications.mark(),
@@ -28,6 +32,9 @@ impl Open {
 
     /// Undoes the writes, deferred checks and notifications since a mark, which stays valid.
     pub(crate) fn roll_back(&self, mark: WorkMark) {
+        if mark.txn != self.txn.id() {
+            return;
+        }
         if let Some(writes) = mark.writes {
             self.txn.roll_back(writes);
         }
@@ -37,7 +44,7 @@ impl Open {
 
     /// Releases a mark and all later ones.
     pub(crate) fn release(&self, mark: WorkMark) {
-        if let Some(writes) = mark.writes {
+        if let Some(writes) = mark.writes.filter(|_| mark.txn == self.txn.id()) {
             self.txn.release(writes);
         }
     }
