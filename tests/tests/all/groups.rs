@@ -169,3 +169,32 @@ async fn groups_survive_alterations_backups_and_dumps() {
     restore(&psql, &other, &first);
     assert_eq!(dump(&pg_dump, &other), first);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_in_key_order_reads_a_few_rows_of_each_bucket() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let tables = "
+        CREATE TABLE plain (shop int, id int, PRIMARY KEY (shop, id));
+        CREATE TABLE hashed (shop int, id int, PRIMARY KEY (shop, id)) WITH (shard_key = shop);
+        CREATE INDEX ON hashed (id, shop);
+        INSERT INTO plain SELECT g % 200, g FROM generate_series(1, 8000) g;
+        INSERT INTO hashed TABLE plain";
+    text(&client, tables).await;
+    text(&client, "ANALYZE").await;
+    for (page, rows_max) in [
+        ("WHERE (shop, id) > (100, 300) ORDER BY shop, id LIMIT 50", 500),
+        ("WHERE (shop, id) > (100, 7990) ORDER BY shop, id LIMIT 1", 65),
+        ("WHERE (shop, id) < (150, 300) ORDER BY shop DESC, id DESC LIMIT 50", 500),
+        ("WHERE (id, shop) > (5000, 0) ORDER BY id, shop LIMIT 50", 500),
+        ("ORDER BY shop, id LIMIT 500", 3_200),
+        ("ORDER BY shop, id LIMIT 9000", 8_000),
+    ] {
+        let expected = text(&client, &format!("SELECT * FROM plain {page}")).await;
+        assert_eq!(text(&client, &format!("SELECT * FROM hashed {page}")).await, expected);
+        let costs = text(&client, "SHOW LAST TRANSACTION").await;
+        let rows_read: u64 = costs.split('|').nth(5).and_then(|it| it.parse().ok()).expect(&costs);
+        assert!(rows_read <= rows_max, "{page}: {rows_read} rows");
+    }
+}

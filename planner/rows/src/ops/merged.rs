@@ -3,6 +3,7 @@
 //! # Invariants
 //! * Every entry that has not been returned follows all those that have, in the scan's order.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -42,7 +43,7 @@ impl MergedPages {
         !self.spans.is_empty() || !self.lanes.is_empty()
     }
 
-    /// The next entries, which may be none.
+    /// The next entries of one plain span: at least `rows_max`, or all that are left of it.
     pub async fn next(
         &mut self,
         txn: &Arc<dyn KvTxn>,
@@ -54,24 +55,61 @@ impl MergedPages {
             let lane = |span| Lane { entries: VecDeque::new(), unread: Some(span) };
             self.lanes = spans.into_iter().map(lane).collect();
         }
-        let rows_read = self.refill(txn, rows_max.unwrap_or(WAITING_MAX)).await?;
-        Ok(Some(ScanPage { rows: self.take_certain(), rows_read, ..ScanPage::default() }))
+        let (wanted, mut page) =
+            (rows_max.unwrap_or(WAITING_MAX).clamp(1, WAITING_MAX / 2), ScanPage::default());
+        while (page.rows.len() as u64) < wanted && !self.lanes.is_empty() {
+            let depths = self.depths(wanted - page.rows.len() as u64);
+            page.rows_read += self.refill(txn, &depths).await?;
+            page.rows.extend(self.take_certain());
+        }
+        Ok(Some(page))
     }
 
-    /// Reads on in the buckets that have few entries waiting. Returns the number of new entries.
-    async fn refill(&mut self, txn: &Arc<dyn KvTxn>, wanted: u64) -> SqlResult<u64> {
-        let share = 2 * wanted.min(WAITING_MAX / 2) / self.lanes.len().max(1) as u64;
-        let (depth, reverse) = ((share + SPARE).min(wanted.max(1)), self.scan.reverse);
-        let is_low =
-            |lane: &&mut Lane| lane.unread.is_some() && lane.entries.len() as u64 <= depth / 2;
-        let (mut low, mut rows_read) = (Vec::from_iter(self.lanes.iter_mut().filter(is_low)), 0);
-        for lanes in low.chunks_mut(SPANS_PER_ROUND) {
-            let request =
-                |span| ScanRequest { span, reverse, rows_max: Some(depth), program: None };
-            let scans =
-                lanes.iter_mut().filter_map(|lane| lane.unread.take()).map(request).collect();
-            for (lane, page) in lanes.iter_mut().zip(Arc::clone(txn).scan_each(scans).await) {
-                let page = page?;
+    fn order(reverse: bool, a: &Pair, b: &Pair) -> Ordering {
+        match reverse {
+            true => plain(&b.0).cmp(plain(&a.0)),
+            false => plain(&a.0).cmp(plain(&b.0)),
+        }
+    }
+
+    /// The lanes that may have unread entries among the next `missing` ones, each with the number
+    /// of entries to read. Entries are spread evenly over the buckets, or come in runs that have
+    /// one shard key. If the n-th lane is needed, runs are at most an n-th of the missing entries.
+    fn depths(&self, missing: u64) -> Vec<(usize, u64)> {
+        let even = (2 * missing / self.lanes.len() as u64 + SPARE).min(missing);
+        let open = || self.lanes.iter().enumerate().filter(|(_, lane)| lane.unread.is_some());
+        let empty = Vec::from_iter(open().filter(|(_, lane)| lane.entries.is_empty()));
+        if empty.len() > 1 {
+            return empty.into_iter().map(|(place, _)| (place, even)).collect();
+        }
+        // Each waiting entry, with its lane if unread ones follow it.
+        let waiting = self.lanes.iter().enumerate().flat_map(|(place, lane)| {
+            let last = lane.unread.as_ref().map(|_| lane.entries.len());
+            let numbered = lane.entries.iter().zip(1..);
+            numbered.map(move |(entry, number)| (entry, (Some(number) == last).then_some(place)))
+        });
+        let mut waiting = Vec::from_iter(waiting);
+        waiting.sort_by(|a, b| Self::order(self.scan.reverse, a.0, b.0));
+        let room = WAITING_MAX.saturating_sub(waiting.len() as u64);
+        let ends = waiting.iter().zip(1..missing).filter_map(|(it, rank)| Some((it.1?, rank)));
+        let needed = empty.iter().map(|(place, _)| (*place, 0)).chain(ends);
+        let depth = |((place, rank), turn): ((usize, u64), u64)| {
+            (place, even.max((missing - rank).min(room).div_ceil(turn)))
+        };
+        needed.zip(1..).map(depth).collect()
+    }
+
+    /// Reads on in some lanes. Returns the number of new entries.
+    async fn refill(&mut self, txn: &Arc<dyn KvTxn>, depths: &[(usize, u64)]) -> SqlResult<u64> {
+        let (reverse, mut rows_read) = (self.scan.reverse, 0);
+        for round in depths.chunks(SPANS_PER_ROUND) {
+            let request = |(place, depth): &(usize, u64)| {
+                let span = self.lanes[*place].unread.take()?;
+                Some(ScanRequest { span, reverse, rows_max: Some(*depth), program: None })
+            };
+            let scans = round.iter().filter_map(request).collect();
+            for ((place, _), page) in round.iter().zip(Arc::clone(txn).scan_each(scans).await) {
+                let (page, lane) = (page?, &mut self.lanes[*place]);
                 rows_read += page.rows_read;
                 lane.entries.extend(page.rows);
                 lane.unread = page.resume.filter(|rest| !rest.is_empty());
@@ -83,10 +121,7 @@ impl MergedPages {
     /// Takes the entries that no unread one can precede, in order.
     fn take_certain(&mut self) -> Vec<Pair> {
         let reverse = self.scan.reverse;
-        let order = |a: &Pair, b: &Pair| match reverse {
-            true => plain(&b.0).cmp(plain(&a.0)),
-            false => plain(&a.0).cmp(plain(&b.0)),
-        };
+        let order = |a: &Pair, b: &Pair| Self::order(reverse, a, b);
         let open = self.lanes.iter().filter(|lane| lane.unread.is_some());
         let Some(lasts) = open.map(|lane| lane.entries.back()).collect::<Option<Vec<_>>>() else {
             return Vec::new();

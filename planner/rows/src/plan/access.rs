@@ -100,11 +100,16 @@ impl<'e> Chooser<'_, 'e> {
                 .then(|| self.plan(index, &predicate, (path, is_points), rows));
             plan.filter(|own| narrows || own.ordered > 0)
         };
-        finder
-            .paths(&finder.columns(index), &finder.conditions)
-            .into_iter()
-            .filter_map(plan)
-            .collect()
+        let paths = finder.paths(&finder.columns(index), &finder.conditions);
+        let least_share = paths.iter().map(|path| path.share).fold(1.0, f64::min);
+        let with_skipped = |path: Path<'e>| {
+            // The rows that other keys of this index leave out are adjacent, and may come first.
+            let skipped = self.size.0 * (path.share - least_share) / 2.0;
+            let plan = plan(path)?;
+            let cost = if plan.ordered > 0 { plan.cost.starting_later(skipped) } else { plan.cost };
+            Some(Plan { cost, ..plan })
+        };
+        paths.into_iter().filter_map(with_skipped).collect()
     }
 
     /// A scan with its filter. Its order is yet to be chosen.

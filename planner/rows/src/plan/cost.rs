@@ -46,6 +46,11 @@ impl Cost {
         Self { startup: self.total, ..self }
     }
 
+    /// The same work, with so much more of it before the first row.
+    pub(super) fn starting_later(self, work: f64) -> Self {
+        Self { startup: self.total.min(self.startup + work), ..self }
+    }
+
     /// What a run pays for a fraction of its rows.
     pub(super) fn of(self, fraction: f64) -> f64 {
         self.startup + (self.total - self.startup) * fraction.min(1.0)
