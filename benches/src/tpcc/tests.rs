@@ -143,8 +143,8 @@ async fn terminals_go_on_after_the_server_restarts() {
     let running = crate::runtime::spawn(run(args_for(&server, "4s", &["--no-load"])));
     let client = connect(&server.url().parse().expect("parses")).await.expect("connects");
     // Restart once orders are coming in.
-    let before = number(&client, "SELECT max(o_id) FROM orders").await.expect("counts");
-    while number(&client, "SELECT max(o_id) FROM orders").await.expect("counts") < before + 5 {
+    let before = number(&client, "SELECT count(*) FROM orders").await.expect("counts");
+    while number(&client, "SELECT count(*) FROM orders").await.expect("counts") < before + 5 {
         assert!(!running.is_finished(), "no orders came in");
         tokio::task::yield_now().await;
     }
