@@ -86,6 +86,7 @@ features! {
     SequenceCounters = 24, "sequences with one counter for all nodes";
     DatabaseDefaults = 24, "default privileges of one database";
     DisabledConstraints = 24, "disabled foreign keys, and triggers disabled for one partition";
+    Receipts = 24, "receipts of forwarded statements";
 }
 
 /// The format of the first release.

@@ -40,4 +40,24 @@ impl pb::StatementResponse {
     pub fn unknown() -> Self {
         Self { outcome: pb::statement_response::Outcome::Unknown.into(), ..Self::default() }
     }
+
+    /// The rows that the statement has changed, or else returned.
+    pub fn row_count(&self) -> usize {
+        let changed = self.tag.as_deref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok());
+        changed.unwrap_or(self.rows.len())
+    }
+}
+
+impl pb::Write {
+    /// Whether this is no row, but the receipt of a forwarded statement (rule G4).
+    pub fn is_receipt(&self) -> bool {
+        self.delete && !self.value.is_empty()
+    }
+}
+
+impl pb::LoggedWrite {
+    /// The receipt of a forwarded statement, if this write carries one (rule G4).
+    pub fn receipt(&self) -> Option<&bytes::Bytes> {
+        (self.delete && !self.value.is_empty()).then_some(&self.value)
+    }
 }

@@ -223,7 +223,7 @@ ALTER TABLE unchecked DISABLE TRIGGER ALL
 INSERT INTO unchecked VALUES (1, 2)
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 SELECT nextval('counted_id_seq')
 PAUSE MOVES

@@ -149,6 +149,8 @@ pub enum Bug {
     CopiesKept,
     /// G3: a forwarded statement whose answer is lost runs again in its own session.
     ForwardedTwice,
+    /// G4: a node commits a forwarded statement under another id than that of its ticket.
+    TicketIgnored,
     /// U1: a node that a recovery has declared lost is admitted again.
     LostNodeLetIn,
     /// W5: a commit does not validate the lease of its table locks.

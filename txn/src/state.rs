@@ -356,6 +356,8 @@ pub struct Record {
     pub state: RecordState,
     /// For the transaction floor (rule P6).
     pub commit_start: Timestamp,
+    /// The result of a forwarded statement, or empty (rule G4).
+    pub receipt: Bytes,
 }
 
 /// The states of a record; all but `Refused` stand at the anchor only.
@@ -388,6 +390,11 @@ pub enum RecordState {
 }
 
 impl Record {
+    /// A record without a receipt.
+    pub fn new(state: RecordState, commit_start: Timestamp) -> Self {
+        Self { state, commit_start, receipt: Bytes::new() }
+    }
+
     /// The verdict, if it is one.
     pub fn verdict(&self) -> Option<Verdict> {
         match &self.state {
@@ -421,7 +428,7 @@ impl Record {
             RecordState::Preparing { .. } => RecordState::Preparing { keys: Vec::new() },
             _ => return self.status(),
         };
-        Self { state, commit_start: self.commit_start }.status()
+        Self::new(state, self.commit_start).status()
     }
 
     /// The status that answers a look-up; a refusal at the anchor means that nothing can come.
@@ -445,6 +452,7 @@ impl Record {
     pub fn encode(&self) -> Vec<u8> {
         use pb::record_value::State;
         let mut m = pb::RecordValue { commit_start: self.commit_start.0, ..Default::default() };
+        m.receipt = self.receipt.clone();
         match &self.state {
             RecordState::Staging { keys } => {
                 m.set_state(State::Staging);
@@ -486,7 +494,7 @@ impl Record {
             State::Aborted => RecordState::Aborted,
             State::Refused => RecordState::Refused,
         };
-        Ok(Self { state, commit_start: Timestamp(m.commit_start) })
+        Ok(Self { state, commit_start: Timestamp(m.commit_start), receipt: m.receipt })
     }
 }
 

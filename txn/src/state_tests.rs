@@ -35,7 +35,11 @@ fn record() -> impl Strategy<Value = Record> {
         Just(RecordState::Aborted),
         Just(RecordState::Refused),
     ];
-    (state, ts()).prop_map(|(state, commit_start)| Record { state, commit_start })
+    (state, ts(), any::<Vec<u8>>()).prop_map(|(state, commit_start, it)| Record {
+        state,
+        commit_start,
+        receipt: it.into(),
+    })
 }
 
 proptest! {
@@ -116,7 +120,7 @@ fn record_of_an_unknown_state_does_not_decode() {
 /// P6: what goes below the floor, and what never does.
 #[test]
 fn staging_and_preparing_outlive_every_floor() {
-    let at = |state| Record { state, commit_start: Timestamp(5) };
+    let at = |state| Record::new(state, Timestamp(5));
     let committed =
         |one_range| RecordState::Committed { ts: Timestamp(6), keys: vec![], one_range };
     let keys = vec![];

@@ -141,7 +141,10 @@ impl StepRunner {
                     Some("refused") => Outcome::Refused(true),
                     _ => Outcome::Status(status(args)?),
                 };
-                reply(args, Body::Close(pb::CloseResponse { outcome: Some(outcome) }))
+                reply(
+                    args,
+                    Body::Close(pb::CloseResponse { outcome: Some(outcome), ..Default::default() }),
+                )
             }
             "error" => reply(args, Body::Error(error(args)?)),
             "failed" => Ok(Input::Failed { call: call(args)? }),

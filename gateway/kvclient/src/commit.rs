@@ -366,6 +366,10 @@ impl KvClient {
     pub async fn commit(self: Arc<Self>, intent: Intent) -> Result<Committed, SqlError> {
         let _waited_for = self.commits_waited_for.token();
         if self.large.is_large(&intent) {
+            if intent.receipt.is_some() {
+                let message = "a large transaction has to commit in its own session";
+                return Err(SqlError::new(SqlState::QUERY_CANCELED, message));
+            }
             let counters = intent.counters.clone();
             let outcome = Box::pin(self.commit_in_parts(intent)).await?;
             add_micros(&counters.clock_wait_us, self.report(outcome).await?);
@@ -380,7 +384,12 @@ impl KvClient {
             writes.swap(0, at);
         }
         let commit_start = start.unwrap_or_else(|| self.clock().now());
-        let txn = TxnMeta { id, anchor, commit_start };
+        let mut txn = TxnMeta { id, anchor, commit_start };
+        if let Some(receipt) = intent.receipt.filter(|_| !Bug::TicketIgnored.is_injected()) {
+            // The ticket's start is earlier, so a fence that refuses the other one refuses it too.
+            writes.insert(0, receipt.write());
+            txn = receipt.txn;
+        }
         let machine =
             Coordinator::new(Plan { txn, writes, checks, lock_owner, who: who.map(Box::new) });
         let mut driver = Driver::new(self.clone(), machine);

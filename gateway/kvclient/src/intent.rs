@@ -9,6 +9,7 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use super::buffer::SpilledWrites;
 use super::costs::Counters;
 use super::snapshot::ReadRight;
+use super::tickets::Receipt;
 
 /// A guard that is kept for as long as a copy of a commit may be admitted.
 pub type Hold = Arc<dyn Send + Sync>;
@@ -42,6 +43,8 @@ pub struct Intent {
     pub hold: Option<Hold>,
     /// The right that a commit in parts must still have when it has chosen its timestamp.
     pub right: Option<Arc<dyn ReadRight>>,
+    /// For a forwarded statement: the id, anchor and start that replace those above (rule G4).
+    pub receipt: Option<Box<Receipt>>,
 }
 
 /// A written key needs no separate check, because its write is tested for conflicts. The test

@@ -65,6 +65,7 @@ pub mod snapshot;
 pub mod statement_info;
 pub mod table_locks;
 pub mod testing;
+pub mod tickets;
 pub mod tokens;
 pub mod txn;
 mod unlocking;

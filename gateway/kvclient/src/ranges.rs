@@ -8,6 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_proto::{NodeId, pb};
 
+/// The most ranges of a span whose leaders are compared.
+const COMPARED_MAX: usize = 16;
+
 /// A cached range with its leader.
 #[derive(Debug, Clone)]
 pub struct Route {
@@ -41,6 +44,24 @@ impl RangeCache {
     pub fn find(&self, key: &[u8]) -> Option<Route> {
         let (_, route) = self.by_start.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
         covers(&route.range, key).then(|| route.clone())
+    }
+
+    /// The leader of the ranges from `start` to `end`, if they are few, all cached and have one.
+    pub fn common_leader(&self, start: &[u8], end: &[u8]) -> Option<NodeId> {
+        let (first, _) =
+            self.by_start.range::<[u8], _>((Unbounded, Included(start))).next_back()?;
+        let (mut next, mut leader) = (start, None);
+        for route in self.by_start.range::<Bytes, _>(first..).map(|it| it.1).take(COMPARED_MAX) {
+            let node = route.leader_node_id;
+            if !covers(&route.range, next) || node == 0 || *leader.get_or_insert(node) != node {
+                return None;
+            }
+            next = &route.range.end[..];
+            if next.is_empty() || end <= next {
+                return Some(NodeId(node));
+            }
+        }
+        None
     }
 
     /// The cached range that holds the keys just below `end` (exclusive; empty: the last range).
@@ -141,6 +162,19 @@ mod tests {
         cache.insert(route(1, "", "m", 2, 1));
         assert_eq!(id_at(&cache, "a"), Some(1));
         assert_eq!(cache.len(), 2);
+    }
+
+    #[test]
+    fn a_span_has_a_common_leader_if_all_its_ranges_are_known_to() {
+        let mut cache = RangeCache::default();
+        for (id, start, end, leader_node_id) in
+            [(1, "a", "c", 7), (2, "c", "e", 7), (3, "e", "g", 8), (4, "i", "", 8)]
+        {
+            cache.insert(pb::RangeRoute { leader_node_id, ..route(id, start, end, 1, 1) });
+        }
+        let of = |start: &str, end: &str| cache.common_leader(start.as_bytes(), end.as_bytes());
+        assert_eq!([of("b", "e"), of("j", "k")], [Some(NodeId(7)), Some(NodeId(8))]);
+        assert_eq!([of("b", "f"), of("f", "j"), of("h", "hh"), of("0", "b")], [None; 4]);
     }
 
     #[test]

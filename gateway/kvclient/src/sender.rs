@@ -224,7 +224,7 @@ impl Sender {
     }
 
     /// The cached route of the range that holds `key`.
-    pub(super) fn cached_route(&self, key: &[u8]) -> Option<Route> {
+    pub fn cached_route(&self, key: &[u8]) -> Option<Route> {
         self.cache.lock().find(key)
     }
 
@@ -239,12 +239,22 @@ impl Sender {
         (leader != 0).then_some(NodeId(leader)).filter(|node| !self.health.is_suspect(*node))
     }
 
-    /// The cached range of a key and its leader, if that is another node and not suspect.
-    pub fn remote_leader(&self, key: &[u8]) -> Option<(u64, NodeId)> {
+    /// The cached route of a key, if its leader is another node and not suspect.
+    pub fn remote_route(&self, key: &[u8]) -> Option<Route> {
         let route = self.cached_route(key)?;
         let leader = NodeId(route.leader_node_id);
         let is_remote = leader.0 != 0 && Some(leader) != self.connector.own();
-        (is_remote && !self.health.is_suspect(leader)).then_some((route.range.range_id, leader))
+        (is_remote && !self.health.is_suspect(leader)).then_some(route)
+    }
+
+    /// The node that leads all of a span, as far as the cache tells.
+    pub fn common_leader(&self, start: &[u8], end: &[u8]) -> Option<NodeId> {
+        self.cache.lock().common_leader(start, end)
+    }
+
+    /// Drops a cached route that a node has called wrong.
+    pub fn forget(&self, range: &pb::RangeDescriptor) {
+        self.cache.lock().forget(&range.start);
     }
 
     /// The route of the range that holds the keys just below `end`.

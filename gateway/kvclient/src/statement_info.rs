@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{NodeId, Timestamp, pb};
 
 use super::{KvClient, errors};
 
@@ -18,13 +18,15 @@ pub struct StatementInfo {
     pub lock_timeout: Option<Duration>,
     /// The session's id in deadlock detection.
     pub session: u64,
+    /// The session's node, if the statement was forwarded from there.
+    pub origin: Option<NodeId>,
 }
 
 impl KvClient {
     /// Describes the owner of a statement's locks for other sessions.
     pub fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
         pb::LockOwner {
-            node_id: self.sender().connector().own().map_or(0, |node| node.0),
+            node_id: info.origin.or(self.sender().connector().own()).map_or(0, |node| node.0),
             began: began.0,
             application: errors::shortened(&info.application),
             statement: errors::shortened(&info.statement),

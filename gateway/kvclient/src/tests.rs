@@ -1,6 +1,7 @@
 //! Transactions over a cluster in memory: the real state machine and leader, without replication.
 
 mod commits;
+mod tickets;
 
 use std::sync::Arc;
 use std::time::Duration;

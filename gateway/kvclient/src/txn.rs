@@ -120,6 +120,8 @@ pub(super) struct Own {
     added_keys: usize,
     /// The locks that a pipeline takes later.
     assumed: Option<Box<assumed::Assumed>>,
+    /// What the commit of a forwarded statement stores.
+    receipt: Option<Box<crate::tickets::Receipt>>,
     charge: Charge,
 }
 
@@ -128,6 +130,7 @@ impl Own {
         Self {
             added_keys: 0,
             assumed: None,
+            receipt: None,
             isolation,
             is_level_chosen: false,
             grants: None,
@@ -559,7 +562,18 @@ impl Txn {
             counters: self.counters.clone(),
             hold: None,
             right: None,
+            receipt: own.receipt.clone(),
         })
+    }
+
+    /// Makes the commit store a receipt (rule G4).
+    pub fn commit_with(&self, receipt: crate::tickets::Receipt) {
+        self.own.lock().receipt = Some(Box::new(receipt));
+    }
+
+    /// The first key that the transaction has written.
+    pub fn first_written(&self) -> Option<Bytes> {
+        self.own.lock().buffer.anchor().cloned()
     }
 
     /// Rule T3: a clock that was off may have given this transaction a future timestamp. Later

@@ -73,6 +73,7 @@ use transaction::{Restrictions, Transaction};
 pub use checkpoint::Checkpoint;
 pub use client::Hello;
 pub use copy::{Copying, Incoming};
+pub(crate) use forwarding::{Attempts, Destination};
 pub use outcome::Outcome;
 pub use quorate_planner::plan::OutColumn;
 pub use quorate_planner::types::notice::Notice;

@@ -14,7 +14,7 @@ use quorate_planner::catalog::sharding::advice::advise;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Statement;
 use quorate_planner::syntax::fingerprint::without_values;
-use quorate_proto::NodeId;
+use quorate_proto::{NodeId, pb};
 
 use super::client::Client;
 use super::settings::SessionSettings;
@@ -166,12 +166,39 @@ impl Recorder {
         });
     }
 
-    /// Records a statement that another node has run. That node counts it in its statistics.
-    pub(super) fn forwarded(&mut self, began: Duration, statement: &Statement, node: NodeId) {
+    /// Records a statement that another node has run, which has counted it for the whole cluster.
+    pub(super) fn forwarded(
+        &mut self,
+        (client, settings): (&Client, &SessionSettings),
+        (began, statement): (Duration, &Statement),
+        node: NodeId,
+        response: &pb::StatementResponse,
+    ) {
         std::mem::swap(&mut self.previous, &mut self.current);
         self.current.restart(began);
         self.current.statement(began, &statement.text, Costs::default());
-        self.current.forwarded(self.now(), node);
+        let (now, rows_read) = (self.now(), response.costs.map_or(0, |costs| costs.rows_read));
+        let costs = Costs { rpc_rounds: 1, rows_read, ..Costs::default() };
+        if let Some(error) = &response.error {
+            return self.current.failed(
+                now,
+                format!("{} (at node {})", error.message, node.0),
+                costs,
+            );
+        }
+        self.current.forwarded(now, node, costs);
+        if !client.is_internal {
+            let (statements, took) = (&self.gateway.cancels.statements, now.saturating_sub(began));
+            let (session, rows) =
+                ((client.user.as_str(), client.database.as_str()), response.row_count());
+            let search_path = || settings.builtin("search_path").into_owned();
+            let texts = (&statement.text, &*statement.fingerprint);
+            statements.was_forwarded(
+                statements.note(session, texts, search_path, took, rows),
+                took,
+                rows,
+            );
+        }
     }
 
     /// Records a `ROLLBACK`.

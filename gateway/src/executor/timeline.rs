@@ -139,8 +139,8 @@ impl Timeline {
     }
 
     /// Records that another node has run and committed the statement.
-    pub fn forwarded(&mut self, now: Duration, node: NodeId) {
-        self.ended(now, Costs::default());
+    pub fn forwarded(&mut self, now: Duration, node: NodeId, costs: Costs) {
+        self.ended(now, costs);
         self.push(now, What::Forwarded(node), Costs::default());
     }
 

@@ -46,6 +46,15 @@ struct Measured {
     shared_id: u64,
     /// The text of the slowest execution, unless it is long, and the `search_path` of the first.
     example: (Option<Arc<str>>, String),
+    /// The part of the row that other nodes have run, and report themselves.
+    forwarded: Forwarded,
+}
+
+#[derive(Debug, Default)]
+struct Forwarded {
+    calls: i64,
+    rows: i64,
+    millis: f64,
 }
 
 fn hashed(value: impl Hash) -> u64 {
@@ -83,9 +92,9 @@ impl Measured {
             user: row.user.clone(),
             database: row.database.clone(),
             text: without_comments(&row.text),
-            calls: row.calls,
-            rows: row.rows,
-            total_ms: row.total,
+            calls: row.calls - self.forwarded.calls,
+            rows: row.rows - self.forwarded.rows,
+            total_ms: (row.total - self.forwarded.millis).max(0.0),
             max_ms: row.most,
             ..Default::default()
         }
@@ -142,9 +151,19 @@ impl Statements {
             text: Arc::from(text),
             ..StatementRow::default()
         };
-        let measured = Measured { row, squares: 0.0, votes: 0, shared_id, example };
+        let forwarded = Forwarded::default();
+        let measured = Measured { row, squares: 0.0, votes: 0, shared_id, example, forwarded };
         all.entry(key).or_insert(measured).note(took, rows);
         key
+    }
+
+    /// Records that another node has run an execution that was noted here.
+    pub fn was_forwarded(&self, id: u64, took: Duration, rows: usize) {
+        if let Some(Measured { forwarded, .. }) = self.all.lock().get_mut(&id) {
+            forwarded.calls += 1;
+            forwarded.rows += i64::try_from(rows).unwrap_or(0);
+            forwarded.millis += took.as_secs_f64() * 1e3;
+        }
     }
 
     /// Records that the writes of these statements were committed in several ranges. Now and then
@@ -183,7 +202,8 @@ impl Statements {
     /// The statements that took longest in all, or once.
     pub fn costliest(&self) -> Vec<pb::StatementTotals> {
         let all = self.all.lock();
-        let mut sorted = Vec::from_iter(all.values());
+        let mut sorted =
+            Vec::from_iter(all.values().filter(|it| it.row.calls > it.forwarded.calls));
         sorted.sort_unstable_by(|a, b| b.row.total.total_cmp(&a.row.total));
         let rest = sorted.get_mut(REPORTED_MAX..).unwrap_or_default();
         rest.sort_unstable_by(|a, b| b.row.most.total_cmp(&a.row.most));

@@ -14,7 +14,7 @@ use quorate_proto::{Timestamp, pb};
 use super::retry::{Next, Retry, Scope};
 use crate::Gateway;
 use crate::config::{FORWARDED_RUN_MAX, FORWARDING_TIMEOUT};
-use crate::executor::{Executor, PreparedStatement};
+use crate::executor::{Attempts, Executor, PreparedStatement};
 
 /// The most idle stand-ins.
 const IDLE_MAX: usize = 128;
@@ -141,7 +141,7 @@ impl StandIn {
         request: &pb::StatementRequest,
     ) -> Result<pb::StatementResponse, SqlError> {
         let limit = Duration::from_millis(request.limit_ms.into()).min(FORWARDED_RUN_MAX);
-        let (began, mut had_conflict) = (self.executor.recorder.now(), false);
+        let (began, mut attempts) = (self.executor.recorder.now(), Attempts::default());
         self.executor.client.interrupts.set_timeout(Some(limit));
         let prepared = runtime::within(limit, self.prepare(request)).await;
         let Some(Ok(prepared)) = prepared else {
@@ -151,16 +151,16 @@ impl StandIn {
         let mut retry = Retry::begin(began, Some(limit));
         loop {
             let left = (began + limit).saturating_sub(self.executor.recorder.now());
-            let attempt = self.executor.run_forwarded((&prepared, request), left, had_conflict);
+            let attempt = self.executor.run_forwarded((&prepared, request), left, &mut attempts);
             let error = match attempt.await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             match retry.failed(error.sqlstate, Scope::Statement, true, self.executor.recorder.now())
             {
-                Next::Again { pause, .. } if had_conflict => runtime::pause(pause).await,
+                Next::Again { pause, .. } if attempts.had_conflict => runtime::pause(pause).await,
                 // The second attempt waits for locks instead.
-                Next::Again { .. } => had_conflict = true,
+                Next::Again { .. } => attempts.had_conflict = true,
                 Next::Report => return Err(error),
             }
             self.executor.recorder.count_repeated();

@@ -27,6 +27,7 @@ mod statement_retry;
 mod transaction_retry;
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -45,7 +46,7 @@ use tokio::sync::Notify;
 use crate::Gateway;
 use crate::executor::interrupt::{Interrupts, timed_out};
 use crate::executor::{
-    Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
+    Destination, Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
 };
 use crate::monitor::activity::Activity;
 use crate::monitor::cancel::Registration;
@@ -493,9 +494,10 @@ impl Session {
             self.restart_deadline();
         }
         let is_alone = situation.is_last || self.is_before_sync && !self.is_text;
-        if self.executor.may_forward(prepared)
-            && (is_alone && situation.can_repeat && !situation.had_conflict)
-            && let Some(outcome) = Box::pin(self.executor.forward(prepared, &params)).await?
+        let is_alone = is_alone && situation.can_repeat && !situation.had_conflict;
+        if let Some(destination) = self.executor.destination(prepared, &params, is_alone)
+            && let Some(outcome) =
+                Box::pin(self.forward(prepared, &params, destination, out)).await?
         {
             return Ok(outcome);
         }
@@ -518,6 +520,33 @@ impl Session {
         if !self.executor.txn.is_implicit() {
             // The held answers are final now.
             self.held = None;
+        }
+        Ok(outcome)
+    }
+
+    /// Runs a statement on another node. `None` if it has to run here.
+    async fn forward(
+        &mut self,
+        prepared: &PreparedStatement,
+        params: &Params,
+        destination: Destination,
+        out: &impl Output,
+    ) -> Result<Option<Outcome>, SqlError> {
+        let (interrupts, cancelled) = (self.executor.client.interrupts.clone(), &self.cancelled);
+        let interruption = async {
+            let never = pin!(std::future::pending::<Result<Infallible, SqlError>>());
+            let Err(error) = interruptible(never, (&interrupts, cancelled), out).await;
+            error
+        };
+        let outcome = self.executor.forward(prepared, params, destination, interruption).await?;
+        if outcome.is_some() {
+            // The statement has committed, so only the end of the session may keep its rows back.
+            interrupts.set_timeout(None);
+            self.activity().set_cancelled(false);
+            let _ = futures::FutureExt::now_or_never(self.cancelled.notified());
+            if self.why_cancelled().sqlstate != SqlState::QUERY_CANCELED {
+                self.cancelled.notify_one();
+            }
         }
         Ok(outcome)
     }

@@ -1,5 +1,5 @@
-//! Learns which value of a statement is its shard key, from the keys that its executions touch. So
-//! it also works for calls of routines. A wrong guess only costs time.
+//! Learns a statement's tables, and which of its values is its shard key, from the keys that its
+//! executions touch. So it also works for calls of routines. A wrong guess only costs time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use quorate_txn::keys::{Bucket, table_and_index};
 use quorate_types::keyenc::Datum;
 
 use super::Prepared;
+use super::reach::Reach;
 
 /// The first executions, which are all observed.
 const OBSERVED_FIRST: u32 = 3;
@@ -25,6 +26,10 @@ const VALUES_MAX: usize = 32;
 const HIT: u8 = 64;
 /// The score from which a value counts as the shard key: that of two hits.
 const SCORE_MIN: u8 = HIT + HIT / 4 * 3;
+/// After so many forwarded executions in a row that needed a single call, a statement stays.
+const SINGLE_CALLS_MAX: u32 = 4;
+/// For how many executions it then stays, and also after one that needed its own session.
+const STAYS: u32 = 128;
 /// The most shapes of calls that are known, and the longest text of such a call.
 const CALLS_MAX: (usize, usize) = (1_024, 8 << 10);
 
@@ -64,15 +69,21 @@ struct Known {
     /// A table of the group that the statement begins in.
     table: Option<Arc<TableDef>>,
     scores: [u8; VALUES_MAX],
+    /// The tables of the last observed execution.
+    reach: Option<Arc<Reach>>,
+    /// The last forwarded executions that needed a single call.
+    single_calls: u32,
+    /// The next executions that are not forwarded.
+    stays: u32,
 }
 
 /// Where an execution should run.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Course {
     /// Here, and [`Prepared::learn`] should be given its keys.
     Observe,
-    /// Here.
-    Stay,
+    /// At the leader of these tables, if they are known and have one.
+    Follow(Option<Arc<Reach>>),
     /// At the leader of this key.
     Go(Bytes),
 }
@@ -112,9 +123,6 @@ impl Prepared {
 
     /// Counts an execution that is a transaction of its own, and chooses where it runs.
     pub fn course(&self, values: Values<'_>) -> Course {
-        if self.has_to_stay() {
-            return Course::Stay;
-        }
         let mut known = self.home(values.2).lock();
         known.executions = known.executions.wrapping_add(1);
         let is_lost = known.table.is_some() && known.scores.iter().all(|it| *it < SCORE_MIN);
@@ -127,22 +135,24 @@ impl Prepared {
             let table = known.table.as_ref()?;
             Some(self.bucket(table, values, at)?.key(&table.prefix()))
         });
-        key.map_or(Course::Stay, Course::Go)
+        key.map_or_else(|| Course::Follow(known.reach.clone()), Course::Go)
     }
 
-    /// Takes the keys that an execution has touched. One with a single round of calls gains nothing
-    /// by running elsewhere.
+    /// Takes the keys that an execution has touched, and the first one that it has written. An
+    /// execution with a single round of calls gains nothing by running elsewhere.
     pub fn learn(
         &self,
         catalog: &CatalogSnapshot,
         values: Values<'_>,
-        keys: &[Bytes],
+        (keys, written): (&[Bytes], Option<&Bytes>),
         rounds: u64,
     ) {
-        let first = keys.iter().filter(|_| rounds > 1).find_map(|key| {
-            Some((Bucket::of(key)?, catalog.table_of_storage(ObjectId(table_and_index(key)?.0))?))
-        });
+        let table_of = |key: &Bytes| catalog.table_of_storage(ObjectId(table_and_index(key)?.0));
+        let keys = keys.iter().filter(|_| rounds > 1);
+        let first = keys.clone().find_map(|key| Some((Bucket::of(key)?, table_of(key)?)));
+        let tables = written.filter(|_| rounds > 1).into_iter().chain(keys).filter_map(table_of);
         let mut known = self.home(values.2).lock();
+        known.reach = Reach::of(tables);
         for (at, score) in known.scores.iter_mut().enumerate() {
             let is_hit =
                 first.is_some_and(|(it, table)| self.bucket(table, values, at) == Some(it));
@@ -153,8 +163,23 @@ impl Prepared {
         }
     }
 
-    /// Keeps the statement here until its shard key has been learned again.
-    pub fn forget_home(&self, call: Option<&Call>) {
-        self.home(call).lock().scores = Default::default();
+    /// Counts an execution that could be forwarded, and returns whether it should be.
+    pub fn gains_elsewhere(&self, call: Option<&Call>) -> bool {
+        let stays = &mut self.home(call).lock().stays;
+        stays.checked_sub(1).map(|left| *stays = left).is_none()
+    }
+
+    /// Takes the rounds of calls that a forwarded execution would have needed in its own session.
+    pub fn was_forwarded(&self, call: Option<&Call>, rounds: u64) {
+        let mut known = self.home(call).lock();
+        known.single_calls = if rounds > 1 { 0 } else { known.single_calls.saturating_add(1) };
+        if known.single_calls >= SINGLE_CALLS_MAX {
+            known.stays = STAYS;
+        }
+    }
+
+    /// Keeps the statement here for a while.
+    pub fn was_unsuited(&self, call: Option<&Call>) {
+        self.home(call).lock().stays = STAYS;
     }
 }

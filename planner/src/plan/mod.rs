@@ -8,6 +8,7 @@
 mod explain;
 pub mod home;
 mod prepare;
+pub mod reach;
 
 use std::sync::Arc;
 
@@ -52,6 +53,8 @@ pub struct Prepared {
     /// `WHERE CURRENT OF`: the cursor and the table. The key of its row follows the parameters.
     pub current_of: Option<(String, Arc<TableDef>)>,
     home: home::Home,
+    /// The tables that the plan itself uses, once they were asked for.
+    reach: std::sync::OnceLock<reach::Known>,
 }
 
 /// What one execution brings with it.

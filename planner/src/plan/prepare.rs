@@ -366,6 +366,7 @@ impl Prepared {
             keyed_by: bound.keyed_by,
             current_of: bound.current_of.clone(),
             home: Default::default(),
+            reach: Default::default(),
             plans: Variants::new(planning, bound, values, explain.is_some())?,
         })
     }

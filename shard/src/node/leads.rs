@@ -21,7 +21,7 @@ use super::config::{
 };
 use crate::range::Replica;
 
-/// Stands for the statements that were sent here because this node leads the range.
+/// Stands for the statements that were sent here because this node leads a shard group's range.
 pub(super) const FORWARDED: NodeId = NodeId(0);
 
 /// For how many rounds each range has been led here.

@@ -278,14 +278,24 @@ impl Node {
     }
 
     async fn run_statement(&self, request: pb::StatementRequest) -> pb::StatementResponse {
-        if let Some(replica) = self.ranges.replica(quorate_proto::RangeId(request.range_id)) {
+        // An earlier incarnation may have run a copy of the request.
+        let Some(gateway) = self.gateway.get() else { return pb::StatementResponse::unknown() };
+        let replica = self.ranges.replica(quorate_proto::RangeId(request.range_id));
+        let (origin, version) = (NodeId(request.from_node), request.range_version);
+        let response = gateway.run_statement(request).await;
+        let Some(replica) = replica else {
+            return pb::StatementResponse { is_misrouted: true, ..response };
+        };
+        let range = replica.descriptor();
+        // The ranges of a shard group stay spread over the nodes. Others follow their clients.
+        if version == 0 || quorate_txn::keys::Bucket::of(&range.start).is_some() {
             replica.uses.note(super::leads::FORWARDED);
+        } else if let Some(costs) = &response.costs {
+            replica.uses.pass_on(self.id(), origin, costs.ranges + u64::from(costs.has_writes));
         }
-        match self.gateway.get() {
-            Some(gateway) => gateway.run_statement(request).await,
-            // An earlier incarnation may have run a copy of the request.
-            None => pb::StatementResponse::unknown(),
-        }
+        let is_misrouted =
+            !replica.group.lease().leader || version != crate::range::version_of(&range);
+        pb::StatementResponse { is_misrouted, ..response }
     }
 
     async fn checksums(&self, request: &pb::ChecksumsRequest, deadline: Instant) -> Answer {

@@ -63,6 +63,13 @@ impl Uses {
         *self.0.lock().entry(node).or_default() += 1;
     }
 
+    /// Attributes requests that one node has made for a session of another node to that one.
+    pub fn pass_on(&self, from: NodeId, to: NodeId, count: u64) {
+        let mut uses = self.0.lock();
+        uses.entry(from).and_modify(|it| *it = it.saturating_sub(count));
+        *uses.entry(to).or_default() += count;
+    }
+
     /// How many there were, the older ones counting less with each call.
     pub fn take(&self) -> BTreeMap<NodeId, u64> {
         let mut uses = self.0.lock();

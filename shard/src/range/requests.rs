@@ -106,11 +106,14 @@ impl Ranges {
 /// A key the request is about, where it names one.
 pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
     let anchor = |txn: &Option<pb::TxnMeta>| txn.as_ref().map(|txn| txn.anchor.clone());
+    let first_row = |writes: &[pb::Write]| {
+        writes.iter().find(|write| !write.is_receipt()).or(writes.first()).map(|it| it.key.clone())
+    };
     match body {
         Ask::Read(r) => r.keys.first().cloned(),
         Ask::Scan(r) => Some(r.start.clone()),
-        Ask::Prepare(r) => r.writes.first().map(|w| w.key.clone()),
-        Ask::Commit(r) => r.writes.first().map(|w| w.key.clone()),
+        Ask::Prepare(r) => first_row(&r.writes),
+        Ask::Commit(r) => first_row(&r.writes),
         Ask::Seal(r) => anchor(&r.txn),
         Ask::Verdict(r) => anchor(&r.txn),
         Ask::Close(r) => Some(r.key.clone()),

@@ -279,6 +279,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             &[Bug::ForwardedTwice],
             Scenario::new(&[Tenants], &[Weather]),
         ),
+        plant("ticket-ignored", "G4", &[Bug::TicketIgnored], Scenario::new(&[Tenants], &[Weather])),
         plant(
             "summed-unwritten",
             "C1",

@@ -1,4 +1,6 @@
-//! Statements that run at the leader of their shard key (rule G3).
+//! Statements that run at the leader of their rows (rules G3 and G4).
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
@@ -6,7 +8,7 @@ use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
 
-use crate::groups::{PATIENCE, refusal, text};
+use crate::groups::{PATIENCE, place, refusal, text};
 
 const TABLES: &str = "
     CREATE TABLE wallet (tenant int PRIMARY KEY, balance numeric(8,2) CHECK (balance < 1000))
@@ -107,4 +109,125 @@ async fn a_prepared_statement_is_forwarded_and_waits_in_its_own_session() {
     let (waited, ()) = tokio::join!(client.execute(&update, &[&1, &7]), cancel);
     assert_eq!(sqlstate(&waited.expect_err("it is canceled")), "57014");
     assert_eq!(text(&holder, "COMMIT; SELECT balance::int FROM wallet").await, count.to_string());
+}
+
+const PLAIN_TABLES: &str = "
+    CREATE TABLE stock (id int PRIMARY KEY, count int NOT NULL);
+    CREATE TABLE sale (id serial PRIMARY KEY, item int REFERENCES stock);
+    INSERT INTO stock SELECT g, 0 FROM generate_series(1, 100) g;
+    CREATE FUNCTION sell(item int) RETURNS int LANGUAGE sql AS $$
+        UPDATE stock SET count = count + 1 WHERE id = item;
+        INSERT INTO sale (item) VALUES (item) RETURNING id $$";
+
+/// Runs a statement until it runs on the expected node, each time with a new plan and with nodes
+/// made the leaders of some rows of `stock`. Returns its rows and the number of its runs.
+async fn run_on(
+    client: &Client,
+    leaders: &[(i32, u64)],
+    sql: &str,
+    expected: Option<u64>,
+) -> (String, usize) {
+    let (mut rows, mut runs) = (String::new(), 0);
+    wait_until_async(sql, PATIENCE, async || {
+        for (row, node) in leaders {
+            let (range, _) = place(client, "stock", *row).await;
+            let transfer = format!("ALTER RANGE {range} TRANSFER LEADER TO {node}");
+            if client.batch_execute(&transfer).await.is_err() {
+                return false;
+            }
+            text(client, &format!("SELECT FROM stock WHERE id = {row}")).await;
+        }
+        runs += 1;
+        rows = text(client, &format!("{sql} AS run_{runs}")).await;
+        let events = text(client, "SHOW LAST TRANSACTION").await;
+        let node = events.split_once("forwarded to node ").and_then(|it| it.1[..1].parse().ok());
+        node == expected
+    })
+    .await;
+    (rows, runs)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_goes_to_the_leader_of_its_rows_from_its_first_execution() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::three().await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    text(&client, PLAIN_TABLES).await;
+    let (last_id, sales) = run_on(&client, &[(1, 3)], "SELECT sell(7)", Some(3)).await;
+    assert_eq!(last_id, sales.to_string());
+    // The failed statement runs once, as the sequence shows.
+    assert_eq!(refusal(&client, "INSERT INTO sale (item) VALUES (0)").await, "23503");
+    assert_eq!(text(&client, "SELECT lastval()").await, (sales + 1).to_string());
+    for (view, column) in [("pg_stat_statements", "query"), ("(SHOW STATEMENTS)", "statement")] {
+        let calls = format!("SELECT sum(calls) FROM {view} WHERE {column} LIKE 'SELECT sell%'");
+        assert_eq!(text(&client, &calls).await, last_id, "{view}");
+    }
+    for (sql, rows, node) in [
+        ("UPDATE stock SET count = 5 WHERE id = 7 RETURNING count", "5", Some(3)),
+        (
+            "SELECT (SELECT count FROM sale s JOIN stock t ON t.id = item WHERE s.id = 1)",
+            "5",
+            Some(3),
+        ),
+        ("SELECT (SELECT count FROM stock WHERE id = 7)", "5", None),
+    ] {
+        assert_eq!(run_on(&client, &[(1, 3)], sql, node).await.0, rows, "{sql}");
+    }
+    // Two sessions share a stand-in.
+    let second = bank::connect(&cluster.url(0)).await.expect("it answers");
+    for session in [&client, &second] {
+        let sql = "UPDATE stock SET count = 1 WHERE id = 9 RETURNING pg_backend_pid()";
+        let (pid, _) = run_on(session, &[(1, 3)], sql, Some(3)).await;
+        assert_eq!(pid, text(session, "SELECT pg_backend_pid()").await);
+    }
+    text(&second, "SET client_encoding = 'LATIN1'").await;
+    let euro = "UPDATE stock SET count = 2 WHERE id = 9 RETURNING chr(8364)";
+    assert_eq!(refusal(&second, euro).await, "22P05");
+    assert_eq!(text(&client, "SELECT count FROM stock WHERE id = 9").await, "1");
+    text(&client, "ALTER TABLE stock SPLIT AT VALUES (50)").await;
+    for (rows, node) in [("= 7", Some(3)), ("= 60", Some(2)), ("IN (7, 60)", None)] {
+        let sql = format!("UPDATE stock SET count = 0 WHERE id {rows} RETURNING id");
+        run_on(&client, &[(1, 3), (60, 2)], &sql, node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_get_their_results_when_the_other_node_stalls_or_dies() {
+    let _permit = permit::busy().await;
+    let mut cluster = Cluster::three().await;
+    let (url, (is_over, sold)) = (cluster.url(0), (AtomicBool::new(false), AtomicUsize::new(0)));
+    let client = bank::connect(&url).await.expect("it answers");
+    text(&client, PLAIN_TABLES).await;
+    let seller = async |item: i32| {
+        let (session, mut ids) = (bank::connect(&url).await.expect("it answers"), Vec::new());
+        while !is_over.load(Ordering::Relaxed) {
+            ids.push(text(&session, &format!("SELECT sell({item})")).await);
+            sold.fetch_add(1, Ordering::Relaxed);
+        }
+        (item, ids)
+    };
+    let sales_go_on = async || {
+        let enough = sold.load(Ordering::Relaxed) + 20;
+        wait_until_async("sales", PATIENCE, async || sold.load(Ordering::Relaxed) > enough).await;
+    };
+    let forwarded_to =
+        async |node| run_on(&client, &[(1, node)], "SELECT sell(100)", Some(node)).await;
+    let faults = async {
+        forwarded_to(3).await;
+        cluster.freeze(2);
+        sales_go_on().await;
+        cluster.thaw(2);
+        cluster.wait_until_replicated_under_load(PATIENCE).await;
+        forwarded_to(2).await;
+        cluster.kill(1);
+        sales_go_on().await;
+        is_over.store(true, Ordering::Relaxed);
+    };
+    let (sellers, ()) = tokio::join!(futures::future::join_all((1..=6).map(seller)), faults);
+    for (item, ids) in sellers {
+        let stored = format!("SELECT id FROM sale WHERE item = {item} ORDER BY id");
+        assert_eq!(text(&client, &stored).await, ids.join("\n"));
+        let count = text(&client, &format!("SELECT count FROM stock WHERE id = {item}")).await;
+        assert_eq!(count, ids.len().to_string());
+    }
 }

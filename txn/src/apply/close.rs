@@ -10,11 +10,18 @@ use crate::keys::Pretty;
 use crate::state::{Record, RecordState, TxnMeta, Verdict};
 
 fn answer(outcome: pb::close_response::Outcome) -> Applied {
-    Applied::answer(pb::range_response::Body::Close(pb::CloseResponse { outcome: Some(outcome) }))
+    let response = pb::CloseResponse { outcome: Some(outcome), ..Default::default() };
+    Applied::answer(pb::range_response::Body::Close(response))
 }
 
 fn status(record: &Record) -> Applied {
-    answer(pb::close_response::Outcome::Status(record.status()))
+    status_of(record, false)
+}
+
+fn status_of(record: &Record, is_unrecorded: bool) -> Applied {
+    let outcome = Some(pb::close_response::Outcome::Status(record.status()));
+    let response = pb::CloseResponse { outcome, receipt: record.receipt.clone(), is_unrecorded };
+    Applied::answer(pb::range_response::Body::Close(response))
 }
 
 fn put(txn: &TxnMeta, key: &bytes::Bytes, record: Record) -> Vec<Mutation> {
@@ -29,10 +36,10 @@ fn close_record(
     floors: &Floors,
     view: &dyn StateView,
 ) -> Result<Applied, ApplyError> {
-    let aborted = Record { state: RecordState::Aborted, commit_start: txn.commit_start };
+    let aborted = Record::new(RecordState::Aborted, txn.commit_start);
     match view.record(&txn.anchor, txn.id)? {
         Some(record) if record.state != RecordState::Refused => Ok(status(&record)),
-        None if checks::below_txn_floor(txn, floors).is_some() => Ok(status(&aborted)),
+        None if checks::below_txn_floor(txn, floors).is_some() => Ok(status_of(&aborted, true)),
         Some(_) | None => Ok(Applied {
             answer: status(&aborted).answer,
             mutations: put(txn, &txn.anchor, aborted),
@@ -66,7 +73,7 @@ fn close_key(
             Ok(answer(Outcome::Refused(true)))
         }
         None => {
-            let record = Record { state: RecordState::Refused, commit_start: txn.commit_start };
+            let record = Record::new(RecordState::Refused, txn.commit_start);
             let mutations = match Bug::RefusalForgotten.is_injected() {
                 true => Vec::new(),
                 false => put(txn, key, record),

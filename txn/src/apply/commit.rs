@@ -43,6 +43,11 @@ pub(super) fn replace(
     }
 }
 
+/// The receipt that goes into a transaction's record; empty if it has none (rule G4).
+pub(super) fn receipt_in(writes: &[pb::LoggedWrite]) -> Bytes {
+    writes.iter().find_map(pb::LoggedWrite::receipt).cloned().unwrap_or_default()
+}
+
 type Tested = Result<Result<Vec<Found>, pb::RangeError>, ApplyError>;
 
 /// Tests the writes against the state. Returns what each found, or the error for the committer.
@@ -127,6 +132,7 @@ pub(super) fn apply_with(
         record: Record {
             state: RecordState::Committed { ts, keys: Vec::new(), one_range: true },
             commit_start: txn.commit_start,
+            receipt: receipt_in(&command.writes),
         },
     });
     Ok(Applied { mutations, ..answer(Verdict::Committed(ts)) })

@@ -21,7 +21,7 @@ pub fn apply(
     };
     let done = Applied::answer(pb::range_response::Body::DropRecord(pb::DropRecordResponse {}));
     let key = command.anchor.clone();
-    let Some(Record { state, commit_start }) = view.record(&key, id)? else {
+    let Some(Record { state, commit_start, receipt }) = view.record(&key, id)? else {
         return Ok(done);
     };
     let RecordState::Committed { ts, one_range: false, .. } = state else {
@@ -30,6 +30,7 @@ pub fn apply(
     let record = Record {
         state: RecordState::Committed { ts, keys: Vec::new(), one_range: true },
         commit_start,
+        receipt,
     };
     let mutation = if record.droppable_below(floors.txn_floor) {
         Mutation::RemoveRecord { key, id }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, pb};
 
 use super::checks::{self, Standing};
+use super::commit::receipt_in;
 use super::{Applied, ApplyError, Floors, Mutation, StateView, meta_of};
 use crate::injected_bugs::Bug;
 use crate::state::{Lock, Record, RecordState, TxnMeta};
@@ -60,7 +61,7 @@ fn new_record(command: &pb::PrepareCommand, txn: &TxnMeta) -> Option<Record> {
         Ok(pb::RecordKind::Preparing) => RecordState::Preparing { keys },
         Ok(pb::RecordKind::NoRecord) | Err(_) => return None,
     };
-    Some(Record { state, commit_start: txn.commit_start })
+    Some(Record { state, commit_start: txn.commit_start, receipt: receipt_in(&command.writes) })
 }
 
 /// Applies a prepare.

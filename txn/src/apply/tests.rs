@@ -319,3 +319,16 @@ fn a_version_below_the_newest_event_stops_the_node() {
     let result = view.run(&commit(2, 6, vec![logged("a", 6)]));
     assert!(matches!(result, Err(crate::apply::ApplyError::Invariant(_))), "{result:?}");
 }
+
+#[test]
+fn a_close_below_the_floor_says_that_it_proves_no_abort() {
+    let txn = TxnMeta { id: TxnId(1), anchor: "a".into(), commit_start: Timestamp(5) };
+    let command = pb::CloseCommand { txn: Some(txn.to_pb()), key: txn.anchor, record: true };
+    for (floor, is_unrecorded) in [(5, false), (6, true)] {
+        let floors = super::Floors { txn_floor: Timestamp(floor), ..Default::default() };
+        let applied =
+            super::close::apply(&command, &floors, &MemView::default()).expect("it applies");
+        let pb::range_response::Body::Close(response) = applied.answer else { panic!("no close") };
+        assert_eq!(response.is_unrecorded, is_unrecorded);
+    }
+}

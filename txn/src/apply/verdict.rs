@@ -16,15 +16,13 @@ fn answer(verdict: Verdict) -> Applied {
     }))
 }
 
-fn write(txn: &TxnMeta, state: RecordState, verdict: Verdict) -> Applied {
-    Applied {
-        mutations: vec![Mutation::PutRecord {
-            key: txn.anchor.clone(),
-            id: txn.id,
-            record: Record { state, commit_start: txn.commit_start },
-        }],
-        ..answer(verdict)
-    }
+fn write(txn: &TxnMeta, record: Record, verdict: Verdict) -> Applied {
+    let mutations = vec![Mutation::PutRecord { key: txn.anchor.clone(), id: txn.id, record }];
+    Applied { mutations, ..answer(verdict) }
+}
+
+fn abort(txn: &TxnMeta) -> Applied {
+    write(txn, Record::new(RecordState::Aborted, txn.commit_start), Verdict::Aborted)
 }
 
 /// Commits a staging or preparing record. The timestamp is the maximum over all locks (P2), so
@@ -33,6 +31,7 @@ fn commit(
     txn: &TxnMeta,
     ts: Timestamp,
     keys: Vec<bytes::Bytes>,
+    receipt: bytes::Bytes,
     view: &dyn StateView,
 ) -> Result<Applied, ApplyError> {
     if let Some(lock) = view.lock(&txn.anchor)?
@@ -45,7 +44,8 @@ fn commit(
         )));
     }
     let state = RecordState::Committed { ts, keys, one_range: false };
-    Ok(write(txn, state, Verdict::Committed(ts)))
+    let record = Record { state, commit_start: txn.commit_start, receipt };
+    Ok(write(txn, record, Verdict::Committed(ts)))
 }
 
 /// Without a record: `aborted` closes the id at its anchor (P3, P8), unless the floor has passed
@@ -55,7 +55,7 @@ fn without_record(txn: &TxnMeta, asked: Verdict, floors: &Floors) -> Applied {
         return Applied::error(error);
     }
     match asked {
-        Verdict::Aborted => write(txn, RecordState::Aborted, Verdict::Aborted),
+        Verdict::Aborted => abort(txn),
         Verdict::Committed(_) => Applied::invalid("there is no record of the transaction"),
     }
 }
@@ -107,13 +107,13 @@ fn decide(
         (RecordState::Committed { ts, .. }, _) => Ok(answer(Verdict::Committed(ts))),
         (RecordState::Aborted, _) => Ok(answer(Verdict::Aborted)),
         // No lock can come to the anchor's key any more: it can only be aborted.
-        (RecordState::Refused, _) => Ok(write(&txn, RecordState::Aborted, Verdict::Aborted)),
+        (RecordState::Refused, _) => Ok(abort(&txn)),
         (RecordState::Staging { .. } | RecordState::Preparing { .. }, Verdict::Aborted) => {
-            Ok(write(&txn, RecordState::Aborted, Verdict::Aborted))
+            Ok(abort(&txn))
         }
         (
             RecordState::Staging { keys } | RecordState::Preparing { keys },
             Verdict::Committed(ts),
-        ) => commit(&txn, ts, keys, view),
+        ) => commit(&txn, ts, keys, record.receipt, view),
     }
 }

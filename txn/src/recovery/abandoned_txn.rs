@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     fn found(state: RecordState) -> Option<AbandonedTxn> {
-        let record = Record { state, commit_start: Timestamp(5) };
+        let record = Record::new(state, Timestamp(5));
         let of = |before| AbandonedTxn::of_record(&Bytes::from("a"), TxnId(1), &record, before);
         assert_eq!(of(Timestamp(5)), None, "its coordinator may be at work");
         of(Timestamp(6))

@@ -1,10 +1,12 @@
-//! Runs a statement that another node has forwarded (rule G3).
+//! Runs a statement that another node has forwarded (rules G3 and G4).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
+use quorate_kvclient::costs::Costs;
 use quorate_kvclient::runtime;
+use quorate_kvclient::tickets::Ticket;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::StatementKind;
@@ -14,6 +16,18 @@ use quorate_proto::pb::{self, statement_response::Outcome as Remote};
 use super::{MESSAGE_BYTES_MAX, messages};
 use crate::Gateway;
 use crate::executor::{Executor, Outcome, Params, PreparedStatement, SessionSettings, Situation};
+
+/// The classes of the errors that a statement would also get in its own session.
+const FINAL_ERRORS: [&str; 7] = ["21", "22", "23", "27", "44", "55P03", "P0"];
+
+/// The attempts at a forwarded statement that have failed.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    /// Whether an attempt has lost a conflict.
+    pub had_conflict: bool,
+    /// The attempts that have used an id of the ticket.
+    commits: u8,
+}
 
 impl Executor {
     /// Opens a stand-in for a session of another node, which has checked its login and settings.
@@ -51,41 +65,71 @@ impl Executor {
     ///
     /// # Errors
     /// The error of an attempt that has committed nothing, and could succeed in another one.
-    pub async fn run_forwarded(
+    pub(crate) async fn run_forwarded(
         &mut self,
         (prepared, request): (&Arc<PreparedStatement>, &pb::StatementRequest),
         limit: Duration,
-        had_conflict: bool,
+        attempts: &mut Attempts,
     ) -> Result<pb::StatementResponse, SqlError> {
         self.client.backend_pid = request.pid;
+        self.txn.origin = Some(quorate_proto::NodeId(request.from_node));
         self.client.interrupts.set_timeout(Some(limit));
-        let ran =
-            runtime::within(limit, self.run_uncommitted(prepared, request, had_conflict)).await;
+        let running = self.run_uncommitted(prepared, request, attempts.had_conflict);
+        let ran = runtime::within(limit, running).await;
         let is_refused = self.guest.as_deref().is_some_and(Guest::take_refusal);
-        let done = match ran.filter(|_| !is_refused) {
-            Some(Ok(response)) => self.finish_implicit().await.map(|()| response),
-            Some(Err(error)) => Err(error),
-            None => Err(unsuited()),
+        let notices = self.take_notices().into_iter().map(messages::notice).collect();
+        let effects = pb::StatementResponse {
+            notices,
+            sequences: self.sequences.take(),
+            ..Default::default()
         };
-        if done.is_err() {
-            self.abandon_forwarded();
-        }
-        let (notices, sequences) = (self.take_notices(), self.sequences.take());
+        let (error, effects) = match ran.filter(|_| !is_refused) {
+            Some(Ok(response)) => {
+                let pb::StatementResponse { notices, sequences, .. } = effects;
+                let response = pb::StatementResponse { notices, sequences, ..response };
+                let Err(error) = self.commit_forwarded(request, &response, attempts).await else {
+                    return Ok(response);
+                };
+                let pb::StatementResponse { notices, sequences, .. } = response;
+                (error, pb::StatementResponse { notices, sequences, ..Default::default() })
+            }
+            Some(Err(error)) => (error, effects),
+            None => (unsuited(), effects),
+        };
+        self.abandon_forwarded();
         let ended = |outcome: Remote| pb::StatementResponse {
             outcome: outcome.into(),
             ..pb::StatementResponse::default()
         };
-        match done {
-            Ok(response) => {
-                let notices = notices.into_iter().map(messages::notice).collect();
-                Ok(pb::StatementResponse { notices, sequences, ..response })
+        let is_final = FINAL_ERRORS.iter().any(|class| error.sqlstate.code().starts_with(class));
+        match error.sqlstate {
+            SqlState::QUERY_CANCELED => Ok(ended(Remote::Unsuited)),
+            SqlState::STATEMENT_COMPLETION_UNKNOWN => Ok(ended(Remote::Unknown)),
+            _ if is_final && error.position.is_none() => {
+                Ok(pb::StatementResponse { error: Some(messages::error(error)), ..effects })
             }
-            Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => Ok(ended(Remote::Unsuited)),
-            Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
-                Ok(ended(Remote::Unknown))
-            }
-            Err(error) => Err(error),
+            _ => Err(error),
         }
+    }
+
+    /// Commits under the next id of the request's ticket, with the response as the receipt.
+    async fn commit_forwarded(
+        &mut self,
+        request: &pb::StatementRequest,
+        response: &pb::StatementResponse,
+        attempts: &mut Attempts,
+    ) -> Result<(), SqlError> {
+        let txn = &self.txn.running()?.txn;
+        // A caller that knows tickets sends none with a statement that it takes for a read.
+        if txn.has_writes() && (request.ticket.is_some() || request.range_version != 0) {
+            let ticket = request.ticket.as_ref().and_then(Ticket::from_pb).ok_or_else(unsuited)?;
+            let receipt = ticket.receipt(attempts.commits, response.encode_to_vec().into());
+            txn.commit_with(receipt.ok_or_else(unsuited)?);
+            attempts.commits += 1;
+        }
+        let committed = self.finish_implicit().await;
+        self.take_notices();
+        committed
     }
 
     /// Rolls back what an attempt has done, and gives up its locks.
@@ -125,14 +169,18 @@ impl Executor {
             }
             rows.push(row);
         }
-        let changed = tag.as_deref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok());
-        self.statement_ended(changed.unwrap_or(rows.len()));
+        let response = pb::StatementResponse { tag, rows, ..Default::default() };
+        self.statement_ended(response.row_count());
         // Deferred triggers may wait, and may need the session.
         self.before_commit().await?;
         if self.notices.bytes() > MESSAGE_BYTES_MAX {
             return Err(unsuited());
         }
-        Ok(pb::StatementResponse { outcome: Remote::Done.into(), tag, rows, ..Default::default() })
+        let txn = &self.txn.running()?.txn;
+        let (Costs { ranges, rpc_rounds, rows_read, .. }, has_writes) =
+            (txn.costs(), txn.has_writes());
+        let costs = Some(pb::StatementCosts { ranges, rpc_rounds, rows_read, has_writes });
+        Ok(pb::StatementResponse { outcome: Remote::Done.into(), costs, ..response })
     }
 }
 

@@ -70,6 +70,10 @@ fn optional_fields(error: &mut SqlError) -> [&mut Option<String>; 8] {
     ]
 }
 
+pub(super) fn error(fields: SqlError) -> pb::SqlNotice {
+    notice(Notice { severity: "ERROR", fields })
+}
+
 pub(super) fn notice(Notice { severity, mut fields }: Notice) -> pb::SqlNotice {
     let text = |text: &mut Option<String>| value(&text.take().map_or(Datum::Null, Datum::from));
     pb::SqlNotice {
@@ -83,6 +87,10 @@ pub(super) fn notice(Notice { severity, mut fields }: Notice) -> pb::SqlNotice {
 pub(super) fn notice_of(notice: pb::SqlNotice) -> Result<Notice, SqlError> {
     let severity =
         SEVERITIES.into_iter().find(|it| *it == notice.severity).ok_or_else(malformed)?;
+    Ok(Notice { severity, fields: error_of(notice)? })
+}
+
+pub(super) fn error_of(notice: pb::SqlNotice) -> Result<SqlError, SqlError> {
     let sqlstate = SqlState::parse(&notice.sqlstate).ok_or_else(malformed)?;
     let mut fields = SqlError::new(sqlstate, notice.message);
     for (field, text) in optional_fields(&mut fields).into_iter().zip(notice.fields) {
@@ -90,5 +98,5 @@ pub(super) fn notice_of(notice: pb::SqlNotice) -> Result<Notice, SqlError> {
             *field = Some(String::from_utf8_lossy(&text).into_owned());
         }
     }
-    Ok(Notice { severity, fields })
+    Ok(fields)
 }

@@ -1,29 +1,33 @@
-//! Sends a statement that is a transaction of its own to the node that leads its shard key (rule
-//! G3). If it does not commit there, it runs here as if it had not been sent.
+//! Sends a statement that is a transaction of its own to the node that leads its rows (rules G3 and
+//! G4). If it does not commit there, it runs here as if it had not been sent.
 //!
+//! * `destination`: the choice of that node.
 //! * `guest`: the other node's side.
 //! * `messages`: values and notices as they are sent.
 
+mod destination;
 mod guest;
 mod messages;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kvclient::errors;
+use quorate_kvclient::ranges::Route;
+use quorate_kvclient::tickets::{Fate, Ticket};
 use quorate_planner::error::SqlError;
-use quorate_planner::parse::StatementKind;
 use quorate_planner::plan::Prepared;
-use quorate_planner::plan::home::{Call, Course};
 use quorate_planner::session::nested::NoticeSink as _;
-use quorate_planner::syntax::fingerprint::Literal;
 use quorate_proto::pb::statement_response::Outcome as Remote;
 use quorate_proto::pb::{node_request, node_response};
-use quorate_proto::{NodeId, pb};
+use quorate_proto::{NodeId, Timestamp, pb};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
 
+pub use self::destination::Destination;
+use self::destination::Observed;
+pub(crate) use self::guest::Attempts;
 use super::{Executor, Outcome, Params, PreparedStatement, RowSource, SessionSettings};
 use crate::config::{FORWARDED_RUN_MAX, FORWARDING_TIMEOUT};
 
@@ -39,14 +43,6 @@ pub(super) struct Forwarding {
     observed: Option<Observed>,
 }
 
-/// An execution whose keys will show its shard key.
-struct Observed {
-    plan: Arc<Prepared>,
-    params: Params,
-    lifted: Vec<Literal>,
-    call: Option<Call>,
-}
-
 impl Forwarding {
     /// Whether the keys of the running statement are wanted.
     pub fn observes(&self) -> bool {
@@ -55,74 +51,113 @@ impl Forwarding {
 }
 
 impl Executor {
-    /// Whether a statement that is a transaction of its own could run on another node.
-    pub fn may_forward(&mut self, prepared: &PreparedStatement) -> bool {
-        self.forwarding.observed = None;
-        self.txn.is_idle()
-            && (self.gateway.catalog().has_groups() || self.settings.cached().rehearses_forwarding)
-            && prepared.statement.kind == StatementKind::Plan
-            && prepared.args.is_none()
-            && prepared.statement.as_of.is_none()
-            && self.can_travel()
-            && self.settings.cached().forwards_statements
-    }
-
-    /// Runs and commits a statement on the node that leads its shard key. `None` if it has to run
-    /// here. The caller must not interrupt this, because the commit is part of it.
+    /// Runs and commits a statement on another node. `None` if it has to run here. The caller must
+    /// not drop this future, because the commit is part of it. `interruption` ends the wait.
     ///
     /// # Errors
-    /// `40003` if the statement may have been committed.
+    /// That of the statement or of the interruption, or `40003` if it may have been committed.
     pub async fn forward(
         &mut self,
         prepared: &PreparedStatement,
         params: &Params,
+        destination: Destination,
+        interruption: impl Future<Output = SqlError>,
     ) -> Result<Option<Outcome>, SqlError> {
         let statement = &prepared.statement;
         self.update_plan_settings(statement);
         let plan = self.planner().current_plan(prepared).await?;
-        let call = self.gateway.calls.find(&plan, &statement.text);
-        let leader = match plan.course((params, &statement.lifted, call.as_ref())) {
-            _ if self.settings.cached().rehearses_forwarding && !plan.has_to_stay() => {
-                let route = self.gateway.kv().sender().route_before(&[u8::MAX]).await.ok();
-                route.map(|route| (route.range.range_id, NodeId(route.leader_node_id)))
-            }
-            Course::Go(key) => self.gateway.kv().sender().remote_leader(&key),
-            Course::Stay => None,
-            Course::Observe => {
-                let (params, lifted) = (params.clone(), statement.lifted.clone());
-                self.forwarding.observed = Some(Observed { plan, params, lifted, call });
-                return Ok(None);
-            }
+        let route = match destination.route {
+            None => self.gateway.kv().sender().route_before(&[]).await.ok(),
+            route => route,
         };
-        let Some((range_id, node)) = leader else { return Ok(None) };
-        let Some(request) = self.request(prepared, &plan, params) else { return Ok(None) };
+        // A row that the client's encoding cannot hold has to fail the statement before its commit.
+        let converts =
+            || plan.columns.is_some() && self.settings.builtin("client_encoding") != "UTF8";
+        let stays = plan.has_to_stay() || self.may_write(&plan) && converts();
+        let Some(route) = route.filter(|_| !stays) else { return Ok(None) };
         self.advisory.check()?;
         self.gateway.check_clock()?;
         self.releases.done().await;
+        let Some(request) = self.request(prepared, &plan, params) else { return Ok(None) };
         // The other node takes its own locks, and may queue behind a session that waits for these.
         self.txn.locks.back_to(0);
         let (began, clock) = (self.recorder.now(), self.gateway.kv().clock());
         self.client.activity.set_active(&statement.text, clock.physical().to_micros());
-        let response = self.send(node, pb::StatementRequest { range_id, ..request }).await;
-        let metrics = &self.gateway.metrics;
-        let may_write = plan.writes_by().is_some() || plan.may_call_routines();
-        match response.outcome() {
-            Remote::Done => {
-                metrics.forwarded.fetch_add(1, Ordering::Relaxed);
-                self.recorder.forwarded(began, statement, node);
-                return self.outcome_of(&plan, response).map(Some);
-            }
-            Remote::Unknown if may_write && !Bug::ForwardedTwice.is_injected() => {
-                self.gateway.kv().commits.unknown.fetch_add(1, Ordering::Relaxed);
-                return Err(errors::unknown(
-                    "the node that ran the statement has not confirmed it",
-                ));
-            }
-            Remote::Unsuited => plan.forget_home(call.as_ref()),
-            Remote::Unknown | Remote::Failed => {}
+        let response = self.exchange(&route, request, self.may_write(&plan), interruption).await?;
+        let call = destination.call.as_ref();
+        if response.outcome() == Remote::Unsuited {
+            destination.plan.was_unsuited(call);
         }
-        metrics.returned.fetch_add(1, Ordering::Relaxed);
-        Ok(None)
+        if response.outcome() != Remote::Done && response.error.is_none() {
+            self.gateway.metrics.returned.fetch_add(1, Ordering::Relaxed);
+            return Ok(None);
+        }
+        self.gateway.metrics.forwarded.fetch_add(1, Ordering::Relaxed);
+        if let Some(costs) = &response.costs {
+            let others = u64::from(costs.has_writes) + u64::from(!response.sequences.is_empty());
+            destination.plan.was_forwarded(call, costs.rpc_rounds + others);
+        }
+        let (session, node) = ((&self.client, &self.settings), NodeId(route.leader_node_id));
+        self.recorder.forwarded(session, (began, statement), node, &response);
+        self.outcome_of(&plan, response).map(Some)
+    }
+
+    /// Whether the other node may commit writes. Without a ticket, one that knows them does not.
+    fn may_write(&self, plan: &Prepared) -> bool {
+        let may_nest = if self.has_receipts() { plan.can_nest() } else { plan.may_call_routines() };
+        plan.writes_by().is_some() || may_nest
+    }
+
+    /// Sends a request to the leader of a range, and returns what became of its statement.
+    ///
+    /// # Errors
+    /// `40003` if that is not known; that of the interruption if it has committed nothing.
+    async fn exchange(
+        &self,
+        route: &Route,
+        mut request: pb::StatementRequest,
+        may_write: bool,
+        interruption: impl Future<Output = SqlError>,
+    ) -> Result<pb::StatementResponse, SqlError> {
+        let (kv, has_receipts) = (self.gateway.kv(), self.has_receipts());
+        let new_ticket = || Ticket::new(&route.range, Timestamp(request.sent_at));
+        let ticket = (may_write && has_receipts).then(new_ticket);
+        request.ticket = ticket.as_ref().map(Ticket::to_pb);
+        request.range_id = route.range.range_id;
+        request.range_version =
+            route.range.epoch.filter(|_| has_receipts).map_or(0, |it| it.version);
+        // A session that can find out the outcome by itself need not wait for the answer.
+        let needs_answer = may_write && !has_receipts;
+        let timeout = if needs_answer { FORWARDING_TIMEOUT } else { ATTEMPT_TIMEOUT };
+        let call = self.send(NodeId(route.leader_node_id), request, timeout);
+        let unknown = pb::StatementResponse::unknown;
+        let (response, interrupted) = tokio::select! {
+            biased;
+            response = call => (response, None),
+            error = interruption, if !needs_answer => (unknown(), Some(error)),
+        };
+        if response.is_misrouted && has_receipts {
+            kv.sender().forget(&route.range);
+        }
+        if response.outcome() != Remote::Unknown || !may_write || Bug::ForwardedTwice.is_injected()
+        {
+            return interrupted.map_or(Ok(response), Err);
+        }
+        let fate = match &ticket {
+            Some(ticket) => kv.redeem(ticket).await,
+            None => Fate::Unknown,
+        };
+        let response = match fate {
+            Fate::Canceled => return interrupted.map_or(Ok(Default::default()), Err),
+            Fate::Committed(receipt) => pb::StatementResponse::decode(receipt)
+                .ok()
+                .filter(|it| it.outcome() == Remote::Done),
+            Fate::Unknown => None,
+        };
+        response.ok_or_else(|| {
+            kv.commits.unknown.fetch_add(1, Ordering::Relaxed);
+            errors::unknown("the node that ran the statement has not confirmed it")
+        })
     }
 
     /// `None` if the statement is too large, or its plan is not the one that the client knows.
@@ -148,8 +183,8 @@ impl Executor {
             pid: self.client.backend_pid,
             sent_at: sender.clock().now().0,
             from_node: sender.connector().own()?.0,
-            range_id: 0,
             session: self.described_session(),
+            ..pb::StatementRequest::default()
         })
     }
 
@@ -171,9 +206,14 @@ impl Executor {
         }
     }
 
-    async fn send(&self, node: NodeId, request: pb::StatementRequest) -> pb::StatementResponse {
+    async fn send(
+        &self,
+        node: NodeId,
+        request: pb::StatementRequest,
+        timeout: std::time::Duration,
+    ) -> pb::StatementResponse {
         let body = Some(node_request::Body::Statement(request));
-        match self.gateway.kv().sender().call(node, Vec::new(), body, FORWARDING_TIMEOUT).await {
+        match self.gateway.kv().sender().call(node, Vec::new(), body, timeout).await {
             Ok(pb::Reply {
                 node: Some(pb::NodeResponse { body: Some(node_response::Body::Statement(answer)) }),
                 ..
@@ -191,10 +231,13 @@ impl Executor {
         plan: &Prepared,
         response: pb::StatementResponse,
     ) -> Result<Outcome, SqlError> {
-        self.has_committed = true;
+        self.has_committed = response.error.is_none();
         self.sequences.absorb(&response.sequences);
         for notice in response.notices {
             self.notices.raise(messages::notice_of(notice)?);
+        }
+        if let Some(error) = response.error {
+            return Err(messages::error_of(error)?);
         }
         let values = |row: pb::SqlRow| row.values.into_iter().map(messages::datum_of).collect();
         let rows = response.rows.into_iter().map(values).collect::<Result<Vec<Params>, _>>()?;
@@ -203,14 +246,5 @@ impl Executor {
             (None, Some(rows)) => Outcome::Rows(rows),
             (tag, rows) => Outcome::Command { tag: tag.unwrap_or_default(), rows },
         })
-    }
-
-    /// Gives the keys of an observed statement to its plan.
-    pub(super) fn learn_from(&mut self, keys: &[Bytes]) {
-        let observed = self.forwarding.observed.take().zip(self.txn.open());
-        if let Some((Observed { plan, params, lifted, call }, open)) = observed {
-            let rounds = open.txn.costs().rpc_rounds + u64::from(open.txn.has_writes());
-            plan.learn(open.catalog(), (&params, &lifted, call.as_ref()), keys, rounds);
-        }
     }
 }

@@ -56,6 +56,8 @@ impl Executor {
         values.txn_time_us = open.txn.begun_at().to_micros();
         values.statement_time_us = self.gateway.kv().clock().physical().to_micros();
         values.style = self.settings.style();
+        // A stand-in serves many sessions.
+        values.backend_pid = self.client.backend_pid;
         in_use.renew(&self.settings, privileges);
         self.in_use = Some(in_use.clone());
         Some(shared.clone())

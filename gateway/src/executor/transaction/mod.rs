@@ -74,6 +74,8 @@ pub(crate) struct Transaction {
     savepoints_set: u64,
     /// The savepoint of the last `ROLLBACK TO`, until the session has closed the portals after it.
     undone_since: Option<u64>,
+    /// The node of the session that a stand-in serves.
+    pub(super) origin: Option<quorate_proto::NodeId>,
 }
 
 impl Transaction {
@@ -91,6 +93,7 @@ impl Transaction {
             failed_modes: Modes::default(),
             savepoints_set: 0,
             undone_since: None,
+            origin: None,
         }
     }
 
@@ -241,6 +244,7 @@ impl Transaction {
             statement: text.clone(),
             lock_timeout: settings.cached().lock_timeout,
             session: self.advisory.session(),
+            origin: self.origin,
         }
     }
 

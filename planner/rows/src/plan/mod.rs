@@ -19,6 +19,7 @@ mod finish;
 mod join_graph;
 mod joins;
 mod ordering;
+mod outline;
 mod partitions;
 mod paths;
 mod physical;
@@ -35,6 +36,7 @@ mod tree;
 mod variants;
 
 pub use cost::Cost;
+pub use outline::Outline;
 pub use questions::Values;
 pub use scan::{Access, By, Equal, Holds, Keys, Mixed, Pruning, Scan, Search, Terms};
 pub use short_write::ShortWrite;

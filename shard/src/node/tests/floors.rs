@@ -74,7 +74,7 @@ async fn records_below_the_floor_go_however_many_there_are() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.serving(FIRST_DB_RANGE).await;
     let engine = leader.ranges().engine.clone();
-    let record = Record { state: RecordState::Aborted, commit_start: Timestamp(1) };
+    let record = Record::new(RecordState::Aborted, Timestamp(1));
     let put = |n: u128| Mutation::PutRecord {
         key: key("k").into(),
         id: TxnId(1_000_000 + n),

@@ -529,10 +529,7 @@ fn droppable_records_are_found_in_the_range_only() {
     let engine = MemEngine::new();
     let mut mutations = Vec::new();
     for (key, start) in [("a", 1), ("b", 1), ("b", 9), ("c", 1)] {
-        let record = Record {
-            state: quorate_txn::state::RecordState::Refused,
-            commit_start: Timestamp(start),
-        };
+        let record = Record::new(quorate_txn::state::RecordState::Refused, Timestamp(start));
         let (key, id) = (Bytes::from(key), TxnId(u128::from(start)));
         mutations.push(Mutation::PutRecord { key, id, record });
     }
