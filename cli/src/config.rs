@@ -80,6 +80,8 @@ pub struct StartConfig {
     pub gc_window: Duration,
     /// Size at which a range is split.
     pub range_bytes_max: u64,
+    /// Whether a range may grow beyond that size, which then is the default one.
+    pub postpones_splits: bool,
     /// Requests in a second at which a range is split.
     pub range_requests_max: u64,
     /// The maximum clock offset; `None` uses the cluster's.
@@ -244,6 +246,7 @@ impl StartConfig {
                     .unwrap_or(quorate_txn::config::SAFE_POINT_LAG.as_secs()),
             ),
             range_bytes_max: args.range_bytes_max.or(file.range_bytes_max).unwrap_or(256 << 20),
+            postpones_splits: args.range_bytes_max.or(file.range_bytes_max).is_none(),
             range_requests_max: args
                 .range_requests_max
                 .or(file.range_requests_max)

@@ -105,6 +105,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     node.cache = Some(BlockCache::new(config.cache_bytes));
     node.gc_window = config.gc_window;
     node.range_bytes_max = config.range_bytes_max;
+    node.postpones_splits = config.postpones_splits;
     node.range_requests_max = config.range_requests_max;
     node.max_clock_offset = config.max_clock_offset;
     node.format_max = config.max_format;

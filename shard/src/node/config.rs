@@ -77,8 +77,11 @@ pub const LOCKS_ASKED_AGE: Duration = Duration::from_secs(1);
 pub const FORMATS_EVERY: Duration = Duration::from_secs(2);
 /// How often range sizes are checked.
 pub const SIZES_EVERY: Duration = Duration::from_secs(10);
-/// A range within one bucket of a shard group grows this much larger than others before it splits.
-pub(super) const BUCKET_SIZE_FACTOR: u64 = 8;
+/// A range whose split would slow its commits down grows this much larger than others. That is
+/// always so within one bucket of a shard group.
+pub(super) const POSTPONED_SIZE_FACTOR: u64 = 8;
+/// The greatest percentage of a range's commits that may cross a split which is not postponed.
+pub(super) const CROSSED_PERCENT_MAX: usize = 20;
 /// A range is split for load only after it was overloaded in this many checks.
 pub const BUSY_LOOKS: u32 = 3;
 /// How often small neighbouring ranges are searched for.
@@ -280,6 +283,8 @@ pub struct NodeConfig {
     pub gc_window: Duration,
     /// A range above this is split.
     pub range_bytes_max: u64,
+    /// Whether a range may grow beyond that while many of its commits would cross the split.
+    pub postpones_splits: bool,
     /// Ranges with more client requests per second are split.
     pub range_requests_max: u64,
     /// How much of the disk stays free (rule S5).
@@ -326,6 +331,7 @@ impl NodeConfig {
             locality: Locality::default(),
             gc_window: SAFE_POINT_LAG,
             range_bytes_max: RANGE_BYTES_MAX_DEFAULT,
+            postpones_splits: true,
             range_requests_max: RANGE_REQUESTS_MAX_DEFAULT,
             reserve: Reserve::Default,
             free_space: None,

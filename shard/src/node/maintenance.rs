@@ -233,6 +233,7 @@ impl Node {
         let mut merges = Every::new(MERGES_EVERY);
         let mut move_again = Instant::now();
         let mut busy = HashMap::new();
+        let mut postponed = HashMap::new();
         let mut activity = HashMap::new();
         let mut cursors = HashMap::new();
         loop {
@@ -260,7 +261,7 @@ impl Node {
                 self.raise_formats().await;
             }
             if sizes.due(now) {
-                self.split_large().await;
+                self.split_large(&mut postponed).await;
                 self.split_unlike().await;
                 self.split_busy(&mut busy).await;
             }
@@ -327,24 +328,42 @@ impl Node {
         });
     }
 
-    async fn split_large(self: &Arc<Self>) {
+    /// Splits the ranges that have outgrown the limit. A split that many commits would cross makes
+    /// them slower and spreads no load, because both halves get one leader, so it may be postponed.
+    /// `postponed` has the size at which each such range is examined again.
+    pub(super) async fn split_large(self: &Arc<Self>, postponed: &mut HashMap<RangeId, u64>) {
+        postponed.retain(|range, _| self.leads(*range));
         for replica in self.led().into_iter().filter(|replica| replica.range != META_RANGE) {
             let (span, mut bytes) = (replica.span(), replica.core.lock().state.bytes);
             // Old versions count too, while there may be any.
             if replica.newest_write() > replica.safe_point() {
                 bytes = bytes.max(self.ranges.engine.approximate_bytes(&span).unwrap_or_default());
             }
-            let factor = if is_one_bucket(&span) { super::config::BUCKET_SIZE_FACTOR } else { 1 };
-            if bytes <= self.config.range_bytes_max.saturating_mul(factor) {
+            let largest = self.config.range_bytes_max.saturating_mul(POSTPONED_SIZE_FACTOR);
+            let limit = match postponed.get(&replica.range) {
+                _ if is_one_bucket(&span) => largest,
+                Some(next_look) => largest.min(*next_look),
+                None => self.config.range_bytes_max,
+            };
+            if bytes <= limit {
                 continue;
             }
-            let ranges = self.ranges.clone();
+            let (ranges, crossings) = (self.ranges.clone(), replica.commit_spans.crossings());
             let found = runtime::blocking(self.config.workers_as_tasks, move || {
-                find_split_key(&*ranges.engine.snapshot(), &span)
+                let crossed =
+                    |key: &Bytes| crossings.percent_at(&beside_bucket(key.clone(), &span));
+                let key = find_split_key(&*ranges.engine.snapshot(), &span, &crossed).ok()??;
+                Some((crossed(&key), beside_bucket(key, &span)))
             })
             .await;
-            let Some(Ok(Some(key))) = found else { continue };
-            let answer = self.split_at(&replica, beside_bucket(key, &replica.span())).await;
+            let Some(Some((crossed, key))) = found else { continue };
+            if self.config.postpones_splits && crossed > CROSSED_PERCENT_MAX && bytes <= largest {
+                tracing::info!(range = %replica.range, bytes, crossed, "a split is postponed");
+                postponed.insert(replica.range, bytes + bytes / 2);
+                continue;
+            }
+            postponed.remove(&replica.range);
+            let answer = self.split_at(&replica, key).await;
             tracing::info!(range = %replica.range, bytes, ?answer, "split by size");
         }
     }

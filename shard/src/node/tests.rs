@@ -32,6 +32,7 @@ mod moving;
 mod relay;
 mod releases;
 mod row_locks;
+mod splitting;
 
 const LIMIT: Duration = Duration::from_secs(60);
 

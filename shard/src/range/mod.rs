@@ -25,6 +25,7 @@ mod checksums;
 mod clear;
 mod closed;
 mod cluster;
+mod commit_spans;
 pub mod config;
 mod counters;
 pub mod errors;

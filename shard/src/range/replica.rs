@@ -111,6 +111,7 @@ pub struct Replica {
     /// The gateways that have used the range recently.
     pub(crate) uses: Uses,
     pub(crate) partners: super::partners::Partners,
+    pub(crate) commit_spans: super::commit_spans::CommitSpans,
     /// The last checksums, the oldest first (rule C1).
     pub(super) checksums: Mutex<std::collections::VecDeque<pb::Checksum>>,
     /// The term of a leadership that a command placed here. Balancing does not move it.
@@ -241,6 +242,7 @@ impl Replica {
             next_token: AtomicU64::new(1),
             uses: Uses::default(),
             partners: Default::default(),
+            commit_spans: Default::default(),
             checksums: Default::default(),
             placed_term: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),

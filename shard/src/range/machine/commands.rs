@@ -76,6 +76,7 @@ impl Machine {
         } else {
             let sum = |piece| self.replica.apply_checksum(piece, entry.index, state);
             let summed = command.checksum.as_ref().map(sum);
+            self.replica.commit_spans.note(body);
             let work = self.command(body, entry, state, batch)?;
             Work { answer: summed.unwrap_or(work.answer), ..work }
         };

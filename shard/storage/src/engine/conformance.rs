@@ -269,7 +269,7 @@ fn split_key_is_found(engine: &dyn Engine) {
     });
     engine.flush().expect("flushes");
     let all = KeySpan::default();
-    let key = find_split_key(&*engine.snapshot(), &all).expect("reads");
+    let key = find_split_key(&*engine.snapshot(), &all, &|_| 0).expect("reads");
     let key = key.expect("there are many keys");
     assert!(key > "k300" && key < "k700", "{key:?}");
     assert!(engine.approximate_bytes(&all).expect("reads") > 0);

@@ -11,40 +11,50 @@ const SAMPLE_BYTES: u64 = 32 << 10;
 /// No row of a table lies below this index.
 const FIRST_INDEX: u32 = 1;
 
+/// Splits that cross about so many more percent of the commits are worse than others.
+const CROSSED_STEP: usize = 5;
+
 /// A user key strictly inside the span such that about half of the bytes in `latest` and
 /// `history` lie below it; `None` if all rows have the same key. The start of a table is preferred
-/// if each side gets a quarter. Reads the whole span.
+/// if each side gets a quarter. So is any such key that a smaller percentage of the commits has
+/// `crossed`. Reads the whole span.
 ///
 /// # Errors
 /// [`EngineError`].
 pub fn find_split_key(
     snapshot: &dyn EngineSnapshot,
     span: &KeySpan,
+    crossed: &dyn Fn(&Bytes) -> usize,
 ) -> Result<Option<Bytes>, EngineError> {
     let mut samples = Vec::new();
     sample(snapshot, Cf::Latest, span, &mut samples)?;
     sample(snapshot, Cf::History, span, &mut samples)?;
     samples.sort();
-    let Some(first) = samples.first().map(|(key, _)| key.clone()) else {
-        return Ok(None);
-    };
     let total: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
+    let Some(middle) = middle(&samples, total, span) else { return Ok(None) };
     let has_buckets = samples.last().is_some_and(|(key, _)| Bucket::of(key).is_some());
-    if let Some(key) = between_tables(&samples, total).filter(|_| !has_buckets) {
-        return Ok(Some(key));
-    }
-    let mut below = 0;
-    let mut last_inside = None;
+    let ranked = cuts(&samples, total).filter(|cut| cut.key > span.start).map(|cut| {
+        // The middle itself ranks between the starts of tables and other keys.
+        let rank = if cut.is_inside_table || has_buckets { 2 } else { 0 };
+        (crossed(&cut.key) / CROSSED_STEP, rank, cut.distance, cut.key)
+    });
+    let middle = (crossed(&middle) / CROSSED_STEP, 1, 0, middle);
+    Ok(ranked.chain([middle]).min().map(|(.., key)| key))
+}
+
+/// The first sampled key that has half of the bytes below it, or else the last one.
+fn middle(samples: &[(Bytes, u64)], total: u64, span: &KeySpan) -> Option<Bytes> {
+    let (first, mut below, mut last_inside) = (&samples.first()?.0, 0, None);
     for (key, bytes) in samples {
-        if key > first && key > span.start {
+        if key > first && *key > span.start {
             if below * 2 >= total {
-                return Ok(Some(key));
+                return Some(key.clone());
             }
-            last_inside = Some(key);
+            last_inside = Some(key.clone());
         }
         below += bytes;
     }
-    Ok(last_inside)
+    last_inside
 }
 
 /// Whether a span lies within one bucket of a shard group.
@@ -58,20 +68,31 @@ pub fn beside_bucket(key: Bytes, span: &KeySpan) -> Bytes {
     edges.find(|edge| *edge > span.start && span.contains(edge)).unwrap_or(key)
 }
 
-/// The start of the table that is nearest to the middle. A table that shares a range with its
-/// indexes commits a row by one command.
-fn between_tables(samples: &[(Bytes, u64)], total: u64) -> Option<Bytes> {
+/// A place between two samples.
+struct Cut {
+    key: Bytes,
+    /// The bytes between the place and the middle.
+    distance: u64,
+    /// False at the start of a table. A table that shares a range with its indexes commits a row by
+    /// one command.
+    is_inside_table: bool,
+}
+
+/// The places that leave each side a quarter of the bytes.
+fn cuts(samples: &[(Bytes, u64)], total: u64) -> impl Iterator<Item = Cut> {
     let (table_of, mut below) = (|key: &Bytes| Some(table_and_index(key)?.0), 0);
-    let starts = samples.iter().zip(samples.get(1..)?).filter_map(|((before, bytes), (key, _))| {
+    samples.windows(2).filter_map(move |pair| {
+        let ((before, bytes), key) = (&pair[0], &pair[1].0);
         below += bytes;
-        let table =
-            table_of(key).filter(|table| table_of(before).is_some_and(|it| it != *table))?;
-        Some((below.abs_diff(total / 2), table))
-    });
-    starts
-        .min()
-        .filter(|(distance, _)| *distance <= total / 4)
-        .map(|(_, table)| index_prefix(table, FIRST_INDEX))
+        let is_new = |table: &u64| table_of(before).is_some_and(|it| it != *table);
+        let table = table_of(key).filter(|it| is_new(it) && Bucket::of(key).is_none());
+        let distance = below.abs_diff(total / 2);
+        (distance <= total / 4 && before < key).then(|| Cut {
+            key: table.map_or_else(|| key.clone(), |table| index_prefix(table, FIRST_INDEX)),
+            distance,
+            is_inside_table: table.is_none(),
+        })
+    })
 }
 
 /// Adds (user key, bytes from it to the next sample).
@@ -119,7 +140,7 @@ mod tests {
     use quorate_txn::state::history_key;
 
     fn split(engine: &MemEngine, span: &KeySpan) -> Option<Bytes> {
-        find_split_key(&*engine.snapshot(), span).expect("in memory")
+        find_split_key(&*engine.snapshot(), span, &|_| 0).expect("in memory")
     }
 
     #[test]
@@ -152,6 +173,22 @@ mod tests {
             }
             engine.write(&batch).expect("in memory");
             assert_eq!(split(&engine, &KeySpan::default()) == Some(index_prefix(1, 1)), is_whole);
+        }
+    }
+
+    #[test]
+    fn a_split_avoids_the_keys_that_commits_cross_if_each_side_gets_a_quarter() {
+        let (engine, mut batch) = (MemEngine::new(), Batch::new());
+        let key = |row: u32| Bytes::from(format!("k{row:05}"));
+        (0..2000).for_each(|row| {
+            batch.put(Cf::Latest, &key(row), &[0; 1000]);
+        });
+        engine.write(&batch).expect("in memory");
+        for (crossed_from, expected) in [(700, 650..700), (300, 950..1050)] {
+            let crossed = |it: &Bytes| if *it >= key(crossed_from) { 80 } else { 0 };
+            let found = find_split_key(&*engine.snapshot(), &KeySpan::default(), &crossed);
+            let found = found.expect("in memory").expect("many keys");
+            assert!((key(expected.start)..key(expected.end)).contains(&found), "{found:?}");
         }
     }
 
