@@ -54,7 +54,7 @@ impl Reach {
         (others.len() < TABLES_MAX).then(|| Arc::new(Self { table, span, others }))
     }
 
-    /// The key to go by if no value tells where the rows are: next to the newest ones.
+    /// A key next to the newest rows, for an execution whose values locate none.
     pub fn likely_key(&self) -> Bytes {
         match self.table.group() {
             Some(_) => self.span.start.clone(),
