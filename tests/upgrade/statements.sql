@@ -221,11 +221,12 @@ CREATE TABLE unchecked (id int PRIMARY KEY, up int REFERENCES unchecked)
 -- format 24: DisabledConstraints
 ALTER TABLE unchecked DISABLE TRIGGER ALL
 INSERT INTO unchecked VALUES (1, 2)
+DELETE FROM unchecked
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
-SELECT nextval('counted_id_seq')
+DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$
 PAUSE MOVES
 RESUME MOVES
 CREATE TABLE wide (id int PRIMARY KEY, parent int REFERENCES typed, body text)
