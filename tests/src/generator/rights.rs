@@ -94,6 +94,8 @@ pub async fn compare(urls: [&Url; 2], seed: u64, scenarios: Range<u64>) -> io::R
         for (done, sql) in steps.iter().enumerate() {
             findings.statements += 1;
             let [ours, theirs] = &mut sessions;
+            // PostgreSQL checks the schemas in a routine's body only for the role that plans it.
+            theirs.run("DISCARD PLANS").await?;
             let (ours, theirs) = tokio::try_join!(ours.run(sql), theirs.run(sql))?;
             let answers = format!("Quorate: {}\nPostgreSQL: {}", ours.summary(), theirs.summary());
             let is_open = theirs.code() == "42501" && OTHER_FAULTS.contains(&ours.code())

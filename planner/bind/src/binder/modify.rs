@@ -193,7 +193,11 @@ impl Binder<'_> {
     ) -> SqlResult<Modify> {
         let (table, bottom) = (&target.def, target.bottom());
         let leaves = if bottom.is_view() { Vec::new() } else { self.leaves(bottom) };
-        let leaves = leaves.iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
+        let shape = |leaf| match command {
+            Command::Delete => self.index_shape(leaf),
+            _ => self.row_shape(leaf),
+        };
+        let leaves = leaves.iter().map(shape).collect::<SqlResult<_>>()?;
         Ok(Modify {
             command,
             table: Arc::clone(table),

@@ -188,6 +188,21 @@ impl Binder<'_> {
         })
     }
 
+    /// All that is computed for a stored row, to find its entries in the indexes.
+    pub(super) fn index_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
+        let (def, row) = (Arc::clone(def), self.row_columns(def, local(&def.name)));
+        let (parts, generated, checks) = (self.index_parts(&def, &row)?, Vec::new(), Vec::new());
+        Ok(RowShape {
+            def,
+            row,
+            generated,
+            checks,
+            parts,
+            bound: None,
+            triggers: Default::default(),
+        })
+    }
+
     fn definition<T>(self, bound: T) -> Definition<T> {
         let needs = self.needs().into_iter().filter(Need::is_call).collect();
         Definition { bound, columns: self.columns, has_moments: self.has_moments, needs }
@@ -200,17 +215,7 @@ impl Binder<'_> {
 
     /// Binds only the expressions of a table's indexes.
     pub fn indexes(mut self, def: &Arc<TableDef>) -> SqlResult<Definition<RowShape>> {
-        let (def, row) = (Arc::clone(def), self.row_columns(def, local(&def.name)));
-        let (parts, generated, checks) = (self.index_parts(&def, &row)?, Vec::new(), Vec::new());
-        Ok(self.definition(RowShape {
-            def,
-            row,
-            generated,
-            checks,
-            parts,
-            bound: None,
-            triggers: Default::default(),
-        }))
+        self.index_shape(def).map(|shape| self.definition(shape))
     }
 
     /// Binds the default of a column.
