@@ -331,7 +331,7 @@ impl Executor {
         };
         self.planner_settings.fills = true;
         let copy = Copy::into_table(relation);
-        let insert = BulkInsert::plan(self, &copy, &query.text).await;
+        let insert = BulkInsert::plan(self, &copy, &query.text, true).await;
         self.planner_settings.fills = false;
         let mut adding = BulkInsert::begin(self, insert?)?;
         while let batch = rows.take(8192, 4 << 20).await?

@@ -21,15 +21,19 @@ pub struct BulkInsert {
 }
 
 impl BulkInsert {
-    /// Plans a bulk insert for the open transaction, and takes its relations.
+    /// Plans a bulk insert for the open transaction, and takes its relations. A statement that
+    /// fills the relation which it has made or refreshed `is_allowed` already.
     pub(crate) async fn plan(
         executor: &mut Executor,
         copy: &Copy,
         text: &Arc<str>,
+        is_allowed: bool,
     ) -> Result<CopyIn, SqlError> {
         loop {
             executor.txn.catch_up();
-            executor.privileges().check_copy(copy)?;
+            if !is_allowed {
+                executor.privileges().check_copy(copy)?;
+            }
             let (catalog, planner) = (executor.txn.catalog(), executor.gateway.planner());
             let plan = executor
                 .client

@@ -134,7 +134,7 @@ impl Executor {
 
     async fn copy_in(&mut self, statement: &Statement, copy: &Copy) -> Result<Copying, SqlError> {
         self.restrictions().check_may_write("COPY FROM")?;
-        let plan = BulkInsert::plan(self, copy, &statement.text).await?;
+        let plan = BulkInsert::plan(self, copy, &statement.text, false).await?;
         if let State::Implicit(open) | State::Block(open) = &self.txn.state {
             self.recorder.begin_copy(statement, &open.txn);
             // Lock the rows: the client does not resend its data, so the statement cannot be
