@@ -386,7 +386,7 @@ impl KvClient {
         let commit_start = start.unwrap_or_else(|| self.clock().now());
         let mut txn = TxnMeta { id, anchor, commit_start };
         if let Some(receipt) = intent.receipt.filter(|_| !Bug::TicketIgnored.is_injected()) {
-            // The ticket's start is earlier, so a fence that refuses the other one refuses it too.
+            // The ticket's start precedes the intent's, so every fence still applies (rule P6).
             writes.insert(0, receipt.write());
             txn = receipt.txn;
         }

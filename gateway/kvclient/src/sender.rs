@@ -247,12 +247,12 @@ impl Sender {
         (is_remote && !self.health.is_suspect(leader)).then_some(route)
     }
 
-    /// The node that leads all of a span, as far as the cache tells.
+    /// The node that leads all ranges of a span, according to the cache.
     pub fn common_leader(&self, start: &[u8], end: &[u8]) -> Option<NodeId> {
         self.cache.lock().common_leader(start, end)
     }
 
-    /// Drops a cached route that a node has called wrong.
+    /// Drops a cached route that a node has reported as stale.
     pub fn forget(&self, range: &pb::RangeDescriptor) {
         self.cache.lock().forget(&range.start);
     }

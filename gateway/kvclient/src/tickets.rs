@@ -1,4 +1,4 @@
-//! Tickets, by which a session learns what became of a statement that it has forwarded (rule G4).
+//! Tickets, by which a session finds the outcome of a statement that it has forwarded (rule G4).
 //!
 //! # Invariants
 //! * Each commit of the statement has one of the ticket's ids, its anchor and its start, and no id
@@ -31,14 +31,14 @@ pub struct Receipt {
     result: Bytes,
 }
 
-/// What became of a statement whose answer is lost.
+/// The outcome of a statement whose answer is lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
     /// The statement has not committed, and never will.
     Canceled,
     /// The statement has committed with this result.
     Committed(Bytes),
-    /// The range of the ticket has not told.
+    /// The range did not answer in time, or its floor may have dropped the record.
     Unknown,
 }
 

@@ -86,7 +86,7 @@ impl Prepared {
         }
     }
 
-    /// A key next to the rows of an execution in the first table, if its values tell.
+    /// A key next to the rows of an execution in the first table, if its values locate them.
     pub fn key_in(&self, reach: &Reach, (params, lifted, _): Values<'_>) -> Option<Bytes> {
         let value = |place: usize| match place.checked_sub(self.param_types.len()) {
             None => params.get(place).cloned(),

@@ -21,8 +21,8 @@ pub struct BulkInsert {
 }
 
 impl BulkInsert {
-    /// Plans a bulk insert for the open transaction, and takes its relations. A statement that
-    /// fills the relation which it has made or refreshed `is_allowed` already.
+    /// Plans a bulk insert for the open transaction, and takes its relations. `is_allowed` skips
+    /// the check of `INSERT`, for a statement that has just created or refreshed the relation.
     pub(crate) async fn plan(
         executor: &mut Executor,
         copy: &Copy,

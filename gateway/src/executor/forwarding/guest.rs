@@ -120,7 +120,7 @@ impl Executor {
         attempts: &mut Attempts,
     ) -> Result<(), SqlError> {
         let txn = &self.txn.running()?.txn;
-        // A caller that knows tickets sends none with a statement that it takes for a read.
+        // From format 24 on, a request without a ticket must not write.
         if txn.has_writes() && (request.ticket.is_some() || request.range_version != 0) {
             let ticket = request.ticket.as_ref().and_then(Ticket::from_pb).ok_or_else(unsuited)?;
             let receipt = ticket.receipt(attempts.commits, response.encode_to_vec().into());

@@ -102,13 +102,13 @@ impl Executor {
         self.outcome_of(&plan, response).map(Some)
     }
 
-    /// Whether the other node may commit writes. Without a ticket, one that knows them does not.
+    /// Whether the other node may commit writes. From format 24 on, it needs a ticket for that.
     fn may_write(&self, plan: &Prepared) -> bool {
         let may_nest = if self.has_receipts() { plan.can_nest() } else { plan.may_call_routines() };
         plan.writes_by().is_some() || may_nest
     }
 
-    /// Sends a request to the leader of a range, and returns what became of its statement.
+    /// Sends a request to the leader of a range, and returns the statement's outcome.
     ///
     /// # Errors
     /// `40003` if that is not known; that of the interruption if it has committed nothing.

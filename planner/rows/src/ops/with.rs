@@ -72,7 +72,7 @@ struct Reader {
     id: usize,
     columns: Vec<Slot>,
     at: Option<usize>,
-    /// What the query is yet to be told of the rows that will be asked for.
+    /// The number of rows that the reader expects, until it is passed to the query.
     wanted: Option<Wanted>,
 }
 

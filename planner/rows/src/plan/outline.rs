@@ -109,7 +109,7 @@ impl Planned {
         Outline { tables, is_short }
     }
 
-    /// A key next to the rows that an execution reads or writes in a table, if its parameters tell.
+    /// A key next to the rows that an execution uses in a table, if its parameters locate them.
     pub fn key_in(&self, table: &TableDef, parameters: Parameters<'_>) -> Option<Bytes> {
         if let Main::Change(change) = &self.main
             && change.modify.command == Command::Insert
