@@ -50,9 +50,11 @@ async fn every_node_reads_without_a_call_and_sees_each_write_at_once() {
         assert_eq!(text(&clients[2], query).await, expected);
         assert!(is_without_calls(&clients[2], query).await, "{query}");
     }
-    let plan = text(&clients[1], "EXPLAIN ANALYZE INSERT INTO city VALUES (1, 7)").await;
-    assert!(plan.contains("Commit: ranges=1,"), "{plan}");
-    assert_eq!(refusal(&clients[1], "INSERT INTO city VALUES (2, 0)").await, "23503");
+    // A commit also calls a second range while its gateway has not heard of the split.
+    let insert = "EXPLAIN ANALYZE INSERT INTO city SELECT (random() * 1e9)::int, 7";
+    let is_in_one_range = async || text(&clients[1], insert).await.contains("Commit: ranges=1,");
+    wait_until_async("the copy proves the foreign key", PATIENCE, is_in_one_range).await;
+    assert_eq!(refusal(&clients[1], "INSERT INTO city VALUES (-2, 0)").await, "23503");
 
     for (name, write) in [
         ("a", "UPDATE country SET name = 'a' WHERE id = 7"),
