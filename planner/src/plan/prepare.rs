@@ -45,6 +45,8 @@ pub struct Settings {
     pub past: bool,
     /// The statement fills a materialized view.
     pub fills: bool,
+    /// The statement is the stored query of a materialized view.
+    pub refreshes: bool,
     /// Whether the statement is the query of a cursor.
     pub cursor: bool,
     /// Which executor runs what both can run.
@@ -62,7 +64,8 @@ impl Settings {
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
-        Purpose { past: self.past, fills: self.fills, cursor: self.cursor, viewer: self.viewer }
+        let Self { past, fills, refreshes, cursor, viewer, .. } = *self;
+        Purpose { past, fills, refreshes, cursor, viewer }
     }
 }
 
@@ -74,6 +77,7 @@ impl Default for Settings {
             path: public_alone(),
             past: false,
             fills: false,
+            refreshes: false,
             cursor: false,
             placement: Placement::BySize,
             checks_bodies: true,

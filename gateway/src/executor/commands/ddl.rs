@@ -320,8 +320,12 @@ impl Executor {
             }
         };
         let query = parse(&sql.unwrap_or_default())?.remove(0);
-        let plan = self.plan_to_run(&query).await?;
-        if matches!(op, DdlOp::Refresh { .. }) {
+        let refreshes = matches!(op, DdlOp::Refresh { .. });
+        self.planner_settings.refreshes = refreshes;
+        let plan = self.plan_to_run(&query).await;
+        self.planner_settings.refreshes = false;
+        let plan = plan?;
+        if refreshes {
             self.privileges().check_owner_may(relation, &plan)?;
         }
 

@@ -120,6 +120,8 @@ pub struct Purpose {
     pub past: bool,
     /// The statement fills a materialized view.
     pub fills: bool,
+    /// The statement is the stored query of a materialized view, whose names have been checked.
+    pub refreshes: bool,
     /// The statement is the query of a cursor.
     pub cursor: bool,
     /// The role whose policies apply; `None` for definitions and constraints, which see all rows.

@@ -69,7 +69,8 @@ impl<'a> Binder<'a> {
         rights: Rights,
         columns: Option<Vec<ColumnId>>,
     ) -> usize {
-        let Reader { role_of, is_resolved: is_stored, .. } = self.reader;
+        let Reader { role_of, is_resolved, depth, .. } = self.reader;
+        let is_stored = is_resolved || self.purpose.refreshes && depth == 0;
         let need = Need { relation, rights, columns, role_of, is_stored };
         self.accesses.push(Access { need, is_needed: true, through: None });
         self.accesses.len() - 1
