@@ -99,7 +99,7 @@ impl Compiled {
             let ty = match variable.ty {
                 _ if variable.is_bytewise => ty.uncollated(),
                 TypeSource::Like(..) | TypeSource::Column(..) => ty,
-                _ => ty.with_collation(collation),
+                _ => ty.with_collated_texts(collation),
             };
             declared.push(Declared { ty, domain });
         }

@@ -16,6 +16,7 @@ use quorate_catalog::{
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
+use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, PUBLIC};
@@ -159,8 +160,9 @@ impl Conversion {
                     self.catalog.routine_by_id(*id).is_some_and(|def| def.lacks_form())
                 };
                 let sql = part.generated.as_deref().unwrap_or_default();
-                let is_collated =
-                    |it: &quorate_bind::tree::Expr| Collated::in_type(it.ty).is_some();
+                let is_collated = |it: &quorate_bind::tree::Expr| {
+                    Collated::in_type(element_of(it.ty).unwrap_or(it.ty)).is_some()
+                };
                 self.catalog.named_in(sql).into_iter().any(|id| is_old(&id))
                     && (build.plain().over_row(table, &[(sql, None)], "an index"))
                         .is_ok_and(|bound| bound.bound.1[0].contains(&is_collated))

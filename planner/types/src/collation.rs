@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::simple::Record;
-use crate::{PgType, Simple, watchdog};
+use crate::{Element, PgType, Simple, watchdog};
 
 /// Collations that order by bytes, as plain texts are stored.
 pub const BYTEWISE: [&str; 6] = ["default", "C", "POSIX", "ucs_basic", "C.UTF-8", "C.utf8"];
@@ -270,6 +270,17 @@ impl PgType {
         match (self, collation) {
             (Self::Text | Self::Varchar(_), Some(collated)) => collated.with_base(self).ty(),
             _ => self,
+        }
+    }
+
+    /// The same, and also for an array of such texts.
+    #[must_use]
+    pub fn with_collated_texts(self, collation: Option<Collated>) -> Self {
+        match self {
+            Self::Array(element) => {
+                Element::of(element.ty().with_collation(collation)).map_or(self, Self::Array)
+            }
+            _ => self.with_collation(collation),
         }
     }
 }

@@ -15,6 +15,7 @@ use quorate_types::keyenc::Datum;
 use sqlparser::ast;
 
 use super::access::Access;
+use super::collations::plain_array;
 use super::expr::name_parts;
 use super::inlining::is_strict;
 use super::items::Place;
@@ -72,7 +73,9 @@ impl Binder<'_> {
     fn fold(&mut self, found: &Candidate, written: &Arguments) -> SqlResult<Folding> {
         let (def, catalog) = (&found.def, self.context.catalog);
         let parts = def.aggregate.as_ref().ok_or_else(|| SqlError::internal("no aggregate"))?;
+        let collation = self.shared_collation(written.values());
         let state = found.type_of(parts.state, catalog)?.without_modifier();
+        let state = state.with_collated_texts(collation);
         // A value may become the state, so both must be stored alike.
         let (mut args, mut params) = (Vec::new(), vec![Expr::new(Kind::Param(0), state, vec![])]);
         for arg in self.with_inputs(found, written, None)?.1 {
@@ -144,6 +147,7 @@ impl Binder<'_> {
 
 /// Whether the values of one type without a modifier are also values of another.
 fn is_stored_as(ty: PgType, state: PgType) -> bool {
-    let is_text = |ty| matches!(ty, PgType::Text | PgType::Varchar(None));
-    ty == state || is_text(ty) && is_text(state)
+    let is_text = |ty: PgType| matches!(ty.uncollated(), PgType::Text | PgType::Varchar(None));
+    let plain = |ty| plain_array(ty).unwrap_or(ty);
+    plain(ty) == plain(state) || is_text(ty) && is_text(state)
 }

@@ -10,7 +10,7 @@ use quorate_functions::resolve::{self, postgres};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::composite::Lease;
-use quorate_types::{Element, PgType, RowType};
+use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
 use super::access::Access;
@@ -202,15 +202,10 @@ impl Binder<'_> {
     ) -> SqlResult<(RoutineCall, Vec<Expr>)> {
         let (def, catalog) = (Arc::clone(&found.def), self.context.catalog);
         let (mut types, mut args) = (Vec::new(), Vec::new());
-        let collation = self.shared_collation(written.values()).filter(|_| def.aggregate.is_none());
-        let collated = |ty: PgType| ty.with_collation(collation);
+        let collation = self.shared_collation(written.values());
+        let collated = |ty: PgType| ty.with_collated_texts(collation);
         for (place, argument) in def.arguments.iter().enumerate() {
-            let mut ty = match found.type_of(argument.ty, catalog)? {
-                ty @ PgType::Array(element) if found.is_element(place) => {
-                    Element::of(collated(element.ty())).map_or(ty, PgType::Array)
-                }
-                ty => collated(ty),
-            };
+            let mut ty = collated(found.type_of(argument.ty, catalog)?);
             let wanted = found.wanted.iter().copied().map(collated);
             let all = found.places.iter().zip(written.values().zip(wanted));
             let mut values = Vec::new();
@@ -235,6 +230,6 @@ impl Binder<'_> {
             listed_type(&def, columns)?.map_or_else(|| found.type_of(def.result, catalog), Ok)?;
         // The routine's compiled body and its cursors outlive the statement.
         types.iter().chain([&result]).for_each(|ty| Lease::forever(*ty));
-        Ok((RoutineCall::new(def, types.into(), collated(result))?, args))
+        Ok((RoutineCall::new(def, types.into(), result.with_collation(collation))?, args))
     }
 }
