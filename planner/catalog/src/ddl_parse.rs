@@ -168,6 +168,15 @@ pub fn type_named(text: &str, names: Names<'_>) -> SqlResult<PgType> {
     pg_type(&ty, names)
 }
 
+/// The name of a user's type, or of an array of it, in a form that needs no search path.
+pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
+    let element = text.trim_end_matches("[]");
+    let def = names.catalog()?.user_type(&object_named(element, names).ok()?)?;
+    let (name, brackets) =
+        (quorate_types::full_name::sql_with_schema(&def.name), &text[element.len()..]);
+    Some(format!("{name}{brackets}"))
+}
+
 /// The oid of a type by its name in SQL, that of a domain included.
 ///
 /// # Errors

@@ -112,7 +112,9 @@ pub mod views;
 
 pub use alter_parse::{create_domain, new_type};
 pub use codec::{catalog_span, decode_table, decode_version, table_key, version_key};
-pub use ddl_parse::{ddl_op, object_name, object_named, pg_type, type_named, type_oid};
+pub use ddl_parse::{
+    ddl_op, object_name, object_named, pg_type, qualified_user_type, type_named, type_oid,
+};
 pub use defs::{
     CheckDef, ColumnDef, ColumnId, DefaultExpr, DomainUse, IndexColumn, IndexDef, IndexId,
     IndexState, ObjectId, SequenceDef, TableDef,

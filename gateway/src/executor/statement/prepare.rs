@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_planner::catalog::lookups::Dependencies;
 use quorate_planner::catalog::named::Names;
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, type_named};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, qualified_user_type, type_named};
 use quorate_planner::ddl::{OpenDefault, open_defaults, with_values};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
@@ -211,7 +211,17 @@ impl Executor {
             _ => return Err(SqlError::syntax("only a query or a write can be prepared")),
         };
         let mut named = self.prepare(statement, &declared).await.map_err(moved)?;
-        Arc::get_mut(&mut named).into_iter().for_each(|it| it.declared.clone_from(types));
+        if let Some(named) = Arc::get_mut(&mut named) {
+            let catalog = self.txn.catalog();
+            let names = Names::new(&catalog, &self.planner_settings.path);
+            let qualified = |ty: &String| {
+                let is_built_in = type_named(ty, Names::UNKNOWN).is_ok();
+                qualified_user_type(ty, names)
+                    .filter(|_| !is_built_in)
+                    .unwrap_or_else(|| ty.clone())
+            };
+            named.declared = types.iter().map(qualified).collect();
+        }
         Ok(Some((name.clone(), named)))
     }
 

@@ -107,6 +107,12 @@ impl Binder<'_> {
         }
     }
 
+    /// The domain that all of some values have.
+    pub(super) fn shared_domain(&self, values: &[Expr]) -> Option<ObjectId> {
+        let (first, others) = values.split_first()?;
+        self.domain_of(first).filter(|id| others.iter().all(|it| self.domain_of(it) == Some(*id)))
+    }
+
     /// Notes that a column is read as a value of its base type. Such a cast has no node.
     pub(super) fn leave_domain(&mut self, value: &Expr) {
         if let Some(col) = value.as_column() {

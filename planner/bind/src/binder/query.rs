@@ -260,8 +260,10 @@ impl Binder<'_> {
             .iter()
             .map(|own| if own.ty == PgType::Unknown { own.ty } else { self.declared_type(own) })
             .collect();
+        let domain = self.shared_domain(&values);
         let (values, ty) = self.unify(what, values)?;
         let col = self.new_column(&name, ty);
+        self.columns[col.index()].domain = domain;
         if declared.iter().all(|own| *own == ty) {
             self.facts[col.index()].declared = ty;
         }
