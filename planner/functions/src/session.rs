@@ -11,6 +11,12 @@ use crate::registry::{Code, Registry};
 pub const CURRENT_SETTING: &str = "current_setting";
 /// Reads a setting in a statement that changes settings.
 pub const CHANGED_SETTING: &str = "pg_changed_setting";
+/// Returns `current_user` in a statement that changes settings.
+pub const CHANGED_USER: &str = "pg_changed_user";
+/// Returns `session_user` in such a statement.
+pub const CHANGED_SESSION_USER: &str = "pg_changed_session_user";
+/// Returns `current_schema()` in such a statement.
+pub const CHANGED_SCHEMA: &str = "pg_changed_schema";
 /// Returns the client's encoding.
 pub const CLIENT_ENCODING: &str = "pg_client_encoding";
 /// Changes a setting.
@@ -250,6 +256,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
             args.iter().map(named).collect()
         }
         (LASTVAL | TRIGGER_DEPTH, 0) => vec![],
+        (CHANGED_USER | CHANGED_SESSION_USER | CHANGED_SCHEMA, 0) => vec![],
         (CLOCK | TEMPORARY_SCHEMA | CHANNELS, 0) => vec![],
         (name, 0) if name.starts_with("inet_") => vec![],
         (DATABASE_SIZE, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
@@ -303,6 +310,7 @@ fn result_type(name: &str) -> PgType {
         name if TO_REGPROC.contains(&name) => REGPROC,
         TRIGGER_DEPTH => PgType::Int4,
         USER_BY_ID | CLIENT_ENCODING => PgType::Name,
+        CHANGED_USER | CHANGED_SESSION_USER | CHANGED_SCHEMA => PgType::Name,
         name if OF_RIGHTS.contains(&name) => Bool,
         _ => Text,
     }
@@ -337,6 +345,13 @@ pub enum SessionValue {
     Schema,
 }
 
+/// The values that `set_config` can change, with the functions that read them afterwards.
+pub const CHANGEABLE: [(SessionValue, &str); 3] = [
+    (SessionValue::User, CHANGED_USER),
+    (SessionValue::SessionUser, CHANGED_SESSION_USER),
+    (SessionValue::Schema, CHANGED_SCHEMA),
+];
+
 pub(crate) fn define(all: &mut Registry) {
     all.of_session(
         [
@@ -352,7 +367,7 @@ pub(crate) fn define(all: &mut Registry) {
             "inet_client_addr|inet_client_port|inet_server_addr|inet_server_port stable",
             "pg_type_is_visible|pg_my_temp_schema|pg_is_other_temp_schema stable",
             "acldefault|pg_is_accessible|pg_rows_of_pg_partition_ancestors stable",
-            "pg_changed_setting volatile",
+            "pg_changed_setting|pg_changed_user|pg_changed_session_user|pg_changed_schema volatile",
             "pg_estimated_rows|pg_rows_of_pg_listening_channels stable",
             "pg_get_userbyid|pg_has_role|has_table_privilege|has_schema_privilege stable",
             "has_database_privilege|has_sequence_privilege|has_type_privilege stable",

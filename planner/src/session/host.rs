@@ -165,6 +165,22 @@ impl SessionValues {
         setting.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
     }
 
+    /// The session after the statement's calls of `set_config`, if there were any.
+    pub(super) fn after_set_config(&self) -> Option<Self> {
+        let known = self.routines.as_ref().map_or(0, |routines| routines.configured);
+        let Configured { count, role, user, session_user, path, style } =
+            self.settings.as_ref()?.configured(known)?;
+        let mut session = Self { style, ..self.clone() };
+        session.routines.iter_mut().for_each(|routines| routines.configured = count);
+        if self.context.restriction == Restriction::None {
+            session.take_role(role, user);
+            session.context.session_user = session_user;
+        }
+        session.take_path(&path);
+        let Some(Routines { overrides, .. }) = &self.routines else { return Some(session) };
+        Some(session.overridden(overrides.role, &overrides.settings))
+    }
+
     fn take_role(&mut self, role: ObjectId, user: String) {
         (self.context.role, self.context.user) = (role, user);
         self.admission = self.admission.as_ref().map(|admission| admission.as_role(role));
@@ -331,17 +347,7 @@ impl Host for SessionValues {
     }
 
     fn reconfigured(&self) -> Option<Arc<dyn Host>> {
-        let Routines { configured, overrides, .. } = self.hosting().0;
-        let Configured { count, role, user, session_user, path, style } =
-            self.settings.as_ref()?.configured(*configured)?;
-        let mut session = Self { style, ..self.clone() };
-        session.routines.iter_mut().for_each(|routines| routines.configured = count);
-        if self.context.restriction == Restriction::None {
-            session.take_role(role, user);
-            session.context.session_user = session_user;
-        }
-        session.take_path(&path);
-        Some(Arc::new(session.overridden(overrides.role, &overrides.settings)))
+        Some(Arc::new(self.after_set_config()?))
     }
 
     fn redacted(&self, error: SqlError) -> SqlError {

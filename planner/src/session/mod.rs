@@ -239,7 +239,12 @@ impl Session for SessionValues {
             NOTIFY => notify::call(self, args),
             name if names::OF_RELATIONS.contains(&name) => relations::call(self, name, args),
             name if names::OF_ROUTINES.contains(&name) => routines::call(self, name, args),
-            name if names::OF_RIGHTS.contains(&name) => rights::call(self, name, args),
+            name if names::OF_RIGHTS.contains(&name) => {
+                rights::call(self.after_set_config().as_ref().unwrap_or(self), name, args)
+            }
+            name if let Some((value, _)) = names::CHANGEABLE.iter().find(|it| it.1 == name) => {
+                Ok(self.after_set_config().as_ref().unwrap_or(self).value(*value))
+            }
             name => return advisory::call(self, name, args),
         };
         value.map(Reply::Ready)

@@ -8,8 +8,8 @@ use quorate_functions::operators::{OperatorFunction, operator_of_function};
 use quorate_functions::registry::{Code, REGISTRY, Signature};
 use quorate_functions::resolve::{self, postgres};
 use quorate_functions::session::{
-    CHANGED_SETTING, CURRENT_SETTING, CURRVAL, NEXTVAL, QUALIFIED_TYPE, RELATION_SIZES, SET_CONFIG,
-    SETVAL,
+    CHANGEABLE, CHANGED_SETTING, CURRENT_SETTING, CURRVAL, NEXTVAL, QUALIFIED_TYPE, RELATION_SIZES,
+    SET_CONFIG, SETVAL,
 };
 use quorate_functions::{aggregates, call::Arg, names};
 use quorate_syntax::lacking::refuse_present;
@@ -314,6 +314,8 @@ impl Binder<'_> {
                 &Vec::from_iter(args.iter().map(Expr::as_arg)),
             ));
         }
+        let collation = self.shared_collation(args.iter());
+        let operands = operands.map(|ty| ty.with_collation(collation));
         let typed = args.into_iter().zip(operands).map(|(arg, ty)| self.convert(arg, ty, false));
         let mut args = typed.collect::<SqlResult<Vec<_>>>()?;
         if !matches!(symbol, "greatest" | "least") {
@@ -419,6 +421,12 @@ impl Binder<'_> {
         self.waits |= quorate_functions::advisory::Function::named(name).is_some();
         match &function.0.code {
             Code::Row(_) | Code::Session => Ok(Expr::new(Kind::Call(function), ty, args)),
+            Code::SessionValue(value)
+                if self.calls.configures
+                    && let Some((_, changed)) = CHANGEABLE.iter().find(|it| it.0 == *value) =>
+            {
+                self.call(changed, args)
+            }
             Code::SessionValue(value) => Ok(Expr::new(Kind::Session(*value), ty, Vec::new())),
             Code::Constant(value) => Ok(Expr::constant(value.clone(), ty)),
             Code::Expanded | Code::Set(_) => Err(resolve::undefined_function(
