@@ -108,3 +108,20 @@ async fn a_replayed_block_starts_with_the_same_session() {
     text(&client, "COMMIT").await;
     assert_eq!(text(&client, "SELECT max(n), (TABLE t) FROM seen").await, "1|2");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_refresh_opens_no_schema() {
+    let database = Database::create().await;
+    let (admin, user) = (session(&database).await, session(&database).await);
+    let made = "CREATE ROLE refresher; CREATE SCHEMA closed; CREATE TABLE closed.secret (n int);
+                CREATE TABLE source (n int); GRANT SELECT ON source, closed.secret TO refresher;
+                CREATE MATERIALIZED VIEW summary AS TABLE source;
+                ALTER MATERIALIZED VIEW summary OWNER TO refresher";
+    text(&admin, made).await;
+    text(&admin, "BEGIN; LOCK TABLE source").await;
+    text(&user, "SET ROLE refresher; SET statement_timeout = 300").await;
+    assert_eq!(refusal(&user, "REFRESH MATERIALIZED VIEW summary").await, "57014");
+    text(&admin, "COMMIT").await;
+    text(&user, "RESET statement_timeout").await;
+    assert_eq!(refusal(&user, "TABLE closed.secret").await, "42501");
+}

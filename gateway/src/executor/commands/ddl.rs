@@ -320,24 +320,21 @@ impl Executor {
             }
         };
         let query = parse(&sql.unwrap_or_default())?.remove(0);
-        let refreshes = matches!(op, DdlOp::Refresh { .. });
-        self.planner_settings.refreshes = refreshes;
-        let plan = self.plan_to_run(&query).await;
-        self.planner_settings.refreshes = false;
-        let plan = plan?;
-        if refreshes {
+        let plan = if matches!(op, DdlOp::Refresh { .. }) {
+            let plan = self.plan_to_refresh(&query).await?;
             self.privileges().check_owner_may(relation, &plan)?;
-        }
+            plan
+        } else {
+            self.plan_to_run(&query).await?
+        };
 
         let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::new(), true).await?
         else {
             return Err(SqlError::syntax("a query is expected"));
         };
-        self.planner_settings.fills = true;
         let copy = Copy::into_table(relation);
-        let insert = BulkInsert::plan(self, &copy, &query.text, true).await;
-        self.planner_settings.fills = false;
-        let mut adding = BulkInsert::begin(self, insert?)?;
+        let insert = BulkInsert::plan(self, &copy, &query.text, true).await?;
+        let mut adding = BulkInsert::begin(self, insert)?;
         while let batch = rows.take(8192, 4 << 20).await?
             && !batch.is_empty()
         {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
 use quorate_planner::error::SqlError;
+use quorate_planner::plan::Settings;
 use quorate_planner::rows::write::Events;
 use quorate_planner::rows::{RowBuffer, Run, supervised};
 use quorate_planner::session::nested::Admit as _;
@@ -21,23 +22,22 @@ pub struct BulkInsert {
 }
 
 impl BulkInsert {
-    /// Plans a bulk insert for the open transaction, and takes its relations. `is_allowed` skips
-    /// the check of `INSERT`, for a statement that has just created or refreshed the relation.
+    /// Plans a bulk insert for the open transaction, and takes its relations. A statement that
+    /// `fills` a relation has just created or emptied it, and needs no `INSERT` right.
     pub(crate) async fn plan(
         executor: &mut Executor,
         copy: &Copy,
         text: &Arc<str>,
-        is_allowed: bool,
+        fills: bool,
     ) -> Result<CopyIn, SqlError> {
+        let options = Settings { fills, ..executor.planner_settings.clone() };
         loop {
             executor.txn.catch_up();
-            if !is_allowed {
+            if !fills {
                 executor.privileges().check_copy(copy)?;
             }
             let (catalog, planner) = (executor.txn.catalog(), executor.gateway.planner());
-            let plan = executor
-                .client
-                .watched(|| planner.copy_in(copy, &catalog, &executor.planner_settings))?;
+            let plan = executor.client.watched(|| planner.copy_in(copy, &catalog, &options))?;
             if executor.txn.enter(&plan.relations(&catalog), (&executor.settings, text)).await? {
                 return Ok(plan);
             }

@@ -7,7 +7,7 @@ use quorate_kvclient::{Txn, runtime};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
-use quorate_planner::plan::{ExecContext, Execution, Prepared};
+use quorate_planner::plan::{ExecContext, Execution, Prepared, Settings};
 use quorate_planner::session::SessionValues;
 use quorate_planner::session::context::RunContext;
 use quorate_planner::session::nested::Admit;
@@ -15,6 +15,7 @@ use quorate_planner::session::settings::SettingsAccess;
 use quorate_services::sequences;
 use quorate_txn::injected_bugs::Bug;
 
+use super::planning::StatementPlanner;
 use super::prepared::PreparedStatement;
 use super::requests::Serving;
 use crate::config::LONG_READ_AFTER;
@@ -158,6 +159,23 @@ impl Executor {
         loop {
             let plan = self.planner().plan(statement, &[]).await?;
             if self.txn.enter(&plan.demands.relations, (&self.settings, &statement.text)).await? {
+                return Ok(plan);
+            }
+        }
+    }
+
+    /// Like [`Self::plan_to_run`], for the stored query of a materialized view. Its names need no
+    /// rights, so the session's own settings never get the flag: this future may be dropped.
+    pub(crate) async fn plan_to_refresh(
+        &mut self,
+        query: &Statement,
+    ) -> Result<Arc<Prepared>, SqlError> {
+        self.planner().update_path();
+        let mut options = Settings { refreshes: true, ..self.planner_settings.clone() };
+        loop {
+            let mut planner = StatementPlanner { options: &mut options, ..self.planner() };
+            let plan = planner.plan(query, &[]).await?;
+            if self.txn.enter(&plan.demands.relations, (&self.settings, &query.text)).await? {
                 return Ok(plan);
             }
         }
