@@ -422,7 +422,7 @@ impl Binder<'_> {
         match &function.0.code {
             Code::Row(_) | Code::Session => Ok(Expr::new(Kind::Call(function), ty, args)),
             Code::SessionValue(value)
-                if self.calls.configures
+                if self.may_have_changed_session()
                     && let Some((_, changed)) = CHANGEABLE.iter().find(|it| it.0 == *value) =>
             {
                 self.call(changed, args)
@@ -434,6 +434,13 @@ impl Binder<'_> {
                 &args.iter().map(Expr::as_arg).collect::<Vec<_>>(),
             )),
         }
+    }
+
+    /// Whether an earlier part of the statement may set the role or the path. A routine counts only
+    /// for a select list, so that a condition on `current_user` can still use an index.
+    fn may_have_changed_session(&self) -> bool {
+        let is_in_list = self.levels.last().is_some_and(|level| level.place.has_sets);
+        self.calls.configures || self.calls.may_write && is_in_list
     }
 
     /// A call of a set-returning function, with a new column for its results.
