@@ -32,6 +32,17 @@ pub enum BatchOp<'a> {
     },
 }
 
+impl<'a> BatchOp<'a> {
+    /// The family, and the first key that the change concerns.
+    pub fn place(&self) -> (Cf, &'a [u8]) {
+        match *self {
+            Self::Put { cf, key, .. }
+            | Self::Delete { cf, key }
+            | Self::DeleteRange { cf, start: key, .. } => (cf, key),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Put,
@@ -66,6 +77,15 @@ impl Batch {
     /// Sets a value.
     pub fn put(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
         self.push(Kind::Put, cf, key, value);
+    }
+
+    /// Sets a value, which is encoded straight into the batch.
+    pub fn put_message(&mut self, cf: Cf, key: &[u8], value: &impl prost::Message) {
+        self.data.extend_from_slice(key);
+        let start = self.data.len();
+        value.encode(&mut self.data).expect("a vector has room for any message");
+        let (first_len, second_len) = (key.len(), self.data.len() - start);
+        self.headers.push(Header { kind: Kind::Put, cf, first_len, second_len });
     }
 
     /// Removes a key, which need not exist.
@@ -105,6 +125,24 @@ impl Batch {
                 Kind::DeleteRange => BatchOp::DeleteRange { cf, start: first, end: second },
             }
         })
+    }
+
+    /// The last change of each key, sorted by family and key. `None` if the batch removes a span,
+    /// whose place among the other changes matters.
+    pub fn net_ops(&self) -> Option<Vec<BatchOp<'_>>> {
+        if self.headers.iter().any(|header| header.kind == Kind::DeleteRange) {
+            return None;
+        }
+        let mut families: [Vec<BatchOp<'_>>; Cf::ALL.len()] = Default::default();
+        self.ops().for_each(|op| families[op.place().0.number()].push(op));
+        let mut all = Vec::with_capacity(self.len());
+        for mut ops in families {
+            // The sort is stable, and takes advantage of the order within each command.
+            ops.sort_by(|a, b| a.place().1.cmp(b.place().1));
+            let of_one_key = ops.chunk_by(|a, b| a.place().1 == b.place().1);
+            all.extend(of_one_key.filter_map(<[_]>::last));
+        }
+        Some(all)
     }
 
     /// Appends another batch's changes.
@@ -161,6 +199,25 @@ pub struct BatchMark {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_net_changes_are_the_last_of_each_key_in_order() {
+        let mut batch = Batch::new();
+        batch.put(Cf::Locks, b"a", b"lock");
+        batch.put(Cf::Latest, b"b", b"1");
+        batch.delete(Cf::Latest, b"a");
+        batch.put(Cf::Latest, b"b", b"2");
+        batch.put(Cf::Latest, b"a", b"3");
+        batch.delete(Cf::Locks, b"a");
+        let expected = vec![
+            BatchOp::Put { cf: Cf::Latest, key: b"a", value: b"3" },
+            BatchOp::Put { cf: Cf::Latest, key: b"b", value: b"2" },
+            BatchOp::Delete { cf: Cf::Locks, key: b"a" },
+        ];
+        assert_eq!(batch.net_ops(), Some(expected));
+        batch.delete_range(Cf::Latest, b"a", b"b");
+        assert_eq!(batch.net_ops(), None);
+    }
 
     #[test]
     fn truncate_takes_back_what_came_after_the_mark() {

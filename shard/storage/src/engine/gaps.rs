@@ -1,5 +1,6 @@
 //! [`Gaps`]: spans of `latest` that are known to have no rows. An iterator jumps over them instead
-//! of stepping through their tombstones, which RocksDB keeps until a compaction.
+//! of stepping through their tombstones, which RocksDB keeps until a compaction. A look-up of a key
+//! in a gap, such as the check of an insert, does not ask RocksDB.
 //!
 //! A gap is first claimed while no write is under way, then searched with an iterator on the newest
 //! state, and then confirmed. Each put takes its key out of the gaps, claimed or confirmed, before
@@ -95,6 +96,20 @@ impl Gaps {
         let guard = self.writing.read();
         self.table.lock().by_start.clear();
         guard
+    }
+
+    /// Whether a key is known to have no row now.
+    pub fn is_absent(&self, key: &[u8]) -> bool {
+        let mut table = self.table.lock();
+        table.uses += 1;
+        let uses = table.uses;
+        match table.by_start.range_mut::<[u8], _>((Unbounded, Included(key))).next_back() {
+            Some((_, gap)) if key < &gap.end[..] && matches!(gap.state, State::Confirmed(_)) => {
+                gap.used_at = uses;
+                true
+            }
+            Some(_) | None => false,
+        }
     }
 
     /// The first stretch of a span, or the last with `reverse`, and what is known of it for a

@@ -6,6 +6,7 @@
 //! [`write`](Engine::write) put there is visible at once and durable after the next
 //! [`flush`](Engine::flush); a crash drops back to some flush, whole (rule S2).
 
+mod appends;
 pub mod background;
 mod batch;
 pub mod conformance;

@@ -35,9 +35,10 @@ use rocksdb::{
 };
 use rustix::process::{Resource, getrlimit};
 
+use super::appends::Appends;
 use super::background::{BACKGROUND_JOBS, start_compaction_threads};
 use super::gaps::Gaps;
-use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded};
+use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded, learn_gap_at};
 use super::row_cache::RowCache;
 use super::safe_points::SafePointTable;
 use super::{
@@ -82,6 +83,10 @@ const MEMTABLE_BLOOM_SHARE: f64 = 0.02;
 const EXPORT_STEP_BYTES: usize = 256 << 10;
 /// The length of that pause.
 const EXPORT_REST: Duration = Duration::from_millis(5);
+
+/// A batch of so many changes is sorted: the memtable finds the place of a key faster next to that
+/// of the previous one.
+const SORTED_OPS_MIN: usize = 128;
 
 /// The keys of one batched read, whose blocks stay pinned until it ends.
 const KEYS_AT_ONCE: usize = 256;
@@ -154,6 +159,7 @@ pub struct RocksEngine {
     safe_points: Arc<SafePoints>,
     config: RocksConfig,
     gaps: Gaps,
+    appends: Appends,
     rows: RowCache,
     /// For look-ups without a snapshot.
     reading: ReadOptions,
@@ -201,6 +207,7 @@ impl RocksEngine {
             rows: RowCache::new(config.cache.row_bytes),
             config,
             gaps: Gaps::default(),
+            appends: Appends::default(),
             reading: ReadOptions::default(),
             writes: AtomicU64::new(0),
             reads: AtomicU64::new(0),
@@ -269,6 +276,49 @@ impl RocksEngine {
         let mut above = in_batch.max().map(<[u8]>::to_vec).max(stored).unwrap_or_default();
         above.push(0);
         Ok(above)
+    }
+
+    /// Writes the changes of a batch in some order.
+    fn write_ops<'b, I: Iterator<Item = BatchOp<'b>>>(
+        &self,
+        ops: impl Fn() -> I,
+        batch: &Batch,
+    ) -> Result<(), EngineError> {
+        let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len());
+        let families = Cf::ALL.map(|cf| self.family(cf));
+        for op in ops() {
+            let family = families[op.place().0.number()];
+            match op {
+                BatchOp::Put { key, value, .. } => out.put_cf(family, key, value),
+                BatchOp::Delete { key, .. } => out.delete_cf(family, key),
+                BatchOp::DeleteRange { cf, start, end } => {
+                    let above_all =
+                        end.is_empty().then(|| self.above_all(cf, batch)).transpose()?;
+                    let end = above_all.as_deref().unwrap_or(end);
+                    if start < end {
+                        out.delete_range_cf(family, start, end);
+                    }
+                }
+            }
+        }
+        self.writes.fetch_add(1, Ordering::Relaxed);
+        self.changes.fetch_add(out.len() as u64, Ordering::Relaxed);
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        let _writing = self.gaps.fill(ops().filter_map(|op| match op {
+            BatchOp::Put { cf: Cf::Latest, key, .. } => Some(key),
+            BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
+        }));
+        self.db.write_opt(out, &options).map_err(storage)?;
+        for op in ops() {
+            match op {
+                BatchOp::Put { cf: Cf::Latest, key, value } => self.rows.written(key, Some(value)),
+                BatchOp::Delete { cf: Cf::Latest, key } => self.rows.written(key, None),
+                BatchOp::DeleteRange { cf: Cf::Latest, .. } => self.rows.clear(),
+                BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => {}
+            }
+        }
+        Ok(())
     }
 
     fn file_bytes(&self, cf: Cf, span: &KeySpan) -> Result<u64, EngineError> {
@@ -447,42 +497,10 @@ impl CompactionFilter for HistoryFilter {
 
 impl Engine for RocksEngine {
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
-        let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len());
-        for op in batch.ops() {
-            match op {
-                BatchOp::Put { cf, key, value } => out.put_cf(self.family(cf), key, value),
-                BatchOp::Delete { cf, key } => out.delete_cf(self.family(cf), key),
-                BatchOp::DeleteRange { cf, start, end: [] } => {
-                    let end = self.above_all(cf, batch)?;
-                    if start < &end[..] {
-                        out.delete_range_cf(self.family(cf), start, &end[..]);
-                    }
-                }
-                BatchOp::DeleteRange { cf, start, end } => {
-                    if start < end {
-                        out.delete_range_cf(self.family(cf), start, end);
-                    }
-                }
-            }
+        match (batch.len() >= SORTED_OPS_MIN).then(|| batch.net_ops()).flatten() {
+            Some(ops) => self.write_ops(|| ops.iter().copied(), batch),
+            None => self.write_ops(|| batch.ops(), batch),
         }
-        self.writes.fetch_add(1, Ordering::Relaxed);
-        self.changes.fetch_add(batch.len() as u64, Ordering::Relaxed);
-        let mut options = WriteOptions::default();
-        options.disable_wal(true);
-        let _writing = self.gaps.fill(batch.ops().filter_map(|op| match op {
-            BatchOp::Put { cf: Cf::Latest, key, .. } => Some(key),
-            BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
-        }));
-        self.db.write_opt(out, &options).map_err(storage)?;
-        for op in batch.ops() {
-            match op {
-                BatchOp::Put { cf: Cf::Latest, key, value } => self.rows.written(key, Some(value)),
-                BatchOp::Delete { cf: Cf::Latest, key } => self.rows.written(key, None),
-                BatchOp::DeleteRange { cf: Cf::Latest, .. } => self.rows.clear(),
-                BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => {}
-            }
-        }
-        Ok(())
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_> {
@@ -647,9 +665,17 @@ impl EngineSnapshot for RocksEngine {
             Some(Ok(is_present)) => return Ok(is_present),
             cached => cached.and_then(Result::err),
         };
+        if cf == Cf::Latest && self.appends.may_have_gap(key) && self.gaps.is_absent(key) {
+            self.appends.note_answer(key);
+            return Ok(false);
+        }
         self.reads.fetch_add(1, Ordering::Relaxed);
         let value = self.db.get_pinned_cf_opt(self.family(cf), key, &self.reading);
         let value = value.map_err(storage)?;
+        if cf == Cf::Latest && value.is_none() && self.appends.note_miss(key) {
+            self.reads.fetch_add(1, Ordering::Relaxed);
+            learn_gap_at(&self.db, self.family(cf), &self.gaps, key);
+        }
         miss.into_iter().for_each(|miss| self.rows.fill(miss, key, value.as_deref()));
         Ok(value.as_deref().map(read).is_some())
     }

@@ -2,7 +2,7 @@
 //! run of tombstones, and then jump over the [`Gaps`] that earlier iterators have found.
 
 use bytes::Bytes;
-use quorate_txn::keys::next_key;
+use quorate_txn::keys::{before_columns, next_key, prefix_end};
 use rocksdb::{ColumnFamily, DB, DBRawIterator, ErrorKind, ReadOptions, Snapshot};
 
 use super::gaps::{Gaps, Knowledge};
@@ -81,19 +81,35 @@ impl<'a> Rows<'a> {
     fn iter(&self, options: ReadOptions) -> PlainIter<'a> {
         PlainIter(self.snapshot.raw_iterator_cf_opt(self.family, options))
     }
+}
 
-    /// Searches a span in the newest state, and records its empty beginning or end as a gap.
-    fn learn(&self, span: &KeySpan, reverse: bool) {
-        let Some(claim) = self.gaps.claim(span) else { return };
-        let newest = self.db.raw_iterator_cf_opt(self.family, bounded(&span.start, &span.end));
-        let empty = match edge(PlainIter(newest), reverse) {
-            Ok(None) => span.clone(),
-            Ok(Some(last)) if reverse => KeySpan::new(next_key(&last), span.end.clone()),
-            Ok(Some(first)) => KeySpan::new(span.start.clone(), first),
-            // The read that follows reports the error.
-            Err(_) => KeySpan::new(span.start.clone(), span.start.clone()),
-        };
-        self.gaps.confirm(claim, &empty);
+/// Searches a span in the newest state, and records its empty beginning or end as a gap. With a
+/// limit, the search gives up after so many tombstones.
+fn learn(
+    (db, family, gaps): (&DB, &ColumnFamily, &Gaps),
+    span: &KeySpan,
+    reverse: bool,
+    skipped_max: Option<u64>,
+) {
+    let Some(claim) = gaps.claim(span) else { return };
+    let mut options = bounded(&span.start, &span.end);
+    skipped_max.into_iter().for_each(|most| options.set_max_skippable_internal_keys(most));
+    let empty = match edge(PlainIter(db.raw_iterator_cf_opt(family, options)), reverse) {
+        Ok(None) => span.clone(),
+        Ok(Some(last)) if reverse => KeySpan::new(next_key(&last), span.end.clone()),
+        Ok(Some(first)) => KeySpan::new(span.start.clone(), first),
+        // The next read there reports the error.
+        Err(_) => KeySpan::new(span.start.clone(), span.start.clone()),
+    };
+    gaps.confirm(claim, &empty);
+}
+
+/// Records the gap from an absent key to the next row of its index.
+pub(super) fn learn_gap_at(db: &DB, family: &ColumnFamily, gaps: &Gaps, key: &[u8]) {
+    let Some(index) = before_columns(key) else { return };
+    let rest = KeySpan::new(Bytes::copy_from_slice(key), prefix_end(index));
+    if let (stretch, Knowledge::Unknown) = gaps.stretch(&rest, false, 0) {
+        learn((db, family, gaps), &stretch, false, Some(SKIPPED_MAX));
     }
 }
 
@@ -156,7 +172,8 @@ impl<'a> JumpingIter<'a> {
         while rest.start < rest.end {
             let (stretch, known) = self.rows.gaps.stretch(&rest, reverse, self.rows.epoch);
             if known == Knowledge::Unknown {
-                self.rows.learn(&stretch, reverse);
+                let Rows { db, family, gaps, .. } = self.rows;
+                learn((db, family, gaps), &stretch, reverse, None);
             }
             if known != Knowledge::Empty
                 && let Some(key) =

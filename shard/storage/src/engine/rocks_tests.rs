@@ -315,3 +315,68 @@ proptest! {
         }
     }
 }
+
+fn row_key(prefix: u8, number: u16) -> Vec<u8> {
+    [&quorate_txn::keys::index_prefix(1, 1)[..], &[prefix], &number.to_be_bytes()].concat()
+}
+
+/// Checks that each key is absent and inserts it. Returns the reads of RocksDB.
+fn reads_to_insert(engine: &RocksEngine, keys: impl Iterator<Item = Vec<u8>>) -> u64 {
+    let before = engine.metrics().reads;
+    for key in keys {
+        assert_eq!(engine.current().get(Cf::Latest, &key), Ok(None));
+        let mut batch = Batch::new();
+        batch.put(Cf::Latest, &key, b"row");
+        engine.write(&batch).expect("writes");
+    }
+    engine.metrics().reads - before
+}
+
+#[test]
+fn keys_that_are_appended_to_prefixes_are_known_to_be_absent() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let engine = open(dir.path());
+    let lines = |numbers: std::ops::Range<u16>| {
+        numbers.flat_map(|number| (0..10).map(move |prefix| row_key(prefix, number)))
+    };
+    reads_to_insert(&engine, lines(0..100));
+    assert_eq!(reads_to_insert(&engine, lines(100..200)), 0);
+}
+
+#[test]
+fn scattered_keys_cause_few_searches_for_gaps() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let keys = (0..5_000u16).map(|number| row_key(0, number.wrapping_mul(40_503)));
+    assert!(reads_to_insert(&open(dir.path()), keys) <= 5_200);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
+
+    #[test]
+    fn gaps_and_sorted_batches_hide_no_row_from_a_look_up(
+        batches in prop::collection::vec(
+            prop::collection::vec((0..3u8, 0..400u16, any::<Option<u8>>()), 1..2 * SORTED_OPS_MIN),
+            1..12,
+        ),
+    ) {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (rocks, memory) = (open(dir.path()), MemEngine::new());
+        for changes in batches {
+            let mut batch = Batch::new();
+            for (prefix, number, value) in changes {
+                let key = row_key(prefix, number);
+                match value {
+                    Some(value) => batch.put(Cf::Latest, &key, &[value]),
+                    None => batch.delete(Cf::Latest, &key),
+                }
+            }
+            rocks.write(&batch).and(memory.write(&batch)).expect("writes");
+            rocks.rows.clear();
+            for key in (0..3).flat_map(|prefix| (0..400).map(move |it| row_key(prefix, it))) {
+                let expected = memory.current().get(Cf::Latest, &key);
+                prop_assert_eq!(rocks.current().get(Cf::Latest, &key), expected);
+            }
+        }
+    }
+}
