@@ -145,6 +145,10 @@ pub enum Bug {
     BucketsOverlooked,
     /// C1: a replica sums a piece before the entries ahead of it are written.
     SummedUnwritten,
+    /// S8: an entry that cannot wait is applied before those that a follower has deferred.
+    DeferredOvertaken,
+    /// P15: a replica remembers a transaction's record as it was before the verdict.
+    StaleRecordRemembered,
     /// G2: a writer commits after a thaw without waiting until the copies are dropped.
     CopiesKept,
     /// G3: a forwarded statement whose answer is lost runs again in its own session.

@@ -143,12 +143,16 @@ pub struct Version {
 impl Version {
     /// The value in `latest`.
     pub fn encode(&self) -> Vec<u8> {
+        self.to_pb().encode_to_vec()
+    }
+
+    /// The same as a message.
+    pub fn to_pb(&self) -> pb::VersionValue {
         pb::VersionValue {
             commit_ts: self.commit_ts.0,
             local_ts: pack_local(self.local_ts, self.commit_ts),
             value: self.value.clone(),
         }
-        .encode_to_vec()
     }
 
     /// From the value in `latest`.
@@ -214,6 +218,11 @@ impl Interval {
 
     /// The value in `history`.
     pub fn encode(&self) -> Vec<u8> {
+        self.to_pb().encode_to_vec()
+    }
+
+    /// The same as a message.
+    pub fn to_pb(&self) -> pb::HistoryValue {
         pb::HistoryValue {
             start_ts: self.start.0,
             start_local_ts: pack_local(self.start_local, self.start),
@@ -221,7 +230,6 @@ impl Interval {
             is_difference: self.is_difference,
             value: self.value.clone(),
         }
-        .encode_to_vec()
     }
 
     /// From the end timestamp of the key and the value in `history`.

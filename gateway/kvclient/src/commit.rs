@@ -31,6 +31,7 @@ use quorate_types::error::{SqlError, SqlState};
 
 use super::costs::add_micros;
 use super::intent::{Hold, Intent, since_first_read};
+use super::ranges::covers;
 use super::sender::{Failure, Outgoing};
 use super::{KvClient, errors};
 use crate::config::{DECIDING_GRACE, DECIDING_POLL_INTERVAL, READ_TIMEOUT};
@@ -481,12 +482,14 @@ impl KvClient {
     /// Groups keys and checks by range for a machine; empty if the routes cannot be found now.
     async fn groups(&self, keys: Vec<bytes::Bytes>, checks: Vec<pb::ReadCheck>) -> Vec<Group> {
         let mut groups: BTreeMap<bytes::Bytes, Group> = BTreeMap::new();
-        for key in keys {
+        let mut keys = keys.into_iter().peekable();
+        while let Some(key) = keys.next() {
             let Ok(route) = self.sender().route(&key).await else {
                 return Vec::new();
             };
-            let start = route.range.start.clone();
-            groups.entry(start).or_default().keys.push(key);
+            let following = std::iter::from_fn(|| keys.next_if(|it| covers(&route.range, it)));
+            let group = groups.entry(route.range.start.clone()).or_default();
+            group.keys.extend([key].into_iter().chain(following));
         }
         let Ok(by_range) = self.group_checks(checks).await else {
             return Vec::new();

@@ -37,7 +37,7 @@ fn describe_change(kv: &KvClient, change: &Change) -> String {
     let row = kv.name(&change.key);
     match &change.writer {
         Some(writer) => {
-            let (session, wrote) = (session(writer), &writer.statement);
+            let (session, wrote) = (session(writer), String::from_utf8_lossy(&writer.statement));
             format!("{row} was changed by {session}, whose last write was: {wrote}")
         }
         None => format!("{row} was changed"),
@@ -155,7 +155,7 @@ pub fn shortened(text: &str) -> String {
 }
 
 fn session(who: &pb::LockOwner) -> String {
-    match who.application.as_str() {
+    match &*String::from_utf8_lossy(&who.application) {
         "" => format!("a session of node {}", who.node_id),
         name => format!("\"{name}\" of node {}", who.node_id),
     }
@@ -164,9 +164,10 @@ fn session(who: &pb::LockOwner) -> String {
 /// Describes the holder of a lock, or a waiter.
 fn describe_owner(who: &pb::LockOwner) -> String {
     // Where roles are enforced, the values in another session's statement must stay hidden.
+    let statement = String::from_utf8_lossy(&who.statement);
     let statement = match quorate_proto::tls::own() {
-        Some(_) => quorate_syntax::fingerprint::without_values(&who.statement),
-        None => who.statement.clone(),
+        Some(_) => quorate_syntax::fingerprint::without_values(&statement),
+        None => statement.into_owned(),
     };
     format!("{} with: {statement}", session(who))
 }

@@ -1,6 +1,5 @@
 //! The part of a transaction that its commit needs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -49,13 +48,12 @@ pub struct Intent {
 
 /// A written key needs no separate check, because its write is tested for conflicts. The test
 /// starts at the key's first read or lock (rule P14), since the lock may have been lost in between.
+/// The writes are in key order.
 pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck>) {
-    let mut of: BTreeMap<Bytes, &mut pb::Write> = BTreeMap::new();
-    for write in writes {
-        of.insert(write.key.clone(), write);
-    }
     checks.retain(|check| {
-        let Some(write) = of.get_mut(&check.start).filter(|_| check.end.is_empty()) else {
+        let place = writes.binary_search_by(|write| write.key.cmp(&check.start));
+        let Some(write) = place.ok().filter(|_| check.end.is_empty()).map(|at| &mut writes[at])
+        else {
             return true;
         };
         absorb(write, check);

@@ -12,6 +12,7 @@
 
 mod attempt;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ use tokio::sync::Notify;
 use super::KvClient;
 use super::errors::{self, Change};
 use super::sender::{Failure, Outgoing};
+use super::statement_info::StatementInfo;
 use super::unlocking::Unlocked;
 use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT};
 use crate::runtime;
@@ -122,6 +124,8 @@ struct State {
     waits_for: Option<pb::RowLock>,
     /// The last interrupted wait.
     cut_off: Option<CutOff>,
+    /// The last description of the owner, which the statements of a routine share.
+    described: Option<Box<(StatementInfo, pb::LockOwner)>>,
 }
 
 impl State {
@@ -250,6 +254,19 @@ impl Locks {
     /// The id that this owner's requests carry.
     pub(crate) fn id(&self) -> TxnId {
         self.owner.id
+    }
+
+    /// Describes the owner for other sessions, while it runs a statement.
+    pub(crate) fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
+        let described = &mut self.owner.state.lock().described;
+        match described.as_deref() {
+            Some((known, who)) if known.is_same(info) => who.clone(),
+            known => {
+                let id = known.map_or_else(|| self.owner.id.to_bytes(), |(_, who)| who.id.clone());
+                let who = pb::LockOwner { id, ..self.kv.who(began, info) };
+                described.insert(Box::new((info.clone(), who))).1.clone()
+            }
+        }
     }
 
     /// Runs a wait for something other than rows under deadlock detection. Fails with the cycle if
@@ -476,9 +493,15 @@ impl Locks {
         if !keys.is_empty() {
             self.kv.watch_locks(&self.owner);
         }
+        if keys.len() <= ROWS_PER_REQUEST {
+            if let Some(keys) = self.lock_locally(keys, wanted, &mut found) {
+                Box::pin(self.lock_some(keys, wanted, &mut found)).await?;
+            }
+            return Ok(found);
+        }
         for some in keys.chunks(ROWS_PER_REQUEST) {
-            if self.lock_locally(some, wanted, &mut found).is_none() {
-                Box::pin(self.lock_some(some.to_vec(), wanted, &mut found)).await?;
+            if let Some(keys) = self.lock_locally(some.to_vec(), wanted, &mut found) {
+                Box::pin(self.lock_some(keys, wanted, &mut found)).await?;
             }
         }
         Ok(found)
@@ -501,28 +524,35 @@ impl Locks {
             .collect()
     }
 
-    /// Locks sorted keys of a range that this node leads, if that needs no waiting. After `None`
-    /// the caller requests them at once, because some may be locked or queued for.
-    fn lock_locally(&self, keys: &[Bytes], wanted: &Wanted, found: &mut Locked) -> Option<()> {
-        let local = self.kv.sender().local_range(keys.first()?)?;
-        if !local.covers(keys.last()?) || self.owner.state.lock().held.len() >= ROWS_LOCKED_MAX {
-            return None;
-        }
-        let request = self.request(keys.to_vec(), wanted, self.next_sequence());
-        let request = range_request::Body::Lock(request);
-        let (range_response::Body::Lock(locked), range_request::Body::Lock(asked)) =
-            (local.answer(&request)?, request)
+    /// Locks sorted keys of a range that this node leads, if that needs no waiting. The caller
+    /// requests the keys that are returned at once, because some may be locked or queued for.
+    fn lock_locally(
+        &self,
+        keys: Vec<Bytes>,
+        wanted: &Wanted,
+        found: &mut Locked,
+    ) -> Option<Vec<Bytes>> {
+        let (first, last) = keys.first().zip(keys.last())?;
+        let local = self.kv.sender().local_range(first).filter(|local| local.covers(last));
+        let Some(local) = local.filter(|_| self.owner.state.lock().held.len() < ROWS_LOCKED_MAX)
         else {
-            return None;
+            return Some(keys);
         };
+        let request = range_request::Body::Lock(self.request(keys, wanted, self.next_sequence()));
+        let answer = local.answer(&request);
+        let range_request::Body::Lock(asked) = request else { return None };
+        let Some(range_response::Body::Lock(locked)) = answer else { return Some(asked.keys) };
         found.rounds += 1;
         self.got(asked.keys, (wanted, false), locked, found);
-        Some(())
+        None
     }
 
     fn request(&self, keys: Vec<Bytes>, wanted: &Wanted, sequence: u64) -> pb::LockRequest {
         pb::LockRequest {
-            owner: Some(pb::LockOwner { id: self.owner.id.to_bytes(), ..wanted.who.clone() }),
+            owner: Some(match wanted.who.id.is_empty() {
+                true => pb::LockOwner { id: self.owner.id.to_bytes(), ..wanted.who.clone() },
+                false => wanted.who.clone(),
+            }),
             keys,
             mode: i32::from(mode(wanted.strength)),
             wait: i32::from(wait_of(wanted.wait)),
@@ -664,11 +694,12 @@ impl Locks {
                 continue;
             }
             state.doubted.remove(&key);
-            match state.held.get_mut(&key) {
-                Some(held) => *held = (*held).max(strength),
-                None => {
-                    state.order.push(key.clone());
-                    state.held.insert(key, strength);
+            let State { held, order, .. } = &mut *state;
+            match held.entry(key) {
+                Entry::Occupied(mut held) => *held.get_mut() = strength.max(*held.get()),
+                Entry::Vacant(free) => {
+                    order.push(free.key().clone());
+                    free.insert(strength);
                 }
             }
         }

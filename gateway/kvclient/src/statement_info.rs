@@ -22,14 +22,23 @@ pub struct StatementInfo {
     pub origin: Option<NodeId>,
 }
 
+impl StatementInfo {
+    /// Whether both are copies of one description.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.statement, &other.statement)
+            && Arc::ptr_eq(&self.application, &other.application)
+            && (self.session, self.origin) == (other.session, other.origin)
+    }
+}
+
 impl KvClient {
     /// Describes the owner of a statement's locks for other sessions.
     pub fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
         pb::LockOwner {
             node_id: info.origin.or(self.sender().connector().own()).map_or(0, |node| node.0),
             began: began.0,
-            application: errors::shortened(&info.application),
-            statement: errors::shortened(&info.statement),
+            application: errors::shortened(&info.application).into(),
+            statement: errors::shortened(&info.statement).into(),
             session: info.session,
             ..pb::LockOwner::default()
         }

@@ -394,7 +394,7 @@ impl Txn {
             wait: how.wait,
             timeout: info.lock_timeout,
             read_at,
-            who: self.kv.who(self.begun, info),
+            who: self.locks.who(self.begun, info),
             held_before: false,
             purpose: pb::LockPurpose::Rows,
         }

@@ -223,7 +223,9 @@ impl Executable {
                 if self.planned.calls.may_write { Run { txn: run.txn.live(), ..run } } else { run };
             self.actions.run(events, &run).await.map(|()| execution)
         };
-        let execution = Box::pin(supervised(&*session, work)).await?;
+        // `supervised` would hold the future twice.
+        let mut work = Box::pin(work);
+        let execution = poll_fn(move |cx| within(&*session, || work.as_mut().poll(cx))).await?;
         loan.instance = Some(instance);
         Ok(execution)
     }

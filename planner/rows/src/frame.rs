@@ -80,6 +80,13 @@ impl std::ops::IndexMut<Slot> for Frame {
     }
 }
 
+/// Frees the buffer of a value, unless it is small enough to be kept for the next execution.
+pub(crate) fn release_if_large(value: &mut Datum<'static>) {
+    if matches!(value, Datum::Bytes(Cow::Owned(buffer)) if buffer.capacity() > 1024) {
+        *value = Datum::Null;
+    }
+}
+
 impl Frame {
     /// A frame with a slot for each column and each parameter.
     pub(crate) fn new(columns: usize, params: usize) -> Self {
@@ -128,10 +135,8 @@ impl Frame {
         self.renewals.clear();
         self.shared.iter_mut().for_each(Shared::release);
         for (value, is_constant) in self.values.iter_mut().zip(&self.is_constant) {
-            if !is_constant
-                && matches!(value, Datum::Bytes(Cow::Owned(own)) if own.capacity() > 1024)
-            {
-                *value = Datum::Null;
+            if !is_constant {
+                release_if_large(value);
             }
         }
     }

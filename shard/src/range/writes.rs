@@ -48,8 +48,10 @@ type Admit<'a> = dyn Fn(
 /// The keys and the checks of a write, and whether testing them takes only a few look-ups.
 type Touched<'a> = (&'a [&'a Bytes], &'a [pb::ReadCheck], bool);
 
-/// The most keys of a write that is tested without a snapshot.
-const SHORT_KEYS_MAX: usize = 100;
+/// The most keys of a write that is tested without a snapshot, and so through the row cache.
+const SHORT_KEYS_MAX: usize = 512;
+/// The most keys of a resolve that waits for the next proposal.
+const LATER_KEYS_MAX: usize = 100;
 
 /// Rule P10: no client waits for the resolve of a few rows, so it rides on the next proposal.
 pub(super) fn urgency_of(command: &pb::Command, core: &Core) -> Urgency {
@@ -58,7 +60,7 @@ pub(super) fn urgency_of(command: &pb::Command, core: &Core) -> Urgency {
     };
     let has_parts = core.leader.as_ref().is_some_and(LeaderState::has_parts);
     let are_rows = keys.first().is_some_and(|key| keys::table_and_index(key).is_some());
-    if are_rows && keys.len() <= SHORT_KEYS_MAX && !has_parts {
+    if are_rows && keys.len() <= LATER_KEYS_MAX && !has_parts {
         Urgency::Later
     } else {
         Urgency::Now
@@ -117,7 +119,8 @@ impl Replica {
                      clock: &mut dyn FnMut() -> Timestamp| {
             leader.admit_commit(&request, floors, view, clock)
         };
-        let is_short = request.writes.len() <= SHORT_KEYS_MAX && request.checks.is_empty();
+        let is_short = request.writes.len() + request.checks.len() <= SHORT_KEYS_MAX
+            && request.checks.iter().all(|check| check.end.is_empty());
         self.write(epoch, (&keys, &request.checks, is_short), &admit, deadline).await
     }
 

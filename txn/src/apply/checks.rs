@@ -181,17 +181,40 @@ pub fn test_reads(
     view: &dyn StateView,
 ) -> Result<Result<(), Refusal>, ViewError> {
     for check in checks {
-        if check.present {
-            match absence(own, check, upto, view)? {
-                Some(refusal) => return Ok(Err(refusal)),
-                None => continue,
-            }
-        }
-        if let Err(conflict) = test_events(std::slice::from_ref(check), upto, view)? {
+        if let Err(conflict) = test_versions(std::slice::from_ref(check), upto, view)? {
             return Ok(Err(conflict));
         }
-        if let Some((key, lock)) = view.first_foreign_lock(&KeySpan::of_check(check), own)? {
+        // K1: no other transaction may be deleting a key that has to be there.
+        let is_deleting = |lock: &Lock| lock.txn.id != own && lock.value.is_none();
+        let in_the_way = match check.present {
+            true => {
+                view.lock(&check.start)?.filter(is_deleting).map(|it| (check.start.clone(), it))
+            }
+            false => view.first_foreign_lock(&KeySpan::of_check(check), own)?,
+        };
+        if let Some((key, lock)) = in_the_way {
             return Ok(Err(locked(&key, &lock)));
+        }
+    }
+    Ok(Ok(()))
+}
+
+/// [`test_reads`] without the locks.
+///
+/// # Errors
+/// The outer error is a [`ViewError`]; the inner one is returned to the committer.
+pub fn test_versions(
+    checks: &[pb::ReadCheck],
+    upto: Timestamp,
+    view: &dyn StateView,
+) -> Result<Result<(), Refusal>, ViewError> {
+    for check in checks {
+        let refusal = match check.present {
+            true => absence(check, upto, view)?,
+            false => test_events(std::slice::from_ref(check), upto, view)?.err(),
+        };
+        if let Some(refusal) = refusal {
+            return Ok(Err(refusal));
         }
     }
     Ok(Ok(()))
@@ -215,24 +238,22 @@ pub fn test_events(
     Ok(Ok(()))
 }
 
-/// K1: why a key does not count as there at the commit. No other transaction may be deleting it.
+/// K1: why a key does not count as there at the commit.
 fn absence(
-    own: TxnId,
     check: &pb::ReadCheck,
     upto: Timestamp,
     view: &dyn StateView,
 ) -> Result<Option<Refusal>, ViewError> {
     let key = &check.start;
-    let is_there = match view.latest(key)? {
-        Some(version) => version.commit_ts <= upto || view.had_version_at(key, upto)?,
+    let is_there = match view.latest_start(key)? {
+        Some(start) => start <= upto || view.had_version_at(key, upto)?,
         None => false,
     };
-    if !is_there {
-        let ended = view.newest_end(key)?.unwrap_or(upto);
-        return Ok(Some(conflict(key, ended, Timestamp(check.read_at))));
+    if is_there {
+        return Ok(None);
     }
-    let deleting = view.lock(key)?.filter(|lock| lock.txn.id != own && lock.value.is_none());
-    Ok(deleting.map(|lock| locked(key, &lock)))
+    let ended = view.newest_end(key)?.unwrap_or(upto);
+    Ok(Some(conflict(key, ended, Timestamp(check.read_at))))
 }
 
 /// The assertion behind rising versions: the leader took `ts` above every event of the key (P1).

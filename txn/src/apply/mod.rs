@@ -92,6 +92,10 @@ pub enum ApplyError {
 pub trait StateView {
     /// The current version of a key.
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError>;
+    /// The start of that version.
+    fn latest_start(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
+        Ok(self.latest(key)?.map(|version| version.commit_ts))
+    }
     /// The greatest end among the history intervals of a key.
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError>;
     /// Whether one of the history intervals of a key contains this timestamp.

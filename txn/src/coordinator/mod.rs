@@ -123,7 +123,7 @@ pub struct Coordinator {
     answered: bool,
     /// The commit was acknowledged to the client.
     acknowledged: bool,
-    /// The keys without a lock, and where they are in the plan.
+    /// While preparing: the keys without a lock, and where they are in the plan.
     unlocked: BTreeMap<Bytes, usize>,
     /// The keys that have their locks, as they lay in ranges when they got them.
     locked: Vec<Vec<Bytes>>,
@@ -154,8 +154,6 @@ impl Coordinator {
             plan.writes.first().is_some_and(|w| w.key == plan.txn.anchor),
             "the anchor is the first written key"
         );
-        let places = plan.writes.iter().enumerate();
-        let unlocked = places.map(|(at, write)| (write.key.clone(), at)).collect();
         Self {
             plan,
             phase: Phase::OneRange,
@@ -163,7 +161,7 @@ impl Coordinator {
             many: false,
             answered: false,
             acknowledged: false,
-            unlocked,
+            unlocked: BTreeMap::new(),
             locked: Vec::new(),
             beside_anchor: Vec::new(),
             resolved_beside: false,
@@ -233,6 +231,8 @@ impl Coordinator {
             Work::Begin | Work::Commit => {
                 self.calls.remove(call);
                 self.many = true;
+                let places = self.plan.writes.iter().enumerate();
+                self.unlocked = places.map(|(at, write)| (write.key.clone(), at)).collect();
                 self.phase = Phase::Preparing;
                 self.prepared_since = now;
                 if Bug::AnchorMoved.is_injected() {

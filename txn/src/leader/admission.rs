@@ -211,10 +211,11 @@ impl LeaderState {
 
         // The row locks of a transaction end with its one-range commit.
         let row_locks_end = candidate.lock_owner.filter(|_| !candidate.prepares);
-        self.table.take(ticket, candidate.txn.id, candidate.writes, row_locks_end);
-        let admission = self.propose(ticket, candidate, floors, view, clock, &|passed, ts| {
-            command(Passed { is_tested: passed.is_tested && is_first, ..passed }, ts)
-        });
+        let has_locks = self.table.take(ticket, candidate.txn.id, candidate.writes, row_locks_end);
+        let admission =
+            self.propose((ticket, has_locks), candidate, floors, view, clock, &|passed, ts| {
+                command(Passed { is_tested: passed.is_tested && is_first, ..passed }, ts)
+            });
         if !matches!(admission, Ok(Admission::Propose { .. })) {
             self.release(ticket);
         }
@@ -248,14 +249,14 @@ impl LeaderState {
     /// The keys are in the table: no other transaction's write can be applied to them any more.
     fn propose(
         &mut self,
-        ticket: Ticket,
+        (ticket, has_locks): (Ticket, bool),
         candidate: &Candidate<'_>,
         floors: &Floors,
         view: &dyn StateView,
         clock: &mut dyn FnMut() -> Timestamp,
         command: &dyn Fn(Passed, Timestamp) -> pb::command::Body,
     ) -> Result<Admission, ViewError> {
-        let passed = match self.look(candidate, floors, view)? {
+        let passed = match self.look((candidate, has_locks), floors, view)? {
             Ok(passed) => passed,
             Err(why) => return Ok(error(self.named(why))),
         };
@@ -270,8 +271,8 @@ impl LeaderState {
         self.table.choose(ticket, ts);
         if !candidate.checks.is_empty() {
             self.max_read_ts = self.max_read_ts.max(ts);
-            let id = candidate.txn.id;
-            if let Err(why) = checks::test_reads(id, candidate.checks, ts, view)? {
+            // The table has shown that no lock is in their way.
+            if let Err(why) = checks::test_versions(candidate.checks, ts, view)? {
                 return Ok(error(self.named(why)));
             }
         }
@@ -285,7 +286,7 @@ impl LeaderState {
     /// checked again (P2).
     fn look(
         &self,
-        candidate: &Candidate<'_>,
+        (candidate, has_locks): (&Candidate<'_>, bool),
         floors: &Floors,
         view: &dyn StateView,
     ) -> Result<Result<Passed, pb::RangeError>, ViewError> {
@@ -294,11 +295,10 @@ impl LeaderState {
             newest: Timestamp::ZERO,
             is_tested: true,
         };
-        let own = |key: &[u8]| {
-            let held = self.table.held(key);
-            held.is_some_and(|(txn, _)| txn.id == candidate.txn.id)
+        let is_prepared = |key: &[u8]| {
+            has_locks && self.table.held(key).is_some_and(|(txn, _)| txn.id == candidate.txn.id)
         };
-        let new = || passed.writes.iter().filter(|w| !own(&w.key));
+        let new = || passed.writes.iter().filter(|w| !is_prepared(&w.key));
         if new().next().is_some()
             && let Some(error) = checks::below_txn_floor(&candidate.txn, floors)
                 .or_else(|| checks::below_safe_point(new(), candidate.checks, floors))
@@ -307,7 +307,7 @@ impl LeaderState {
         }
         let mut replaced_bytes = 0;
         for write in &mut passed.writes {
-            if own(&write.key) {
+            if is_prepared(&write.key) {
                 passed.is_tested = false;
                 continue;
             }

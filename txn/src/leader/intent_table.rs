@@ -1,6 +1,6 @@
 //! The lock table: by key, the write in flight and the replicated lock.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, btree_map};
 use std::fmt;
 use std::ops::Bound;
 
@@ -222,21 +222,25 @@ impl LockTable {
         (!empty).then(|| self.entries.range((start, end))).into_iter().flatten()
     }
 
-    /// Takes the keys for a request before its timestamp is chosen (P1).
+    /// Takes the keys for a request before its timestamp is chosen (P1). Returns whether one of
+    /// them has a lock.
     pub fn take(
         &mut self,
         ticket: Ticket,
         txn: TxnId,
         writes: &[pb::Write],
         row_locks_end: Option<TxnId>,
-    ) {
+    ) -> bool {
+        let mut has_lock = false;
         for write in writes {
             let entry = self.entries.entry(write.key.clone()).or_default();
             assert!(entry.flight.is_none(), "one write in flight a key");
             entry.flight = Some(Flight { ticket, txn, deletes: write.delete });
+            has_lock |= entry.held.is_some();
         }
         let keys = writes.iter().map(|write| write.key.clone()).collect();
         self.rides.insert(ticket, Ride { keys, ts: None, row_locks_end });
+        has_lock
     }
 
     /// Notes the timestamp chosen for a ticket.
@@ -257,11 +261,11 @@ impl LockTable {
         let Some(ride) = self.rides.remove(&ticket) else {
             return false;
         };
-        for key in &ride.keys {
-            if let Some(entry) = self.entries.get_mut(key) {
-                entry.flight = None;
-                if entry.is_empty() {
-                    self.entries.remove(key);
+        for key in ride.keys {
+            if let btree_map::Entry::Occupied(mut entry) = self.entries.entry(key) {
+                entry.get_mut().flight = None;
+                if entry.get().is_empty() {
+                    entry.remove();
                 }
             }
         }

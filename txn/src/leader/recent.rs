@@ -59,11 +59,13 @@ mod tests {
     use super::*;
 
     fn who(statement: &str) -> pb::LockOwner {
-        pb::LockOwner { statement: statement.into(), ..pb::LockOwner::default() }
+        pb::LockOwner { statement: statement.to_owned().into(), ..pb::LockOwner::default() }
     }
 
     fn writer(recent: &RecentWriters, key: &str, at: u64) -> Option<String> {
-        recent.writer(key.as_bytes(), Timestamp(at)).map(|who| who.statement.clone())
+        recent
+            .writer(key.as_bytes(), Timestamp(at))
+            .map(|who| String::from_utf8_lossy(&who.statement).into())
     }
 
     #[test]

@@ -232,8 +232,8 @@ fn newest_event(
     request: &pb::LockRequest,
     view: &dyn StateView,
 ) -> Result<(bool, Option<Timestamp>), ViewError> {
-    Ok(match view.latest(key)? {
-        Some(version) => (true, Some(version.commit_ts)),
+    Ok(match view.latest_start(key)? {
+        Some(start) => (true, Some(start)),
         None if !view.may_be_deleted_after(key, Timestamp(request.read_at)) => (false, None),
         None => (false, view.newest_end(key)?),
     })

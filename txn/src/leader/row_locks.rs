@@ -15,11 +15,13 @@
 //! * An owner without a keepalive for [`LOCK_TTL`] is considered dead when it blocks a request, and
 //!   loses all its locks here.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use prost::Message as _;
 use quorate_proto::{TxnId, pb};
 
@@ -95,6 +97,8 @@ struct Known {
 
 /// The most holders of a shared row that are reported as blockers.
 const BLOCKERS_MAX: usize = 16;
+/// The table keeps room for so many rows.
+const ROOM_KEPT: usize = 512;
 
 /// The result of a request for a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +112,7 @@ pub enum Asked {
 /// The row locks of a range. See the module for the invariants.
 #[derive(Debug, Default)]
 pub struct RowLocks {
-    rows: BTreeMap<Bytes, Row>,
+    rows: HashMap<Bytes, Row, RandomState>,
     /// The rows that have a queue.
     contended: BTreeSet<Bytes>,
     owners: BTreeMap<TxnId, Known>,
@@ -131,8 +135,14 @@ impl RowLocks {
         if Bug::RowLocksForgotten.is_injected() {
             return Asked::Held;
         }
-        self.touch(id, now);
         self.deescalate(key, id, mode, now);
+        if let Entry::Vacant(free) = self.rows.entry(key.clone()) {
+            let holders = vec![Claim::new(id, mode, now, sequence)];
+            free.insert(Row { holders, queue: VecDeque::new() });
+            self.note_claim(key, (id, who), now);
+            return Asked::Held;
+        }
+        self.touch(id, now);
         let mut in_the_way = self.in_the_way(key, id, mode);
         if in_the_way.iter().any(|other| self.is_dead(*other, now)) {
             self.drop_dead_beside(&in_the_way, now, woken);
@@ -140,13 +150,7 @@ impl RowLocks {
         }
         let held = in_the_way.is_empty();
         if held || queue {
-            let known = self.owners.entry(id).or_insert_with(|| Known {
-                who: who.clone(),
-                last_seen: now,
-                keys: BTreeSet::new(),
-            });
-            known.who.clone_from(who);
-            known.keys.insert(key.clone());
+            self.note_claim(key, (id, who), now);
             let row = self.rows.entry(key.clone()).or_default();
             let claim = Claim::new(id, mode, now, sequence);
             if held {
@@ -167,6 +171,17 @@ impl RowLocks {
             self.note_queue(key);
         }
         if held { Asked::Held } else { Asked::Busy(in_the_way) }
+    }
+
+    /// Records that an owner holds a row or queues for it.
+    fn note_claim(&mut self, key: &Bytes, (id, who): (TxnId, &pb::LockOwner), now: Duration) {
+        let new = || Known { who: who.clone(), last_seen: now, keys: BTreeSet::new() };
+        let known = self.owners.entry(id).or_insert_with(new);
+        known.last_seen = known.last_seen.max(now);
+        if known.who != *who {
+            known.who = who.clone();
+        }
+        known.keys.insert(key.clone());
     }
 
     /// Makes row locks of the escalated locks on a key that matter to a request, so that it can
@@ -278,10 +293,14 @@ impl RowLocks {
 
     /// Releases all claims of an owner. Returns the owners that were granted a row as a result.
     pub fn release(&mut self, owner: TxnId, now: Duration) -> Vec<TxnId> {
-        let Some(known) = self.owners.get(&owner) else { return Vec::new() };
-        let keys = known.keys.iter().cloned().collect();
+        let Some(known) = self.owners.remove(&owner) else { return Vec::new() };
         self.spans.remove(|span| span.owner == owner);
-        self.drop_claims(owner, keys, now, |_| true)
+        let mut woken = Vec::new();
+        for key in known.keys {
+            self.drop_claim(key, (owner, &|_| true), now, &mut woken);
+        }
+        self.shrink();
+        woken
     }
 
     fn drop_claims(
@@ -293,18 +312,7 @@ impl RowLocks {
     ) -> Vec<TxnId> {
         let mut woken = Vec::new();
         for key in keys {
-            let Some(row) = self.rows.get_mut(&key) else { continue };
-            let stays = |claim: &Claim| claim.owner != owner || !which(claim);
-            row.holders.retain(stays);
-            row.queue.retain(stays);
-            row.promote(now, &mut woken);
-            let all = row.holders.iter().chain(&row.queue);
-            let left = all.filter(|claim| claim.owner == owner).count();
-            if row.holders.is_empty() {
-                self.rows.remove(&key);
-            }
-            self.note_queue(&key);
-            if left == 0
+            if !self.drop_claim(key.clone(), (owner, &which), now, &mut woken)
                 && let Some(known) = self.owners.get_mut(&owner)
             {
                 known.keys.remove(&key);
@@ -314,7 +322,48 @@ impl RowLocks {
         if !has_rows && self.spans.of(owner).next().is_none() {
             self.owners.remove(&owner);
         }
+        self.shrink();
         woken
+    }
+
+    /// Drops some claims of an owner on a row. Returns whether the owner has one left there.
+    fn drop_claim(
+        &mut self,
+        key: Bytes,
+        (owner, which): (TxnId, &impl Fn(&Claim) -> bool),
+        now: Duration,
+        woken: &mut Vec<TxnId>,
+    ) -> bool {
+        let Entry::Occupied(mut entry) = self.rows.entry(key) else { return false };
+        let row = entry.get_mut();
+        let (had_queue, stays) =
+            (!row.queue.is_empty(), |claim: &Claim| claim.owner != owner || !which(claim));
+        row.holders.retain(stays);
+        row.queue.retain(stays);
+        row.promote(now, woken);
+        let is_left = row.holders.iter().chain(&row.queue).any(|claim| claim.owner == owner);
+        let is_free = row.holders.is_empty();
+        if had_queue && row.queue.is_empty() {
+            self.contended.remove(entry.key());
+        }
+        if is_free {
+            entry.remove();
+        }
+        is_left
+    }
+
+    /// Returns the memory that a large transaction has needed.
+    fn shrink(&mut self) {
+        if self.rows.capacity() > ROOM_KEPT.max(8 * self.rows.len()) {
+            self.rows.shrink_to(2 * self.rows.len());
+        }
+    }
+
+    /// The rows in key order.
+    fn sorted_rows(&self) -> Vec<(&Bytes, &Row)> {
+        let mut rows = Vec::from_iter(&self.rows);
+        rows.sort_unstable_by_key(|(key, _)| *key);
+        rows
     }
 
     /// Records that an owner is alive.
@@ -361,7 +410,8 @@ impl RowLocks {
 
     /// Removes the locks at or above `bound`, whose rows have left by a split, and returns them.
     pub fn split_off(&mut self, bound: &[u8]) -> Self {
-        let (rows, contended) = (self.rows.split_off(bound), self.contended.split_off(bound));
+        let rows = self.rows.extract_if(|key, _| &key[..] >= bound).collect();
+        let contended = self.contended.split_off(bound);
         let (spans, mut owners) = (self.spans.split_off(bound), BTreeMap::new());
         self.owners.retain(|id, known| {
             let keys = known.keys.split_off(bound);
@@ -464,7 +514,7 @@ impl RowLocks {
             self.describe(&span.first, &claim, true, now)
         };
         let spans = self.spans.iter().map(of_span);
-        self.rows.iter().flat_map(of_row).chain(spans).take(limit).collect()
+        self.sorted_rows().into_iter().flat_map(of_row).chain(spans).take(limit).collect()
     }
 
     /// Lists which owner waits for which, with only the detail that deadlock detection needs.
@@ -505,7 +555,7 @@ impl RowLocks {
 /// Part of the leader's line.
 impl fmt::Display for RowLocks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (key, row) in &self.rows {
+        for (key, row) in self.sorted_rows() {
             write!(f, " | {} rows:", Pretty(key))?;
             for claim in &row.holders {
                 write!(f, " {}={:?}", claim.owner, claim.mode)?;

@@ -8,6 +8,7 @@ mod reading;
 mod spilled;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -125,26 +126,32 @@ impl WriteBuffer {
         self.anchor.get_or_insert_with(|| key.clone());
         let version = Version { command: self.command, value };
         self.bytes += version.cost();
-        let Some(buffered) = self.writes.get_mut(&key) else {
-            self.bytes += 2 * key.len();
-            if !self.marks.is_empty() {
-                self.log.push(key.clone());
+        let mut known = match self.writes.entry(key) {
+            Entry::Occupied(known) => known,
+            Entry::Vacant(new) => {
+                self.bytes += 2 * new.key().len();
+                if !self.marks.is_empty() {
+                    self.log.push(new.key().clone());
+                }
+                new.insert(Buffered {
+                    last: version,
+                    earlier: Vec::new(),
+                    must_be_absent,
+                    read_at,
+                });
+                return;
             }
-            self.writes.insert(
-                key,
-                Buffered { last: version, earlier: Vec::new(), must_be_absent, read_at },
-            );
-            return;
         };
-        let replaced = std::mem::replace(&mut buffered.last, version);
+        let replaced = std::mem::replace(&mut known.get_mut().last, version);
         if replaced.command == self.command {
             self.bytes -= replaced.cost();
             return;
         }
         let newest_mark = self.marks.last().map(|mark| mark.command).unwrap_or_default();
         if replaced.command < newest_mark {
-            self.log.push(key);
+            self.log.push(known.key().clone());
         }
+        let buffered = known.into_mut();
         buffered.earlier.push(replaced);
         self.bytes -= buffered.prune(newest_mark, &self.views);
     }

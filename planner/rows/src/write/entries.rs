@@ -14,6 +14,9 @@ use super::Target;
 /// The approximate memory of a key in a set.
 pub(super) const KEY_BYTES: usize = 64;
 
+/// A set of keys.
+pub(super) type Keys = HashSet<Bytes, foldhash::fast::RandomState>;
+
 /// The writes of one statement.
 ///
 /// # Invariants
@@ -22,7 +25,7 @@ pub(super) const KEY_BYTES: usize = 64;
 /// * No two rows of the statement insert the same unique key.
 #[derive(Debug, Default)]
 pub struct Writes {
-    pub(super) deletes: HashSet<Bytes>,
+    pub(super) deletes: Keys,
     pub(super) puts: BTreeMap<Bytes, Bytes>,
     /// The unique keys that must be absent.
     pub(super) wanted: Vec<Bytes>,
@@ -222,15 +225,16 @@ impl Writes {
     }
 
     /// The writes, deletes first.
-    pub fn into_ops(self) -> Vec<WriteOp> {
-        let unique: HashSet<Bytes> = self.wanted.into_iter().collect();
-        let mut ops = Vec::with_capacity(self.deletes.len() + self.puts.len());
-        let gone = self.deletes.iter().filter(|key| !self.puts.contains_key(*key));
-        ops.extend(gone.map(|key| WriteOp::delete(key.clone())));
-        for (key, value) in self.puts {
-            let must_be_absent = unique.contains(&key) && !self.deletes.contains(&key);
-            ops.push(WriteOp { key, value: Some(value), must_be_absent });
-        }
-        ops
+    pub fn into_ops(self) -> impl Iterator<Item = WriteOp> {
+        let Self { deletes, puts, mut wanted, .. } = self;
+        wanted.retain(|key| !deletes.contains(key));
+        wanted.sort_unstable();
+        let mut gone = Vec::from_iter(deletes.into_iter().filter(|key| !puts.contains_key(key)));
+        gone.sort_unstable();
+        let mut wanted = wanted.into_iter().peekable();
+        gone.into_iter().map(WriteOp::delete).chain(puts.into_iter().map(move |(key, value)| {
+            let must_be_absent = wanted.next_if_eq(&key).is_some();
+            WriteOp { key, value: Some(value), must_be_absent }
+        }))
     }
 }

@@ -22,11 +22,11 @@ mod overflow;
 pub mod queue;
 mod routing;
 pub mod shape;
+mod spare;
 pub mod triggers;
 mod unique;
 mod writer;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,7 +41,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use crate::Run;
 use crate::plan::Planning;
 pub(crate) use actions::ActionPlans;
-use entries::{Entries, Writes};
+use entries::{Entries, Keys, Writes};
 pub use events::Events;
 use events::References;
 pub(crate) use writer::Writer;
@@ -113,11 +113,11 @@ pub(crate) fn strength_of(action: &Action) -> LockStrength {
 pub(crate) struct Pending {
     writes: Writes,
     /// The keys of the stored rows that have been changed. A row is changed at most once.
-    changed: HashSet<Bytes>,
+    changed: Keys,
     /// The unique keys that the statement's rows have claimed.
-    claimed: HashSet<Bytes>,
+    claimed: Keys,
     /// The unique keys that `ON CONFLICT` has found free.
-    free: HashSet<Bytes>,
+    free: Keys,
     pub events: Events,
     /// Each row is handed to the transaction at once, which the statement reads through a view.
     is_eager: bool,
@@ -147,6 +147,9 @@ async fn check_absent(
 ) -> SqlResult<()> {
     let keys: Vec<Bytes> =
         keys.iter().filter(|key| !claims::is_row_id(catalog, key)).cloned().collect();
+    if keys.is_empty() {
+        return Ok(());
+    }
     let values = claims::claim(txn, &keys, Addition::Insert).await?;
     values
         .iter()
@@ -175,7 +178,7 @@ impl Pending {
         if !written.is_empty() {
             check_absent(&written, &*run.txn.live(), &run.catalog, &writes).await?;
         }
-        writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))
+        writes.into_ops().try_for_each(|op| run.txn.write(op))
     }
 
     /// Refuses to change a row that a routine has changed since the statement read it.
@@ -216,13 +219,13 @@ changes to other rows.";
 
     /// Locks the unique keys that are removed, checks the new ones unless the commit may do that,
     /// and buffers the writes.
-    pub async fn apply(mut self, run: &Run, must_check: bool) -> SqlResult<Events> {
+    pub async fn apply(&mut self, run: &Run, must_check: bool) -> SqlResult<Events> {
         let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();
         // A routine may handle the error.
         let checks = must_check || run.nesting.depth > 0 || is_early || self.has_collated_key;
         if !self.spilled.is_empty() {
             Box::pin(self.apply_spilled(run, checks)).await?;
-            return Ok(self.events);
+            return Ok(std::mem::take(&mut self.events));
         }
         let removed = std::mem::take(&mut self.writes.removed);
         if !removed.is_empty() && run.txn.locks_before_writing() {
@@ -237,7 +240,7 @@ changes to other rows.";
                 check_absent(&keys, &*run.txn, &run.catalog, &self.writes).await?;
             }
         }
-        self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;
-        Ok(self.events)
+        std::mem::take(&mut self.writes).into_ops().try_for_each(|op| run.txn.write(op))?;
+        Ok(std::mem::take(&mut self.events))
     }
 }

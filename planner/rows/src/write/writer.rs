@@ -16,6 +16,7 @@ use super::conflict::Proposed;
 use super::entries::{entries_before, entries_of};
 use super::guards::Guards;
 use super::shape::{Row, Shape, failing, row_id};
+use super::spare::SpareRows;
 use super::triggers::{RowTriggers, visible};
 use super::{Pending, Target, strength_of};
 use crate::eval::{Program, Test};
@@ -55,7 +56,7 @@ impl Action {
     pub async fn applied(&mut self, mut row: Row, frame: &mut Frame) -> SqlResult<Row> {
         self.shared.run(frame).await?;
         self.program.run(frame).await?;
-        self.values.iter().for_each(|(place, slot)| row[*place] = frame[*slot].clone());
+        self.values.iter().for_each(|(place, slot)| row[*place].assign(&frame[*slot]));
         Ok(row)
     }
 }
@@ -101,6 +102,7 @@ pub(crate) struct Writer {
     returning: Option<(Program, Vec<Slot>)>,
     /// The number of rows written, and the rows of `RETURNING`.
     result: (u64, RowBuffer),
+    spare: SpareRows,
 }
 
 impl Leaf {
@@ -222,6 +224,7 @@ impl Writer {
             captured: super::triggers::captured(modify),
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
             result: Default::default(),
+            spare: SpareRows::default(),
         })
     }
 
@@ -232,6 +235,7 @@ impl Writer {
     pub fn release(&mut self) {
         self.source.reset(Reset::Release);
         self.guards.release();
+        self.spare.release();
         for action in self
             .actions
             .iter_mut()
@@ -316,9 +320,10 @@ impl Writer {
                 if self.guards.has(guarded) {
                     Box::pin(self.guards.check(guarded, frame)).await?;
                 }
-                let old: Row = self.old.iter().map(|slot| frame[*slot].clone()).collect();
+                let old = self.spare.row_of(frame, &self.old);
                 let new = if effect == Effect::Update {
-                    Some(self.actions[number].applied(old.clone(), frame).await?)
+                    let unchanged = self.spare.row_of(frame, &self.old);
+                    Some(self.actions[number].applied(unchanged, frame).await?)
                 } else {
                     None
                 };
@@ -512,9 +517,11 @@ impl Writer {
         }
         self.leaves[leaf].usage.wrote(stays.map_or(Figure::Deletes, |_| Figure::Updates));
         pending.flush(frame.run()?).await?;
-        let new = new.as_ref().map(|(leaf, row)| (*leaf, row));
-        self.after([Some((leaf, &old)), new], frame, pending).await?;
-        self.written(new, frame).await
+        let written = new.as_ref().map(|(leaf, row)| (*leaf, row));
+        self.after([Some((leaf, &old)), written], frame, pending).await?;
+        self.written(written, frame).await?;
+        new.map(|(_, row)| row).into_iter().chain([old]).for_each(|row| self.spare.keep(row));
+        Ok(())
     }
 
     /// Queues the `AFTER` triggers for an old and a new row, each with its leaf. A row that has

@@ -12,8 +12,8 @@ use quorate_txn::state::RecordState;
 
 use super::Machine;
 use super::trust::Trust;
-use crate::engine::Batch;
-use crate::mvcc::{EngineView, Prepared, apply_mutations};
+use crate::engine::{Batch, View};
+use crate::mvcc::{EngineView, apply_mutations};
 use crate::raft::{Effect, Handover, LogEntry};
 use crate::range::merge::apply::TakenOver;
 use crate::range::replica::{floors_of, format_of, span_of, version_of};
@@ -189,10 +189,10 @@ impl Machine {
         let is_trusted = self.trust.holds_for(body);
         let applied = match is_trusted {
             true => tested::apply(body, &floors),
-            false => self.look_up_and_apply(body, state, &self.trust.prepared),
+            false => self.look_up_and_apply(body, state, Some(&self.trust)),
         };
         assert!(
-            !is_audited() || applied == self.look_up_and_apply(body, state, &Prepared::new()),
+            !is_audited() || applied == self.look_up_and_apply(body, state, None),
             "rule P15: look-ups give the same result for {body:?}"
         );
         let applied =
@@ -219,13 +219,18 @@ impl Machine {
         &self,
         body: &Command,
         state: &pb::RangeState,
-        prepared: &Prepared,
+        trust: Option<&Trust>,
     ) -> Result<Applied, ApplyError> {
         let span = state.descriptor.as_ref().map(span_of).unwrap_or_default();
-        let snapshot = self.replica.node.engine.snapshot();
-        let view = EngineView::new(&*snapshot, span).with_refusals(!self.refusals.is_empty());
+        let engine = &self.replica.node.engine;
+        let rows = match trust.is_some_and(|trust| trust.knows_all(body)) {
+            true => engine.current(),
+            false => View::Snapshot(engine.snapshot()),
+        };
+        let view = EngineView::new(&*rows, span).with_refusals(!self.refusals.is_empty());
         let view = view.up_to(apply::last_key(body)).with_deletes(&self.replica.deletes);
-        apply::apply(body, &floors_of(state), &view.with_prepared(prepared))
+        let view = view.with_prepared(trust.map(|trust| &trust.prepared));
+        apply::apply(body, &floors_of(state), &view)
     }
 
     fn note_refusal(&mut self, mutation: &Mutation) {

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use quorate_proto::{Feature, Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
@@ -43,8 +44,21 @@ pub struct EngineView<'a> {
     prepared: Option<&'a Prepared>,
 }
 
-/// Locks that are known without a look-up, each with the current version of its key.
-pub type Prepared = HashMap<Bytes, (Lock, Option<Version>)>;
+/// What is known of prepared transactions without a look-up.
+#[derive(Debug, Default)]
+pub struct Prepared {
+    /// Locks, each with the current version of its key.
+    pub locks: HashMap<Bytes, (Lock, Option<Version>), RandomState>,
+    /// Records, each with its key.
+    pub records: HashMap<TxnId, (Bytes, Record), RandomState>,
+}
+
+impl Prepared {
+    /// The record of a transaction under a key, if it is known.
+    pub fn record(&self, key: &[u8], id: TxnId) -> Option<&Record> {
+        self.records.get(&id).filter(|(anchor, _)| anchor == key).map(|(_, record)| record)
+    }
+}
 
 impl<'a> EngineView<'a> {
     /// The range with these bounds.
@@ -67,10 +81,10 @@ impl<'a> EngineView<'a> {
         self
     }
 
-    /// Takes these locks and their versions from memory.
+    /// Takes these locks, versions and records from memory.
     #[must_use]
-    pub fn with_prepared(mut self, prepared: &'a Prepared) -> Self {
-        self.prepared = Some(prepared);
+    pub fn with_prepared(mut self, prepared: Option<&'a Prepared>) -> Self {
+        self.prepared = prepared;
         self
     }
 
@@ -253,7 +267,7 @@ fn interval_event(interval: &Interval, after: Timestamp, upto: Timestamp) -> Opt
 
 impl StateView for EngineView<'_> {
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError> {
-        if let Some((_, version)) = self.prepared.and_then(|known| known.get(key)) {
+        if let Some((_, version)) = self.prepared.and_then(|known| known.locks.get(key)) {
             return Ok(version.clone());
         }
         let decode = |bytes: &[u8]| {
@@ -263,6 +277,14 @@ impl StateView for EngineView<'_> {
                 value: Bytes::copy_from_slice(value),
             })
         };
+        self.outside_gap(Cf::Latest, key, || self.decoded(Cf::Latest, key, decode))
+    }
+
+    fn latest_start(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
+        if let Some((_, version)) = self.prepared.and_then(|known| known.locks.get(key)) {
+            return Ok(version.as_ref().map(|version| version.commit_ts));
+        }
+        let decode = |bytes: &[u8]| read_version(bytes, |version| version.commit_ts);
         self.outside_gap(Cf::Latest, key, || self.decoded(Cf::Latest, key, decode))
     }
 
@@ -276,7 +298,7 @@ impl StateView for EngineView<'_> {
     }
 
     fn lock(&self, key: &[u8]) -> Result<Option<Lock>, ViewError> {
-        if let Some((lock, _)) = self.prepared.and_then(|known| known.get(key)) {
+        if let Some((lock, _)) = self.prepared.and_then(|known| known.locks.get(key)) {
             return Ok(Some(lock.clone()));
         }
         let decode = |bytes: &[u8]| Lock::decode(bytes).map_err(damaged("locks"));
@@ -284,6 +306,9 @@ impl StateView for EngineView<'_> {
     }
 
     fn record(&self, key: &[u8], id: TxnId) -> Result<Option<Record>, ViewError> {
+        if let Some(record) = self.prepared.and_then(|known| known.record(key, id)) {
+            return Ok(Some(record.clone()));
+        }
         self.decoded(Cf::Txns, &record_key(key, id), |bytes| {
             Record::decode(bytes).map_err(damaged("txns"))
         })
@@ -376,7 +401,7 @@ pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
     for (place, mutation) in mutations.iter().enumerate() {
         match mutation {
             Mutation::PutLatest { key, version } => {
-                batch.put(Cf::Latest, key, &version.encode());
+                batch.put_message(Cf::Latest, key, &version.to_pb());
             }
             Mutation::RemoveLatest { key } => batch.delete(Cf::Latest, key),
             Mutation::PutInterval { key, interval } => {
@@ -389,8 +414,8 @@ pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
                     }
                     _ => None,
                 };
-                let stored = shortened.as_ref().unwrap_or(interval).encode();
-                batch.put(Cf::History, &history_key(key, interval.end), &stored);
+                let stored = shortened.as_ref().unwrap_or(interval).to_pb();
+                batch.put_message(Cf::History, &history_key(key, interval.end), &stored);
             }
             Mutation::PutLock { key, lock } => batch.put(Cf::Locks, key, &lock.encode()),
             Mutation::RemoveLock { key } => batch.delete(Cf::Locks, key),
