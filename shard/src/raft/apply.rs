@@ -206,7 +206,7 @@ fn makes_room(node: &NodeShared, group: &mut Group, entry: &Entry) -> Result<boo
     Ok(true)
 }
 
-fn log_entry(entry: &Entry) -> LogEntry<'_> {
+pub(super) fn log_entry(entry: &Entry) -> LogEntry<'_> {
     LogEntry { index: entry.index, term: entry.term, data: &entry.data }
 }
 

@@ -73,6 +73,10 @@ const _: () = assert!(
 pub const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of committed entries applied in one go.
 pub const APPLY_BYTES_MAX: u64 = 8 << 20;
+/// A follower applies the commands of transactions at the first tick after this time (rule S8).
+pub const DEFERRED_FOR: Duration = Duration::from_millis(200);
+/// A worker applies them at once when its ranges have so many bytes, which bounds its pause.
+pub const DEFERRED_BYTES_MAX: usize = 512 << 10;
 /// Bytes of recent entries each group keeps in memory.
 pub const CACHE_BYTES_MAX: usize = 1 << 20;
 /// Inputs a worker takes in one pass.

@@ -17,6 +17,7 @@ use rand::rngs::StdRng;
 use tokio::sync::oneshot;
 
 use super::config::*;
+use super::deferred::Deferred;
 use super::handle::{Answer, NodeShared};
 use super::lease::LeaseRounds;
 use super::machine::{Handover, LeaseState, RangeMachine, RoleEvent};
@@ -93,6 +94,7 @@ pub(crate) struct Group {
     pub held: Vec<Entry>,
     /// The ticks for which the entries have been held.
     pub held_ticks: u32,
+    pub deferred: Deferred,
     pub durable: u64,
     pub pinned: bool,
     pub destroy: bool,
@@ -204,6 +206,7 @@ impl Group {
             arrived: None,
             held: Vec::new(),
             held_ticks: 0,
+            deferred: Deferred::default(),
             durable,
             pinned: false,
             destroy: false,

@@ -127,6 +127,11 @@ pub(crate) enum Input {
     Resume {
         range: RangeId,
     },
+    /// A reader waits for the entries up to this index (rule S8).
+    CatchUp {
+        range: RangeId,
+        index: u64,
+    },
     /// Rule U1.
     CommitLog {
         range: RangeId,

@@ -71,6 +71,9 @@ pub trait RangeMachine: Send {
         true
     }
 
+    /// Whether a follower may apply this entry some hundred milliseconds late (rule S8).
+    fn may_wait(&self, entry: LogEntry<'_>) -> bool;
+
     /// Whether this entry, applied to this state, will take the keys of another range over (rule
     /// L5). The driver then applies it once no other replica on this node has any of them.
     fn takes_over(&mut self, entry: LogEntry<'_>, state: &pb::RangeState) -> Option<TakeOver> {

@@ -437,6 +437,7 @@ impl Worker {
         index: u64,
         now: Duration,
     ) {
+        self.apply_deferred(&[range]);
         let Some(group) = self.groups.get(&range) else { return };
         let raft = &group.raw.raft;
         let agreed = raft.state == StateRole::Follower

@@ -18,6 +18,8 @@ mod appends;
 mod apply;
 pub mod config;
 mod control;
+mod deferred;
+mod deferring;
 mod group;
 pub mod handle;
 mod held;

@@ -125,6 +125,7 @@ impl Worker {
         group.state = state;
         group.durable = index;
         group.held.clear();
+        group.deferred.take();
         match &mut group.machine {
             Some(machine) => machine.snapshot_installed(&group.state),
             None => {

@@ -49,6 +49,8 @@ pub(crate) struct Worker {
     pub awake: BTreeSet<RangeId>,
     /// Groups that have applied their own removal.
     pub doomed: BTreeSet<RangeId>,
+    /// No fewer than the bytes of the entries that its groups have deferred.
+    pub deferred_bytes: usize,
     pub failed: Option<String>,
     pub next_look: Duration,
     pub early_votes: VecDeque<(Duration, pb::RaftMessage)>,
@@ -71,6 +73,7 @@ impl Worker {
             dirty: BTreeSet::new(),
             awake: BTreeSet::new(),
             doomed: BTreeSet::new(),
+            deferred_bytes: 0,
             failed: None,
             next_look: Duration::ZERO,
             early_votes: VecDeque::new(),
@@ -92,6 +95,7 @@ impl Worker {
             self.take(input, now);
         }
         if self.stopping {
+            self.apply_all_deferred();
             self.stop(now);
             return false;
         }
@@ -160,6 +164,7 @@ impl Worker {
             Input::Remove { range, awaited_by } => self.remove(range, awaited_by, now),
             Input::RemoveIfEnded { range, newer } => self.remove_if_ended(range, &newer, now),
             Input::Resume { range } => self.resume(range),
+            Input::CatchUp { range, index } => self.catch_up(range, index),
             Input::CommitLog { range } => self.commit_log(range, now),
             Input::Status { range, answer } => self.status(range, answer),
             Input::Stop => self.stopping = true,
@@ -200,13 +205,14 @@ impl Worker {
         }
         self.next_tick = now + TICK;
         self.ticks += 1;
-        let mut held = Vec::new();
+        let (mut held, mut is_due) = (Vec::new(), false);
         self.awake.retain(|range| self.groups.get(range).is_some_and(|it| it.quiet.is_none()));
         for range in &self.awake {
             let Some(group) = self.groups.get_mut(range) else { continue };
             if !group.held.is_empty() {
                 held.push(*range);
             }
+            is_due |= group.deferred.is_due(now);
             if group.shared.takes_part() {
                 group.tick(&self.node, now, &mut self.rng);
                 group.publish(now);
@@ -216,6 +222,9 @@ impl Worker {
                 }
                 self.dirty.insert(*range);
             }
+        }
+        if is_due {
+            self.apply_all_deferred();
         }
         self.tick_quiet(now);
         self.resume_held(held);
@@ -258,7 +267,7 @@ impl Worker {
         RaftMetrics::add(&self.node.metrics.ready_groups, readies.len() as u64);
         // A leader's own append runs beside those of its followers (Raft thesis, 10.2.1).
         self.outbox.flush(&self.node, self.number, now);
-        self.apply(committed);
+        self.apply_or_defer(committed, now);
         self.persist_and_advance(readies, now);
     }
 
@@ -286,7 +295,7 @@ impl Worker {
             self.send(range, messages, now);
         }
         self.outbox.flush(&self.node, self.number, now);
-        self.apply(committed);
+        self.apply_or_defer(committed, now);
         let now = self.now();
         for range in ranges {
             if let Some(group) = self.groups.get_mut(&range) {

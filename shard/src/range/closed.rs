@@ -86,6 +86,7 @@ impl Replica {
             return Ok(Err(wait));
         }
         if core.state.applied_index < closed.index && !Bug::FollowerAhead.is_injected() {
+            self.node.raft().into_iter().for_each(|raft| raft.catch_up(self.range, closed.index));
             let applied = core.state.applied_index;
             let message = format!("this replica has applied {applied}, not {} yet", closed.index);
             return Ok(Err(Attempt::Changed(errors::unavailable(message))));

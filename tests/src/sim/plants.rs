@@ -272,6 +272,18 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             &[Bug::BucketsOverlooked],
             Scenario::new(&[Tenants], &[]),
         ),
+        plant(
+            "stale-record-remembered",
+            "P15",
+            &[Bug::StaleRecordRemembered],
+            Scenario::new(&[Transfers], &[]),
+        ),
+        plant(
+            "deferred-overtaken",
+            "S8",
+            &[Bug::DeferredOvertaken],
+            Scenario::new(&[Transfers], &[]),
+        ),
         plant("copies-kept", "G2", &[Bug::CopiesKept], Scenario::new(&[References], &[])),
         plant(
             "forwarded-twice",

@@ -38,6 +38,7 @@ pub struct Seen {
 pub type Book = Arc<Mutex<HashMap<RangeId, Seen>>>;
 
 /// Puts `key=value`; `split:<key>:<range>:<peer>,<peer>…`; `take:<range>:<its end>`; `handover`.
+/// Followers defer the puts of keys that begin with `late`.
 struct Register {
     range: RangeId,
     book: Book,
@@ -110,6 +111,10 @@ impl RangeMachine for Register {
         let start = state.descriptor.as_ref().unwrap().end.clone();
         let span = KeySpan::new(start, end.to_string());
         Some(TakeOver { range: RangeId(range.parse().unwrap()), span })
+    }
+
+    fn may_wait(&self, entry: LogEntry<'_>) -> bool {
+        entry.data.starts_with(b"late")
     }
 
     fn needs_written(&mut self, entry: LogEntry<'_>) -> bool {

@@ -11,6 +11,7 @@
 //! * `refusals` holds every refusal that stands in the range, the unwritten ones included (P5).
 
 mod commands;
+mod kind;
 mod read_set;
 mod stored;
 mod trust;
@@ -36,6 +37,7 @@ use crate::raft::{
     Effect, GroupShared, LogEntry, MachineFactory, ProposeError, RangeMachine, RoleEvent, TakeOver,
 };
 use commands::{Change, command_of};
+use kind::is_of_transaction;
 use read_set::reads_untouched;
 use stored::{read_locks, read_refusals};
 use trust::Trust;
@@ -132,7 +134,7 @@ impl Machine {
 
     /// Whether a command may look up something that the unwritten batch has changed.
     fn looks_into_batch(&mut self, command: &Command) -> bool {
-        if self.trust.holds_for(command) && !is_audited() {
+        if (self.trust.holds_for(command) || self.trust.knows_all(command)) && !is_audited() {
             return false;
         }
         for done in &self.done[self.listed..] {
@@ -256,6 +258,10 @@ impl RangeMachine for Machine {
         };
         self.decoded = Some((entry.index, command));
         waits
+    }
+
+    fn may_wait(&self, entry: LogEntry<'_>) -> bool {
+        is_of_transaction(entry.data)
     }
 
     fn takes_over(&mut self, entry: LogEntry<'_>, state: &pb::RangeState) -> Option<TakeOver> {
