@@ -3,6 +3,7 @@
 use prost::Message as _;
 use protobuf::Message as _;
 use quorate_proto::{NodeId, RangeId, pb};
+use quorate_txn::injected_bugs::Bug;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, Entry, EntryType};
 
 use super::config::{HELD_TICKS_MAX, INITIAL_INDEX, INITIAL_TERM};
@@ -223,7 +224,7 @@ fn apply_entry(
     tombstones: &std::collections::HashMap<RangeId, Tombstone>,
 ) -> Result<(), String> {
     assert!(
-        entry.index == group.state.applied_index + 1,
+        entry.index == group.state.applied_index + 1 || Bug::DeferredOvertaken.is_injected(),
         "entries are applied in log order without holes"
     );
     match entry.get_entry_type() {

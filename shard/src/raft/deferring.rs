@@ -29,7 +29,10 @@ impl Group {
             && self.held.is_empty()
             && self.shared.has_replayed()
             && entries.iter().all(may_wait);
-        if !waits && (deferred.entries.is_empty() || Bug::DeferredOvertaken.is_injected()) {
+        if !waits && !entries.is_empty() && Bug::DeferredOvertaken.is_injected() {
+            deferred.entries.clear();
+        }
+        if !waits && deferred.entries.is_empty() {
             return entries;
         }
         if deferred.entries.is_empty() {

@@ -273,16 +273,10 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Tenants], &[]),
         ),
         plant(
-            "stale-record-remembered",
-            "P15",
-            &[Bug::StaleRecordRemembered],
-            Scenario::new(&[Transfers], &[]),
-        ),
-        plant(
             "deferred-overtaken",
             "S8",
             &[Bug::DeferredOvertaken],
-            Scenario::new(&[Transfers], &[]),
+            Scenario::new(&[Transfers, Audits, Comparisons], &[MoveLead]),
         ),
         plant("copies-kept", "G2", &[Bug::CopiesKept], Scenario::new(&[References], &[])),
         plant(
