@@ -14,7 +14,7 @@
 #   make compare  generated statements, asked PostgreSQL and Quorate (docs/compare.md;
 #                 SEED=n, ARGS="--seconds 600" is handed to `compare`)
 #   make clients  unmodified clients on Quorate; `scripts/clients` puts PostgreSQL beside it
-#   make package  a Debian package of a release build (docs/installing.md)
+#   make package  a Debian package of a release build; GUIDED=1 uses a profile (docs/installing.md)
 #   make tidy     style and layout; builds nothing of the database
 #   make verify   the checks without the tests: formatting, tidy, lints, documentation
 #   make fix      format the code, and rewrite the golden files and the reference pages
@@ -81,9 +81,16 @@ compare: setup setup-postgres
 	@QUORATE_BIN=$(abspath $(TARGET_DIR))/debug/quorate \
 		$(TARGET_DIR)/debug/compare $(if $(SEED),--seed $(SEED)) $(ARGS)
 
+# A machine without the tools for a profile gets a slower program, and a message that says so.
 package: setup
-	$(STEP) "build" $(CARGO) build --locked --release -p quorate-cli
-	@scripts/package $(TARGET_DIR)/release/quorate $(TARGET_DIR)/package
+	@set -e; if [ "$(GUIDED)" = 1 ] && scripts/setup guided; then \
+		scripts/step "guided build" scripts/guided-build $(TARGET_DIR)/guided/quorate; \
+		scripts/package $(TARGET_DIR)/guided/quorate $(TARGET_DIR)/package; \
+	else \
+		echo "package: building without a profile" >&2; \
+		scripts/step "build" $(CARGO) build --locked --release -p quorate-cli; \
+		scripts/package $(TARGET_DIR)/release/quorate $(TARGET_DIR)/package; \
+	fi
 
 # The tests, the simulator's seeds, the clients and the reference, side by side.
 test: verify setup-postgres setup-python setup-browser
