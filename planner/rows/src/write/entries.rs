@@ -23,6 +23,7 @@ pub(super) type Keys = HashSet<Bytes, foldhash::fast::RandomState>;
 ///
 /// * A key is deleted before it is put: a row may take a key that the statement frees.
 /// * No two rows of the statement insert the same unique key.
+/// * Each key of `wanted` is there once, and is in `puts`. `into_ops` merges the two in order.
 #[derive(Debug, Default)]
 pub struct Writes {
     pub(super) deletes: Keys,
