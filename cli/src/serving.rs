@@ -121,6 +121,10 @@ impl GatewayHook for Hook {
         }
     }
 
+    fn adopt_delta(&self, delta: &pb::CatalogDelta) {
+        self.0.catalog().adopt_delta(delta);
+    }
+
     fn forget_sequences(&self, ids: &[u64]) {
         self.0.sequences.forget(ids);
     }

@@ -12,6 +12,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::Span;
 use quorate_proto::{Feature, pb};
 use quorate_services::schema::pins::{Pin, PinRight};
+use quorate_services::schema::reading;
 use quorate_txn::keys::next_key;
 
 use crate::Gateway;
@@ -20,8 +21,8 @@ use crate::Gateway;
 pub(crate) struct HeldLocks<'a> {
     pub tables: &'a Arc<TableLocks>,
     pub advisory_checks: Vec<pb::ReadCheck>,
-    /// The version of the catalog that the commit writes.
-    pub catalog_version: Option<u64>,
+    /// The catalog that the commit's schema changes follow, if it has any.
+    pub base: Option<&'a reading::Committed>,
 }
 
 /// What a commit in parts needs until its verdict, which may outlast a fence.
@@ -86,14 +87,18 @@ impl Gateway {
         }
         intent.start = Some(pin.begin_commit()?);
         intent.hold = Some(pin.hold());
-        if let Some(HeldLocks { tables, advisory_checks, catalog_version }) = locks {
+        let base = locks.as_ref().and_then(|locks| locks.base);
+        if let Some(HeldLocks { tables, advisory_checks, .. }) = locks {
             // After the start is chosen: a later fence refuses the commit (rule P6).
             tables.check()?;
-            tables.guard(&mut intent, catalog_version);
+            tables.guard(&mut intent, base.map(|it| it.catalog.version() + 1));
             intent.checks.extend(advisory_checks);
         }
         let anchor = intent.anchor.clone();
-        let done = self.kv.clone().commit(intent).await?;
+        let done = match base {
+            Some(base) => Box::pin(self.catalog.commit(base, intent)).await?,
+            None => self.kv.clone().commit(intent).await?,
+        };
         if done == Committed::InOneRange {
             txn.committed_in_one_range(&anchor).await;
         }

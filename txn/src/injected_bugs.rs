@@ -119,6 +119,8 @@ pub enum Bug {
     ChangesUnreplayed,
     /// The changes of the catalog omit what was deleted (D6).
     DropsUnreported,
+    /// A schema change does not validate the copy of the catalog that it was computed from (D9).
+    CopyUnchecked,
     /// B2: writers meet the lock of a part only at its first key.
     PartsOverlooked,
     /// B3: a rollback does not undo the writes that are on disk.

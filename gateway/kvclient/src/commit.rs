@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
@@ -29,7 +29,7 @@ use quorate_txn::state::{TxnMeta, Verdict};
 use quorate_txn::step::{Action, CallId, Group, Input, TimerId};
 use quorate_types::error::{SqlError, SqlState};
 
-use super::costs::add_micros;
+use super::costs::{Counters, add_micros};
 use super::intent::{Hold, Intent, since_first_read};
 use super::ranges::covers;
 use super::sender::{Failure, Outgoing};
@@ -364,7 +364,21 @@ impl KvClient {
     ///
     /// # Errors
     /// `40001`, `23505`, `53100`, … when nothing was committed; `40003` when that is not known.
-    pub async fn commit(self: Arc<Self>, intent: Intent) -> Result<Committed, SqlError> {
+    pub fn commit(
+        self: Arc<Self>,
+        intent: Intent,
+    ) -> impl Future<Output = Result<Committed, SqlError>> {
+        self.commit_with_timestamp(intent).map_ok(|(how, _)| how)
+    }
+
+    /// Like [`Self::commit`], and also returns the timestamp of the commit.
+    ///
+    /// # Errors
+    /// As for [`Self::commit`].
+    pub async fn commit_with_timestamp(
+        self: Arc<Self>,
+        intent: Intent,
+    ) -> Result<(Committed, Timestamp), SqlError> {
         let _waited_for = self.commits_waited_for.token();
         if self.large.is_large(&intent) {
             if intent.receipt.is_some() {
@@ -373,9 +387,9 @@ impl KvClient {
             }
             let counters = intent.counters.clone();
             let outcome = Box::pin(self.commit_in_parts(intent)).await?;
-            add_micros(&counters.clock_wait_us, self.report(outcome).await?);
+            let commit_ts = self.report(outcome, &counters).await?;
             self.commits.in_ranges.fetch_add(1, Ordering::Relaxed);
-            return Ok(Committed::InRanges);
+            return Ok((Committed::InRanges, commit_ts));
         }
         let Intent { id, anchor, mut writes, mut checks, start, lock_owner, who, .. } = intent;
         since_first_read(&mut writes, &mut checks);
@@ -413,18 +427,19 @@ impl KvClient {
             begun.hold = None;
         }
         drop(begun);
-        add_micros(&counters.clock_wait_us, self.report(outcome).await?);
+        let commit_ts = self.report(outcome, &counters).await?;
         self.written.add(rows);
         self.commits.in_ranges.fetch_add(u64::from(!one_range), Ordering::Relaxed);
-        Ok(if one_range { Committed::InOneRange } else { Committed::InRanges })
+        Ok((if one_range { Committed::InOneRange } else { Committed::InRanges }, commit_ts))
     }
 
-    /// Converts an outcome for the client. Returns the time spent in commit wait.
-    async fn report(&self, outcome: Outcome) -> Result<Duration, SqlError> {
+    /// Converts an outcome for the client. Returns the commit's timestamp once it has passed.
+    async fn report(&self, outcome: Outcome, counters: &Counters) -> Result<Timestamp, SqlError> {
         match outcome {
             Outcome::Committed(ts) => {
                 self.commits.committed.fetch_add(1, Ordering::Relaxed);
-                Ok(self.commit_wait(ts).await)
+                add_micros(&counters.clock_wait_us, self.commit_wait(ts).await);
+                Ok(ts)
             }
             Outcome::Aborted(reason) => {
                 self.commits.aborted.fetch_add(1, Ordering::Relaxed);

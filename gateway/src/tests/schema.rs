@@ -151,7 +151,7 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     let start = cluster.gateway.kv().clock().now();
     cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let away = [NodeId(2)].into();
-    assert_eq!(fencing::fenced(cluster.gateway.kv(), &away).await.unwrap(), away);
+    assert_eq!(fencing::fenced(cluster.gateway.kv()).await.unwrap(), away);
     for key in ["a", "z"] {
         let key = Bytes::from([b"\x03", key.as_bytes()].concat());
         let commit = pb::CommitRequest {
@@ -209,9 +209,9 @@ async fn a_fence_does_not_count_for_a_later_mark() {
     gateway_of(2, &cluster.nodes, &[1], kv.clock().clone()).catalog().refresh().await.unwrap();
     let second = fencing::mark(kv, &nodes).await.unwrap();
     fencing::confirm(kv, &first).await.unwrap();
-    assert!(fencing::fenced(kv, &nodes).await.unwrap().is_empty());
+    assert!(fencing::fenced(kv).await.unwrap().is_empty());
     fencing::confirm(kv, &second).await.unwrap();
-    assert_eq!(fencing::fenced(kv, &nodes).await.unwrap(), nodes);
+    assert_eq!(fencing::fenced(kv).await.unwrap(), nodes);
 }
 
 /// D1
@@ -270,6 +270,67 @@ async fn only_the_changes_of_the_catalog_are_read() {
     let after = store.refresh().await.unwrap();
     assert!(after.table("dropped").is_none());
     assert!(Arc::ptr_eq(before.table("kept").unwrap(), after.table("kept").unwrap()));
+}
+
+/// D9
+#[tokio::test]
+async fn a_change_reaches_every_gateway_without_a_read() {
+    let cluster = cluster(2, &[1, 2]);
+    let (leader, changer) = (&cluster.nodes[&1], &cluster.gateway.schema);
+    let other = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
+    changer.change(ddl("create table t (a int)")).await.unwrap();
+    other.catalog().refresh().await.unwrap();
+    let last_delta = || cluster.nodes[&2].deltas.lock().pop().unwrap();
+
+    leader.log.lock().clear();
+    changer.change(ddl("alter table t add b int")).await.unwrap();
+    other.catalog().adopt_delta(&last_delta());
+    // The scan lists the gateways that are fenced off.
+    assert_eq!(*leader.log.lock(), ["commit", "scan"]);
+    assert_eq!(other.catalog().current().table("t").unwrap().columns.len(), 3);
+
+    // A comment does not raise the version, so only the timestamps show that a copy lacks it.
+    let version = other.catalog().current().version();
+    changer.change(ddl("comment on table t is 'missed'")).await.unwrap();
+    changer.change(ddl("create table u (a int)")).await.unwrap();
+    other.catalog().adopt_delta(&last_delta());
+    assert_eq!(other.catalog().current().version(), version);
+}
+
+/// Two gateways change one table, and the second has not heard of the first's change. Returns the
+/// number of the new columns that are stored.
+async fn columns_added_by_two_gateways() -> usize {
+    let cluster = cluster(2, &[1, 2]);
+    let other = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
+    cluster.gateway.schema.change(ddl("create table t (a int primary key)")).await.unwrap();
+    other.catalog().refresh().await.unwrap();
+    cluster.gateway.schema.change(ddl("alter table t add b int")).await.unwrap();
+    other.schema.change(ddl("alter table t add c int")).await.unwrap();
+    // An outdated copy does not decide an error either.
+    cluster.gateway.schema.change(ddl("alter table t rename c to d")).await.unwrap();
+    let stored = read(&Txn::begin(other.kv().clone(), true)).await.unwrap();
+    stored.table("t").unwrap().columns.len() - 1
+}
+
+/// D9
+#[tokio::test]
+async fn a_change_from_an_outdated_copy_is_computed_again() {
+    assert_eq!(columns_added_by_two_gateways().await, 2);
+    Bug::CopyUnchecked.inject();
+    assert_eq!(columns_added_by_two_gateways().await, 1, "the planted mistake is found");
+}
+
+/// D9: the lease of a version that was not read ends with that of its predecessor.
+#[tokio::test]
+async fn a_delta_gives_no_lease() {
+    let cluster = cluster(1, &[1]);
+    let (store, changer) = (cluster.gateway.catalog(), &cluster.gateway.schema);
+    store.refresh().await.unwrap();
+    cluster.physical.advance(CATALOG_LEASE * 2 / 3);
+    changer.change(ddl("create table t (a int)")).await.unwrap();
+    assert!(store.is_fresh() && store.current().table("t").is_some());
+    cluster.physical.advance(CATALOG_LEASE * 2 / 3);
+    assert!(!store.is_fresh());
 }
 
 const NOT_YET: Duration = Duration::from_secs(3);

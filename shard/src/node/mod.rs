@@ -190,6 +190,11 @@ pub trait GatewayHook: Send + Sync {
     /// that writes with an older one is in flight.
     async fn barrier(&self, catalog_version: u64) -> u64;
 
+    /// Adopts a committed change of the catalog, if it follows this gateway's copy.
+    fn adopt_delta(&self, delta: &pb::CatalogDelta) {
+        let _ = delta;
+    }
+
     /// Discards cached sequence values that were not handed out yet.
     fn forget_sequences(&self, ids: &[u64]) {
         let _ = ids;

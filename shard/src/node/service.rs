@@ -268,6 +268,7 @@ impl Node {
 
     async fn lock_tables(&self, request: &pb::TableLocksRequest) -> Answer {
         if let Some(gateway) = self.gateway.get() {
+            request.delta.iter().for_each(|delta| gateway.adopt_delta(delta));
             return Answer::TableLocks(gateway.lock_tables(request).await);
         }
         // A gateway asks the owners for their locks when it starts (rule W6).
@@ -355,6 +356,7 @@ impl Node {
             let catalog_version = request.catalog_version;
             return pb::BarrierResponse { catalog_version, building_tables: Vec::new() };
         };
+        request.delta.iter().for_each(|delta| gateway.adopt_delta(delta));
         gateway.forget_sequences(&request.forgotten_sequences);
         if request.notified {
             gateway.poll_notifications().await;

@@ -72,6 +72,10 @@ impl GatewayHook for Hook {
         }
     }
 
+    fn adopt_delta(&self, delta: &pb::CatalogDelta) {
+        self.0.catalog().adopt_delta(delta);
+    }
+
     fn building_tables(&self) -> Vec<u64> {
         self.0.builds.tables().into_iter().map(|table| table.0).collect()
     }

@@ -223,6 +223,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             &[Bug::ChangesUnreplayed, Bug::TablesUnlocked],
             Scenario::new(&[Migrations], &[]),
         ),
+        plant("copy-unchecked", "D9", &[Bug::CopyUnchecked], Scenario::new(&[Migrations], &[])),
         plant("drops-unreported", "D6", &[Bug::DropsUnreported], Scenario::healthy(&[]).lasting(0)),
         plant(
             "parts-overlooked",

@@ -271,8 +271,10 @@ impl LeaderState {
         self.table.choose(ticket, ts);
         if !candidate.checks.is_empty() {
             self.max_read_ts = self.max_read_ts.max(ts);
+        }
+        for unproven in candidate.checks.split(|check| self.catalog.proves(check)) {
             // The table has shown that no lock is in their way.
-            if let Err(why) = checks::test_versions(candidate.checks, ts, view)? {
+            if let Err(why) = checks::test_versions(unproven, ts, view)? {
                 return Ok(error(self.named(why)));
             }
         }

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_proto::Timestamp;
+use quorate_proto::{Timestamp, pb};
 
 use crate::apply::Mutation;
-use crate::keys::{SystemClass, system_prefix};
+use crate::keys::{SystemClass, prefix_end, system_prefix};
 
 /// The most events that are remembered. An update makes two.
 const EVENTS_MAX: usize = 2_048;
@@ -73,6 +73,13 @@ impl CatalogEvents {
         let later = self.events.iter().filter(move |(at, _)| *at > after);
         (after >= self.inherited?.max(self.forgotten)).then(|| later.map(|(_, key)| key))
     }
+
+    /// Whether a check is of the whole catalog, and is known to find no event (rule D9).
+    pub fn proves(&self, check: &pb::ReadCheck) -> bool {
+        check.start == self.prefix
+            && check.end == prefix_end(&self.prefix)
+            && self.keys_after(Timestamp(check.read_at)).is_some_and(|mut it| it.next().is_none())
+    }
 }
 
 #[cfg(test)]
@@ -99,5 +106,22 @@ mod tests {
         assert_eq!([9, 10, 20].map(|after| count(&events, after)), [None, Some(1), Some(0)]);
         (0..EVENTS_MAX).for_each(|_| events.note(&put(key.clone(), 30)));
         assert_eq!([19, 20].map(|after| count(&events, after)), [None, Some(EVENTS_MAX)]);
+    }
+
+    #[test]
+    fn a_check_of_the_catalog_is_proven_only_without_a_later_event() {
+        let mut events = CatalogEvents::default();
+        let (start, end) = (events.prefix.clone(), prefix_end(&events.prefix));
+        let check = |read_at| pb::ReadCheck {
+            start: start.clone(),
+            end: end.clone(),
+            read_at,
+            ..pb::ReadCheck::default()
+        };
+        assert!(!events.proves(&check(20)));
+        events.inherit(Timestamp(10));
+        events.note(&put(system_key(SystemClass::Catalog, b"k"), 20));
+        assert_eq!([9, 19, 20].map(|at| events.proves(&check(at))), [false, false, true]);
+        assert!(!events.proves(&pb::ReadCheck { end: Bytes::from_static(b"\xff"), ..check(20) }));
     }
 }

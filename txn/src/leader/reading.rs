@@ -162,14 +162,16 @@ impl LeaderState {
         if let Some(error) = checks::below_safe_point(std::iter::empty(), &request.checks, floors) {
             return Ok(ReadStart::Refuse(error));
         }
-        let tested = match request.pushed.is_empty() {
-            true => checks::test_reads(own, &request.checks, upto, view)?,
-            // The table has shown that all stored locks in the way are those of pushed parts.
-            false => checks::test_events(&request.checks, upto, view)?,
-        };
-        match tested {
-            Ok(()) => Ok(ReadStart::Clear(Vec::new())),
-            Err(error) => Ok(ReadStart::Refuse(self.named(error))),
+        for unproven in request.checks.split(|check| self.catalog.proves(check)) {
+            let tested = match request.pushed.is_empty() {
+                true => checks::test_reads(own, unproven, upto, view)?,
+                // The table has shown that all stored locks in the way are those of pushed parts.
+                false => checks::test_events(unproven, upto, view)?,
+            };
+            if let Err(error) = tested {
+                return Ok(ReadStart::Refuse(self.named(error)));
+            }
         }
+        Ok(ReadStart::Clear(Vec::new()))
     }
 }

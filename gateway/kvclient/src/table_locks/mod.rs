@@ -1,6 +1,7 @@
 //! Table locks (rules W2, W5 and W6). Every gateway has a lock table. A statement takes its weak
-//! lock only there, without a call. A strong lock is taken at all gateways: first at the one with
-//! the lowest id, which orders the strong requests, and then at the others.
+//! lock only there, without a call. A strong lock is taken at all gateways. It is tried at all of
+//! them at once, without a wait. If that fails, it is requested first at the one with the lowest
+//! id, which orders the strong requests, and then at the others.
 //!
 //! A lock that excludes writers lasts as long as the *lease* of its owner's gateway, which is a
 //! row. Another gateway drops such a lock on its own only after it has deleted that row, and the
@@ -32,6 +33,7 @@ use quorate_syntax::table_modes::TableMode;
 use quorate_types::error::SqlResult;
 
 pub use leases::is_lease_key;
+pub use owner::LocalLocks;
 pub use service::LockService;
 pub use session::TableLocks;
 
@@ -57,6 +59,9 @@ pub struct Grantors {
 pub trait LockHost: Send + Sync {
     /// The gateways whose consent a lock needs now.
     async fn grantors(&self) -> SqlResult<Grantors>;
+
+    /// The members that [`Self::grantors`] has found last.
+    fn last_members(&self) -> BTreeSet<NodeId>;
 
     /// Begins to fence off a gateway, unless that is under way.
     fn begin_fence(self: std::sync::Arc<Self>, node: NodeId);

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! * Every lock that the session may hold or wait for at a gateway is in `order`, `pending` or
-//!   `lingering`, so all are released wherever a statement is interrupted.
+//!   `lingering`, or in a [`LocalLocks`], so all are released wherever a statement is interrupted.
 //! * Each change of the strong locks has a new sequence number. While there are any, the other
 //!   gateways get the complete list at intervals.
 //! * A lock under a lease is released only when the commit under it is settled, and this gateway's
@@ -87,7 +87,31 @@ pub(super) struct Owner {
     pub releases: Arc<Releases>,
 }
 
+/// Locks that only the session's gateway still has. They end when this is dropped.
+pub struct LocalLocks {
+    owner: Arc<Owner>,
+    locks: Vec<TableLock>,
+}
+
+impl Drop for LocalLocks {
+    fn drop(&mut self) {
+        self.owner.kv.table_locks.remove(self.owner.session, self.locks.drain(..));
+    }
+}
+
 impl Owner {
+    /// Makes the session's locks last with a lease.
+    pub fn use_lease(self: &Arc<Self>, lease: Bytes) {
+        self.kv.table_locks.leases.add_owner(self.session, self);
+        self.state.lock().lease = Some(lease);
+    }
+
+    pub fn leave_lease(&self, state: &mut State) {
+        if state.lease.take().is_some() {
+            self.kv.table_locks.leases.remove_owner(self.session);
+        }
+    }
+
     /// The complete list of the strong locks.
     pub fn list(&self) -> pb::TableLocksRequest {
         let state = self.state.lock();
@@ -120,20 +144,20 @@ impl Owner {
                 if !has_strong {
                     return;
                 }
-                owner.send_list(());
+                owner.send_list(None, ());
             }
         });
     }
 
     /// Sends the complete list in the background. `guard` is dropped when the nodes have answered.
-    fn send_list(&self, guard: impl Send + 'static) {
+    fn send_list(&self, delta: Option<pb::CatalogDelta>, guard: impl Send + 'static) {
         let connector = self.kv.sender().connector();
         let mut nodes = connector.nodes();
         nodes.retain(|node| Some(*node) != connector.own());
         if nodes.is_empty() {
             return;
         }
-        let (kv, request) = (self.kv.clone(), self.list());
+        let (kv, request) = (self.kv.clone(), pb::TableLocksRequest { delta, ..self.list() });
         runtime::spawn_if_running(async move {
             let (silent, others): (Vec<_>, Vec<_>) =
                 nodes.into_iter().partition(|node| kv.lock_owners.silent.is(*node));
@@ -157,7 +181,7 @@ impl Owner {
         self.kv.table_locks.remove(self.session, locks.iter().copied());
         if locks.iter().any(|(_, mode)| !mode.is_weak()) {
             self.note_release(&mut self.state.lock());
-            self.send_list((self.releases.begin(), self.kv.releases.begin()));
+            self.send_list(None, (self.releases.begin(), self.kv.releases.begin()));
         }
     }
 
@@ -192,12 +216,8 @@ impl Owner {
                 state.excluded_since.remove(tag);
             }
         }
-        let is_open = |commit: &Commit| {
-            commit.hold.strong_count() > 0
-                || commit.catalog_version > self.kv.table_locks.catalog_version()
-        };
         let is_guarded = gone.iter().any(excludes_writers);
-        match state.commit.clone().filter(|commit| is_guarded && is_open(commit)) {
+        match state.commit.clone().filter(|commit| is_guarded && self.is_open(commit)) {
             Some(commit) => {
                 state.lingering.extend(&gone);
                 let (owner, locks, release) = (self.clone(), gone.clone(), self.releases.begin());
@@ -212,6 +232,28 @@ impl Owner {
             }
         }
         gone
+    }
+
+    /// Whether a commit may still be admitted, or this gateway's catalog lacks its changes.
+    fn is_open(&self, commit: &Commit) -> bool {
+        commit.hold.strong_count() > 0
+            || commit.catalog_version > self.kv.table_locks.catalog_version()
+    }
+
+    /// See [`super::TableLocks::release_elsewhere`].
+    pub fn release_elsewhere(self: &Arc<Self>, delta: pb::CatalogDelta) -> Option<LocalLocks> {
+        let mut state = self.state.lock();
+        if state.order.iter().all(|(_, mode)| mode.is_weak())
+            || state.commit.as_ref().is_some_and(|commit| self.is_open(commit))
+        {
+            return None;
+        }
+        let locks = std::mem::take(&mut state.order);
+        (state.held, state.excluded_since, state.commit) = Default::default();
+        self.note_release(&mut state);
+        drop(state);
+        self.send_list(Some(delta), (self.releases.begin(), self.kv.releases.begin()));
+        Some(LocalLocks { owner: self.clone(), locks })
     }
 
     /// Releases lingering locks once the outcome of their commit is in this gateway's catalog.
@@ -230,14 +272,14 @@ impl Owner {
         state.commit = None;
         self.note_release(&mut state);
         drop(state);
-        self.send_list((release, self.kv.releases.begin()));
+        self.send_list(None, (release, self.kv.releases.begin()));
     }
 
     /// Numbers a release of strong locks. The last one ends the use of the lease.
     fn note_release(&self, state: &mut State) {
         state.sequence += 1;
-        if !state.all().any(excludes_writers) && state.lease.take().is_some() {
-            self.kv.table_locks.leases.remove_owner(self.session);
+        if !state.all().any(excludes_writers) {
+            self.leave_lease(state);
         }
     }
 }

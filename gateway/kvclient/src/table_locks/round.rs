@@ -25,6 +25,8 @@ pub(super) enum Obstacle {
     Busy(ObjectId),
     /// A gateway whose consent is needed does not answer.
     Silent(NodeId),
+    /// The lease or the gateways are not those that an attempt at all gateways at once expected.
+    Unexpected,
     Failed(SqlError),
 }
 
@@ -43,6 +45,8 @@ pub(super) struct Round<'a> {
     pub sequence: u64,
     /// The locks last with a lease, and every gateway must grant them or be fenced off.
     pub is_guarded: bool,
+    /// All gateways are asked at once. Such requests never wait, so they need no order.
+    pub is_at_once: bool,
 }
 
 impl Round<'_> {
@@ -52,6 +56,9 @@ impl Round<'_> {
             return self.ask(None).await.map(drop);
         }
         self.owner.keep();
+        if self.is_at_once {
+            return self.run_at_once().await;
+        }
         let kv = &self.owner.kv;
         let (this_node, known) = (kv.sender().connector().own(), kv.sender().connector().nodes());
         let mut nodes = match kv.table_locks.host().filter(|_| self.is_guarded) {
@@ -72,6 +79,39 @@ impl Round<'_> {
             && !self.ask(first).await?
         {}
         try_join_all(gateways.map(|gateway| self.ask(gateway))).await.map(drop)
+    }
+
+    /// Asks the gateways that were the grantors last time, and checks meanwhile that they still
+    /// are, and that the lease exists.
+    async fn run_at_once(&self) -> Result<(), Obstacle> {
+        let (owner, kv) = (self.owner, &self.owner.kv);
+        let Some(host) = kv.table_locks.host().filter(|_| self.is_guarded) else {
+            return self.ask_all(kv.sender().connector().nodes()).await;
+        };
+        let (expected, in_use) = (host.last_members(), owner.state.lock().lease.clone());
+        let is_member = kv.sender().connector().own().is_none_or(|node| expected.contains(&node));
+        let lease = in_use.clone().or_else(|| kv.table_locks.leases.written());
+        let lease = lease.filter(|_| is_member).ok_or(Obstacle::Unexpected)?;
+        owner.use_lease(lease.clone());
+        let confirmed = async {
+            let (exists, grantors) = futures::try_join!(kv.has_lease(&lease), host.grantors())?;
+            let is_expected = exists && grantors.members == expected && grantors.removed.is_empty();
+            is_expected.then_some(()).ok_or(Obstacle::Unexpected)
+        };
+        let granted = futures::try_join!(self.ask_all(expected.iter().copied()), confirmed);
+        if granted.is_err() && in_use.is_none() {
+            owner.leave_lease(&mut owner.state.lock());
+        }
+        granted.map(drop)
+    }
+
+    /// Asks this gateway, which needs no call, and then those of these nodes together.
+    async fn ask_all(&self, nodes: impl IntoIterator<Item = NodeId>) -> Result<(), Obstacle> {
+        let this_node = self.owner.kv.sender().connector().own();
+        let mut others = Vec::from_iter(nodes);
+        others.retain(|node| Some(*node) != this_node);
+        self.ask(None).await?;
+        try_join_all(others.into_iter().map(|node| self.ask(Some(node)))).await.map(drop)
     }
 
     fn needs_consent(&self) -> bool {
@@ -95,8 +135,7 @@ impl Round<'_> {
             }
             lease = Some(kv.replace_lease(lease.as_ref()).await?);
         };
-        kv.table_locks.leases.add_owner(owner.session, owner);
-        owner.state.lock().lease = Some(lease);
+        owner.use_lease(lease);
         Ok(grantors)
     }
 

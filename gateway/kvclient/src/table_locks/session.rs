@@ -13,7 +13,7 @@ use quorate_txn::injected_bugs::Bug;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::watchdog::Interrupt;
 
-use super::owner::{Commit, Owner};
+use super::owner::{Commit, LocalLocks, Owner};
 use super::queues::Request;
 use super::round::{Obstacle, Round, wait_for_grantor};
 use super::{TableLock, excludes_writers};
@@ -216,13 +216,21 @@ impl TableLocks {
         while !self.owner.state.lock().lingering.is_empty() {
             runtime::pause(SETTLING_POLL_INTERVAL).await;
         }
+        let mut is_at_once =
+            wait == TableLockWait::Queue && wanted.iter().any(|(_, mode)| !mode.is_weak());
         loop {
-            let (round, pending) =
+            let (mut round, pending) =
                 (self.begin(wanted, (wait, purpose), &who), Pending(&self.owner));
+            if std::mem::take(&mut is_at_once) {
+                (round.wait, round.is_at_once) = (TableLockWait::Try, true);
+            }
             match self.waiter.watched(Box::pin(self.complete(&round))).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(Obstacle::Failed(error))) => return Err(error),
-                Ok(Err(Obstacle::Busy(tag))) => return Err(self.not_available(tag)),
+                Ok(Err(Obstacle::Busy(tag))) if !round.is_at_once => {
+                    return Err(self.not_available(tag));
+                }
+                Ok(Err(Obstacle::Busy(_) | Obstacle::Unexpected)) => continue,
                 Ok(Err(Obstacle::Silent(node))) if wait == TableLockWait::Try => {
                     kv.table_locks.host().into_iter().for_each(|host| host.begin_fence(node));
                     let error =
@@ -268,7 +276,8 @@ impl TableLocks {
         }
         let is_guarded =
             purpose == Purpose::Exclusion && state.pending.iter().any(excludes_writers);
-        Round { owner: &self.owner, requests, wait, who, sequence: state.sequence, is_guarded }
+        let (owner, sequence) = (&self.owner, state.sequence);
+        Round { owner, requests, wait, who, sequence, is_guarded, is_at_once: false }
     }
 
     /// Runs a round until no gateway has asked for this one's locks meanwhile. The locks count as
@@ -367,6 +376,13 @@ impl TableLocks {
     /// Releases all locks.
     pub fn release(&self) {
         self.owner.release();
+    }
+
+    /// Releases all locks at the other gateways, and sends them the change that was committed under
+    /// them. The session must take no lock until the result is dropped. Does nothing unless the
+    /// commit is settled and in this gateway's catalog.
+    pub fn release_elsewhere(&self, delta: pb::CatalogDelta) -> Option<LocalLocks> {
+        self.owner.release_elsewhere(delta)
     }
 
     /// Replaces the session's `ACCESS EXCLUSIVE` locks by `EXCLUSIVE` ones, which admit queries.

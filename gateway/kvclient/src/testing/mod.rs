@@ -60,6 +60,8 @@ pub struct FakeNode {
     pub registered: Mutex<Vec<u64>>,
     /// Catalog versions of the barriers that were asked for here.
     pub barriers: Mutex<Vec<u64>>,
+    /// The changes that came with them.
+    pub deltas: Mutex<Vec<pb::CatalogDelta>>,
     /// The tables that this node's gateway reports as being built.
     pub building: Mutex<Vec<u64>>,
     /// Whether the node answers barriers.
@@ -94,6 +96,7 @@ impl FakeNode {
             released: tokio::sync::Notify::new(),
             registered: Mutex::new(vec![1]),
             barriers: Mutex::new(Vec::new()),
+            deltas: Mutex::new(Vec::new()),
             building: Mutex::new(Vec::new()),
             answers_barriers: std::sync::atomic::AtomicBool::new(true),
             calls: Mutex::new(Vec::new()),
@@ -326,6 +329,7 @@ impl FakeNode {
             node_request::Body::Barrier(b) => {
                 let catalog_version = b.catalog_version;
                 self.barriers.lock().push(catalog_version);
+                self.deltas.lock().extend(b.delta.clone());
                 let building_tables = self.building.lock().clone();
                 let answer = pb::BarrierResponse { catalog_version, building_tables };
                 node_response::Body::Barrier(answer)

@@ -115,12 +115,9 @@ impl Cluster {
     pub(crate) async fn ask_barrier(
         &self,
         node: NodeId,
-        catalog_version: u64,
+        request: pb::BarrierRequest,
     ) -> Option<pb::BarrierResponse> {
-        let body = node_request::Body::Barrier(pb::BarrierRequest {
-            catalog_version,
-            ..Default::default()
-        });
+        let body = node_request::Body::Barrier(request);
         let sender = self.kv.sender();
         let reply = sender.call(node, Vec::new(), Some(body), BARRIER_TIMEOUT).await;
         match reply.ok()?.node?.body? {

@@ -5,7 +5,7 @@
 //! 1. After the change has committed, the list of nodes is read from the meta range. A node that
 //!    joins later reads a catalog that has the change.
 //! 2. Each node is asked to adopt the newer catalog and to answer when no older transaction can
-//!    commit.
+//!    commit. The nodes of the previous list are asked while the new one is read.
 //! 3. For nodes that do not answer: [`CATALOG_LEASE`] after the change, no commit begins with the
 //!    older catalog. Commits that began earlier, and may still be in some log, started below the
 //!    clock at that time. Every range refuses them once its transaction floor is raised to that
@@ -19,11 +19,13 @@
 //! A pause alone would not suffice in step 3: an entry of a partitioned leader can be applied
 //! whenever its range regains a majority, however late.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use quorate_kvclient::KvClient;
 use quorate_kvclient::runtime;
@@ -54,6 +56,8 @@ pub struct Barrier {
     fenced: Mutex<BTreeSet<NodeId>>,
     /// The nodes that a table lock is having fenced off.
     fencing: Mutex<BTreeSet<NodeId>>,
+    /// The members that were not fenced off when they were last listed.
+    last_members: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Barrier {
@@ -68,17 +72,44 @@ impl Barrier {
             cluster: cluster.clone(),
             fenced: Mutex::default(),
             fencing: Mutex::default(),
+            last_members: Mutex::default(),
         });
         kv.table_locks.set_host(Arc::<Self>::downgrade(&barrier));
         barrier
     }
 
-    /// The gateways in a report that are not fenced off.
-    async fn unfenced(&self, report: &pb::ReportResponse) -> Result<Grantors, SqlError> {
-        let removed = &removed_nodes(report) - &*self.fenced.lock();
-        let members = self.cluster.adopt_members(report);
-        let fenced = fencing::fenced(&self.kv, &(&members | &removed)).await?;
-        Ok(Grantors { members: &members - &fenced, removed: &removed - &fenced })
+    /// Lists the gateways that are not fenced off.
+    async fn unfenced(&self) -> Result<(Grantors, pb::ReportResponse), SqlError> {
+        let (report, fenced) =
+            futures::try_join!(self.cluster.report(), fencing::fenced(&self.kv))?;
+        let removed = &(&removed_nodes(&report) - &*self.fenced.lock()) - &fenced;
+        let members = &self.cluster.adopt_members(&report) - &fenced;
+        self.last_members.lock().clone_from(&members);
+        Ok((Grantors { members, removed }, report))
+    }
+
+    /// Steps 1 and 2. Returns the gateways that have not answered.
+    async fn ask_all(
+        &self,
+        version: u64,
+    ) -> Result<(BTreeSet<NodeId>, pb::ReportResponse), SqlError> {
+        let (delta, expected) = (self.catalog.delta_of(version), self.last_members());
+        let ask = |node: &NodeId| self.barrier_at(*node, version, delta.clone());
+        let mut asked: FuturesUnordered<_> = expected.iter().map(ask).collect();
+        let (mut answers, mut listing) = (BTreeMap::new(), Box::pin(self.unfenced()));
+        let (Grantors { members, removed: mut silent }, report) = loop {
+            tokio::select! {
+                biased;
+                listed = &mut listing => break listed?,
+                Some((node, has_answered)) = asked.next() => answers.insert(node, has_answered),
+            };
+        };
+        asked.extend(members.difference(&expected).map(ask));
+        while members.iter().any(|node| !answers.contains_key(node)) {
+            answers.extend(asked.next().await);
+        }
+        silent.extend(members.iter().filter(|node| !answers[node]));
+        Ok((silent, report))
     }
 
     /// Waits until no gateway can commit a transaction that uses an older catalog.
@@ -87,13 +118,10 @@ impl Barrier {
     /// The nodes cannot be listed, or a range cannot be fenced: older transactions may still
     /// commit.
     pub(crate) async fn wait_for_all(&self, version: u64) -> Result<(), SqlError> {
-        let report = self.cluster.report().await?;
-        let Grantors { members: nodes, removed: mut silent } = self.unfenced(&report).await?;
-        let asked = nodes.iter().map(|node| self.barrier_at(*node, version));
-        let here = runtime::within(BARRIER_TIMEOUT, self.catalog.barrier(version));
-        let (there, here) = futures::join!(futures::future::join_all(asked), here);
+        let here =
+            async { Ok(runtime::within(BARRIER_TIMEOUT, self.catalog.barrier(version)).await) };
+        let ((silent, report), here) = futures::try_join!(self.ask_all(version), here)?;
         let here = matches!(here, Some(Ok(adopted)) if adopted >= version);
-        silent.extend(nodes.iter().zip(there).filter(|(_, ok)| !ok).map(|(node, _)| *node));
         if here && silent.is_empty() {
             return Ok(());
         }
@@ -108,6 +136,7 @@ impl Barrier {
         silent: &BTreeSet<NodeId>,
         report: &pb::ReportResponse,
     ) -> Result<(), SqlError> {
+        self.last_members.lock().retain(|node| !silent.contains(node));
         let marks = fencing::mark(&self.kv, silent).await.unwrap_or_default();
         let clock = self.kv.clock();
         let lease = CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100;
@@ -144,13 +173,20 @@ impl Barrier {
         if silent.is_empty() || !is_own {
             return Ok(());
         }
-        let silent = &silent - &fencing::fenced(&self.kv, &silent).await?;
+        let silent = &silent - &fencing::fenced(&self.kv).await?;
         if silent.is_empty() { Ok(()) } else { self.fence_off(&silent, &report).await }
     }
 
-    async fn barrier_at(&self, node: NodeId, version: u64) -> bool {
-        let answer = self.cluster.ask_barrier(node, version).await;
-        answer.is_some_and(|answer| answer.catalog_version >= version)
+    /// Returns the node, and whether it has answered.
+    async fn barrier_at(
+        &self,
+        node: NodeId,
+        version: u64,
+        delta: Option<pb::CatalogDelta>,
+    ) -> (NodeId, bool) {
+        let request = pb::BarrierRequest { catalog_version: version, delta, ..Default::default() };
+        let answer = self.cluster.ask_barrier(node, request).await;
+        (node, answer.is_some_and(|answer| answer.catalog_version >= version))
     }
 
     /// Makes every range of the database refuse commits that started below `floor`.
@@ -181,12 +217,16 @@ impl Barrier {
 #[async_trait::async_trait]
 impl LockHost for Barrier {
     async fn grantors(&self) -> Result<Grantors, SqlError> {
-        let grantors = self.unfenced(&self.cluster.report().await?).await?;
+        let (grantors, _) = self.unfenced().await?;
         if self.cluster.connector().own().is_some_and(|node| !grantors.members.contains(&node)) {
             // This gateway was fenced off, and learns the locks of the others with the catalog.
             self.catalog.refresh().await?;
         }
         Ok(grantors)
+    }
+
+    fn last_members(&self) -> BTreeSet<NodeId> {
+        self.last_members.lock().clone()
     }
 
     fn begin_fence(self: Arc<Self>, node: NodeId) {

@@ -21,7 +21,7 @@ use quorate_txn::injected_bugs::Bug;
 use super::changer::{Inputs, SchemaChanger};
 use super::holds::Holds;
 use super::in_block::PendingSchema;
-use super::reading::check_writes;
+use super::reading::{Committed, check_writes};
 use super::view::{CatalogView, Rows, with_rows};
 
 /// One change of a block, with all that is needed to compute it again.
@@ -135,8 +135,8 @@ pub(super) async fn take_turn(txn: &Txn, session: u64) -> Result<Txn, SqlError> 
 }
 
 impl SchemaChanger {
-    /// Adds a block's schema changes to its writes, right before its commit. Returns the version
-    /// that the catalog will have.
+    /// Adds a block's schema changes to its writes, right before its commit. Returns the catalog
+    /// that they follow, whose version they raise by one.
     ///
     /// # Errors
     /// `40001` if a concurrent change conflicts with them.
@@ -145,15 +145,16 @@ impl SchemaChanger {
         (txn, session): (&Txn, u64),
         pending: &PendingSchema,
         holds: &Holds,
-    ) -> Result<u64, SqlError> {
+    ) -> Result<Committed, SqlError> {
         let copy = self.catalog.committed();
         let txn = take_turn(txn, session).await?;
-        let newest = copy.updated(&txn).await?.catalog;
+        let base = copy.updated(&txn).await?;
+        let newest = &base.catalog;
         let is_first = !pending.is_rebased
             && holds.count() == 0
-            && Arc::ptr_eq(&newest, &pending.view.base.catalog);
+            && Arc::ptr_eq(newest, &pending.view.base.catalog);
         if !is_first && !Bug::ChangesUnreplayed.is_injected() {
-            replay(pending, holds, &newest)?;
+            replay(pending, holds, newest)?;
         }
         let write = |(key, value): (&Bytes, &Option<Bytes>)| WriteOp {
             key: key.clone(),
@@ -161,7 +162,7 @@ impl SchemaChanger {
             must_be_absent: false,
         };
         let writes = Vec::from_iter(pending.view.written().map(write));
-        check_writes(&newest, &writes)?;
+        check_writes(newest, &writes)?;
         writes.into_iter().try_for_each(|write| txn.write(write))?;
         for held in holds.tables() {
             // The block has not seen the version that its hold took.
@@ -170,8 +171,7 @@ impl SchemaChanger {
                 txn.write(put_table(&TableDef { version, ..TableDef::clone(table) })?)?;
             }
         }
-        let version = newest.version() + 1;
-        txn.write(put_version(version))?;
-        Ok(version)
+        txn.write(put_version(newest.version() + 1))?;
+        Ok(base)
     }
 }

@@ -77,7 +77,9 @@ impl Builds {
     /// Whether any gateway works on this id; `None` if none reports it but some do not answer.
     pub(crate) async fn is_built(&self, table: ObjectId) -> Option<bool> {
         let nodes = self.cluster.members().await.ok()?;
-        let asked = nodes.into_iter().map(|node| self.cluster.ask_barrier(node, 0));
+        let asked = nodes.into_iter().map(|node| {
+            self.cluster.ask_barrier(node, quorate_proto::pb::BarrierRequest::default())
+        });
         let answers = futures::future::join_all(asked).await;
         let builds = |answer: &Option<quorate_proto::pb::BarrierResponse>| {
             answer.as_ref().is_some_and(|answer| answer.building_tables.contains(&table.0))

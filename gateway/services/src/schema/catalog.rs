@@ -22,7 +22,7 @@ use quorate_planner::catalog::{
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
-use quorate_proto::{Locality, NodeId};
+use quorate_proto::{Locality, NodeId, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, table_prefix};
 use tokio::sync::Notify;
@@ -61,6 +61,8 @@ pub struct CatalogStore {
     has_references: AtomicBool,
     pub(super) pins: Mutex<PinTable>,
     pub(super) unpinned: Notify,
+    /// The last change that this gateway has committed, for its barrier.
+    pub(super) last_delta: Mutex<Option<pb::CatalogDelta>>,
     refreshing: tokio::sync::Mutex<Refreshed>,
 }
 
@@ -93,6 +95,7 @@ impl CatalogStore {
             has_references: AtomicBool::new(false),
             pins: Mutex::default(),
             unpinned: Notify::new(),
+            last_delta: Mutex::default(),
             refreshing: tokio::sync::Mutex::default(),
         })
     }
@@ -122,10 +125,20 @@ impl CatalogStore {
         Arc::ptr_eq(&self.current.read().catalog, &copy.catalog)
     }
 
+    /// Adopts a newer version that was not read. It inherits the lease: any change after it is
+    /// also later than the read that has given the lease.
+    pub(super) fn adopt_successor(&self, copy: Committed) {
+        let mut pins = self.pins.lock();
+        if copy.catalog.version() > pins.current.catalog.version()
+            && let Some(good_until) = pins.fresh_until(self.kv.clock().monotonic())
+        {
+            self.adopt(&mut pins, copy, good_until);
+        }
+    }
+
     /// Adopts a catalog unless a newer one is known, and renews its lease. Within one version, the
     /// copy read last has the current storage parameters.
-    fn adopt(&self, copy: Committed, good_until: Duration) {
-        let mut pins = self.pins.lock();
+    fn adopt(&self, pins: &mut PinTable, copy: Committed, good_until: Duration) {
         if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
             self.kv.copies.renew(|it| is_valid(it, &copy.catalog), good_until);
             let has = |link| copy.catalog.linked(link).next().is_some();
@@ -171,6 +184,7 @@ impl CatalogStore {
 
     async fn reload(&self, asked: Duration, knows_locks: &mut bool) -> Result<(), SqlError> {
         let mut copy = self.committed();
+        let version_before = copy.catalog.version();
         loop {
             let txn = Txn::begin(self.kv.clone(), true);
             copy = copy.updated(&txn).await?;
@@ -197,7 +211,12 @@ impl CatalogStore {
                 break;
             }
         }
-        self.adopt(copy, asked + CATALOG_LEASE);
+        let mut pins = self.pins.lock();
+        // A delta may have overtaken the read. Its version inherits this lease too.
+        if (version_before..pins.current.catalog.version()).contains(&copy.catalog.version()) {
+            copy = pins.current.clone();
+        }
+        self.adopt(&mut pins, copy, asked + CATALOG_LEASE);
         Ok(())
     }
 

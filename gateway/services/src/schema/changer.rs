@@ -20,10 +20,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kvclient::runtime;
-use quorate_kvclient::table_locks::TableLocks;
-use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
+use quorate_kvclient::table_locks::{LocalLocks, TableLocks};
+use quorate_kvclient::{KvClient, runtime};
+use quorate_planner::catalog::databases::{DatabaseName, kept_in};
 use quorate_planner::catalog::grants::settle;
 use quorate_planner::catalog::indexes::NewIndex;
 use quorate_planner::catalog::roles::FIRST;
@@ -31,22 +30,20 @@ use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState
 use quorate_planner::ddl::FIRST_UNUSED_ID;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
-use quorate_planner::kv::{KvTxn, Span};
+use quorate_planner::kv::Span;
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
-use quorate_proto::{Feature, Timestamp};
+use quorate_proto::Timestamp;
 
 use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
-use super::block_commit::take_turn;
 use super::builds::Builds;
 use super::catalog::CatalogStore;
-use super::reading::check_writes;
 use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
-use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX, STEP_LOCK_MAX};
+use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, STEP_LOCK_MAX};
 use crate::jobs::{self, Jobs};
 use crate::sequences::Sequences;
 
@@ -251,6 +248,8 @@ impl SchemaChanger {
         }
         let Some(work) = change.work else {
             let version = (op.changes_meaning() && !is_temporary).then_some(change.version);
+            let early = version.filter(|_| !is_online(&op));
+            let _locks = early.and_then(|version| self.release_elsewhere(&locker.locks, version));
             notices.extend(
                 step.during(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT)).await,
             );
@@ -360,63 +359,9 @@ impl SchemaChanger {
         Some(self.catalog.current().table_by_id(table)?.index(index)?.state)
     }
 
-    /// Commits a change as a transaction on the catalog's rows, with retries on conflicts.
-    pub(crate) async fn commit_change(&self, op: &DdlOp) -> Result<CatalogChange, SqlError> {
-        Box::pin(self.commit_change_of(op, (None, FIRST), None)).await.map(|(change, _)| change)
-    }
-
-    /// Also returns whether the change concerns only temporary objects. It commits only while the
-    /// given locks are held (rule W5).
-    async fn commit_change_of(
-        &self,
-        op: &DdlOp,
-        (home, role): (Option<&DatabaseName>, ObjectId),
-        locks: Option<&TableLocks>,
-    ) -> Result<(CatalogChange, bool), SqlError> {
-        let mut last = None;
-        for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            let copy = self.catalog.committed();
-            let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
-            let whole = copy.updated(&txn).await?.catalog;
-            let catalog = match home.filter(|_| !op.is_of_all()) {
-                Some(home) => whole.of(home),
-                None => whole.clone(),
-            };
-            let (mut change, _) = self.apply(op, &catalog, role).await?;
-            if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {
-                let description = format!("CREATE DATABASE {name} TEMPLATE {from}");
-                let copy = self.copied_database(&txn, (&whole, &change), (from, name));
-                let copied = self.jobs.run(description, copy).await?;
-                change.writes.extend(copied);
-            }
-            if change.writes.is_empty() {
-                return Ok((change, false));
-            }
-            check_writes(&whole, &change.writes)?;
-            for write in &change.writes {
-                txn.write(write.clone())?;
-            }
-            let mut intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
-            if self.kv.large.is_large(&intent) {
-                self.cluster.require(Feature::Parts).await?;
-            }
-            if let Some(locks) = locks {
-                // An earlier attempt may have failed because the locks are lost.
-                if last.is_some() {
-                    locks.check_lease().await?;
-                }
-                locks.guard(&mut intent, Some(change.version));
-            }
-            match self.kv.clone().commit(intent).await {
-                Ok(_) => {
-                    let is_temporary = change.is_temporary(op, &catalog);
-                    return Ok((change, is_temporary));
-                }
-                Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
-                Err(e) => return Err(e),
-            }
-        }
-        Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the schema change")))
+    /// Lets the other gateways release a session's locks as soon as they have its change (rule W2).
+    pub(super) fn release_elsewhere(&self, locks: &TableLocks, version: u64) -> Option<LocalLocks> {
+        locks.release_elsewhere(self.catalog.delta_of(version)?)
     }
 
     /// Computes the effect of a role's statement on a catalog, with newly allocated ids.
@@ -495,7 +440,9 @@ impl SchemaChanger {
     }
 
     pub(super) async fn announce_once(&self, version: Option<u64>) -> Result<(), SqlError> {
-        self.catalog.refresh().await?;
+        if version.is_none_or(|version| self.catalog.current().version() < version) {
+            self.catalog.refresh().await?;
+        }
         match version {
             Some(version) => self.barrier.wait_for_all(version).await,
             None => Ok(()),

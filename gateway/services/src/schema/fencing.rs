@@ -11,8 +11,9 @@ use bytes::Bytes;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_proto::NodeId;
+use quorate_txn::keys::{SystemClass, system_prefix};
 
 use super::catalog::mark_key;
 
@@ -28,13 +29,17 @@ async fn read(txn: &Txn, nodes: &BTreeSet<NodeId>) -> Result<Marks, SqlError> {
     Ok(nodes.iter().zip(values).filter_map(|(node, mark)| Some((*node, mark?))).collect())
 }
 
-/// The nodes among these that cannot commit before they have read the catalog again.
-pub async fn fenced(
-    kv: &Arc<KvClient>,
-    nodes: &BTreeSet<NodeId>,
-) -> Result<BTreeSet<NodeId>, SqlError> {
-    let marks = read(&Txn::begin(kv.clone(), true), nodes).await?;
-    Ok(marks.into_iter().filter(|(_, mark)| mark == FENCED).map(|(node, _)| node).collect())
+/// The nodes that cannot commit before they have read the catalog again.
+pub async fn fenced(kv: &Arc<KvClient>) -> Result<BTreeSet<NodeId>, SqlError> {
+    let (txn, mut nodes) = (Txn::begin(kv.clone(), true), BTreeSet::new());
+    let mut left = Some(Span::of_prefix(system_prefix(SystemClass::AbsentGateways)));
+    while let Some(span) = left {
+        let page = txn.scan(ScanRequest::all(span)).await?;
+        let keys = page.rows.iter().filter(|(_, mark)| mark == FENCED).map(|(key, _)| key);
+        nodes.extend(keys.filter_map(|key| Some(NodeId(u64::from_be_bytes(*key.last_chunk()?)))));
+        left = page.resume;
+    }
+    Ok(nodes)
 }
 
 /// Marks nodes that have no mark yet; returns the marks of all.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
+use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::after::after;
 use quorate_planner::catalog::impact::{is_of_session, is_written_alike, new_parents};
 use quorate_planner::catalog::roles::FIRST;
@@ -141,9 +142,11 @@ impl SchemaChanger {
         self: &Arc<Self>,
         pending: PendingSchema,
         version: u64,
+        locks: &TableLocks,
     ) -> Option<SqlError> {
         self.sequences.invalidate_everywhere(&pending.sequences).await;
         let version = pending.needs_barrier.then_some(version);
+        let _locks = version.and_then(|version| self.release_elsewhere(locks, version));
         self.announce(version, pending.garbage, ANNOUNCE_TIMEOUT).await
     }
 

@@ -2,8 +2,10 @@
 //!
 //! * [`catalog`]: this gateway's copy of the catalog; [`pins`], `pin_table`: the relations that
 //!   transactions use; `view`: the catalog as one transaction sees it.
-//! * `reading`: reads the catalog, or its changes since an earlier copy.
-//! * [`changer`]: runs a schema change; `step_locks`: the table locks of its steps.
+//! * `reading`: reads the catalog, or its changes since an earlier copy; `deltas`: commits a
+//!   change so that no gateway has to read it.
+//! * [`changer`]: runs a schema change; `step_locks`: the table locks of its steps;
+//!   `statement_commit`: the commit of each step.
 //! * [`in_block`]: runs one inside a transaction block; [`holds`]: the tables that the block keeps
 //!   writers from; `block_commit`: checks and writes its changes.
 //! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
@@ -25,6 +27,7 @@ pub mod builds;
 pub mod catalog;
 pub mod changer;
 pub mod databases;
+mod deltas;
 pub mod fencing;
 pub mod garbage;
 pub mod holds;
@@ -38,6 +41,7 @@ pub mod pins;
 pub mod reading;
 mod references;
 mod repair;
+mod statement_commit;
 pub mod step_locks;
 pub mod upgrade;
 pub mod view;

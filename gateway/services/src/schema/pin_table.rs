@@ -105,6 +105,11 @@ impl PinTable {
         self.is_good(&self.current, now)
     }
 
+    /// The end of that lease, if it is valid.
+    pub fn fresh_until(&self, now: Duration) -> Option<Duration> {
+        self.good_until.get(&self.current.catalog.version()).copied().filter(|until| now <= *until)
+    }
+
     /// Takes a copy that was just read as the newest, and extends its lease. Returns `false` if a
     /// newer one is known.
     pub fn adopt(&mut self, copy: &Committed, now: Duration, good_until: Duration) -> bool {

@@ -67,21 +67,24 @@ impl Committed {
         let Some(writes) = txn.committed_since(catalog_span(), self.read_at).await? else {
             return Ok(None);
         };
-        let mut copy = Self { read_at: txn.read_ts(), ..self.clone() };
+        Ok(self.with_writes(writes, txn.read_ts()))
+    }
+
+    /// The copy at a later timestamp, given all writes up to it; `None` if it must be read whole.
+    pub(super) fn with_writes(&self, writes: Writes, read_at: Timestamp) -> Option<Self> {
+        let mut copy = Self { read_at, ..self.clone() };
         if !writes.is_empty() {
             let rows = writes.iter().map(|(key, value)| (&key[..], value.as_deref()));
             // Only a whole read decides which definitions are damaged (rule D8).
             let is_sound = self.catalog.damaged().next().is_none();
-            let Some(Ok(catalog)) = is_sound.then(|| self.catalog.with_rows(rows)) else {
-                return Ok(None);
-            };
-            (copy.catalog, copy.changed_at) = (Arc::new(catalog), copy.read_at);
+            let catalog = is_sound.then(|| self.catalog.with_rows(rows))?.ok()?;
+            (copy.catalog, copy.changed_at) = (Arc::new(catalog), read_at);
             let (forgotten, kept) =
                 self.recent.split_at(usize::from(self.recent.len() == RECENT_MAX));
             copy.recent_since = forgotten.first().map_or(self.recent_since, |(at, _)| *at);
-            copy.recent = kept.iter().cloned().chain([(copy.read_at, Arc::new(writes))]).collect();
+            copy.recent = kept.iter().cloned().chain([(read_at, Arc::new(writes))]).collect();
         }
-        Ok(Some(copy))
+        Some(copy)
     }
 
     /// The writes since an earlier copy, in order; `None` if they are no longer known.

@@ -273,28 +273,28 @@ impl Executor {
         {
             open.forget_reads();
         }
-        let mut version = None;
+        let mut base = None;
         if has_changes {
             // A thaw changes the catalog, so it cannot follow this transaction's turn to do so.
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
             let changes = (&open.schema, &*open.usage.first_catalog);
             keep_reads_of_destroyed(&open.txn, changes, &self.txn.locks)?;
             let writer = (&*open.txn, self.advisory.session());
-            version = Some(
+            base = Some(
                 Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))
                     .await?,
             );
         }
         let (tables, advisory_checks) = (&self.txn.locks, self.advisory.commit_checks());
-        let locks = HeldLocks { tables, advisory_checks, catalog_version: version };
+        let locks = HeldLocks { tables, advisory_checks, base: base.as_ref() };
         let done = self.gateway.commit(&open.txn, &open.pin, Some(locks)).await;
         self.recorder.commit(before, &open.txn, &done);
         if done? == Committed::InRanges && !has_changes {
             self.recorder.committed_in_ranges(&open.txn, open.catalog());
         }
-        let left = match version {
-            Some(version) => {
-                Box::pin(self.publish_changes(*open, version)).await;
+        let left = match base {
+            Some(base) => {
+                Box::pin(self.publish_changes(*open, base.catalog.version() + 1)).await;
                 None
             }
             None => Some(open),
@@ -313,7 +313,8 @@ impl Executor {
         // The barrier would wait for our own pin.
         drop(open.pin);
         let attached = std::mem::take(&mut open.schema.attached);
-        let late = Box::pin(self.gateway.schema.publish(open.schema, version)).await;
+        let late =
+            Box::pin(self.gateway.schema.publish(open.schema, version, &self.txn.locks)).await;
         late.iter().for_each(|late| self.notices.note(late));
         drop(open.table_locks);
         self.txn.locks.released().await;
