@@ -45,7 +45,7 @@ pub(super) struct Round<'a> {
     pub sequence: u64,
     /// The locks last with a lease, and every gateway must grant them or be fenced off.
     pub is_guarded: bool,
-    /// All gateways are asked at once. Such requests never wait, so they need no order.
+    /// All gateways are asked at once. Such requests never queue, so they need no order.
     pub is_at_once: bool,
 }
 

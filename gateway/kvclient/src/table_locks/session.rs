@@ -230,7 +230,12 @@ impl TableLocks {
                 Ok(Err(Obstacle::Busy(tag))) if !round.is_at_once => {
                     return Err(self.not_available(tag));
                 }
-                Ok(Err(Obstacle::Busy(_) | Obstacle::Unexpected)) => continue,
+                Ok(Err(Obstacle::Busy(_) | Obstacle::Unexpected)) => {
+                    // A grant that is still being withdrawn could close a false cycle of waits.
+                    drop(pending);
+                    self.released().await;
+                    continue;
+                }
                 Ok(Err(Obstacle::Silent(node))) if wait == TableLockWait::Try => {
                     kv.table_locks.host().into_iter().for_each(|host| host.begin_fence(node));
                     let error =
@@ -379,8 +384,8 @@ impl TableLocks {
     }
 
     /// Releases all locks at the other gateways, and sends them the change that was committed under
-    /// them. The session must take no lock until the result is dropped. Does nothing unless the
-    /// commit is settled and in this gateway's catalog.
+    /// them. The session must take no lock until the result is dropped. Does nothing while a
+    /// commit under a lease is not settled, or not in this gateway's catalog.
     pub fn release_elsewhere(&self, delta: pb::CatalogDelta) -> Option<LocalLocks> {
         self.owner.release_elsewhere(delta)
     }

@@ -305,6 +305,14 @@ impl FakeNode {
         pb::StatusResponse { newest_format, ..Default::default() }
     }
 
+    fn barrier(&self, request: &pb::BarrierRequest) -> node_response::Body {
+        let (catalog_version, building_tables) =
+            (request.catalog_version, self.building.lock().clone());
+        self.barriers.lock().push(catalog_version);
+        self.deltas.lock().extend(request.delta.clone());
+        node_response::Body::Barrier(pb::BarrierResponse { catalog_version, building_tables })
+    }
+
     fn node_answer(&self, body: &node_request::Body) -> node_response::Body {
         match body {
             node_request::Body::Locate(locate) => {
@@ -326,14 +334,7 @@ impl FakeNode {
                 *next += allocate.count;
                 node_response::Body::Allocate(pb::AllocateResponse { first })
             }
-            node_request::Body::Barrier(b) => {
-                let catalog_version = b.catalog_version;
-                self.barriers.lock().push(catalog_version);
-                self.deltas.lock().extend(b.delta.clone());
-                let building_tables = self.building.lock().clone();
-                let answer = pb::BarrierResponse { catalog_version, building_tables };
-                node_response::Body::Barrier(answer)
-            }
+            node_request::Body::Barrier(request) => self.barrier(request),
             node_request::Body::Report(_) => {
                 let node = |id: &u64| pb::NodeInfo { node_id: *id, ..Default::default() };
                 let nodes = self.registered.lock().iter().map(node).collect();

@@ -84,26 +84,6 @@ fn index_build(catalog: &CatalogSnapshot, work: Work, locker: &Locker) -> Option
     })
 }
 
-/// Whether a statement of this kind usually takes ids.
-fn makes_object(op: &DdlOp) -> bool {
-    use DdlOp::{
-        CreateOf, CreateSequence, CreateTable, CreateType, Database, Role, Routine, Schema,
-        Truncate,
-    };
-    matches!(
-        op,
-        CreateTable { .. }
-            | CreateOf(_)
-            | CreateType { .. }
-            | CreateSequence { .. }
-            | Truncate { .. }
-            | Schema(_)
-            | Routine(_)
-            | Role(_)
-            | Database(_)
-    )
-}
-
 /// What a change depends on besides its statement and the catalog.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Inputs {
@@ -373,9 +353,9 @@ impl SchemaChanger {
     ) -> Result<(CatalogChange, Inputs), SqlError> {
         // Since planning, a name may have come to refer to another object.
         op.check_rights(catalog, role)?;
-        // An allocation is a commit of its own, so a change that rarely needs ids first tries
-        // without them.
-        let mut count = if makes_object(op) { IDS_PER_CHANGE } else { 0 };
+        // An allocation is a commit of its own, so a change first tries without ids. A password is
+        // too costly to prepare twice.
+        let mut count = if matches!(op, DdlOp::Role(_)) { IDS_PER_CHANGE } else { 0 };
         let (change, inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
@@ -384,7 +364,7 @@ impl SchemaChanger {
             let has_role = catalog.access().role(role).is_some();
             let inputs = Inputs { role, has_role, first_id, now: self.kv.clock().now() };
             let (change, used) = inputs.compute(op, catalog)?;
-            if used <= count {
+            if used <= count || change.writes.is_empty() {
                 break (change, inputs);
             }
             count = used.max(IDS_PER_CHANGE);

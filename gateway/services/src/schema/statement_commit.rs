@@ -11,7 +11,7 @@ use quorate_kvclient::intent::Intent;
 use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp};
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, ObjectId};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, ObjectId, catalog_span};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_proto::Feature;
@@ -107,6 +107,13 @@ impl SchemaChanger {
         Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the schema change")))
     }
 
+    /// Whether one range has the whole catalog, as far as this gateway knows.
+    async fn is_in_one_range(&self) -> bool {
+        let span = catalog_span();
+        let route = self.kv.sender().route(&span.start).await;
+        route.is_ok_and(|it| it.range.end.is_empty() || it.range.end >= span.end)
+    }
+
     /// The first attempt; `None` if it has committed nothing. An outdated copy may give a wrong
     /// error or no change, so only a commit counts.
     async fn commit_unread(
@@ -114,16 +121,20 @@ impl SchemaChanger {
         issued: &Issued<'_>,
     ) -> Result<Option<(CatalogChange, bool)>, SqlError> {
         let (op, copy) = (issued.op, self.catalog.committed());
-        // Only a change that writes the version yields to one that has its turn. A database may
-        // be copied from a template, and a password is costly to prepare twice.
-        let is_suitable =
-            op.changes_meaning() && !matches!(op, DdlOp::Database(_) | DdlOp::Role(_));
-        if !is_suitable || !self.catalog.is_fresh() {
+        // A database may be copied from a template, and a password is costly to prepare twice.
+        // The unknown outcome of an internal step must not pass for that of its transaction.
+        let is_suitable = issued.locks.is_some()
+            && !matches!(op, DdlOp::Database(_) | DdlOp::Role(_))
+            && self.cluster.has_every_feature();
+        // The commit yields to a change that has its turn only in the range of the version.
+        let yields = async || op.changes_meaning() && self.is_in_one_range().await;
+        if !is_suitable || !self.catalog.is_fresh() || !yields().await {
             return Ok(None);
         }
         let catalog = issued.scope(&copy.catalog);
         let change = match self.apply(op, &catalog, issued.role).await {
             Ok((change, _)) if change.version > catalog.version() => change,
+            Err(error) if error.sqlstate == SqlState::CANNOT_CONNECT_NOW => return Err(error),
             _ => return Ok(None),
         };
         let intent = issued.intent(&Txn::begin(self.kv.clone(), true), &copy, &change);
