@@ -38,6 +38,8 @@ pub enum Bug {
     TombstoneForgotten,
     /// A reader does not look at writes in flight (P1).
     FlightsOverlooked,
+    /// A request that does not wait finds a row busy whose commit is answered (P16).
+    AnsweredLooksBusy,
     /// A second prepare rewrites the lock of the first (P2).
     LockRewritten,
     /// Recovery leaves no refusal at a key without a lock (P3).

@@ -157,6 +157,10 @@ impl Worker {
             self.failed = Some(error.to_string());
             return;
         }
+        for range in &ranges {
+            let machine = self.groups.get_mut(range).and_then(|group| group.machine.as_mut());
+            machine.into_iter().for_each(|machine| machine.before_write());
+        }
         RaftMetrics::inc(&self.node.metrics.engine_writes);
         if let Err(error) = self.node.deps.engine.write(&batch) {
             self.failed = Some(error.to_string());

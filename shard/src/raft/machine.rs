@@ -17,7 +17,8 @@
 //!    earlier entries of this range put into the unwritten batch, `needs_written` says so and the
 //!    driver writes the batch first.
 //! 3. The driver stores the range's `RangeState` (as `apply` left it, with the new applied index
-//!    and configuration) in the same batch and writes it to the engine: atomically.
+//!    and configuration) in the same batch and writes it to the engine: atomically. It calls
+//!    `before_write` first.
 //! 4. `committed_visible`: the engine now shows everything applied so far. Answer waiters and
 //!    release the lock table's keys here, not in `apply` (rule P1).
 //! 5. `role_changed` events come between passes, never between `apply` and `committed_visible`.
@@ -80,6 +81,9 @@ pub trait RangeMachine: Send {
         let _ = (entry, state);
         None
     }
+
+    /// The entries applied so far are about to be written to the engine. Their results are final.
+    fn before_write(&mut self) {}
 
     /// Everything up to and including `applied` is readable from the engine. Called after each
     /// engine write that contained entries of this range (also the early ones that

@@ -37,6 +37,7 @@ use crate::raft::{
 };
 use crate::transport::local::Router;
 
+mod answering;
 mod clearing;
 mod closed;
 mod heartbeats;

@@ -13,9 +13,9 @@ pub const RULES_PATH: &str = "docs/protocol.md";
 const RULES: [(char, usize, usize); 17] = [
     ('T', 1, 4),
     ('L', 1, 7),
-    ('P', 1, 15),
+    ('P', 1, 16),
     ('W', 1, 7),
-    ('D', 1, 8),
+    ('D', 1, 9),
     ('Q', 1, 1),
     ('I', 1, 3),
     ('K', 1, 5),

@@ -54,6 +54,8 @@ struct Ride {
     ts: Option<Timestamp>,
     /// The owner whose row locks end when the command is applied.
     row_locks_end: Option<TxnId>,
+    /// The commit is answered, and its batch is being written (rule P16).
+    is_answered: bool,
 }
 
 /// Writes in flight and replicated locks, by key.
@@ -239,7 +241,7 @@ impl LockTable {
             has_lock |= entry.held.is_some();
         }
         let keys = writes.iter().map(|write| write.key.clone()).collect();
-        self.rides.insert(ticket, Ride { keys, ts: None, row_locks_end });
+        self.rides.insert(ticket, Ride { keys, ts: None, row_locks_end, is_answered: false });
         has_lock
     }
 
@@ -254,6 +256,19 @@ impl LockTable {
     /// The owner whose row locks end when the command of a ticket is applied.
     pub fn row_locks_end(&self, ticket: Ticket) -> Option<TxnId> {
         self.rides.get(&ticket)?.row_locks_end
+    }
+
+    /// Notes that the commit of a ticket is answered. Returns the owner whose row locks end now.
+    pub fn answered(&mut self, ticket: Ticket) -> Option<TxnId> {
+        let ride = self.rides.get_mut(&ticket)?;
+        ride.is_answered = true;
+        ride.row_locks_end.take()
+    }
+
+    /// Whether a commit of the key is answered, but not visible yet.
+    pub fn is_answered(&self, key: &[u8]) -> bool {
+        let flight = self.entries.get(key).and_then(|entry| entry.flight.as_ref());
+        flight.and_then(|it| self.rides.get(&it.ticket)).is_some_and(|ride| ride.is_answered)
     }
 
     /// Frees the keys of a ticket. Returns whether there were any.

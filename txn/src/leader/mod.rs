@@ -330,6 +330,12 @@ impl LeaderState {
         }
     }
 
+    /// A one-range commit is answered before its batch is visible (rule P16). Its row locks end,
+    /// and its keys stay in the table. Returns the owners that were granted row locks as a result.
+    pub fn answered(&mut self, ticket: Ticket, now: Duration) -> Vec<TxnId> {
+        self.table.answered(ticket).map(|owner| self.rows.release(owner, now)).unwrap_or_default()
+    }
+
     /// A batch has become visible: `ticket` is what it was admitted with, if it was admitted here.
     /// To be called for every applied command, with its mutations. Waiting requests then retry.
     /// Returns the owners that were granted row locks as a result.

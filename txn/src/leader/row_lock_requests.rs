@@ -75,10 +75,12 @@ impl LeaderState {
         }
         while let Some(key) = request.keys.get(progress.next) {
             let purpose = request.purpose();
-            if purpose != pb::LockPurpose::Rows
-                && request.wait() == pb::LockWait::Block
-                && let Some(wait) = self.wait_for_writer(key, view)?
-            {
+            let waits_first = match request.wait() {
+                pb::LockWait::Block => purpose != pb::LockPurpose::Rows,
+                // A row is not busy because of a transaction that has ended.
+                _ => self.table.is_answered(key) && !Bug::AnsweredLooksBusy.is_injected(),
+            };
+            if waits_first && let Some(wait) = self.wait_for_writer(key, view)? {
                 return Ok(wait);
             }
             let seen = (purpose != pb::LockPurpose::Rows).then(|| newest_event(key, request, view));

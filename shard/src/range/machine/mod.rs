@@ -2,7 +2,7 @@
 //!
 //! `apply` is deterministic: it depends on the entry, the range's state and rows alone. It puts
 //! changes into the batch of the pass; waiters are answered in `committed_visible`, when readers
-//! can see them (rule P1).
+//! can see them (rule P1). Only a commit of many rows is answered before that (P16).
 //!
 //! # Invariants
 //! * A command changes nothing unless its term is the entry's and its version the range's (L4).
@@ -27,7 +27,7 @@ use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{RangeId, Timestamp, TxnId, pb};
 use quorate_txn::apply::Mutation;
 use quorate_txn::injected_bugs::{Bug, is_audited};
-use quorate_txn::leader::LeaderState;
+use quorate_txn::leader::{LeaderState, Ticket};
 
 use super::metrics::RangeMetrics;
 use super::replica::{Core, Ranges, Replica, Waiter, span_of, version_of};
@@ -44,6 +44,8 @@ use trust::Trust;
 
 /// The batch is written before a look-up that follows an entry with more changes than these.
 const TOUCHED_MAX: usize = 256;
+/// A commit with so many changes is answered before they are written.
+const EARLY_ANSWER_CHANGES_MIN: usize = 16;
 
 /// Makes the machines of a node. Weak: the ranges hold the driver, and the driver this.
 pub struct Factory(pub Weak<Ranges>);
@@ -88,6 +90,8 @@ struct Done {
     term: u64,
     mutations: Vec<Mutation>,
     answer: Answer,
+    /// The keys that the commit holds, if it has been answered early.
+    ticket: Option<Ticket>,
     /// What else the leader's memory must follow.
     change: Option<Change>,
     /// Routes are to be reported.
@@ -152,7 +156,7 @@ impl Machine {
 
     fn finish(&mut self, core: &mut Core, done: Done) -> Option<(Waiter, Answer)> {
         let waiter = claim(core, done.index, done.term);
-        let ticket = waiter.as_ref().and_then(|waiter| waiter.ticket);
+        let ticket = waiter.as_ref().and_then(|waiter| waiter.ticket).or(done.ticket);
         let now = self.node().clock.monotonic();
         if let Some(leader) = core.leader.as_mut() {
             let woken = leader.applied(ticket, &done.mutations, now);
@@ -241,6 +245,7 @@ impl RangeMachine for Machine {
                     term: entry.term,
                     mutations: work.mutations,
                     answer: work.answer,
+                    ticket: None,
                     change: work.change,
                     news: work.news,
                 });
@@ -275,6 +280,25 @@ impl RangeMachine for Machine {
         }
         let right = merge::apply::takes_over(merge, state)?;
         Some(TakeOver { range: RangeId(right.range_id), span: span_of(&right) })
+    }
+
+    fn before_write(&mut self) {
+        let is_worth_it = |done: &&mut Done| {
+            matches!(done.answer, Answer::Commit(_))
+                && done.mutations.len() >= EARLY_ANSWER_CHANGES_MIN
+        };
+        for done in self.done.iter_mut().filter(is_worth_it) {
+            let mut core = self.replica.core.lock();
+            let Some(waiter) = claim(&mut core, done.index, done.term) else { continue };
+            done.ticket = waiter.ticket;
+            if let Some((leader, ticket)) = core.leader.as_mut().zip(waiter.ticket) {
+                let woken = leader.answered(ticket, self.replica.node.clock.monotonic());
+                core.parked.wake(&woken);
+            }
+            drop(core);
+            // The caller may have stopped waiting.
+            let _ = waiter.answer.send(done.answer.clone());
+        }
     }
 
     fn committed_visible(&mut self, _applied: u64, state: &pb::RangeState) {
