@@ -58,8 +58,8 @@ async fn short_statements_allocate_little() {
     db.run("INSERT INTO account SELECT i, 1, 0, 'x' FROM generate_series(1, 100) i").await.unwrap();
     let budgets = [
         ("SELECT balance FROM account WHERE id = $1", 4),
-        ("UPDATE account SET balance = balance + $2 WHERE id = $1", 25),
-        ("INSERT INTO account VALUES ($1, 1, $2, 'new')", 15),
+        ("UPDATE account SET balance = balance + $2 WHERE id = $1", 10),
+        ("INSERT INTO account VALUES ($1, 1, $2, 'new')", 8),
         ("DELETE FROM account WHERE id = $1 AND balance <> $2", 6),
     ];
     let mut over = vec![];

@@ -363,19 +363,17 @@ impl Locks {
 
     /// Releases the locks acquired since a mark.
     pub fn back_to(&self, mark: usize) {
-        self.keep_since(mark, &BTreeSet::new());
+        self.keep_since(mark, &[]);
     }
 
-    /// Releases the locks acquired since a mark, except `kept`.
-    pub fn keep_since(&self, mark: usize, kept: &BTreeSet<Bytes>) {
+    /// Releases the locks acquired since a mark, except the sorted keys in `kept`.
+    pub fn keep_since(&self, mark: usize, kept: &[Bytes]) {
         let mut state = self.owner.state.lock();
         if mark >= state.order.len() {
             return;
         }
-        let since = state.order.split_off(mark);
-        let (kept, gone): (Vec<Bytes>, Vec<Bytes>) =
-            since.into_iter().partition(|key| kept.contains(key));
-        state.order.extend(kept);
+        let is_gone = |key: &mut Bytes| kept.binary_search(key).is_err();
+        let gone: Vec<Bytes> = state.order.extract_if(mark.., is_gone).collect();
         for key in &gone {
             state.held.remove(key);
         }

@@ -81,11 +81,16 @@ impl ReadSet {
         }
     }
 
-    /// Merges in another read set with the same timestamp.
-    pub fn absorb(&mut self, other: Self) {
-        self.count += other.count;
-        other.keys.into_iter().for_each(|key| self.put_key(key));
-        other.spans.into_iter().for_each(|(start, end)| self.put_span(Span { start, end }));
+    /// Takes the reads of another set with the same timestamp, which keeps its memory.
+    pub fn absorb(&mut self, other: &mut Self) {
+        self.count += std::mem::take(&mut other.count);
+        other.bytes = 0;
+        while let Some(key) = other.keys.pop_first() {
+            self.put_key(key);
+        }
+        while let Some((start, end)) = other.spans.pop_first() {
+            self.put_span(Span { start, end });
+        }
         self.bound();
     }
 

@@ -80,7 +80,7 @@ pub struct Times {
 impl Times {
     /// Moves the current statement's reads to the earlier ones.
     pub fn next_statement(&mut self) {
-        self.earlier.absorb(std::mem::take(&mut self.reads));
+        self.earlier.absorb(&mut self.reads);
         self.statements += 1;
     }
 

@@ -11,7 +11,6 @@ mod reuse;
 mod together;
 mod unique_keys;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -74,7 +73,7 @@ pub(super) struct Current {
     /// The number of row locks before the statement's first attempt.
     row_locks_before: usize,
     /// The rows this attempt has locked.
-    locked_rows: Mutex<BTreeSet<Bytes>>,
+    locked_rows: Mutex<Vec<Bytes>>,
     /// The parents that it has locked with its unique keys, until it checks them.
     locked_parents: Mutex<Vec<Bytes>>,
     pub(super) behind: Mutex<behind::RowsBehind>,
@@ -338,8 +337,9 @@ impl Txn {
     /// locks that only earlier attempts needed.
     pub fn mark_returned(&self) {
         self.current.given.store(true, Ordering::Relaxed);
-        let kept = std::mem::take(&mut *self.current.locked_rows.lock());
+        let mut kept = std::mem::take(&mut *self.current.locked_rows.lock());
         if !self.current.keeps_all_locks.load(Ordering::Relaxed) {
+            kept.sort_unstable();
             self.locks.keep_since(self.current.row_locks_before, &kept);
         }
     }

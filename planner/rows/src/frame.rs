@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use quorate_bind::tree::Col;
 use quorate_functions::session::SessionValue;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -12,10 +13,10 @@ use quorate_types::keyenc::{Datum, owned};
 use quorate_types::memory::{Account, Exhausted, Ledger};
 use quorate_types::{PgType, order, watchdog};
 
-use crate::Run;
 use crate::ops::keys::KeySet;
 use crate::ops::reads::Found;
 use crate::ops::with::Shared;
+use crate::{Arena, Run};
 
 /// Rows after which an execution lets other tasks run.
 const ROWS_PER_TURN: u64 = 2048;
@@ -56,6 +57,8 @@ pub struct Frame {
     /// How often each outer column has been [renewed](Self::renew).
     renewals: BTreeMap<u32, u64>,
     pub(crate) run: Option<Run>,
+    /// Holds the keys and values that are locked and written.
+    pub arena: Arena,
     /// Rows that tables and functions have produced in this execution.
     pub(crate) rows_read: u64,
     ticks: u64,
@@ -147,6 +150,16 @@ impl Frame {
         if let Ok([from, to]) = self.values.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
             to.assign(from);
         }
+    }
+
+    /// A copy of the key in a slot.
+    pub(crate) fn key_in(&mut self, slot: Slot) -> SqlResult<Bytes> {
+        Ok(self.arena.copy(self.values[slot.0 as usize].bytes()?))
+    }
+
+    /// The value in a slot, beside the arena.
+    pub(crate) fn with_arena(&mut self, slot: Slot) -> (&Datum<'static>, &mut Arena) {
+        (&self.values[slot.0 as usize], &mut self.arena)
     }
 
     /// Treats some columns as changed, even if their values are those of the row before. A volatile

@@ -12,6 +12,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod actual;
+mod arena;
 mod demands;
 mod detached;
 pub mod eval;
@@ -25,8 +26,10 @@ pub mod plan;
 pub mod relations;
 pub mod spans;
 pub mod statistics;
+mod undecoded;
 pub mod write;
 
+pub use arena::Arena;
 pub use demands::Demands;
 pub use detached::{Detached, Formula, Scalar};
 pub use executable::{Executable, Execution, Rows, supervised};

@@ -323,7 +323,11 @@ impl Copying {
                     .map_err(|error| of_column(error, &self.finished.def))?;
                 shape.add_parts(&mut row, &mut new.frame).await?;
                 shape.check_parts(&row, &mut new.frame).await?;
-                ops.extend(entries_of(&self.finished, &row)?.into_iter().flat_map(Entry::into_ops));
+                ops.extend(
+                    entries_of(&self.finished, &row, &mut new.frame.arena)?
+                        .into_iter()
+                        .flat_map(Entry::into_ops),
+                );
             }
             Ok(ops)
         };

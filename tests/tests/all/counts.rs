@@ -19,8 +19,8 @@ type Counts = [u64; 4];
 /// The statements of each workload, which take a key, and their budget.
 const BUDGETS: [(&[&str], Counts); 4] = [
     (&["SELECT n FROM stock WHERE id = $1"], [10, 0, 1, 0]),
-    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [90, 1, 1, 0]),
-    (&["INSERT INTO orders VALUES ($1, 0)"], [80, 1, 2, 0]),
+    (&["UPDATE stock SET n = n + 1 WHERE id = $1"], [80, 1, 1, 0]),
+    (&["INSERT INTO orders VALUES ($1, 0)"], [75, 1, 2, 0]),
     (
         &[
             "BEGIN",
@@ -29,7 +29,7 @@ const BUDGETS: [(&[&str], Counts); 4] = [
             "INSERT INTO orders VALUES (-$1::int, 1)",
             "COMMIT",
         ],
-        [180, 1, 2, 0],
+        [165, 1, 2, 0],
     ),
 ];
 

@@ -195,39 +195,66 @@ fn take_varint(bytes: &mut &[u8]) -> SqlResult<u64> {
 fn encode_columns<'a>(
     columns: impl ExactSizeIterator<Item = SqlResult<(ColumnId, PgType, Datum<'a>)>>,
 ) -> SqlResult<Bytes> {
-    let count = columns.len();
-    let mut out = Vec::with_capacity(16 + 12 * count);
-    out.push(VERSION);
-    put_varint(count as u64, &mut out);
-    let bitmap = out.len();
-    out.resize(bitmap + count.div_ceil(8), 0);
-    let mut last = 0;
-    for (i, column) in columns.enumerate() {
+    let mut out = Vec::with_capacity(16 + 12 * columns.len());
+    let mut writer = ValueWriter::begin(columns.len(), &mut out);
+    for column in columns {
         let (id, ty, value) = column?;
-        put_varint(u64::from(id.0 - last), &mut out);
-        last = id.0;
-        match value {
-            Datum::Null => out[bitmap + i / 8] |= 1 << (i % 8),
-            value => put_value(&value, ty, &mut out)?,
-        }
+        writer.encode(id, &value, ty)?;
     }
     Ok(out.into())
 }
 
-/// A value with its length before it.
-fn put_value(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
-    let at = out.len();
-    out.push(0);
-    value_bytes(value, ty, out)?;
-    let length = out.len() - at - 1;
-    if length < 0x80 {
-        out[at] = length as u8;
-        return Ok(());
+/// Appends the columns of a value, which come by ascending id.
+struct ValueWriter<'o> {
+    out: &'o mut Vec<u8>,
+    /// Where the bitmap of NULLs begins.
+    bitmap: usize,
+    written: usize,
+    last_id: u32,
+}
+
+impl<'o> ValueWriter<'o> {
+    fn begin(count: usize, out: &'o mut Vec<u8>) -> Self {
+        out.push(VERSION);
+        put_varint(count as u64, out);
+        let bitmap = out.len();
+        out.resize(bitmap + count.div_ceil(8), 0);
+        Self { out, bitmap, written: 0, last_id: 0 }
     }
-    let mut long = Vec::new();
-    put_varint(length as u64, &mut long);
-    out.splice(at..=at, long);
-    Ok(())
+
+    fn begin_column(&mut self, id: ColumnId, is_null: bool) {
+        put_varint(u64::from(id.0 - self.last_id), self.out);
+        self.out[self.bitmap + self.written / 8] |= u8::from(is_null) << (self.written % 8);
+        (self.written, self.last_id) = (self.written + 1, id.0);
+    }
+
+    /// Appends a column that is already encoded; `None` for NULL.
+    fn copy(&mut self, id: ColumnId, bytes: Option<&[u8]>) {
+        self.begin_column(id, bytes.is_none());
+        if let Some(bytes) = bytes {
+            put_varint(bytes.len() as u64, self.out);
+            self.out.extend_from_slice(bytes);
+        }
+    }
+
+    fn encode(&mut self, id: ColumnId, value: &Datum<'_>, ty: PgType) -> SqlResult<()> {
+        self.begin_column(id, value.is_null());
+        if value.is_null() {
+            return Ok(());
+        }
+        let at = self.out.len();
+        self.out.push(0);
+        value_bytes(value, ty, self.out)?;
+        let length = self.out.len() - at - 1;
+        if length < 0x80 {
+            self.out[at] = length as u8;
+            return Ok(());
+        }
+        let mut long = Vec::new();
+        put_varint(length as u64, &mut long);
+        self.out.splice(at..=at, long);
+        Ok(())
+    }
 }
 
 /// How rows of a table become keys and values, worked out once. A row has the
@@ -262,21 +289,42 @@ impl Encoding {
         })
     }
 
-    /// The plain key of a row.
-    pub fn key(&self, row: &[Datum<'_>]) -> SqlResult<Bytes> {
-        let mut key = Vec::with_capacity(self.prefix.len() + 12 * self.key.len());
-        key.extend_from_slice(&self.prefix);
-        for (place, ty) in &self.key {
-            keyenc::encode(&row[*place], *ty, &mut key)?;
-        }
-        Ok(key.into())
+    /// Appends the plain key of a row.
+    pub fn append_key(&self, row: &[Datum<'_>], out: &mut Vec<u8>) -> SqlResult<()> {
+        out.extend_from_slice(&self.prefix);
+        self.key.iter().try_for_each(|(place, ty)| keyenc::encode(&row[*place], *ty, out))
     }
 
-    /// The value of a row.
-    pub fn value(&self, row: &[Datum<'_>]) -> SqlResult<Bytes> {
-        encode_columns(
-            self.value.iter().map(|(id, place, ty)| Ok((*id, *ty, row[*place].borrowed()))),
-        )
+    /// Appends the value of a row.
+    pub fn append_value(&self, row: &[Datum<'_>], out: &mut Vec<u8>) -> SqlResult<()> {
+        let mut writer = ValueWriter::begin(self.value.len(), out);
+        self.value.iter().try_for_each(|(id, place, ty)| writer.encode(*id, &row[*place], *ty))
+    }
+
+    /// Like [`Self::append_value`], but copies the columns at the places that are `kept` from a
+    /// stored value. One that the stored value lacks becomes NULL.
+    pub fn append_changed_value(
+        &self,
+        row: &[Datum<'_>],
+        (stored, kept): (&[u8], &[bool]),
+        out: &mut Vec<u8>,
+    ) -> SqlResult<()> {
+        let mut writer = ValueWriter::begin(self.value.len(), out);
+        let mut append = |&(id, place, ty): &(ColumnId, usize, PgType), bytes| {
+            if !kept[place] {
+                return writer.encode(id, &row[place], ty);
+            }
+            writer.copy(id, bytes);
+            Ok(())
+        };
+        let mut left = self.value.iter().peekable();
+        read_columns(stored, |id, bytes| {
+            while let Some(column) = left.next_if(|column| column.0 <= id) {
+                append(column, bytes.filter(|_| column.0 == id))?;
+            }
+            Ok(())
+        })?;
+        left.try_for_each(|column| append(column, None))
     }
 }
 

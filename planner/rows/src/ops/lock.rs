@@ -17,13 +17,13 @@ use crate::{Frame, RowBuffer, Slot};
 
 struct Lock {
     input: Boxed,
-    keys: Vec<(Slot, RowLock)>,
+    keys: Arc<[(Slot, RowLock)]>,
     columns: Vec<Slot>,
     /// How many more rows the result takes.
     left: u64,
     rows: RowBuffer,
     /// For each row, the key in each of the tables.
-    row_keys: Vec<Vec<Option<Bytes>>>,
+    row_keys: Vec<Option<Bytes>>,
     is_input_done: bool,
     locking: Option<BoxFuture<'static, SqlResult<Vec<bool>>>>,
     /// For each row of `rows` that has not been looked at, whether it was locked; the next one
@@ -34,20 +34,20 @@ struct Lock {
 /// Locks the keys of some rows, and returns for each row whether it got all its locks.
 async fn lock(
     txn: Arc<dyn KvTxn>,
-    rows: Vec<Vec<Option<Bytes>>>,
-    locks: Vec<RowLock>,
+    row_keys: Vec<Option<Bytes>>,
+    locks: Arc<[(Slot, RowLock)]>,
 ) -> SqlResult<Vec<bool>> {
-    let mut kept = vec![true; rows.len()];
-    for (place, how) in locks.into_iter().enumerate() {
-        let keys: Vec<Bytes> = rows
-            .iter()
+    let rows = || row_keys.chunks(locks.len());
+    let mut kept = vec![true; rows().len()];
+    for (place, &(_, how)) in locks.iter().enumerate() {
+        let keys: Vec<Bytes> = rows()
             .zip(&kept)
             .filter(|(_, kept)| **kept)
             .filter_map(|(row, _)| row[place].clone())
             .collect();
         if !keys.is_empty() {
             let skipped = txn.lock(keys, how).await?;
-            rows.iter().zip(&mut kept).for_each(|(row, kept)| {
+            rows().zip(&mut kept).for_each(|(row, kept)| {
                 *kept &= row[place].as_ref().is_none_or(|key| !skipped.contains(key))
             });
         }
@@ -82,19 +82,14 @@ impl Operator for Lock {
                 self.is_input_done = !ready!(self.input.next(frame, cx))?;
                 if !self.is_input_done {
                     self.rows.save(frame, &self.columns)?;
-                    self.row_keys.push(
-                        self.keys
-                            .iter()
-                            .map(|(slot, _)| frame[*slot].bytes().ok().map(Bytes::copy_from_slice))
-                            .collect(),
-                    );
+                    self.row_keys
+                        .extend(self.keys.iter().map(|(slot, _)| frame.key_in(*slot).ok()));
                 }
             }
             if self.rows.is_empty() {
                 return row(false);
             }
-            let (txn, locks) =
-                (Arc::clone(&frame.run()?.txn), self.keys.iter().map(|(_, how)| *how).collect());
+            let (txn, locks) = (Arc::clone(&frame.run()?.txn), Arc::clone(&self.keys));
             self.locking = Some(Box::pin(lock(txn, std::mem::take(&mut self.row_keys), locks)));
         }
     }

@@ -130,6 +130,8 @@ pub struct Builder<'a> {
     pub(crate) outer: Cols,
     /// A scan whose rows are all locked next.
     locked_scan: Option<(Arc<crate::plan::Scan>, quorate_catalog::kv::RowLock)>,
+    /// The scan of an update, and the columns that it does not decode.
+    pub(crate) undecoded: Option<(Arc<crate::plan::Scan>, Arc<crate::undecoded::Undecoded>)>,
     depth: usize,
 }
 
@@ -143,6 +145,7 @@ impl<'a> Builder<'a> {
             read_ctes: Vec::new(),
             outer: Cols::new(),
             locked_scan: None,
+            undecoded: None,
             depth: 0,
         }
     }

@@ -67,6 +67,8 @@ pub(super) struct Scan {
     decoding: Decoding,
     /// The id and the slot of each decoded column.
     columns: Vec<(ColumnId, Slot)>,
+    /// The slot that gets the row's stored value, for the columns that are not decoded.
+    stored: Option<Slot>,
     /// The columns that a program has to return.
     pushed_columns: Vec<(usize, Col)>,
     filter: Test,
@@ -111,9 +113,11 @@ impl Scan {
         let mut keys = ScanKeys::new(builder, plan)?;
         let searcher =
             plan.search.as_ref().map(|own| Searcher::new(own, def, &mut keys.rest, builder.counts));
+        let undecoded = builder.undecoded.take_if(|it| Arc::ptr_eq(&it.0, plan)).map(|it| it.1);
         let columns: Vec<(ColumnId, Slot)> = table
             .columns
             .iter()
+            .filter(|(place, _)| undecoded.as_ref().is_none_or(|it| !it.by_place[*place]))
             .map(|(place, col)| (def.columns[*place].id, Slot::from(*col)))
             .collect();
         let ids: Vec<ColumnId> = columns.iter().map(|(id, _)| *id).collect();
@@ -130,7 +134,7 @@ impl Scan {
         let has_key = table.key.is_none()
             || pushed_columns.iter().filter(|(place, _)| is_in_key(*place)).count()
                 == def.primary().columns.len();
-        let is_pushable = plan.reads_rows() || plan.search.is_some();
+        let is_pushable = undecoded.is_none() && (plan.reads_rows() || plan.search.is_some());
         Ok(Self {
             plan: Arc::clone(plan),
             keys,
@@ -140,6 +144,7 @@ impl Scan {
             usage: builder.usage(plan),
             decoding: Decoding::new(RowLayout::new(def, &ids)?),
             columns,
+            stored: undecoded.map(|it| it.stored.into()),
             pushed_columns,
             lock: builder.locked_scan.take_if(|it| Arc::ptr_eq(&it.0, plan)).map(|(_, how)| how),
             filter: builder.test(&plan.filter)?,
@@ -248,6 +253,9 @@ impl Scan {
                 .key
                 .into_iter()
                 .for_each(|col| frame[Slot::from(col)].assign(&Datum::Bytes(key[..].into())));
+            self.stored
+                .iter()
+                .for_each(|slot| frame[*slot].assign(&Datum::Bytes(value[..].into())));
             return self.decoding.decode(key, value, |at, own| {
                 frame[self.columns[at].1].assign(own);
                 Ok(())

@@ -47,6 +47,9 @@ pub(super) async fn claim(
     keys: &[Bytes],
     addition: Addition,
 ) -> SqlResult<Vec<Option<Bytes>>> {
+    if (1..=GETS_PER_REQUEST).contains(&keys.len()) {
+        return txn.claim(keys.to_vec(), addition).await;
+    }
     let mut all = Vec::with_capacity(keys.len());
     for some in keys.chunks(GETS_PER_REQUEST) {
         all.extend(txn.claim(some.to_vec(), addition).await?);

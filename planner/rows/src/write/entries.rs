@@ -1,7 +1,5 @@
 //! The keys and values that store a row: the row itself and its index entries.
 
-use std::collections::{BTreeMap, HashSet};
-
 use bytes::Bytes;
 use quorate_catalog::kv::WriteOp;
 use quorate_catalog::row::inverted;
@@ -10,12 +8,11 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 
 use super::Target;
+use super::key_set::Keys;
+use crate::Arena;
 
 /// The approximate memory of a key in a set.
 pub(super) const KEY_BYTES: usize = 64;
-
-/// A set of keys.
-pub(super) type Keys = HashSet<Bytes, foldhash::fast::RandomState>;
 
 /// The writes of one statement.
 ///
@@ -27,7 +24,8 @@ pub(super) type Keys = HashSet<Bytes, foldhash::fast::RandomState>;
 #[derive(Debug, Default)]
 pub struct Writes {
     pub(super) deletes: Keys,
-    pub(super) puts: BTreeMap<Bytes, Bytes>,
+    /// In the order of their rows until [`Self::sort`].
+    pub(super) puts: Vec<(Bytes, Bytes)>,
     /// The unique keys that must be absent.
     pub(super) wanted: Vec<Bytes>,
     /// The unique keys that are removed, and the rows that lose a key which may be referenced.
@@ -71,18 +69,22 @@ impl Entry {
 pub type Entries = Vec<Entry>;
 
 /// All entries of a row, the row itself first. The values of index expressions follow its columns.
-pub fn entries_of(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
-    let value = table.encoding.value(row)?;
-    entries_with(table, row, value)
+pub fn entries_of(table: &Target, row: &[Datum<'_>], arena: &mut Arena) -> SqlResult<Entries> {
+    let value = arena.build(|out| table.encoding.append_value(row, out))?;
+    entries_with(table, row, (key_of(table, row, arena)?, value))
 }
 
-/// The entries of a row that is updated or deleted, without the value of the row itself.
-pub fn entries_before(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
-    entries_with(table, row, Bytes::new())
+/// The key under which a row is stored.
+pub(super) fn key_of(table: &Target, row: &[Datum<'_>], arena: &mut Arena) -> SqlResult<Bytes> {
+    table.def.stored_key(IndexId::PRIMARY, arena.build(|out| table.encoding.append_key(row, out))?)
 }
 
-fn entries_with(table: &Target, row: &[Datum<'_>], value: Bytes) -> SqlResult<Entries> {
-    let pair = (table.def.stored_key(IndexId::PRIMARY, table.encoding.key(row)?)?, value);
+/// Like [`entries_of`], given the key and the value of the row itself.
+pub(super) fn entries_with(
+    table: &Target,
+    row: &[Datum<'_>],
+    pair: (Bytes, Bytes),
+) -> SqlResult<Entries> {
     let mut entries = Vec::with_capacity(table.def.indexes.len());
     let (index, terms) = (IndexId::PRIMARY, Vec::new());
     entries.push(Entry {
@@ -144,32 +146,46 @@ pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlRes
 
 impl Writes {
     /// Inserts a row.
-    pub fn insert(&mut self, entries: Entries) -> SqlResult<()> {
+    pub fn insert(&mut self, entries: Entries) {
         for Entry { pair, terms, is_unique, .. } in entries.into_iter().filter(|entry| entry.added)
         {
-            terms.into_iter().try_for_each(|key| self.put(key, inverted::VALUE, false))?;
+            terms.into_iter().for_each(|key| self.put(key, inverted::VALUE, false));
             if let Some((key, value)) = pair {
-                self.put(key, value, is_unique)?;
+                self.put(key, value, is_unique);
             }
         }
-        Ok(())
     }
 
-    fn put(&mut self, key: Bytes, value: Bytes, is_unique: bool) -> SqlResult<()> {
-        if is_unique {
-            if self.puts.contains_key(&key) {
-                return Err(SqlError::internal("two rows want the same key"));
-            }
-            self.wanted.push(key.clone());
-        }
+    fn put(&mut self, key: Bytes, value: Bytes, is_unique: bool) {
+        self.wanted.extend(is_unique.then(|| key.clone()));
         self.bytes += key.len() + value.len();
-        self.puts.insert(key, value);
-        Ok(())
+        self.puts.push((key, value));
+    }
+
+    /// The value that is put under a key. This searches all writes, and serves error messages.
+    pub(super) fn value_of(&self, key: &[u8]) -> Option<Bytes> {
+        self.puts.iter().rfind(|(put, _)| put == key).map(|(_, value)| value.clone())
+    }
+
+    /// Sorts `puts` and `wanted` by key, and keeps the last value of each key.
+    pub(super) fn sort(&mut self) -> SqlResult<()> {
+        self.wanted.sort_unstable();
+        self.puts.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut is_contested = false;
+        self.puts.dedup_by(|later, earlier| {
+            let is_same = later.0 == earlier.0;
+            if is_same {
+                is_contested |= self.wanted.binary_search(&later.0).is_ok();
+                std::mem::swap(later, earlier);
+            }
+            is_same
+        });
+        if is_contested { Err(SqlError::internal("two rows want the same key")) } else { Ok(()) }
     }
 
     /// The approximate memory of the writes.
     pub fn bytes(&self) -> usize {
-        self.bytes + (self.puts.len() + self.deletes.len() + self.removed.len()) * KEY_BYTES
+        self.bytes + (self.puts.len() + self.deletes.count() + self.removed.len()) * KEY_BYTES
     }
 
     /// Deletes a row.
@@ -179,7 +195,7 @@ impl Writes {
     }
 
     /// Updates a row. Only the entries that differ are written.
-    pub fn update(&mut self, before: Entries, after: Entries) -> SqlResult<()> {
+    pub fn update(&mut self, before: Entries, after: Entries) {
         for (old, new) in before.iter().zip(&after) {
             if let Some(key) = old.unique_key().filter(|key| new.unique_key() != Some(*key)) {
                 let row = before[0].unique_key().filter(|_| old.is_plain);
@@ -194,7 +210,7 @@ impl Writes {
             for key in
                 terms.into_iter().filter(|key| added && old.terms.binary_search(key).is_err())
             {
-                self.put(key, inverted::VALUE, false)?;
+                self.put(key, inverted::VALUE, false);
             }
             match (old.pair, pair) {
                 (old, new) if !added => self
@@ -204,38 +220,38 @@ impl Writes {
                     // The row itself is written even if unchanged: a concurrent update of it must
                     // conflict.
                     if old_value != value || index == IndexId::PRIMARY {
-                        self.bytes += key.len() + value.len();
-                        self.puts.insert(key, value);
+                        self.put(key, value, false);
                     }
                 }
                 (old, new) => {
                     self.deletes.extend(old.map(|(key, _)| key));
                     if let Some((key, value)) = new {
-                        self.put(key, value, is_unique)?;
+                        self.put(key, value, is_unique);
                     }
                 }
             }
         }
-        Ok(())
     }
 
     /// The unique keys that must be absent, except those that the statement deletes itself.
     pub fn wanted(&self) -> Vec<Bytes> {
-        let emptied = |key: &&Bytes| !self.deletes.contains(*key);
+        let emptied = |key: &&Bytes| !self.deletes.contains(key);
         self.wanted.iter().filter(emptied).cloned().collect()
     }
 
     /// The writes, deletes first.
-    pub fn into_ops(self) -> impl Iterator<Item = WriteOp> {
-        let Self { deletes, puts, mut wanted, .. } = self;
+    pub fn into_ops(mut self) -> SqlResult<impl Iterator<Item = WriteOp>> {
+        self.sort()?;
+        let Self { mut deletes, puts, mut wanted, .. } = self;
         wanted.retain(|key| !deletes.contains(key));
-        wanted.sort_unstable();
-        let mut gone = Vec::from_iter(deletes.into_iter().filter(|key| !puts.contains_key(key)));
+        let is_gone = |key: &Bytes| puts.binary_search_by(|(put, _)| put.cmp(key)).is_err();
+        let mut gone = Vec::from_iter(deletes.drain().filter(is_gone));
         gone.sort_unstable();
         let mut wanted = wanted.into_iter().peekable();
-        gone.into_iter().map(WriteOp::delete).chain(puts.into_iter().map(move |(key, value)| {
+        let puts = puts.into_iter().map(move |(key, value)| {
             let must_be_absent = wanted.next_if_eq(&key).is_some();
             WriteOp { key, value: Some(value), must_be_absent }
-        }))
+        });
+        Ok(gone.into_iter().map(WriteOp::delete).chain(puts))
     }
 }

@@ -3,6 +3,7 @@
 //! * `writer` takes the action for each row, `conflict` handles `ON CONFLICT`, and [`triggers`]
 //!   fires triggers. `guards` tests rows against policies and views.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
+//!   `untouched` spares an update the columns that it leaves alone.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign`, `unique` and `exclusion` know the
 //!   keys, and `routing` the partitions of a parent; `claims` waits for the other writers of a key.
@@ -18,6 +19,7 @@ mod events;
 mod exclusion;
 mod foreign;
 mod guards;
+mod key_set;
 mod overflow;
 pub mod queue;
 mod routing;
@@ -25,6 +27,7 @@ pub mod shape;
 mod spare;
 pub mod triggers;
 mod unique;
+mod untouched;
 mod writer;
 
 use std::sync::Arc;
@@ -41,9 +44,10 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use crate::Run;
 use crate::plan::Planning;
 pub(crate) use actions::ActionPlans;
-use entries::{Entries, Keys, Writes};
+use entries::{Entries, Writes};
 pub use events::Events;
 use events::References;
+use key_set::Keys;
 pub(crate) use writer::Writer;
 
 /// A table that a statement writes to, with its row encoding and its foreign keys.
@@ -135,18 +139,17 @@ fn duplicate(catalog: &CatalogSnapshot, key: &[u8], writes: &Writes) -> SqlError
     let plain = || {
         SqlError::new(SqlState::UNIQUE_VIOLATION, "duplicate key value violates unique constraint")
     };
-    describe_written(catalog, key, &|key| writes.puts.get(key).cloned())
+    describe_written(catalog, key, &|key| writes.value_of(key))
         .map_or_else(plain, |description| description.unique_violation())
 }
 
 async fn check_absent(
-    keys: &[Bytes],
+    mut keys: Vec<Bytes>,
     txn: &dyn KvTxn,
     catalog: &CatalogSnapshot,
     writes: &Writes,
 ) -> SqlResult<()> {
-    let keys: Vec<Bytes> =
-        keys.iter().filter(|key| !claims::is_row_id(catalog, key)).cloned().collect();
+    keys.retain(|key| !claims::is_row_id(catalog, key));
     if keys.is_empty() {
         return Ok(());
     }
@@ -176,9 +179,9 @@ impl Pending {
                 .push(key);
         }
         if !written.is_empty() {
-            check_absent(&written, &*run.txn.live(), &run.catalog, &writes).await?;
+            check_absent(written, &*run.txn.live(), &run.catalog, &writes).await?;
         }
-        writes.into_ops().try_for_each(|op| run.txn.write(op))
+        writes.into_ops()?.try_for_each(|op| run.txn.write(op))
     }
 
     /// Refuses to change a row that a routine has changed since the statement read it.
@@ -187,7 +190,7 @@ impl Pending {
             return Ok(());
         }
         // An earlier row of the statement may have taken the key.
-        check_absent(&self.unchecked, &*run.txn, &run.catalog, &self.writes).await?;
+        check_absent(self.unchecked.clone(), &*run.txn, &run.catalog, &self.writes).await?;
         let message = format!(
             "tuple to be {verb} was already modified by an operation triggered by the current \
 command"
@@ -231,16 +234,17 @@ changes to other rows.";
         if !removed.is_empty() && run.txn.locks_before_writing() {
             run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
         }
-        check_absent(&self.unchecked, &*run.txn, &run.catalog, &self.writes).await?;
+        let unchecked = std::mem::take(&mut self.unchecked);
+        check_absent(unchecked, &*run.txn, &run.catalog, &self.writes).await?;
         if checks {
             let mut keys = self.writes.wanted();
             keys.retain(|key| !self.free.contains(key) && !claims::is_row_id(&run.catalog, key));
             let parents: Vec<Bytes> = self.events.parent_rows().cloned().collect();
             if parents.is_empty() || !run.txn.claim_with_parents(&keys, &parents).await? {
-                check_absent(&keys, &*run.txn, &run.catalog, &self.writes).await?;
+                check_absent(keys, &*run.txn, &run.catalog, &self.writes).await?;
             }
         }
-        std::mem::take(&mut self.writes).into_ops().try_for_each(|op| run.txn.write(op))?;
+        std::mem::take(&mut self.writes).into_ops()?.try_for_each(|op| run.txn.write(op))?;
         Ok(std::mem::take(&mut self.events))
     }
 }

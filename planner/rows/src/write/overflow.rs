@@ -88,7 +88,8 @@ impl Pending {
 
     /// Charges the memory of the statement, and spills if that is too much.
     pub(super) fn bound_memory(&mut self, run: &Run) -> SqlResult<()> {
-        let keys = self.changed.len() + self.claimed.len() + self.free.len() + self.unchecked.len();
+        let keys =
+            self.changed.count() + self.claimed.count() + self.free.count() + self.unchecked.len();
         let bytes = self.writes.bytes() + keys * KEY_BYTES;
         if bytes > MEMORY_BYTES {
             self.charged = 0;
@@ -102,22 +103,24 @@ impl Pending {
     }
 
     fn spill(&mut self) -> SqlResult<()> {
-        let writes = std::mem::take(&mut self.writes);
+        let mut writes = std::mem::take(&mut self.writes);
+        writes.sort()?;
         let mut marked: Vec<(Bytes, u8)> = Vec::new();
         let mut add = |mark, keys: &mut dyn Iterator<Item = Bytes>| {
             marked.extend(keys.map(|key| (key, mark)))
         };
-        add(PUT, &mut writes.puts.keys().cloned());
+        add(PUT, &mut writes.puts.iter().map(|(key, _)| key.clone()));
         add(WANTED, &mut writes.wanted.into_iter());
         add(REMOVED, &mut writes.removed.into_iter());
-        add(DELETED, &mut writes.deletes.into_iter());
+        add(DELETED, &mut writes.deletes.drain());
         add(CHANGED, &mut self.changed.drain());
         add(CLAIMED, &mut self.claimed.drain());
         add(FREE, &mut self.free.drain());
         add(UNCHECKED, &mut self.unchecked.drain(..));
         marked.sort_by(|a, b| a.0.cmp(&b.0));
         let keys = || marked.chunk_by(|a, b| a.0 == b.0);
-        let (mut run, mut values) = (RunWriter::new(keys().count())?, writes.puts.into_values());
+        let (mut run, mut values) =
+            (RunWriter::new(keys().count())?, writes.puts.into_iter().map(|(_, value)| value));
         let mut record = Vec::new();
         for same in keys() {
             let marks = same.iter().fold(0, |all, (_, mark)| all | mark);
@@ -150,7 +153,7 @@ impl Pending {
             if !removed.is_empty() {
                 run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
             }
-            check_absent(&new, &*run.txn, &run.catalog, &self.writes).await?;
+            check_absent(new, &*run.txn, &run.catalog, &self.writes).await?;
             let_others_run().await;
         }
         for (number, entry) in self.spilled.entries(&[], None, false).enumerate() {

@@ -13,6 +13,7 @@ use quorate_types::text::to_text;
 use crate::eval::Program;
 use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
+use crate::undecoded::Undecoded;
 use crate::{Frame, Slot};
 
 /// A row of a table: its columns, and after [`Shape::add_parts`] the expressions of its indexes.
@@ -26,6 +27,8 @@ pub struct Shape {
     checks: Vec<(Program, Slot, String, CheckKind)>,
     parts: (Program, Vec<Slot>),
     bound: Option<(Program, Slot)>,
+    /// The columns that its rows lack.
+    pub(super) untouched: Option<Arc<Undecoded>>,
 }
 
 impl Shape {
@@ -47,6 +50,7 @@ impl Shape {
             checks,
             parts: builder.program(&shape.parts)?,
             bound,
+            untouched: None,
         })
     }
 
@@ -80,9 +84,26 @@ impl Shape {
         Ok(())
     }
 
+    /// Whether a row has a NULL where its column may not allow one.
+    fn may_refuse_null(&self, row: &Row) -> bool {
+        let is_known = |place: usize| self.untouched.as_ref().is_none_or(|it| !it.by_place[place]);
+        self.def.columns.iter().zip(row).enumerate().any(|(place, (column, value))| {
+            value.is_null() && (!column.nullable || column.domain.is_some()) && is_known(place)
+        })
+    }
+
+    /// Decodes the columns that a row lacks.
+    fn complete(&self, row: &mut Row, frame: &Frame) -> SqlResult<()> {
+        let Some(untouched) = &self.untouched else { return Ok(()) };
+        untouched.decode_into(row, frame[Slot::from(untouched.stored)].bytes()?)
+    }
+
     /// Refuses a row that violates `NOT NULL` or a `CHECK`, or that some node could not read.
     pub async fn check(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
-        check_not_null(&self.def, row)?;
+        if self.may_refuse_null(row) {
+            self.complete(row, frame)?;
+            check_not_null(&self.def, row)?;
+        }
         let session = &frame.run()?.session;
         if !session.has_every_feature() {
             require_features(&**session, &self.def.columns, row).await?;
@@ -113,6 +134,7 @@ impl Shape {
                     "new row for relation \"{}\" violates check constraint \"{name}\"",
                     self.def.name
                 );
+                self.complete(row, frame)?;
                 Err(failing(error(message), &self.def, row)?.on_constraint(name))
             }
         }

@@ -13,11 +13,12 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use super::conflict::Proposed;
-use super::entries::{entries_before, entries_of};
+use super::entries::{Entries, Entry, entries_of, entries_with, key_of};
 use super::guards::Guards;
 use super::shape::{Row, Shape, failing, row_id};
 use super::spare::SpareRows;
 use super::triggers::{RowTriggers, visible};
+use super::untouched::untouched;
 use super::{Pending, Target, strength_of};
 use crate::eval::{Program, Test};
 use crate::ops::reads::GETS_PER_REQUEST;
@@ -154,6 +155,17 @@ impl Leaf {
         }
     }
 
+    /// The entries of a row that an update has changed.
+    fn entries_after(&self, row: &Row, frame: &mut Frame) -> SqlResult<Entries> {
+        let Some(untouched) = &self.shape.untouched else {
+            return entries_of(&self.target, row, &mut frame.arena);
+        };
+        let (stored, arena) = frame.with_arena(untouched.stored.into());
+        let kept = (stored.bytes()?, &untouched.by_place[..]);
+        let value = arena.build(|out| self.target.encoding.append_changed_value(row, kept, out))?;
+        entries_with(&self.target, row, (key_of(&self.target, row, &mut frame.arena)?, value))
+    }
+
     /// Fills in the hidden row id: that of a stored row's key, or a new one.
     fn identify(&self, row: &mut Row, key: Option<&[u8]>, frame: &Frame) -> SqlResult<()> {
         let def = &self.target.def;
@@ -196,6 +208,14 @@ impl Writer {
                     .unwrap_or_default(),
             });
         }
+        let (untouched, mut old) = (untouched(modify, source)?, slots(&modify.old));
+        if let Some((_, untouched)) = &untouched {
+            let null = builder.frame.add(Some(Datum::Null));
+            let slots = old.iter_mut().zip(&untouched.by_place);
+            slots.filter(|(_, is_untouched)| **is_untouched).for_each(|(slot, _)| *slot = null);
+            leaves[0].shape.untouched = Some(Arc::clone(untouched));
+        }
+        builder.undecoded = untouched;
         let conflict = modify.conflict.as_ref().map(|conflict| {
             let action = Action::new(builder, &conflict.action)?;
             Ok::<_, SqlError>(Conflict {
@@ -210,7 +230,7 @@ impl Writer {
             table: Arc::clone(table),
             source: builder.operator(source)?,
             key: modify.key.into(),
-            old: slots(&modify.old),
+            old,
             new: slots(&modify.new),
             actions: modify
                 .actions
@@ -293,7 +313,7 @@ impl Writer {
                 let Some((leaf, row)) = self.completed(row, None, frame).await? else {
                     return Ok(());
                 };
-                let entries = entries_of(&self.leaves[leaf].target, &row)?;
+                let entries = entries_of(&self.leaves[leaf].target, &row, &mut frame.arena)?;
                 if self.conflict.is_some() {
                     proposed.push(Proposed { leaf, row, entries });
                     return Ok(());
@@ -301,7 +321,7 @@ impl Writer {
                 self.insert(Proposed { leaf, row, entries }, frame, pending).await
             }
             effect => {
-                let key = Bytes::copy_from_slice(frame[self.key].bytes()?);
+                let key = frame.key_in(self.key)?;
                 // A join may return a row twice, or another part of the statement changed it.
                 if !pending.change(&key)? {
                     return match self.command {
@@ -462,7 +482,7 @@ impl Writer {
     /// Updates a stored row of a leaf to a row of the statement's table, or deletes it.
     pub(super) async fn change(
         &mut self,
-        (leaf, key, mut old): (usize, &[u8], Row),
+        (leaf, key, mut old): (usize, &Bytes, Row),
         mut new: Option<Row>,
         frame: &mut Frame,
         pending: &mut Pending,
@@ -479,7 +499,7 @@ impl Writer {
             };
         let new = match new {
             _ if !goes_on => return Ok(()),
-            Some(new) => match self.completed(new, Some((leaf, key, &old)), frame).await? {
+            Some(new) => match self.completed(new, Some((leaf, &key[..], &old)), frame).await? {
                 None => return Ok(()),
                 completed => completed,
             },
@@ -488,29 +508,30 @@ impl Writer {
         pending
             .check_untouched(key, if new.is_some() { "updated" } else { "deleted" }, frame.run()?)
             .await?;
-        self.leaves[leaf].identify(&mut old, Some(key), frame)?;
+        self.leaves[leaf].identify(&mut old, Some(&key[..]), frame)?;
         self.leaves[leaf].shape.add_parts(&mut old, frame).await?;
         let (target, stays) = (
             &self.leaves[leaf].target,
             new.as_ref().filter(|(new_leaf, _)| *new_leaf == leaf).map(|(_, row)| row),
         );
-        let before = entries_before(target, &old)?;
+        let before = entries_with(target, &old, (key.clone(), Bytes::new()))?;
         let stored = new.as_ref().map(|(leaf, row)| (&*self.leaves[*leaf].target.def, row));
         pending.events.replaced(target.enforced(frame)?, (&target.def, &old), stored)?;
         match (stays, &new) {
             (Some(row), _) => {
-                let after = entries_of(target, row)?;
+                let after = self.leaves[leaf].entries_after(row, frame)?;
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
                 pending.claim(target, &after, &frame.run()?.catalog)?;
                 pending.events.written(&target.def, target.enforced(frame)?, row, Some(&old))?;
-                pending.writes.update(before, after)?;
+                pending.writes.update(before, after);
             }
             (None, Some((other, row))) => {
                 pending.writes.delete(before);
                 let target = &self.leaves[*other].target;
-                pending.insert(target, row, entries_of(target, row)?, frame)?;
+                let entries = entries_of(target, row, &mut frame.arena)?;
+                pending.insert(target, row, entries, frame)?;
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }
             (None, None) => pending.writes.delete(before),
@@ -605,14 +626,14 @@ impl Writer {
 /// chosen its lock by the `SET` list.
 async fn lock_for_keys(
     key: &[u8],
-    [before, after]: [&super::entries::Entries; 2],
+    [before, after]: [&Entries; 2],
     run: &crate::Run,
 ) -> SqlResult<()> {
-    let key_of = |entry: &super::entries::Entry| entry.pair.as_ref().map(|(key, _)| key.clone());
+    let key_in = |entry: &Entry| entry.pair.as_ref().map(|(key, _)| key.clone());
     let differs = before
         .iter()
         .zip(after)
-        .any(|(old, new)| (old.is_unique || new.is_unique) && key_of(old) != key_of(new));
+        .any(|(old, new)| (old.is_unique || new.is_unique) && key_in(old) != key_in(new));
     if differs && run.txn.locks_before_writing() {
         run.txn
             .lock(vec![Bytes::copy_from_slice(key)], RowLock::of_write(LockStrength::Update))
@@ -626,11 +647,12 @@ impl Pending {
         &mut self,
         target: &Arc<Target>,
         row: &Row,
-        entries: super::entries::Entries,
+        entries: Entries,
         frame: &Frame,
     ) -> SqlResult<()> {
         self.claim(target, &entries, &frame.run()?.catalog)?;
         self.events.written(&target.def, target.enforced(frame)?, row, None)?;
-        self.writes.insert(entries)
+        self.writes.insert(entries);
+        Ok(())
     }
 }

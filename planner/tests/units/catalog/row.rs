@@ -84,9 +84,12 @@ fn entry(table: &TableDef, row: &HashMap<ColumnId, Datum<'static>>) -> (Bytes, B
     let columns = table.columns.iter();
     let cells: Vec<_> = columns.map(|c| row[&c.id].clone()).collect();
     let encoding = Encoding::of(table).expect("a table");
-    let key = encoding.key(&cells).expect("a key");
+    let (mut key, mut value) = (Vec::new(), Vec::new());
+    encoding.append_key(&cells, &mut key).expect("a key");
+    encoding.append_value(&cells, &mut value).expect("a value");
+    let key = Bytes::from(key);
     assert_eq!(key, primary_key(table, &|id| Ok(row[&id].clone())).expect("a key"));
-    (key, encoding.value(&cells).expect("a value"))
+    (key, value.into())
 }
 
 fn decoder_of(layout: RowLayout) -> TableDecoder {
