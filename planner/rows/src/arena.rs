@@ -15,12 +15,19 @@ const SCRATCH_BYTES_MAX: usize = 4 << 10;
 pub struct Arena {
     chunk: BytesMut,
     scratch: Vec<u8>,
+    is_unshared: bool,
 }
 
 impl Arena {
+    /// Gives each piece its own allocation, for a statement that may drop most of them. The few
+    /// that it keeps would hold whole chunks, whose memory is not counted.
+    pub(crate) fn stop_sharing(&mut self) {
+        self.is_unshared = true;
+    }
+
     /// A copy of some bytes.
     pub fn copy(&mut self, bytes: &[u8]) -> Bytes {
-        if bytes.len() > PIECE_BYTES_MAX {
+        if self.is_unshared || bytes.len() > PIECE_BYTES_MAX {
             return Bytes::copy_from_slice(bytes);
         }
         if !self.chunk.try_reclaim(bytes.len()) {
@@ -63,5 +70,8 @@ mod tests {
         let mut arena = Arena::default();
         let places = Vec::from_iter((0..5).map(|_| arena.copy(&[1; PIECE_BYTES_MAX]).as_ptr()));
         assert_eq!(places[0], places[4]);
+        assert!(!arena.copy(b"shared").is_unique());
+        arena.stop_sharing();
+        assert!(arena.copy(b"alone").is_unique());
     }
 }

@@ -217,6 +217,7 @@ impl Writer {
         }
         builder.undecoded = untouched;
         let conflict = modify.conflict.as_ref().map(|conflict| {
+            builder.frame.arena.stop_sharing();
             let action = Action::new(builder, &conflict.action)?;
             Ok::<_, SqlError>(Conflict {
                 excluded: slots(&conflict.excluded),
