@@ -304,6 +304,8 @@ async fn columns_added_by_two_gateways() -> usize {
     let other = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
     cluster.gateway.schema.change(ddl("create table t (a int primary key)")).await.unwrap();
     other.catalog().refresh().await.unwrap();
+    // A gateway relies on its copy only when it knows the cluster's format.
+    other.cluster.report().await.unwrap();
     cluster.gateway.schema.change(ddl("alter table t add b int")).await.unwrap();
     other.schema.change(ddl("alter table t add c int")).await.unwrap();
     // An outdated copy does not decide an error either.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_tests::bank::{self, Bank};
 use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -20,16 +21,22 @@ async fn works(cluster: &Cluster, replicas: usize) {
     let history = bank.stop().await;
     bank::audit(&cluster.url(nodes - 1), ACCOUNTS, &history).await;
     cluster.wait_until_replicated(PATIENCE).await;
-    let mut held = std::collections::BTreeMap::<u64, usize>::new();
-    for node in 0..nodes {
-        for range in cluster.status(node).await.expect("it answers").ranges {
-            let descriptor = range.descriptor.expect("a range has one");
-            assert_eq!(descriptor.replicas.len(), replicas, "{descriptor:?}");
-            *held.entry(descriptor.range_id).or_default() += 1;
+    // A range has one more replica while the balancer moves it.
+    wait_until_async("every range has exactly its replicas", PATIENCE, async || {
+        let mut held = std::collections::BTreeMap::<u64, usize>::new();
+        for node in 0..nodes {
+            for range in cluster.status(node).await.expect("it answers").ranges {
+                let Some(descriptor) = range.descriptor.filter(|it| it.replicas.len() == replicas)
+                else {
+                    return false;
+                };
+                *held.entry(descriptor.range_id).or_default() += 1;
+            }
         }
-    }
-    assert!(held.len() >= 5, "meta, the rest, and three cuts: {held:?}");
-    assert!(held.values().all(|count| *count == replicas), "{held:?}");
+        // The meta range, the rest, and three cuts.
+        held.len() >= 5 && held.values().all(|count| *count == replicas)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -517,3 +517,17 @@ async fn two_never_commit_one_value_of_a_deferrable_unique_constraint() {
     run(&mut b, "BEGIN; INSERT INTO u VALUES (2, 7); COMMIT").await.unwrap();
     assert_eq!(state_of(&mut a, "COMMIT").await, SqlState::SERIALIZATION_FAILURE);
 }
+
+#[tokio::test]
+async fn a_failing_row_shows_the_columns_that_its_update_has_not_decoded() {
+    let mut client = client_of_a_table().await;
+    let columns = "id int PRIMARY KEY, n int NOT NULL CHECK (n > 0), note text NOT NULL, gap text";
+    run(&mut client, &format!("CREATE TABLE narrow ({columns})")).await.unwrap();
+    run(&mut client, "INSERT INTO narrow VALUES (1, 1, 'kept')").await.unwrap();
+    for value in ["0", "null"] {
+        let update = format!("UPDATE narrow SET n = {value} WHERE id = 1");
+        let error = run(&mut client, &update).await.unwrap_err();
+        let row = format!("Failing row contains (1, {value}, kept, null).");
+        assert_eq!(error.detail.as_deref(), Some(&row[..]));
+    }
+}
