@@ -437,10 +437,32 @@ impl Binder<'_> {
     }
 
     /// Whether an earlier part of the statement may set the role or the path. A routine counts only
-    /// for a select list, so that a condition on `current_user` can still use an index.
+    /// for a list, so that a condition on `current_user` can still use an index.
     fn may_have_changed_session(&self) -> bool {
-        let is_in_list = self.levels.last().is_some_and(|level| level.place.has_sets);
+        let is_in_list = self.levels.last().is_some_and(|level| level.place.is_list);
         self.calls.configures || self.calls.may_write && is_in_list
+    }
+
+    /// Lets each conjunct that calls a volatile routine see the role and the path that this sets.
+    /// The other conjuncts have no defined order, and are computed from the statement's start.
+    pub(super) fn follow_routines(&mut self, condition: &mut Expr) -> SqlResult<()> {
+        let may_configure =
+            |part: &Expr| matches!(&part.kind, Kind::Routine(call) if call.is_volatile());
+        match condition.kind {
+            _ if !self.calls.may_write => Ok(()),
+            Kind::And => condition.args.iter_mut().try_for_each(|it| self.follow_routines(it)),
+            _ if condition.contains(&may_configure) => self.read_session_anew(condition),
+            _ => Ok(()),
+        }
+    }
+
+    fn read_session_anew(&mut self, expr: &mut Expr) -> SqlResult<()> {
+        if let Kind::Session(value) = expr.kind
+            && let Some((_, changed)) = CHANGEABLE.iter().find(|it| it.0 == value)
+        {
+            *expr = self.call(changed, Vec::new())?;
+        }
+        expr.args.iter_mut().try_for_each(|arg| self.read_session_anew(arg))
     }
 
     /// A call of a set-returning function, with a new column for its results.

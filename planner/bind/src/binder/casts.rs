@@ -208,7 +208,9 @@ impl Binder<'_> {
 
     pub(super) fn condition(&mut self, expr: &ast::Expr, of: &str) -> SqlResult<Expr> {
         let bound = self.expr(expr)?;
-        self.argument(bound, PgType::Bool, of)
+        let mut condition = self.argument(bound, PgType::Bool, of)?;
+        self.follow_routines(&mut condition)?;
+        Ok(condition)
     }
 
     /// Makes text of a literal or a parameter that nothing has given a type.

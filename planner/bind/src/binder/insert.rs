@@ -135,7 +135,7 @@ impl Binder<'_> {
         };
         let (first, mut rows) = (self.named.len(), Vec::with_capacity(values.rows.len()));
         self.define(query.with.as_ref())?;
-        let place = Place { has_sets: values.rows.len() == 1, ..Place::plain("VALUES") };
+        let place = Place { has_sets: values.rows.len() == 1, ..Place::list("VALUES") };
         for row in &values.rows {
             if row.len() != values.rows[0].len() {
                 return Err(SqlError::syntax("VALUES lists must all be the same length"));

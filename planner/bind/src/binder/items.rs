@@ -18,6 +18,8 @@ pub(super) struct Place {
     pub has_windows: bool,
     pub has_sets: bool,
     pub has_subqueries: bool,
+    /// The clause evaluates its expressions in order, and uses no index for them.
+    pub is_list: bool,
 }
 
 impl Place {
@@ -33,11 +35,17 @@ impl Place {
             has_windows: false,
             has_sets: false,
             has_subqueries: true,
+            is_list: false,
         }
     }
 
+    /// Such a clause that is a list of values.
+    pub const fn list(name: &'static str) -> Self {
+        Self { is_list: true, ..Self::plain(name) }
+    }
+
     pub const fn with_sets(name: &'static str) -> Self {
-        Self { has_sets: true, ..Self::plain(name) }
+        Self { has_sets: true, ..Self::list(name) }
     }
 
     /// An expression of a definition. No privileges are checked for it, so it has no subqueries.

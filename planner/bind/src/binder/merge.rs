@@ -122,7 +122,7 @@ impl Binder<'_> {
                 kind_token: _,
             }) if values.rows.len() == 1 => {
                 let mut targets = Targets::new(def, columns, Overriding::Nothing)?;
-                let given = self.in_place(Place::plain("VALUES"), |binder| {
+                let given = self.in_place(Place::list("VALUES"), |binder| {
                     binder.values_row(&mut targets, &values.rows[0])
                 })?;
                 self.insert_action(&targets, given)?

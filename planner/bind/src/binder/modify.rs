@@ -286,7 +286,7 @@ impl Binder<'_> {
             };
             let places: Vec<usize> =
                 names.iter().map(|name| place_of(def, name)).collect::<SqlResult<_>>()?;
-            let values = self.in_place(Place::plain("UPDATE"), |binder| match target {
+            let values = self.in_place(Place::list("UPDATE"), |binder| match target {
                 ast::AssignmentTarget::ColumnName(_) => {
                     Ok(vec![binder.value_or_default(value, &def.columns[places[0]])?])
                 }
@@ -420,7 +420,7 @@ impl Binder<'_> {
             }
         }
         let mut outputs =
-            self.in_place(Place::plain("RETURNING"), |binder| binder.select_list(list))?.outputs;
+            self.in_place(Place::list("RETURNING"), |binder| binder.select_list(list))?.outputs;
         for own in &mut outputs {
             own.expr = self.known(std::mem::take(&mut own.expr))?;
         }

@@ -159,8 +159,7 @@ impl Binder<'_> {
                 }),
             SetExpr::Query(query) => self.query_with(query, tail),
             SetExpr::Values(values) => {
-                let bound =
-                    self.in_level(Place::plain("VALUES"), |binder| binder.values(values))?;
+                let bound = self.in_level(Place::list("VALUES"), |binder| binder.values(values))?;
                 self.with_tail(bound, &tail, "*VALUES*")
             }
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
@@ -194,7 +193,7 @@ impl Binder<'_> {
         if tail.is_empty() {
             return Ok(bound);
         }
-        self.in_level(Place { has_sets: true, ..Place::plain("ORDER BY") }, |binder| {
+        self.in_level(Place::with_sets("ORDER BY"), |binder| {
             let mut list = Listed::of(bound.outputs.clone());
             let (rel, item) = bound.into_item();
             let item = binder.adopt(Item { name: Some(name.to_owned()), ..item });
