@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_catalog::bounds::KeySpan;
 use quorate_catalog::kv::Span;
 use quorate_catalog::{ColumnId, IndexId, TableDef};
@@ -15,6 +15,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{self, Datum};
 
 use super::{Builder, Reset};
+use crate::arena::Arena;
 use crate::eval::Program;
 use crate::plan::{Access, Equal, Holds, Keys, Pruning, Scan};
 use crate::spans::{self, Edge, append_exact, whole_prefix};
@@ -62,8 +63,7 @@ pub(super) struct KeyMaker {
     /// The types of the columns after the prefix.
     pub types: Vec<PgType>,
     scratch: Vec<u8>,
-    /// Keys are cut from one buffer, which is reused once they have been dropped.
-    arena: BytesMut,
+    arena: Arena,
 }
 
 impl KeyMaker {
@@ -126,11 +126,7 @@ impl KeyMaker {
                 return Ok(None);
             }
         }
-        if self.arena.capacity() < self.scratch.len() {
-            self.arena.reserve(self.scratch.len().max(256));
-        }
-        self.arena.extend_from_slice(&self.scratch);
-        Ok(Some(self.arena.split().freeze()))
+        Ok(Some(self.arena.copy(&self.scratch)))
     }
 
     fn add<'f>(
