@@ -159,6 +159,8 @@ pub enum Bug {
     ForwardedTwice,
     /// G4: a node commits a forwarded statement under another id than that of its ticket.
     TicketIgnored,
+    /// G5: a block does not record the reads that a statement has made on another node.
+    ForwardedReadsDropped,
     /// U1: a node that a recovery has declared lost is admitted again.
     LostNodeLetIn,
     /// W5: a commit does not validate the lease of its table locks.

@@ -50,8 +50,10 @@ struct Owners {
 
 impl LockOwners {
     /// Removes an owner that holds no more locks.
-    pub fn remove(&self, id: TxnId) {
-        self.owners.lock().by_id.remove(&id);
+    pub fn remove(&self, owner: &Owner) {
+        if owner.lender.is_none() {
+            self.owners.lock().by_id.remove(&owner.id);
+        }
     }
 
     fn all(&self) -> Vec<Arc<Owner>> {
@@ -78,6 +80,9 @@ impl Drop for CheckPermit {
 impl KvClient {
     /// Registers an owner for keep-alives and deadlock checks.
     pub(super) fn watch_locks(self: &Arc<Self>, owner: &Arc<Owner>) {
+        if owner.lender.is_some() {
+            return;
+        }
         let mut owners = self.lock_owners.owners.lock();
         owners.by_id.entry(owner.id).or_insert_with(|| owner.clone());
         if !std::mem::replace(&mut owners.watched, true) {

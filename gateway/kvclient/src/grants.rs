@@ -23,6 +23,11 @@ impl Grants {
         self.count_one();
     }
 
+    /// Forgets the last grant, because a stand-in now serves another session.
+    pub fn forget_last(&self) {
+        self.last.store(0, Ordering::Relaxed);
+    }
+
     pub(crate) fn count_one(&self) {
         self.count.fetch_add(1, Ordering::Relaxed);
     }

@@ -11,6 +11,8 @@
 //!   for it.
 
 mod attempt;
+mod confirm;
+mod lending;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,6 +101,8 @@ struct VictimSignal {
 pub struct Owner {
     /// The owner id, which is the same for all attempts of the transaction.
     pub id: TxnId,
+    /// The session that these locks are borrowed from. Its gateway keeps them alive (rule G5).
+    pub(crate) lender: Option<u64>,
     state: Mutex<State>,
     doom: VictimSignal,
 }
@@ -126,11 +130,24 @@ struct State {
     cut_off: Option<CutOff>,
     /// The last description of the owner, which the statements of a routine share.
     described: Option<Box<(StatementInfo, pb::LockOwner)>>,
+    /// A copy has met something that only its lender may do.
+    is_refused: bool,
 }
 
 impl State {
     fn is_empty(&self) -> bool {
         self.held.is_empty() && self.doubted.is_empty() && self.spans.is_empty()
+    }
+
+    fn hold(&mut self, key: Bytes, strength: LockStrength) {
+        self.doubted.remove(&key);
+        match self.held.entry(key) {
+            Entry::Occupied(mut held) => *held.get_mut() = strength.max(*held.get()),
+            Entry::Vacant(free) => {
+                self.order.push(free.key().clone());
+                free.insert(strength);
+            }
+        }
     }
 
     fn widen(&mut self, key: &Bytes) {
@@ -240,7 +257,7 @@ impl Locks {
     /// Creates an empty set of locks.
     pub fn new(kv: &Arc<KvClient>) -> Self {
         let id = TxnId(runtime::random_u128());
-        let owner = Owner { id, state: Mutex::default(), doom: VictimSignal::default() };
+        let owner = Owner { id, lender: None, state: Mutex::default(), doom: Default::default() };
         Self { kv: kv.clone(), owner: Arc::new(owner) }
     }
 
@@ -263,7 +280,8 @@ impl Locks {
             Some((known, who)) if known.is_same(info) => who.clone(),
             known => {
                 let id = known.map_or_else(|| self.owner.id.to_bytes(), |(_, who)| who.id.clone());
-                let who = pb::LockOwner { id, ..self.kv.who(began, info) };
+                let session = self.owner.lender.unwrap_or(info.session);
+                let who = pb::LockOwner { id, session, ..self.kv.who(began, info) };
                 described.insert(Box::new((info.clone(), who))).1.clone()
             }
         }
@@ -279,7 +297,7 @@ impl Locks {
         impl Drop for Watched<'_> {
             fn drop(&mut self) {
                 self.0.owner.state.lock().waits_since = None;
-                self.0.kv.lock_owners.remove(self.0.owner.id);
+                self.0.kv.lock_owners.remove(&self.0.owner);
             }
         }
         let _watched = Watched(self);
@@ -328,6 +346,9 @@ impl Locks {
 
     /// Releases all locks at the end of the transaction.
     pub fn release(&self) {
+        if self.is_borrowed() {
+            return self.back_to(0);
+        }
         let mut state = self.owner.state.lock();
         if state.sequence == 0 && Arc::strong_count(&self.owner) == 1 {
             // The owner has made no request, and is not in the registry.
@@ -340,7 +361,7 @@ impl Locks {
             .collect();
         state.order.clear();
         drop(state);
-        self.kv.lock_owners.remove(self.owner.id);
+        self.kv.lock_owners.remove(&self.owner);
         if !held.is_empty() || !doubted.is_empty() || !spans.is_empty() {
             let keys = held.into_keys().chain(doubted.into_keys()).collect();
             self.kv.unlock_later(self.owner.id, Unlocked { keys, spans }, self.next_sequence());
@@ -394,51 +415,9 @@ impl Locks {
         let nothing = state.is_empty();
         drop(state);
         if nothing {
-            self.kv.lock_owners.remove(self.owner.id);
+            self.kv.lock_owners.remove(&self.owner);
         }
         self.give_up(keys.to_vec());
-    }
-
-    /// Reacquires the held locks, which a leader may have forgotten. Returns a key that another
-    /// owner has taken in the meantime, if any.
-    pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
-        let held = self.owner.state.lock().held.clone();
-        for strength in [LockStrength::Share, LockStrength::Update] {
-            let of_it = held.iter().filter(|(_, held)| **held == strength);
-            let keys: Vec<Bytes> = of_it.map(|(key, _)| key.clone()).collect();
-            let (who, read_at) = (who.clone(), Timestamp::MAX);
-            let (wait, timeout) = (LockWait::NoWait, None);
-            let wanted = Wanted {
-                strength,
-                wait,
-                timeout,
-                read_at,
-                who,
-                held_before: true,
-                purpose: pb::LockPurpose::Rows,
-            };
-            // A leader that does not answer now is asked again soon.
-            let now = self.kv.clock().monotonic();
-            let answers = self.ask(&keys, &wanted, (now, false)).await.unwrap_or_default();
-            // A lock released in the meantime may have been reacquired by this request.
-            let (gone, sequence) = {
-                let mut state = self.owner.state.lock();
-                state.sequence += 1;
-                let known = |key: &Bytes| state.held.contains_key(key) || state.asked.contains(key);
-                let gone: Vec<Bytes> = keys.into_iter().filter(|key| !known(key)).collect();
-                (gone, state.sequence)
-            };
-            self.give_up_before(sequence, gone.clone());
-            for (_, answer) in answers {
-                if let Err(Failure::Range(pb::RangeError { kind: Some(Kind::Busy(busy)), .. })) =
-                    answer
-                    && !gone.contains(&busy.key)
-                {
-                    return Some(busy.key);
-                }
-            }
-        }
-        None
     }
 
     /// Records that a one-range commit has released the locks in the range of this key.
@@ -478,13 +457,19 @@ impl Locks {
     /// # Errors
     /// `55P03` for rows that others hold, `40P01` for a deadlock, and any error of a read.
     pub async fn lock(&self, keys: &[Bytes], wanted: &Wanted) -> Result<Locked, SqlError> {
-        let mut found = Locked::default();
+        if self.is_borrowed() {
+            return Box::pin(self.lock_as_copy(keys, wanted)).await;
+        }
         if wanted.wait != LockWait::Block {
             // A transaction that has ended here holds no locks, but its release may not have
             // reached the leader yet.
             Box::pin(runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done())).await;
         }
-        let mut keys = self.missing(keys, wanted);
+        self.lock_in_order(keys, wanted).await
+    }
+
+    async fn lock_in_order(&self, keys: &[Bytes], wanted: &Wanted) -> Result<Locked, SqlError> {
+        let (mut keys, mut found) = (self.missing(keys, wanted), Locked::default());
         // All transactions lock in key order, so that two with the same rows do not deadlock.
         keys.sort_unstable();
         keys.dedup();
@@ -679,7 +664,6 @@ impl Locks {
         let mut state = self.owner.state.lock();
         let unneeded: BTreeSet<&Bytes> = locked.unneeded.iter().collect();
         let changed: BTreeSet<&Bytes> = locked.changed.iter().collect();
-        let strength = wanted.strength;
         for key in keys.into_iter().filter(|key| !skipped.contains(key)) {
             let is_locked = !unneeded.contains(&key);
             if locked.is_heeded && wanted.purpose != pb::LockPurpose::Rows {
@@ -691,15 +675,7 @@ impl Locks {
             if !is_locked || escalates && locked.is_heeded {
                 continue;
             }
-            state.doubted.remove(&key);
-            let State { held, order, .. } = &mut *state;
-            match held.entry(key) {
-                Entry::Occupied(mut held) => *held.get_mut() = strength.max(*held.get()),
-                Entry::Vacant(free) => {
-                    order.push(free.key().clone());
-                    free.insert(strength);
-                }
-            }
+            state.hold(key, wanted.strength);
         }
         drop(state);
         found.skipped.extend(skipped);

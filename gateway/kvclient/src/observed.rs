@@ -38,8 +38,19 @@ impl Observed {
         self.floor.fetch_max(floor.0, Ordering::Relaxed);
     }
 
+    /// The timestamp below which no reading counts.
+    pub fn floor(&self) -> Timestamp {
+        Timestamp(self.floor.load(Ordering::Relaxed))
+    }
+
     fn raised(&self, clock: Timestamp) -> Timestamp {
-        clock.max(Timestamp(self.floor.load(Ordering::Relaxed)))
+        clock.max(self.floor())
+    }
+
+    /// The reading of a node's clock, if there is one.
+    pub fn of(&self, node: NodeId) -> Option<Timestamp> {
+        let local = self.this_node.filter(|(this, _)| *this == node).map(|(_, clock)| clock);
+        local.or_else(|| self.others.lock().get(&node).copied()).map(|clock| self.raised(clock))
     }
 
     /// Records the clock in a reply. `node` is the node that the reply names, which may differ from
@@ -50,9 +61,7 @@ impl Observed {
 
     /// Adds the observed reading of a node's clock to a read request for that node.
     pub fn put_into(&self, node: NodeId, request: &mut Body) {
-        let local = self.this_node.filter(|(this, _)| *this == node).map(|(_, clock)| clock);
-        let Some(clock) = local.or_else(|| self.others.lock().get(&node).copied()) else { return };
-        let clock = self.raised(clock);
+        let Some(clock) = self.of(node) else { return };
         match request {
             Body::Read(read) => (read.observed, read.observed_node) = (clock.0, node.0),
             Body::Scan(scan) => (scan.observed, scan.observed_node) = (clock.0, node.0),

@@ -114,6 +114,9 @@ impl Txn {
     /// there, and otherwise returns the reason. The new timestamp is a reading of this node's clock
     /// (rule T1).
     async fn move_forward(&self, event: Timestamp) -> Result<Option<Stuck>, SqlError> {
+        if self.locks.is_borrowed() && !self.takes_snapshot() {
+            return Err(self.locks.refusal());
+        }
         if self.current.moves.fetch_add(1, Ordering::Relaxed) >= MOVES_MAX as u64 {
             return Ok(Some(Stuck::TooOften));
         }

@@ -49,6 +49,23 @@ impl ReadSet {
         }
     }
 
+    /// Records the keys and spans that [`Self::checks`] has returned.
+    pub fn add_checks(&mut self, checks: &[pb::ReadCheck]) {
+        self.count += 1;
+        for pb::ReadCheck { start, end, .. } in checks {
+            match end.is_empty() {
+                true => self.put_key(start.clone()),
+                false => self.put_span(Span::new(start.clone(), end.clone())),
+            }
+        }
+        self.bound();
+    }
+
+    /// The total size of the keys and spans.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     fn put_key(&mut self, key: Bytes) {
         let bytes = key.len();
         if self.keys.insert(key) {
@@ -204,7 +221,8 @@ impl LockedRows {
         }
     }
 
-    fn push(&mut self, check: pb::ReadCheck) {
+    /// Adds a check, unless an earlier one covers it.
+    pub fn push(&mut self, check: pb::ReadCheck) {
         let subject = subject_of(&check);
         if self.since.get(&subject).is_none_or(|since| check.read_at < *since) {
             self.since.insert(subject, check.read_at);

@@ -7,6 +7,7 @@
 mod access;
 mod assumed;
 mod behind;
+mod lending;
 mod reuse;
 mod together;
 mod unique_keys;
@@ -34,6 +35,7 @@ use super::snapshot::{ReadRight, Snapshot};
 use super::statement_info::StatementInfo;
 use super::{KvClient, errors};
 use crate::runtime;
+pub use lending::{Borrowed, Loan};
 pub use reuse::Ended;
 use reuse::renew;
 

@@ -66,8 +66,10 @@ impl Executor {
             client: _, notices: _, sequences: _, has_committed: _,
             // The other node gives a statement back that uses one of these.
             channels: _, cursors: _, listed: _, deallocated: _, configured: _,
-            // No transaction and no statement is running.
-            txn: _, releases: _, situation: _, nesting: _, restriction: _, in_use: _,
+            // A block sends a copy of its transaction (rule G5).
+            txn: _,
+            // No other statement is running.
+            releases: _, situation: _, nesting: _, restriction: _, in_use: _,
             // Each node has its own.
             gateway: _, guest: _, planner_settings: _, surroundings: _, boundaries: _,
             forwarding: _, recorder: _,

@@ -269,6 +269,7 @@ impl Executor {
         self.sequences.end_statement();
         let keys = self.txn.open().and_then(|open| open.txn.sample().take());
         keys.iter().for_each(|keys| self.learn_from(keys));
+        self.learn_calls();
         if let Some(open) = self.txn.open()
             && let Some(took) = self.recorder.end_statement(&open.txn)
         {

@@ -201,6 +201,11 @@ impl Recorder {
         }
     }
 
+    /// Records that another node has run the current statement of a block.
+    pub(super) fn runs_on(&mut self, node: NodeId) {
+        self.current.runs_on(node);
+    }
+
     /// Records a `ROLLBACK`.
     pub(super) fn rollback(&mut self) {
         self.current.rolled_back(self.now());

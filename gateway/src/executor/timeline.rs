@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_kvclient::commit::Committed;
 use quorate_kvclient::costs::Costs;
+use quorate_kvclient::errors::shortened;
 use quorate_proto::NodeId;
 
 /// The most events kept for a transaction; later ones are only counted.
@@ -32,7 +33,8 @@ pub const COLUMNS: &[&str] = &[
 
 #[derive(Debug, Clone)]
 enum What {
-    Statement(Arc<str>),
+    /// A statement, with the other node that has run it for a block.
+    Statement(Arc<str>, Option<NodeId>),
     Commit(Committed),
     RolledBack,
     Failed(String),
@@ -89,10 +91,10 @@ impl Timeline {
     pub fn statement(&mut self, now: Duration, text: &Arc<str>, costs: Costs) {
         // Only the start of the text is shown, and a transaction may have many statements.
         let text = match text.len() > TEXT_SHARED_MAX {
-            true => Arc::from(quorate_kvclient::errors::shortened(text)),
+            true => Arc::from(shortened(text)),
             false => text.clone(),
         };
-        self.push(now, What::Statement(text), costs);
+        self.push(now, What::Statement(text, None), costs);
         self.running = true;
     }
 
@@ -105,7 +107,7 @@ impl Timeline {
     /// duration.
     pub fn ended(&mut self, now: Duration, costs: Costs) -> Option<Duration> {
         let ended = std::mem::take(&mut self.running);
-        let last = self.events.last_mut().filter(|l| matches!(l.what, What::Statement(_)))?;
+        let last = self.events.last_mut().filter(|l| matches!(l.what, What::Statement(..)))?;
         last.took = Some(now.saturating_sub(last.at));
         last.after = costs;
         last.took.filter(|_| ended)
@@ -144,6 +146,13 @@ impl Timeline {
         self.push(now, What::Forwarded(node), Costs::default());
     }
 
+    /// Records that another node has run the last statement.
+    pub fn runs_on(&mut self, node: NodeId) {
+        if let Some(Event { what: What::Statement(_, place), .. }) = self.events.last_mut() {
+            *place = Some(node);
+        }
+    }
+
     /// Records a retry.
     pub fn run_again(&mut self, now: Duration, why: &'static str) {
         self.push(now, What::RunAgain(why), Costs::default());
@@ -156,7 +165,10 @@ impl Timeline {
 
     fn row(&self, event: &Event) -> Vec<String> {
         let what = match &event.what {
-            What::Statement(text) => quorate_kvclient::errors::shortened(text),
+            What::Statement(text, None) => shortened(text),
+            What::Statement(text, Some(node)) => {
+                format!("{} (forwarded to node {})", shortened(text), node.0)
+            }
             What::Commit(Committed::Nothing) => String::from("COMMIT (nothing was written)"),
             What::Commit(Committed::InOneRange) => String::from("COMMIT (one range)"),
             What::Commit(Committed::InRanges) => String::from("COMMIT (many ranges)"),
@@ -246,7 +258,7 @@ mod tests {
         let text: Arc<str> = Arc::from(format!("select {}", "1, ".repeat(1_000)));
         let mut timeline = Timeline::default();
         timeline.statement(Duration::ZERO, &text, Costs::default());
-        let What::Statement(kept) = &timeline.events[0].what else { panic!("a statement") };
+        let What::Statement(kept, _) = &timeline.events[0].what else { panic!("a statement") };
         assert!(kept.len() < TEXT_SHARED_MAX);
         assert_eq!(timeline.rows()[0][2], quorate_kvclient::errors::shortened(&text));
     }

@@ -59,8 +59,11 @@ impl Guests {
     /// Runs a statement at most once, in a task of its own.
     pub fn run<'a>(
         self: &'a Arc<Self>,
-        request: pb::StatementRequest,
+        mut request: pb::StatementRequest,
     ) -> BoxFuture<'a, pb::StatementResponse> {
+        if let Some(block) = &mut request.block {
+            request.text = std::mem::take(&mut block.text);
+        }
         Box::pin(async move {
             if !self.is_new(&request) {
                 return pb::StatementResponse::unknown();
@@ -148,6 +151,11 @@ impl StandIn {
             self.executor.abandon_forwarded();
             return Ok(pb::StatementResponse::default());
         };
+        if request.block.is_some() {
+            let left = (began + limit).saturating_sub(self.executor.recorder.now());
+            let response = Box::pin(self.executor.run_for_block((&prepared, request), left));
+            return Ok(response.await.unwrap_or_default());
+        }
         let mut retry = Retry::begin(began, Some(limit));
         loop {
             let left = (began + limit).saturating_sub(self.executor.recorder.now());

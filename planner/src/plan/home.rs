@@ -30,6 +30,10 @@ const SCORE_MIN: u8 = HIT + HIT / 4 * 3;
 const SINGLE_CALLS_MAX: u32 = 4;
 /// For how many executions it then stays, and also after one that needed its own session.
 const STAYS: u32 = 128;
+/// So many executions in blocks are forwarded, until one shows again what it needs here.
+const GOES: u32 = 128;
+/// So many stay after one was given back, which a single busy row can cause.
+const STAYS_IN_BLOCKS: u32 = 32;
 /// The most shapes of calls that are known, and the longest text of such a call.
 const CALLS_MAX: (usize, usize) = (1_024, 8 << 10);
 
@@ -75,6 +79,12 @@ struct Known {
     single_calls: u32,
     /// The next executions that are not forwarded.
     stays: u32,
+    /// The last execution in a block has needed several calls to the leader of its rows.
+    was_slow_in_block: bool,
+    /// The next executions in blocks that are forwarded.
+    goes: u32,
+    /// The next executions in blocks that stay, whatever they need.
+    stays_in_blocks: u32,
 }
 
 /// Where an execution should run.
@@ -121,7 +131,7 @@ impl Prepared {
         }
     }
 
-    /// Counts an execution that is a transaction of its own, and chooses where it runs.
+    /// Counts an execution, and chooses where it runs.
     pub fn course(&self, values: Values<'_>) -> Course {
         let mut known = self.home(values.2).lock();
         known.executions = known.executions.wrapping_add(1);
@@ -176,6 +186,29 @@ impl Prepared {
         if known.single_calls >= SINGLE_CALLS_MAX {
             known.stays = STAYS;
         }
+    }
+
+    /// Counts an execution in a block that could be forwarded, and returns whether it should be.
+    pub fn gains_in_block(&self, call: Option<&Call>) -> bool {
+        let goes = &mut self.home(call).lock().goes;
+        goes.checked_sub(1).map(|left| *goes = left).is_some()
+    }
+
+    /// Takes the rounds of calls that an execution in a block has needed in its own session. One
+    /// slow execution may only have waited for a lock.
+    pub fn ran_in_block(&self, call: Option<&Call>, rounds: u64) {
+        let mut known = self.home(call).lock();
+        let was_slow = std::mem::replace(&mut known.was_slow_in_block, rounds > 1);
+        known.stays_in_blocks = known.stays_in_blocks.saturating_sub(1);
+        if was_slow && rounds > 1 && known.stays_in_blocks == 0 {
+            known.goes = GOES;
+        }
+    }
+
+    /// Keeps the statement in its blocks for a while.
+    pub fn was_given_back(&self, call: Option<&Call>) {
+        let mut known = self.home(call).lock();
+        (known.goes, known.stays_in_blocks) = (0, STAYS_IN_BLOCKS);
     }
 
     /// Keeps the statement here for a while.

@@ -25,6 +25,8 @@ use super::trace::Trace;
 const LISTS_IN_USE: usize = 6;
 /// Longest pause between two transactions of a client.
 const PAUSE_MAX_MS: u64 = 150;
+/// One in so many transactions forwards all its statements.
+const FORWARDING_ONE_IN: u64 = 3;
 /// Findings that are written into the trace; the first is the violation.
 const FINDINGS_SHOWN: usize = 3;
 
@@ -142,6 +144,10 @@ impl Lists {
             state.connections += 1;
             state.connections
         };
+        // These statements have a single call, so they would stay in their session (rule G5).
+        if process.is_multiple_of(FORWARDING_ONE_IN) {
+            client.query("SET quorate.rehearse = forwarding").await.ok()?;
+        }
         let invoked_ns = now_ns();
         let Some(outcome) = runtime::within(STUCK_AFTER, client.send(&mut transaction)).await
         else {

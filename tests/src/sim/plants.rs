@@ -288,6 +288,15 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
         ),
         plant("ticket-ignored", "G4", &[Bug::TicketIgnored], Scenario::new(&[Tenants], &[Weather])),
         plant(
+            "forwarded-reads-dropped",
+            "G5",
+            &[Bug::ForwardedReadsDropped],
+            Scenario {
+                level: Some(Isolation::Serializable),
+                ..Scenario::new(&[Lists], &[Weather]).lasting(40)
+            },
+        ),
+        plant(
             "summed-unwritten",
             "C1",
             &[Bug::SummedUnwritten],

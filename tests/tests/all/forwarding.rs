@@ -1,4 +1,4 @@
-//! Statements that run at the leader of their rows (rules G3 and G4).
+//! Statements that run at the leader of their rows (rules G3 to G5).
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -230,4 +230,156 @@ async fn sessions_get_their_results_when_the_other_node_stalls_or_dies() {
         let count = text(&client, &format!("SELECT count FROM stock WHERE id = {item}")).await;
         assert_eq!(count, ids.len().to_string());
     }
+}
+
+const AUDITED_TABLES: &str = "
+    CREATE TABLE audit (id serial PRIMARY KEY, item int REFERENCES stock,
+        count int, at timestamptz);
+    CREATE INDEX ON audit (item);
+    CREATE INDEX ON sale (item);
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+        INSERT INTO audit (item, count, at) VALUES (new.id, new.count, now()); RETURN new;
+    END $$;
+    CREATE TRIGGER note AFTER UPDATE ON stock FOR EACH ROW EXECUTE FUNCTION note();
+    ALTER TABLE stock ADD CHECK (count < 1000)";
+
+/// Clients at nodes 1 and 2, with a trigger on `stock`.
+async fn open_audited() -> (Cluster, Client, Client) {
+    let cluster = Cluster::three().await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    text(&client, PLAIN_TABLES).await;
+    text(&client, AUDITED_TABLES).await;
+    let other = bank::connect(&cluster.url(1)).await.expect("it answers");
+    (cluster, client, other)
+}
+
+/// The calls of each statement of the last transaction that another node has run.
+async fn calls_of_forwarded(client: &Client) -> String {
+    let events = text(client, "SHOW LAST TRANSACTION").await;
+    let after_event = events.lines().filter_map(|event| event.split_once("(forwarded to node "));
+    Vec::from_iter(after_event.filter_map(|(_, rest)| rest.split('|').nth(1))).join(" ")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_of_a_block_costs_one_call_with_its_joins_triggers_and_checks() {
+    let _permit = permit::busy().await;
+    let (_cluster, client, _) = open_audited().await;
+    let (range, _) = place(&client, "stock", 1).await;
+    let rows = "INSERT INTO sale (item) SELECT id FROM stock WHERE id > 7; \
+                INSERT INTO audit (item) SELECT item FROM sale";
+    text(&client, rows).await;
+    text(&client, "ANALYZE").await;
+    let steps = [
+        ("UPDATE stock SET count = count + 1 WHERE id = 7 RETURNING count", "1"),
+        ("INSERT INTO sale (item) VALUES (7) RETURNING item", "7"),
+        // A key read needs one call anyway.
+        ("SELECT count FROM stock WHERE id = 7", "1"),
+        (
+            "SELECT s.item, a.count, a.at = now() FROM stock t JOIN sale s ON s.item = t.id \
+             JOIN audit a ON a.item = s.item AND a.count = t.count WHERE t.id = 7",
+            "7|1|t",
+        ),
+    ];
+    for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
+        wait_until_async(level, PATIENCE, async || {
+            // The leadership follows its clients.
+            let _ =
+                client.batch_execute(&format!("ALTER RANGE {range} TRANSFER LEADER TO 3")).await;
+            text(&client, &format!("BEGIN ISOLATION LEVEL {level}")).await;
+            for (sql, rows) in steps {
+                assert_eq!(text(&client, sql).await, rows, "{sql}");
+            }
+            text(&client, "ROLLBACK").await;
+            calls_of_forwarded(&client).await == "1 1 1"
+        })
+        .await;
+    }
+    assert_eq!(
+        text(&client, "SELECT sum(count), (SELECT count(count) FROM audit) FROM stock").await,
+        "0|0"
+    );
+}
+
+fn bump(id: i32) -> String {
+    format!("UPDATE stock SET count = count + 1 WHERE id = {id}")
+}
+
+fn lock(id: i32) -> String {
+    format!("SELECT FROM stock WHERE id = {id} FOR UPDATE NOWAIT")
+}
+
+async fn wait_until_free(client: &Client, id: i32) {
+    let is_free = async || client.batch_execute(&lock(id)).await.is_ok();
+    wait_until_async("the row is free", PATIENCE, is_free).await;
+}
+
+/// Like [`open_audited`]. The first client forwards every statement.
+async fn open_rehearsing() -> (Cluster, Client, Client) {
+    let (cluster, client, other) = open_audited().await;
+    text(&client, "SET quorate.rehearse = forwarding").await;
+    wait_until_async("a statement is forwarded", PATIENCE, async || {
+        for sql in ["BEGIN", &bump(1), "ROLLBACK"] {
+            text(&client, sql).await;
+        }
+        calls_of_forwarded(&client).await == "1"
+    })
+    .await;
+    (cluster, client, other)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_block_keeps_the_locks_of_its_forwarded_statements() {
+    let _permit = permit::busy().await;
+    let (_cluster, client, other) = open_rehearsing().await;
+    for sql in ["BEGIN", &bump(2), "SAVEPOINT second", &bump(3), &bump(2)] {
+        text(&client, sql).await;
+    }
+    assert_eq!(refusal(&other, &lock(3)).await, "55P03");
+    text(&other, "BEGIN").await;
+    assert_eq!(refusal(&other, "LOCK TABLE audit IN SHARE MODE NOWAIT").await, "55P03");
+    text(&other, "ROLLBACK").await;
+    assert_eq!(refusal(&client, "UPDATE stock SET count = 1000 WHERE id = 2").await, "23514");
+    text(&client, "ROLLBACK TO second").await;
+    wait_until_free(&other, 3).await;
+    assert_eq!(refusal(&other, &lock(2)).await, "55P03");
+    text(&client, "COMMIT").await;
+    assert_eq!(text(&other, "SELECT item, count FROM audit").await, "2|1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_statement_of_a_block_waits_and_conflicts_as_in_its_own_session() {
+    let _permit = permit::busy().await;
+    let (_cluster, client, other) = open_rehearsing().await;
+    // A statement that meets a lock waits in its own session, and leaves no lock behind.
+    text(&other, &format!("BEGIN; {}", bump(5))).await;
+    text(&client, "BEGIN ISOLATION LEVEL READ COMMITTED").await;
+    let release = async {
+        let waits = async || text(&other, "SHOW LOCKS").await.contains("|waits|");
+        wait_until_async("it waits", PATIENCE, waits).await;
+        text(&other, "COMMIT").await;
+    };
+    let both = "UPDATE stock SET count = count + 1 WHERE id IN (4, 5) RETURNING count";
+    assert_eq!(tokio::join!(text(&client, both), release).0, "1\n2");
+    text(&client, "ROLLBACK").await;
+    wait_until_free(&other, 4).await;
+
+    // A request for a table lock waits for the block, whose statements go on.
+    for sql in ["BEGIN", "SET LOCAL lock_timeout = '100ms'", &bump(6), &bump(6)] {
+        text(&client, sql).await;
+    }
+    let go_on = async {
+        let waiters = "SELECT count(*) FROM pg_locks WHERE NOT granted";
+        wait_until_async("it waits", PATIENCE, async || text(&client, waiters).await != "0").await;
+        text(&client, &bump(6)).await;
+        text(&client, "COMMIT").await;
+    };
+    let exclusive = "BEGIN; LOCK TABLE audit; SELECT max(count) FROM audit WHERE item = 6; COMMIT";
+    assert_eq!(tokio::join!(text(&other, exclusive), go_on).0, "3");
+
+    // Write skew: each reads the row that the other writes.
+    text(&client, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
+    assert_eq!(text(&client, "SELECT count FROM stock WHERE id = 8").await, "0");
+    text(&client, &bump(9)).await;
+    text(&other, &bump(8)).await;
+    assert_eq!(refusal(&client, "COMMIT").await, "40001");
 }

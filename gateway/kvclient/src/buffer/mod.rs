@@ -286,6 +286,16 @@ impl WriteBuffer {
         self.writes.iter().map(|(key, buffered)| buffered.to_write(key.clone())).collect()
     }
 
+    /// The writes in memory from a command on. The anchor comes first, if it is among them.
+    pub fn writes_since(&self, command: CommandId) -> Vec<pb::Write> {
+        let recent = self.writes.iter().filter(|(_, buffered)| buffered.last.command >= command);
+        let mut writes = Vec::from_iter(recent.map(|(key, it)| it.to_write(key.clone())));
+        if let Some(place) = writes.iter().position(|it| Some(&it.key) == self.anchor.as_ref()) {
+            writes.swap(0, place);
+        }
+        writes
+    }
+
     /// The writes that came before [`Self::to_writes`], if any were spilled.
     pub fn spilled_writes(&self) -> Option<SpilledWrites> {
         self.spilled.writes()

@@ -33,8 +33,8 @@ use quorate_syntax::table_modes::TableMode;
 use quorate_types::error::SqlResult;
 
 pub use leases::is_lease_key;
-pub use owner::LocalLocks;
-pub use service::LockService;
+pub use owner::{LocalLocks, locks_to_pb};
+pub use service::{LockService, locks_from_pb};
 pub use session::TableLocks;
 
 /// A lock: the id of an object or the hash of a name, and a mode.

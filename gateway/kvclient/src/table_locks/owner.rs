@@ -74,6 +74,11 @@ pub(super) fn to_pb((tag, mode): TableLock, held: TableModes) -> pb::TableLock {
     pb::TableLock { tag: tag.0, mode: mode.number(), held_modes: held.0.into() }
 }
 
+/// Locks as a message carries them.
+pub fn locks_to_pb(locks: &[TableLock]) -> Vec<pb::TableLock> {
+    locks.iter().map(|lock| to_pb(*lock, TableModes::default())).collect()
+}
+
 fn strong<'a>(locks: impl IntoIterator<Item = &'a TableLock>) -> Vec<pb::TableLock> {
     let strong = locks.into_iter().filter(|(_, mode)| !mode.is_weak());
     strong.map(|lock| to_pb(*lock, TableModes::default())).collect()

@@ -107,6 +107,8 @@ pub struct Queues {
     by_tag: BTreeMap<ObjectId, Queue>,
     /// An empty queue whose memory the next one takes.
     spare: Queue,
+    /// How often a strong lock has been granted or released.
+    pub strong_changes: u64,
 }
 
 fn owner_of(session: u64) -> pb::LockOwner {
@@ -124,6 +126,7 @@ impl Queues {
         }
         queue.place_of(&request).map(|place| queue.waiters.remove(place));
         queue.grant(request.session, request.mode);
+        self.strong_changes += u64::from(!request.mode.is_weak());
         true
     }
 
@@ -160,6 +163,7 @@ impl Queues {
         let queue = self.by_tag.entry(tag).or_default();
         queue.waiters.retain(|it| (it.request.session, it.request.mode) != (session, mode));
         queue.grant(session, mode);
+        self.strong_changes += u64::from(!mode.is_weak());
     }
 
     /// Removes a lock, whether it is held or awaited. Returns whether a waiter may go on.
@@ -175,6 +179,7 @@ impl Queues {
                 queue.holders.remove(&session);
             }
             queue.counts[mode as usize] -= 1;
+            self.strong_changes += u64::from(!mode.is_weak());
             // The last holder may be a waiter itself.
             is_news |= queue.counts[mode as usize] <= 1;
             for Waiter { request, awaited, .. } in &mut queue.waiters {

@@ -104,6 +104,11 @@ fn lock_of(lock: &pb::TableLock) -> Option<TableLock> {
     Some((ObjectId(lock.tag), TableMode::of_number(lock.mode)?))
 }
 
+/// The locks in a message; `None` if a mode is not known.
+pub fn locks_from_pb(locks: &[pb::TableLock]) -> Option<Vec<TableLock>> {
+    locks.iter().map(lock_of).collect()
+}
+
 fn set_of(locks: &[pb::TableLock]) -> BTreeSet<TableLock> {
     locks.iter().filter_map(lock_of).collect()
 }
@@ -152,6 +157,11 @@ impl LockService {
 
     pub(super) fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::SeqCst)
+    }
+
+    /// A number that grows whenever a session may have got or released a strong lock (rule G5).
+    pub fn exclusions(&self) -> u64 {
+        self.state.lock().queues.strong_changes + self.epoch()
     }
 
     /// Grants a request if nothing is in its way.

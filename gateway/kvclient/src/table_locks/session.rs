@@ -368,6 +368,11 @@ impl TableLocks {
         }
     }
 
+    /// The locks of the session, in order of acquisition.
+    pub fn held(&self) -> Vec<TableLock> {
+        self.owner.state.lock().order.clone()
+    }
+
     /// A mark to roll back to.
     pub fn mark(&self) -> usize {
         self.owner.state.lock().order.len()

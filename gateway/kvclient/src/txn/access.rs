@@ -17,7 +17,7 @@ use quorate_proto::pb::{self, range_request, range_response};
 use quorate_txn::keys::next_key;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use super::Txn;
+use super::{Own, Txn};
 use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
 use crate::costs::Costs;
 use crate::errors::{self, Change};
@@ -80,6 +80,25 @@ impl Txn {
             add(if is_newest { &mut times.reads } else { &mut times.earlier });
         }
         current
+    }
+
+    /// Adds a write that has been checked to the buffer, which spills if it has grown large.
+    pub(super) fn buffer_write(
+        &self,
+        state: &mut Own,
+        op: WriteOp,
+        read_at: Timestamp,
+    ) -> SqlResult<()> {
+        self.counters.sample.note(&op.key);
+        state.buffer.add(op, read_at);
+        if state.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
+            state.writer = Some(self.current.clone());
+        }
+        if state.buffer.bytes() > state.buffer_bytes_max {
+            state.buffer.spill()?;
+            large::check_spilled(state.buffer.spilled_bytes())?;
+        }
+        Ok(())
     }
 
     fn has_buffered_rows(&self, req: &ScanRequest) -> SqlResult<bool> {
@@ -319,15 +338,7 @@ impl KvTxn for Txn {
         if op.must_be_absent && own.buffer.written().get(&op.key)?.flatten().is_some() {
             return Err(errors::already_exists(&self.kv, &op.key));
         }
-        self.counters.sample.note(&op.key);
-        own.buffer.add(op, read_at);
-        if own.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
-            own.writer = Some(self.current.clone());
-        }
-        if own.buffer.bytes() > own.buffer_bytes_max {
-            own.buffer.spill()?;
-            large::check_spilled(own.buffer.spilled_bytes())?;
-        }
+        self.buffer_write(&mut own, op, read_at)?;
         own.charge(0)
     }
 

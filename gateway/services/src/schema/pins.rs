@@ -85,6 +85,11 @@ impl Pin {
         self.0.clone()
     }
 
+    /// The relations that the transaction uses.
+    pub fn uses(&self) -> Vec<TableLock> {
+        self.update(|pin, _| pin.uses.iter().copied().collect()).unwrap_or_default()
+    }
+
     /// Forgets uses whose work has been rolled back.
     pub fn forget(&self, uses: &[TableLock]) {
         self.update(|pin, _| uses.iter().for_each(|used| _ = pin.uses.remove(used)));

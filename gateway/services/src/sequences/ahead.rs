@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -37,11 +38,13 @@ struct Fetched {
 pub(super) struct Ahead {
     grants: Arc<Grants>,
     fetched: Mutex<BTreeMap<ObjectId, Fetched>>,
+    /// The calls that the session has made for values.
+    pub calls: AtomicU64,
 }
 
 impl Ahead {
     pub fn new(grants: &Arc<Grants>) -> Self {
-        Self { grants: grants.clone(), fetched: Mutex::default() }
+        Self { grants: grants.clone(), ..Self::default() }
     }
 
     /// Gives all values back.
@@ -93,6 +96,7 @@ impl Ahead {
             Ok(value) => return Ok(value),
             Err(count) => count,
         };
+        self.calls.fetch_add(1, Ordering::Relaxed);
         let values = kv.draw(def, count).await?;
         // A slow call must not use up the lifetime of its values.
         let asked = Moment { time: kv.clock().monotonic(), ..asked };

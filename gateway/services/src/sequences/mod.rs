@@ -247,6 +247,11 @@ impl SessionSequences {
         self.ahead.clear();
     }
 
+    /// The calls that the session has made to counters.
+    pub fn calls(&self) -> u64 {
+        self.ahead.calls.load(Ordering::Relaxed)
+    }
+
     /// Records whether the running statements may be undone and run again (rule W4).
     pub fn set_tentative(&self, is_tentative: bool) {
         self.is_tentative.store(is_tentative, Ordering::Relaxed);

@@ -29,6 +29,15 @@ pub(super) struct Observed {
     params: Params,
     lifted: Vec<Literal>,
     call: Option<Call>,
+    /// The rounds of calls that the transaction had made before, and whether it had written.
+    before: (u64, bool),
+}
+
+/// An execution in a block whose calls will show whether it gains on another node.
+pub(super) struct Measured {
+    pub plan: Arc<Prepared>,
+    pub call: Option<Call>,
+    pub calls_before: u64,
 }
 
 impl Executor {
@@ -45,10 +54,21 @@ impl Executor {
         params: &Params,
         is_alone: bool,
     ) -> Option<Destination> {
-        self.forwarding.observed = None;
+        (self.forwarding.observed, self.forwarding.measured) = (None, None);
+        (is_alone && self.txn.is_idle()).then(|| self.leader_for(prepared, None, params))?
+    }
+
+    /// The other node that leads the rows of a statement, if the statement may run there. Without
+    /// the `current` plan, the last one decides.
+    pub(super) fn leader_for(
+        &mut self,
+        prepared: &PreparedStatement,
+        current: Option<&Arc<Prepared>>,
+        params: &Params,
+    ) -> Option<Destination> {
         let (statement, described) = (&prepared.statement, prepared.plan.as_ref()?);
         let is_plain = statement.kind == StatementKind::Plan && prepared.args.is_none();
-        if !(is_alone && is_plain && statement.as_of.is_none() && self.txn.is_idle()) {
+        if !is_plain || statement.as_of.is_some() {
             return None;
         }
         let (settings, catalog) = (self.settings.cached(), || self.txn.catalog());
@@ -57,8 +77,8 @@ impl Executor {
         if stays || !settings.forwards_statements || !self.can_travel() {
             return None;
         }
-        let latest = prepared.latest.lock().as_ref().map(|it| it.plan.clone());
-        let plan = latest.unwrap_or_else(|| described.clone());
+        let latest = || prepared.latest.lock().as_ref().map(|it| it.plan.clone());
+        let plan = current.cloned().or_else(latest).unwrap_or_else(|| described.clone());
         let call = self.gateway.calls.find(&plan, &statement.text);
         if rehearses {
             return Some(Destination { route: None, plan, call });
@@ -69,7 +89,9 @@ impl Executor {
             Course::Follow(reach) => self.key_at_leader(&plan, &*reach?, values)?,
             Course::Observe => {
                 let (params, lifted) = (params.clone(), statement.lifted.clone());
-                self.forwarding.observed = Some(Observed { plan, params, lifted, call });
+                let txn = self.txn.open().map(|open| &open.txn);
+                let before = txn.map_or((0, false), |it| (it.costs().rpc_rounds, it.has_writes()));
+                self.forwarding.observed = Some(Observed { plan, params, lifted, call, before });
                 return None;
             }
         };
@@ -116,9 +138,11 @@ impl Executor {
     /// Gives the keys of an observed statement to its plan.
     pub(crate) fn learn_from(&mut self, keys: &[Bytes]) {
         let observed = self.forwarding.observed.take().zip(self.txn.open());
-        if let Some((Observed { plan, params, lifted, call }, open)) = observed {
-            let written = open.txn.first_written();
-            let rounds = open.txn.costs().rpc_rounds + u64::from(written.is_some());
+        if let Some((Observed { plan, params, lifted, call, before }, open)) = observed {
+            let (rounds_before, had_written) = before;
+            let written = open.txn.first_written().filter(|_| !had_written);
+            let rounds = open.txn.costs().rpc_rounds.saturating_sub(rounds_before);
+            let rounds = rounds + u64::from(written.is_some());
             let values = (&params[..], &lifted[..], call.as_ref());
             plan.learn(open.catalog(), values, (keys, written.as_ref()), rounds);
         }

@@ -1,4 +1,5 @@
-//! Runs a statement that another node has forwarded (rules G3 and G4).
+//! Runs a statement that another node has forwarded (rules G3 and G4), and has the steps that
+//! the statements of blocks share with those.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,12 @@ use crate::executor::{Executor, Outcome, Params, PreparedStatement, SessionSetti
 
 /// The classes of the errors that a statement would also get in its own session.
 const FINAL_ERRORS: [&str; 7] = ["21", "22", "23", "27", "44", "55P03", "P0"];
+
+/// Whether an error needs no second run.
+pub(super) fn is_final(error: &SqlError) -> bool {
+    let is_of_class = |class: &&str| error.sqlstate.code().starts_with(class);
+    FINAL_ERRORS.iter().any(is_of_class) && error.position.is_none()
+}
 
 /// The attempts at a forwarded statement that have failed.
 #[derive(Debug, Default)]
@@ -71,21 +78,11 @@ impl Executor {
         limit: Duration,
         attempts: &mut Attempts,
     ) -> Result<pb::StatementResponse, SqlError> {
-        self.client.backend_pid = request.pid;
-        self.txn.origin = Some(quorate_proto::NodeId(request.from_node));
-        self.client.interrupts.set_timeout(Some(limit));
+        self.stand_in_for(request, limit);
         let running = self.run_uncommitted(prepared, request, attempts.had_conflict);
         let ran = runtime::within(limit, running).await;
-        let is_refused = self.guest.as_deref().is_some_and(Guest::take_refusal);
-        let notices = self.take_notices().into_iter().map(messages::notice).collect();
-        let effects = pb::StatementResponse {
-            notices,
-            sequences: self.sequences.take(),
-            ..Default::default()
-        };
-        let (error, effects) = match ran.filter(|_| !is_refused) {
-            Some(Ok(response)) => {
-                let pb::StatementResponse { notices, sequences, .. } = effects;
+        let (error, effects) = match self.take_effects(ran) {
+            (Ok(response), pb::StatementResponse { notices, sequences, .. }) => {
                 let response = pb::StatementResponse { notices, sequences, ..response };
                 let Err(error) = self.commit_forwarded(request, &response, attempts).await else {
                     return Ok(response);
@@ -93,23 +90,41 @@ impl Executor {
                 let pb::StatementResponse { notices, sequences, .. } = response;
                 (error, pb::StatementResponse { notices, sequences, ..Default::default() })
             }
-            Some(Err(error)) => (error, effects),
-            None => (unsuited(), effects),
+            (Err(error), effects) => (error, effects),
         };
         self.abandon_forwarded();
         let ended = |outcome: Remote| pb::StatementResponse {
             outcome: outcome.into(),
             ..pb::StatementResponse::default()
         };
-        let is_final = FINAL_ERRORS.iter().any(|class| error.sqlstate.code().starts_with(class));
         match error.sqlstate {
             SqlState::QUERY_CANCELED => Ok(ended(Remote::Unsuited)),
             SqlState::STATEMENT_COMPLETION_UNKNOWN => Ok(ended(Remote::Unknown)),
-            _ if is_final && error.position.is_none() => {
+            _ if is_final(&error) => {
                 Ok(pb::StatementResponse { error: Some(messages::error(error)), ..effects })
             }
             _ => Err(error),
         }
+    }
+
+    /// Takes the identity of the session that has sent a request.
+    pub(super) fn stand_in_for(&mut self, request: &pb::StatementRequest, limit: Duration) {
+        self.client.backend_pid = request.pid;
+        self.txn.origin = Some(quorate_proto::NodeId(request.from_node));
+        self.client.interrupts.set_timeout(Some(limit));
+    }
+
+    /// Returns the result of a run, and its notices and sequence values. A run that has timed out
+    /// or has needed its own session ends with `57014`.
+    pub(super) fn take_effects(
+        &mut self,
+        ran: Option<Result<pb::StatementResponse, SqlError>>,
+    ) -> (Result<pb::StatementResponse, SqlError>, pb::StatementResponse) {
+        let is_refused = self.guest.as_deref().is_some_and(Guest::take_refusal);
+        let notices = self.take_notices().into_iter().map(messages::notice).collect();
+        let sequences = self.sequences.take();
+        let effects = pb::StatementResponse { notices, sequences, ..Default::default() };
+        (ran.filter(|_| !is_refused).unwrap_or_else(|| Err(unsuited())), effects)
     }
 
     /// Commits under the next id of the request's ticket, with the response as the receipt.
@@ -144,10 +159,26 @@ impl Executor {
         request: &pb::StatementRequest,
         had_conflict: bool,
     ) -> Result<pb::StatementResponse, SqlError> {
-        let params = request.parameters.iter().cloned().map(messages::datum_of);
-        let params = params.collect::<Result<Params, _>>()?;
         let situation =
             Situation { can_repeat: true, had_conflict, is_text: true, ..Situation::default() };
+        let response = self.run_for_rows(prepared, request, situation).await?;
+        self.statement_ended(response.row_count());
+        // Deferred triggers may wait, and may need the session.
+        self.before_commit().await?;
+        self.check_notices()?;
+        let costs = Some(self.statement_costs()?);
+        Ok(pb::StatementResponse { outcome: Remote::Done.into(), costs, ..response })
+    }
+
+    /// Runs a statement, and returns its tag and its rows.
+    pub(super) async fn run_for_rows(
+        &mut self,
+        prepared: &Arc<PreparedStatement>,
+        request: &pb::StatementRequest,
+        situation: Situation,
+    ) -> Result<pb::StatementResponse, SqlError> {
+        let params = request.parameters.iter().cloned().map(messages::datum_of);
+        let params = params.collect::<Result<Params, _>>()?;
         let (tag, mut source) = match self.run(prepared, params, situation).await? {
             Outcome::Rows(rows) => (None, Some(rows)),
             Outcome::Command { tag, rows } => (Some(tag), rows),
@@ -169,18 +200,17 @@ impl Executor {
             }
             rows.push(row);
         }
-        let response = pb::StatementResponse { tag, rows, ..Default::default() };
-        self.statement_ended(response.row_count());
-        // Deferred triggers may wait, and may need the session.
-        self.before_commit().await?;
-        if self.notices.bytes() > MESSAGE_BYTES_MAX {
-            return Err(unsuited());
-        }
+        Ok(pb::StatementResponse { tag, rows, ..Default::default() })
+    }
+
+    pub(super) fn check_notices(&self) -> Result<(), SqlError> {
+        if self.notices.bytes() > MESSAGE_BYTES_MAX { Err(unsuited()) } else { Ok(()) }
+    }
+
+    pub(super) fn statement_costs(&self) -> Result<pb::StatementCosts, SqlError> {
         let txn = &self.txn.running()?.txn;
-        let (Costs { ranges, rpc_rounds, rows_read, .. }, has_writes) =
-            (txn.costs(), txn.has_writes());
-        let costs = Some(pb::StatementCosts { ranges, rpc_rounds, rows_read, has_writes });
-        Ok(pb::StatementResponse { outcome: Remote::Done.into(), costs, ..response })
+        let Costs { ranges, rpc_rounds, rows_read, .. } = txn.costs();
+        Ok(pb::StatementCosts { ranges, rpc_rounds, rows_read, has_writes: txn.has_writes() })
     }
 }
 

@@ -1,10 +1,12 @@
-//! Sends a statement that is a transaction of its own to the node that leads its rows (rules G3 and
-//! G4). If it does not commit there, it runs here as if it had not been sent.
+//! Sends a statement to the node that leads its rows. One that is a transaction of its own commits
+//! there (rules G3 and G4); if it does not, it runs here as if it had not been sent.
 //!
+//! * `block`: the statements of transaction blocks, on both nodes.
 //! * `destination`: the choice of that node.
 //! * `guest`: the other node's side.
 //! * `messages`: values and notices as they are sent.
 
+mod block;
 mod destination;
 mod guest;
 mod messages;
@@ -26,7 +28,7 @@ use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::injected_bugs::Bug;
 
 pub use self::destination::Destination;
-use self::destination::Observed;
+use self::destination::{Measured, Observed};
 pub(crate) use self::guest::Attempts;
 use super::{Executor, Outcome, Params, PreparedStatement, RowSource, SessionSettings};
 use crate::config::{FORWARDED_RUN_MAX, FORWARDING_TIMEOUT};
@@ -41,6 +43,8 @@ pub(super) struct Forwarding {
     described: Option<(SessionSettings, Bytes)>,
     /// The running statement, if its keys are observed.
     observed: Option<Observed>,
+    /// The running statement, if its calls are counted.
+    measured: Option<Measured>,
 }
 
 impl Forwarding {
@@ -66,10 +70,7 @@ impl Executor {
         let statement = &prepared.statement;
         self.update_plan_settings(statement);
         let plan = self.planner().current_plan(prepared).await?;
-        let route = match destination.route {
-            None => self.gateway.kv().sender().route_before(&[]).await.ok(),
-            route => route,
-        };
+        let route = self.route_or_any(destination.route).await;
         // A row that the client's encoding cannot hold has to fail the statement before its commit.
         let converts =
             || plan.columns.is_some() && self.settings.builtin("client_encoding") != "UTF8";
@@ -99,7 +100,16 @@ impl Executor {
         }
         let (session, node) = ((&self.client, &self.settings), NodeId(route.leader_node_id));
         self.recorder.forwarded(session, (began, statement), node, &response);
+        self.has_committed = response.error.is_none();
         self.outcome_of(&plan, response).map(Some)
+    }
+
+    /// The route of a destination. A rehearsal has none, and takes the last range.
+    async fn route_or_any(&self, route: Option<Route>) -> Option<Route> {
+        match route {
+            None => self.gateway.kv().sender().route_before(&[]).await.ok(),
+            route => route,
+        }
     }
 
     /// Whether the other node may commit writes. From format 24 on, it needs a ticket for that.
@@ -231,7 +241,6 @@ impl Executor {
         plan: &Prepared,
         response: pb::StatementResponse,
     ) -> Result<Outcome, SqlError> {
-        self.has_committed = response.error.is_none();
         self.sequences.absorb(&response.sequences);
         for notice in response.notices {
             self.notices.raise(messages::notice_of(notice)?);

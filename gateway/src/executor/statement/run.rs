@@ -89,9 +89,26 @@ impl Executor {
         if plan.shows_statistics {
             Box::pin(self.gateway.analyzer.load()).await;
         }
+        self.execute_here_or_at_leader(prepared, &plan, params).await
+    }
+
+    async fn execute_here_or_at_leader(
+        &mut self,
+        prepared: &PreparedStatement,
+        plan: &Arc<Prepared>,
+        params: Params,
+    ) -> Result<Outcome, SqlError> {
+        let (statement, situation) = (&prepared.statement, self.situation);
+        let destination = self.destination_in_block(prepared, plan, &params);
+        let is_lone_read = self.begin_execution(statement, plan).await?;
+        if let Some(destination) = destination
+            && let Some(outcome) =
+                Box::pin(self.forward_in_block(prepared, &params, destination)).await?
+        {
+            return Ok(outcome);
+        }
         let portions = situation.in_portions && plan.writes_by().is_none();
-        let outcome = self.execute(statement, &plan, params, portions).await?;
-        match outcome {
+        match self.make_attempts(statement, plan, params, portions, is_lone_read).await? {
             Outcome::Command { tag, rows: Some(rows) }
                 if situation.is_last && plan.analyzes_write() =>
             {
@@ -181,8 +198,7 @@ impl Executor {
         }
     }
 
-    /// Executes a plan whose relations the open transaction has taken. If a row changes before the
-    /// statement has locked it, the statement is rolled back and restarted (rule K4).
+    /// Executes a plan whose relations the open transaction has taken.
     pub(crate) async fn execute(
         &mut self,
         statement: &Statement,
@@ -190,11 +206,34 @@ impl Executor {
         params: Params,
         portions: bool,
     ) -> Result<Outcome, SqlError> {
+        let is_lone_read = self.begin_execution(statement, plan).await?;
+        self.make_attempts(statement, plan, params, portions, is_lone_read).await
+    }
+
+    /// Admits a statement and starts it. Returns whether it is a lone read in its first attempt.
+    async fn begin_execution(
+        &mut self,
+        statement: &Statement,
+        plan: &Prepared,
+    ) -> Result<bool, SqlError> {
         let txn = &self.txn.running()?.txn;
         self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
         self.txn.defer(&self.settings).await?;
-        let mut may_start_again = self.begin_statement(statement, plan)? && !portions;
+        self.begin_statement(statement, plan)
+    }
+
+    /// Runs a statement that has begun. If a row changes before the statement has locked it, the
+    /// statement is rolled back and restarted (rule K4).
+    async fn make_attempts(
+        &mut self,
+        statement: &Statement,
+        plan: &Arc<Prepared>,
+        params: Params,
+        portions: bool,
+        is_lone_read: bool,
+    ) -> Result<Outcome, SqlError> {
+        let mut may_start_again = is_lone_read && !portions;
         let rehearses = self.settings.cached().rehearses_restarts && self.nesting.depth == 0;
         let with_writes = rehearses || restart_undoes_writes(plan);
         let is_read_committed = self.txn.running()?.txn.takes_snapshot();

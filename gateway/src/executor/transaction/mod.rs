@@ -193,6 +193,13 @@ impl Transaction {
         Open::new((txn, queues), (&self.store, &self.home), &self.advisory, &self.locks)
     }
 
+    /// Opens a block on the copy of another node's transaction (rule G5).
+    pub(crate) fn begin_borrowed(&mut self, txn: Txn) {
+        let txn = (Arc::new(txn), Default::default());
+        let open = Open::new(txn, (&self.store, &self.home), &self.advisory, &self.locks);
+        self.state = State::Block(open);
+    }
+
     /// Ends a transaction after its commit, and keeps its memory.
     pub(crate) fn retire(&mut self, open: Box<Open>) {
         self.spare = open.retire();
@@ -397,6 +404,7 @@ impl Transaction {
             return Ok(true);
         }
         let (view, must_wait) = (&schema.view, !self.locks.try_lock(relations));
+        txn.refuse_to_wait(|| must_wait)?;
         let entered =
             if !usage.take(view, relations, || self.statement_info(settings, text)).await? {
                 Entered::Outdated

@@ -195,6 +195,7 @@ impl NestedUsage {
         if txn.as_of().is_some() || !usage.pin.is_open() {
             return Ok(true);
         }
+        txn.refuse_to_wait(|| !usage.locks.try_lock(relations))?;
         if !usage.take(view, relations, || info.clone()).await? {
             return Ok(false);
         }

@@ -118,7 +118,12 @@ impl Deferred {
 
     /// Whether no check is queued and no mode is set.
     pub fn is_unused(&self) -> bool {
-        self.is_empty() && self.modes.lock().is_empty()
+        self.is_empty() && !self.has_modes()
+    }
+
+    /// Whether `SET CONSTRAINTS` has set a mode.
+    pub fn has_modes(&self) -> bool {
+        !self.modes.lock().is_empty()
     }
 
     /// Whether no check is queued.
