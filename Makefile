@@ -14,7 +14,7 @@
 #   make compare  generated statements, asked PostgreSQL and Quorate (docs/compare.md;
 #                 SEED=n, ARGS="--seconds 600" is handed to `compare`)
 #   make clients  unmodified clients on Quorate; `scripts/clients` puts PostgreSQL beside it
-#   make package  a Debian package of a release build; GUIDED=1 uses a profile (docs/installing.md)
+#   make package  a Debian package, guided by a profile unless GUIDED=0 (docs/installing.md)
 #   make tidy     style and layout; builds nothing of the database
 #   make verify   the checks without the tests: formatting, tidy, lints, documentation
 #   make fix      format the code, and rewrite the golden files and the reference pages
@@ -83,7 +83,7 @@ compare: setup setup-postgres
 
 # A machine without the tools for a profile gets a slower program, and a message that says so.
 package: setup
-	@set -e; if [ "$(GUIDED)" = 1 ] && scripts/setup guided; then \
+	@set -e; if [ "$(GUIDED)" != 0 ] && scripts/setup guided; then \
 		scripts/step "guided build" scripts/guided-build $(TARGET_DIR)/guided/quorate; \
 		scripts/package $(TARGET_DIR)/guided/quorate $(TARGET_DIR)/package; \
 	else \
