@@ -207,22 +207,30 @@ impl Table {
         self.add(next_key(key), Gap { is_appended_to: true, ..gap });
     }
 
-    /// Joins the two gaps that precede a new span, and the two that follow it. The newest gap stays
-    /// apart until then: a joined gap has the later epoch, and running reads could not use it.
+    /// Joins the adjacent gaps that precede a new span, and those that follow it. The newest gap
+    /// stays apart until then: a joined gap has the later epoch, and running reads could not use it.
     fn join_around(&mut self, span: &KeySpan) {
-        let below = self.by_start.range::<[u8], _>((Unbounded, Excluded(&span.start[..])));
-        let second_below = below.rev().nth(1).map(|(start, _)| start.clone());
-        for start in second_below.into_iter().chain([span.end.clone()]) {
-            let Some(first) = self.by_start.get(&start).cloned() else { continue };
-            let Some(second) = self.by_start.get(&first.end).cloned() else { continue };
-            if let (State::Confirmed(a), State::Confirmed(b)) = (first.state, second.state) {
-                self.by_start.remove(&first.end);
-                let (state, used_at) = (State::Confirmed(a.max(b)), first.used_at);
-                let used_at = used_at.max(second.used_at);
-                self.by_start
-                    .insert(start, Gap { state, used_at, is_appended_to: false, ..second });
-            }
-        }
+        let second_below = |table: &Self| {
+            let below = table.by_start.range::<[u8], _>((Unbounded, Excluded(&span.start[..])));
+            below.rev().nth(1).map(|(start, _)| start.clone())
+        };
+        while second_below(self).is_some_and(|start| self.join_with_next(&start)) {}
+        while self.join_with_next(&span.end) {}
+    }
+
+    /// Joins the gap that starts at a key with the one at its end, if both are confirmed.
+    fn join_with_next(&mut self, start: &Bytes) -> bool {
+        let Some(first) = self.by_start.get(start).cloned() else { return false };
+        let Some(second) = self.by_start.get(&first.end).cloned() else { return false };
+        let (State::Confirmed(a), State::Confirmed(b)) = (first.state, second.state) else {
+            return false;
+        };
+        self.by_start.remove(&first.end);
+        let state = State::Confirmed(a.max(b));
+        let used_at = first.used_at.max(second.used_at);
+        self.by_start
+            .insert(start.clone(), Gap { state, used_at, is_appended_to: false, ..second });
+        true
     }
 }
 
@@ -258,5 +266,16 @@ mod tests {
         assert!(gaps.claim(&span("a", "z")).is_none());
         drop(writing);
         assert!(gaps.claim(&span("a", "z")).is_some());
+    }
+
+    #[test]
+    fn the_gaps_before_the_head_of_a_queue_stay_few() {
+        let gaps = Gaps::default();
+        let key = |nth: u8| Bytes::from(vec![nth]);
+        let learn = |span: KeySpan| gaps.confirm(gaps.claim(&span).expect("is free"), &span);
+        // The checks of inserts have left a gap after each row.
+        (0..100).for_each(|nth| learn(KeySpan::new(next_key(&key(nth)), key(nth + 1))));
+        (0..100).for_each(|nth| learn(KeySpan::new(key(nth), next_key(&key(nth)))));
+        assert_eq!(gaps.table.lock().by_start.len(), 3);
     }
 }
