@@ -73,7 +73,9 @@ impl Node {
     /// Whether all replicas take part now.
     fn try_rejoin(&self, without_all: bool) -> bool {
         let only_asks = self.rejoin.only_asks();
-        let agreed = self.rejoin.agreed.lock().clone();
+        let mut agreed = self.rejoin.agreed.lock().clone();
+        agreed.insert(self.id());
+        let lost = self.incarnations.banned();
         let mut all = true;
         for replica in self.ranges.replicas() {
             if self.raft.takes_part(replica.range) {
@@ -85,7 +87,7 @@ impl Node {
                 continue;
             }
             let range = replica.descriptor();
-            match agree(self.id(), &range, &agreed, without_all) {
+            match agree(&range, &agreed, &lost, without_all) {
                 true if only_asks && is_shared(&range) => {
                     self.rejoin.announce();
                     return false;
@@ -190,15 +192,32 @@ fn is_shared(range: &pb::RangeDescriptor) -> bool {
     range.replicas.len() > 1
 }
 
-/// Whether enough of a range's voters agree, the own node among them.
+/// Whether enough of a range's voters agree: all that are not lost for good (rule U1), or after the
+/// first wait a majority. `agreed` includes this node.
 fn agree(
-    own: NodeId,
     range: &pb::RangeDescriptor,
     agreed: &HashSet<NodeId>,
+    lost: &[u64],
     without_all: bool,
 ) -> bool {
     let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
     let voters: Vec<NodeId> = voters.map(|replica| NodeId(replica.node_id)).collect();
-    let agree = voters.iter().filter(|node| **node == own || agreed.contains(node)).count();
-    agree == voters.len() || (without_all && agree > voters.len() / 2)
+    let agreeing = voters.iter().filter(|node| agreed.contains(node)).count();
+    voters.iter().all(|node| agreed.contains(node) || lost.contains(&node.0))
+        || without_all && agreeing > voters.len() / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_does_not_wait_for_lost_nodes() {
+        let voter = |node_id| pb::Replica { node_id, ..Default::default() };
+        let replicas = (1..=4).map(voter).collect();
+        let range = pb::RangeDescriptor { replicas, ..Default::default() };
+        let agreed = HashSet::from([NodeId(1), NodeId(2)]);
+        assert!(agree(&range, &agreed, &[3, 4], true));
+        assert!(!agree(&range, &agreed, &[4], true));
+    }
 }

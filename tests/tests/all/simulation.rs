@@ -72,7 +72,8 @@ async fn read_committed_has_no_conflicts_on_a_healthy_cluster() {
 #[tokio::test]
 async fn a_recovery_keeps_what_the_survivors_had_applied() {
     let _permit = permit::busy().await;
-    let output = simulate(&["--seeds", "121,141,161,181,201,221", "--seconds", SECONDS]).await;
+    let seeds = "121,141,161,181,201,221,4121";
+    let output = simulate(&["--seeds", seeds, "--seconds", SECONDS]).await;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
