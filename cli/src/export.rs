@@ -1,13 +1,12 @@
 //! `quorate admin export`: writes the rows of a stopped node as a backup. It recovers a copy of the
 //! folder as a cluster of one node, which has no network, and backs that up.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fs, io};
 
 use quorate_gateway::session::local::LocalSession;
-use quorate_planner::catalog::codec::catalog_span;
+use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::SqlError;
 use quorate_proto::{NodeId, pb};
 use quorate_recovery::{Dial, Recovery, RecoveryError};
@@ -19,10 +18,10 @@ use quorate_shard::node::{LocalNetwork, Network, Node, OpenDisk, OpenError, Star
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::args::ExportArgs;
-use crate::output::{self, say};
-use crate::process::{self, Programs};
+use crate::output::say;
+use crate::process::Programs;
 use crate::serving::attach_gateway;
-use crate::{clock, recover};
+use crate::{clock, output, process, recover};
 
 /// Why nothing was exported.
 #[derive(Debug, thiserror::Error)]

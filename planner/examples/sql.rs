@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use futures::executor::block_on;
-use quorate_planner::parse::parse;
+use quorate_commands::parse;
 use quorate_planner::testing::{MemDb, slt};
 
 fn main() -> ExitCode {

@@ -7,14 +7,17 @@
 //! | [`quorate_types`] | types, values, keys, errors, the limits of a statement |
 //! | [`quorate_functions`] | the registry of functions, casts, overload resolution |
 //! | [`quorate_syntax`] | tokens, fingerprints, syntax trees |
-//! | [`quorate_catalog`] | definitions and their changes, rows, the interface to transactions |
-//! | [`quorate_bind`] | commands from text; the binder and its typed tree |
+//! | [`quorate_catalog`] | definitions, rows, the interface to transactions |
+//! | [`quorate_bind`] | the binder and its typed tree |
 //! | [`quorate_rows`] | plans, the row executor, writes |
+//! | [`quorate_ddl`] | schema changes |
+//! | [`quorate_commands`] | statements from text; commands that need no plan |
 //! | [`quorate_batch`] | large subtrees on DataFusion, scan programs |
 //! | [`quorate_procedural`] | the bodies of functions and procedures |
 //! | this one | the plan cache, `EXPLAIN`, `COPY`, system tables, the session's functions |
 //!
-//! Here, [`plan`] prepares a statement and keeps it in the [`cache`]; [`ddl`] binds definitions.
+//! Here, [`plan`] prepares a statement and keeps it in the [`cache`].
+//! [`stored_rows`] checks and indexes the rows that a table has when its schema changes.
 //! [`session`] and [`infoschema`] answer what a statement asks about its surroundings.
 //! [`copy`](mod@copy) converts between files and rows, and [`testing`] is a database in memory.
 //!
@@ -24,17 +27,17 @@
 
 pub mod cache;
 pub mod copy;
-pub mod ddl;
 pub mod infoschema;
 pub mod parse;
 pub mod plan;
 pub mod sample;
-mod search_path;
 pub mod session;
+pub mod stored_rows;
 pub mod testing;
 
 pub use quorate_batch::program;
 pub use quorate_catalog::{self as catalog, kv, row};
+pub use quorate_ddl as ddl;
 pub use quorate_functions as functions;
 pub use quorate_rows as rows;
 pub use quorate_syntax::{self as syntax, print};

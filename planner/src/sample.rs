@@ -12,8 +12,8 @@ use quorate_rows::supervised;
 use quorate_types::error::SqlResult;
 use quorate_types::{FormatSettings, style};
 
-use crate::ddl::backfill::{check_owners_calls, compiled, index_shape};
 use crate::session::SessionValues;
+use crate::stored_rows::backfill::{self, check_owners_calls, compiled, index_shape};
 
 /// A sample that is being gathered.
 pub struct Sample {
@@ -47,7 +47,7 @@ impl Sample {
     pub async fn read_page(&mut self, txn: Arc<dyn KvTxn>) -> SqlResult<bool> {
         let mut rows = self.sampler.next(&*txn, self.gatherer.halvings()).await?;
         let session = Arc::new(SessionValues::of_owner(&self.catalog, self.shape.bound.def.id));
-        let run = crate::ddl::backfill::background_run(txn, session, &self.catalog);
+        let run = backfill::background_run(txn, session, &self.catalog);
         let (mut detached, mut shape) = compiled(&self.shape, &run)?;
         let work = async {
             for row in &mut rows {

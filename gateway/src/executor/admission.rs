@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{ObjectId, TableDef, alter_table};
+use quorate_planner::catalog::names::is_temporary;
+use quorate_planner::catalog::{ObjectId, TableDef};
+use quorate_planner::ddl::messages;
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::KvTxn;
@@ -107,7 +108,7 @@ impl Admit for Admission {
         }
         // A statement has waited for such a table when it took its relations.
         if let Some(table) = self.written(demands).find(|table| is_closed(table)) {
-            return Err(alter_table::under_way(&table.name));
+            return Err(messages::under_way(&table.name));
         }
         self.privileges.check_needs(&demands.needs)?;
         self.choose_locking(demands, txn);

@@ -41,46 +41,45 @@ use std::time::Duration;
 use admission::Admission;
 use advisory::Advisory;
 use channels::Channels;
+pub use checkpoint::Checkpoint;
 use client::Client;
+pub use client::Hello;
+pub use copy::{Copying, Incoming};
 use cursors::Cursors;
+pub(crate) use forwarding::{Attempts, Destination};
 use notices::Notices;
+pub use outcome::Outcome;
 use privileges::{Privileges, begin_session};
 use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::databases::{DatabaseName, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
+use quorate_planner::parse::Statement;
+pub use quorate_planner::plan::OutColumn;
 use quorate_planner::plan::Settings;
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
+pub use quorate_planner::types::notice::Notice;
 use quorate_planner::types::{PgType, Simple};
 use quorate_planner::watchdog::Interrupt;
 use quorate_services::schema::holds::Releases;
 use quorate_services::sequences::SessionSequences;
 use recorder::Recorder;
-
-use crate::Gateway;
-use crate::monitor::cancel::Registration;
-
+pub use rows::{Params, RowSource, TextFormat};
+pub use settings::SessionSettings;
 pub(crate) use settings::check_interval;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
 pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
+pub use statement::prepared::PreparedStatement;
 use statement::surroundings::Surroundings;
 use temporary::Temporary;
+pub use transaction::Status;
 use transaction::{Restrictions, Transaction};
 
-pub use checkpoint::Checkpoint;
-pub use client::Hello;
-pub use copy::{Copying, Incoming};
-pub(crate) use forwarding::{Attempts, Destination};
-pub use outcome::Outcome;
-pub use quorate_planner::plan::OutColumn;
-pub use quorate_planner::types::notice::Notice;
-pub use rows::{Params, RowSource, TextFormat};
-pub use settings::SessionSettings;
-pub use statement::prepared::PreparedStatement;
-pub use transaction::Status;
+use crate::Gateway;
+use crate::monitor::cancel::Registration;
 
 /// The circumstances in which the session runs a statement.
 #[derive(Debug, Clone, Copy, Default)]
@@ -147,7 +146,7 @@ pub struct Executor {
     /// The names given to `DEALLOCATE` since [`Self::take_deallocated`]; `None` stands for all.
     deallocated: Vec<Option<String>>,
     /// Texts of `BEGIN` and `COMMIT`, which most drivers do not prepare.
-    boundaries: Vec<(Box<str>, quorate_planner::parse::Statement)>,
+    boundaries: Vec<(Box<str>, Statement)>,
     forwarding: forwarding::Forwarding,
     /// Set if this stands in for a session of another node.
     guest: Option<Arc<quorate_planner::session::guest::Guest>>,

@@ -5,16 +5,17 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::grants::Issuer;
-use quorate_planner::catalog::hba::{HBA, Rules};
-use quorate_planner::catalog::privileges::{Need, check_needs, check_superuser};
-use quorate_planner::catalog::role_ops::{NewPassword, RoleOp};
+use quorate_planner::catalog::roles::hba::{HBA, Rules};
+use quorate_planner::catalog::roles::privileges::{self, Need, check_needs, check_superuser};
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
-use quorate_planner::catalog::routines::changes::Property;
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, ObjectId, TableDef};
-use quorate_planner::copy::{Copy, Of};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::grants::Issuer;
+use quorate_planner::ddl::roles::{NewPassword, RoleOp};
+use quorate_planner::ddl::routines::Property;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
+use quorate_planner::parse::copy::{Copy, Of};
 use quorate_planner::plan::Prepared;
 
 use super::client::{Client, Hello};
@@ -197,9 +198,7 @@ impl Privileges {
 
     /// Checks that the current role may use the schema of a name.
     pub(super) fn check_schema_of(&self, name: &str) -> Result<(), SqlError> {
-        self.check(|catalog, role| {
-            quorate_planner::catalog::privileges::check_schema(catalog, role, name)
-        })
+        self.check(|catalog, role| privileges::check_schema(catalog, role, name))
     }
 
     /// Returns an error without the row values that the role may not read.

@@ -4,10 +4,13 @@
 use std::sync::Arc;
 
 use quorate_kvclient::runtime::spawn_if_running;
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::named::Path;
+use quorate_planner::catalog::names::Path;
+use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, OnCommit};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::builds::{BuildGuard, Builds};
@@ -48,12 +51,7 @@ impl Temporary {
 
     /// The schemas of a path with the temporary one, if the session has it or is about to create
     /// it.
-    pub(super) fn in_path(
-        &self,
-        path: &quorate_planner::parse::SearchPath,
-        catalog: &CatalogSnapshot,
-        user: &str,
-    ) -> Path {
+    pub(super) fn in_path(&self, path: &SearchPath, catalog: &CatalogSnapshot, user: &str) -> Path {
         match self.making {
             true => std::iter::once(&self.schema)
                 .chain(path.in_catalog(catalog, user).iter())

@@ -12,7 +12,7 @@ use pgwire::messages::startup::Authentication;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::ObjectId;
-use quorate_planner::catalog::hba::{Client, HBA, Method, Rules};
+use quorate_planner::catalog::roles::hba::{Client, HBA, Method, Rules};
 use quorate_planner::catalog::roles::{FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::{Identity, NODE};

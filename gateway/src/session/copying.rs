@@ -1,8 +1,8 @@
 //! Streams the data of a `COPY` between the client and the executor, in either direction.
 
-use quorate_planner::copy::options::{CopyOptions, FileFormat};
 use quorate_planner::copy::write::RowWriter;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::copy::options::{CopyOptions, FileFormat};
 
 use super::output::{Answer, Output, Piece};
 use super::portals::{Failure, violation};

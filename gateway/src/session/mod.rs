@@ -36,15 +36,20 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use output::{Answer, Mark, Output};
+use portals::{Binding, Failure, Portals};
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::{Format, style};
 use quorate_proto::trace::{self, Instrument as _};
+use statement_retry::Replay;
 use tokio::sync::Notify;
+use transaction_retry::ReplayLog;
 
 use crate::Gateway;
 use crate::executor::interrupt::{Interrupts, timed_out};
+pub use crate::executor::interrupt::{ended_by_another, node_stops};
 use crate::executor::{
     Destination, Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
 };
@@ -52,12 +57,6 @@ use crate::monitor::activity::Activity;
 use crate::monitor::cancel::Registration;
 use crate::notifications::Listener;
 use crate::shutdown::{Stage, Stopping};
-use output::{Answer, Mark, Output};
-use portals::{Binding, Failure, Portals};
-use statement_retry::Replay;
-use transaction_retry::ReplayLog;
-
-pub use crate::executor::interrupt::{ended_by_another, node_stops};
 
 /// A client's request.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use quorate_kvclient::runtime;
 use quorate_planner::parse::{Statement, StatementKind};
+use quorate_txn::injected_bugs::Bug;
 
 use super::output::{Mark, Output};
 use super::portals::{Bound, Failure};
 use super::retry::{Next, Retry, Scope};
 use super::{Session, closed};
-use quorate_txn::injected_bugs::Bug;
 
 /// An extended-protocol statement that may have to be retried at `Sync`.
 pub(super) struct Replay {

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kvclient::runtime;
 use quorate_kvclient::sender::{Failure, Outgoing};
 use quorate_kvclient::testing::{Book, FakeNode, FaultKind, TestClock};
-use quorate_kvclient::{History, SqlSide, Txn};
-use quorate_planner::catalog::{DdlOp, KeyDescription, catalog_span};
+use quorate_kvclient::{History, SqlSide, Txn, runtime};
+use quorate_planner::catalog::{KeyDescription, catalog_span};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanProgram, TableMode, WriteOp};
 use quorate_planner::parse::StatementKind;
@@ -104,7 +105,7 @@ impl Cluster {
             next += 1;
             next
         };
-        let change = op.apply(&catalog, &mut ids, Timestamp(1));
+        let change = op.direct_change(&catalog, &mut ids, Timestamp(1));
         for write in change.unwrap().writes {
             txn.write(write).unwrap();
         }
@@ -220,9 +221,9 @@ async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
     let cluster = cluster(1, &[1]);
     let gateway = &cluster.gateway;
     gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
-    let DdlOp::CreateIndex(mut index) = ddl("create index i on t (a)") else { panic!() };
+    let DdlOp::Index(IndexOp::Create(mut index)) = ddl("create index i on t (a)") else { panic!() };
     index.online = true;
-    cluster.change_and_die(&DdlOp::CreateIndex(index)).await;
+    cluster.change_and_die(&DdlOp::Index(IndexOp::Create(index))).await;
     gateway.catalog().refresh().await.unwrap();
     let mut orphans = Orphans::new();
     gateway.schema.check_abandoned(&mut orphans).await;

@@ -8,7 +8,7 @@ use quorate_functions::REGISTRY;
 use quorate_functions::resolve::postgres;
 use quorate_functions::session::RESET_STATEMENTS;
 use quorate_syntax::spelling::ONE_SIDED;
-use quorate_syntax::tokens::{is_word, position};
+use quorate_syntax::tokens::{is_word, position, tokenize};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -42,13 +42,16 @@ fn is_relation(tokens: &[TokenWithSpan], mut at: usize) -> bool {
         || is(1, "on") && (begins_index(2) || begins_index(3))
 }
 
+/// The tokens of a client's text.
+///
 /// # Errors
 /// `42883`, as in PostgreSQL, which has no such functions.
-pub(super) fn refuse(tokens: &[TokenWithSpan]) -> SqlResult<()> {
+pub fn checked_tokens(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
+    let tokens = tokenize(text)?;
     for (at, pair) in tokens.windows(2).enumerate() {
         let message = match pair[1].token {
             Token::LParen => name(&pair[0].token, "pg_")
-                .filter(|name| INTERNAL.contains(name.as_str()) && !is_relation(tokens, at))
+                .filter(|name| INTERNAL.contains(name.as_str()) && !is_relation(&tokens, at))
                 .map(|name| format!("function {name} does not exist")),
             // `OPERATOR(quorate.f)` calls any function.
             Token::Period if at >= 2 && is_word(tokens.get(at - 2), "operator") => {
@@ -63,5 +66,5 @@ pub(super) fn refuse(tokens: &[TokenWithSpan]) -> SqlResult<()> {
             return Err(error.at(position(pair[0].span.start)));
         }
     }
-    Ok(())
+    Ok(tokens)
 }

@@ -1,17 +1,10 @@
-//! Statements from text, with the names in commands resolved against the catalog.
-//!
-//! [`parse`] cuts a text into tokens once. Commands that sqlparser lacks, or that need no plan, are
-//! read from the tokens ([`commands`]), and DDL is parsed at once. Any other statement is parsed
-//! only when it is planned, which a known fingerprint spares.
+//! The binder: turns the syntax tree of a query or a write into a typed [`tree`], by PostgreSQL's
+//! rules. [`resolve`] uses it to give the texts of definitions their stored form.
 
 mod binder;
-pub mod commands;
-pub mod copy;
 pub mod implication;
 mod internal;
-mod kind;
 mod places;
-mod statement;
 
 pub mod resolve;
 pub mod settings;
@@ -21,5 +14,4 @@ pub use binder::{
     Binder, BoundValue, Context, Declared, Definition, Precedence, Purpose, Referring,
     SystemTables, Variables, ViewBase, Violation,
 };
-pub use kind::StatementKind;
-pub use statement::{Statement, parse};
+pub use internal::checked_tokens;

@@ -1,23 +1,39 @@
 //! Sequences: their definitions and how they advance. A sequence's value is a separate row, which
 //! is not rolled back with a transaction.
 
-use std::cell::Cell;
-
 use bytes::Bytes;
 use quorate_proto::pb;
-use quorate_syntax::print::literal;
 pub use quorate_txn::sequence::{Run, SequenceState};
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{PgType, full_name};
 use serde::{Deserialize, Serialize};
 
-use crate::change::CatalogChange;
-use crate::codec;
-use crate::ddl::{exists, missing, short_name};
-use crate::defs::{ColumnId, ObjectId, SequenceDef, TableDef};
-use crate::expressions::{self, may_contain, parts_of_name, rename_sequences};
-use crate::kv::{Span, WriteOp};
-use crate::snapshot::CatalogSnapshot;
+use crate::ids::{ColumnId, ObjectId};
+
+/// A sequence.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SequenceDef {
+    /// The sequence's id, of the same kind as a table's.
+    pub id: ObjectId,
+    /// The sequence's name, distinct from those of tables and indexes.
+    pub name: String,
+    /// The type of its values.
+    pub ty: PgType,
+    /// The first value.
+    pub start: i64,
+    /// The step from one value to the next.
+    pub increment: i64,
+    /// The least value.
+    pub min: i64,
+    /// The greatest value.
+    pub max: i64,
+    /// Whether the sequence wraps around after its last value.
+    pub cycle: bool,
+    /// How many values a gateway takes at once; 1: all gateways share a counter (rule Q1).
+    pub cache: i64,
+    /// The column that owns the sequence.
+    pub owner: Option<(ObjectId, ColumnId)>,
+}
 
 /// What follows the prefix of a sequence's id in the key of its value.
 pub const VALUE_SUFFIX: &[u8] = b"value";
@@ -79,257 +95,4 @@ impl SequenceDef {
         );
         Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
     }
-}
-
-/// The sequence options of a statement.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SequenceOptions {
-    /// `AS`
-    pub ty: Option<PgType>,
-    /// `INCREMENT BY`
-    pub increment: Option<i64>,
-    /// `MINVALUE`, `NO MINVALUE`
-    pub min: Option<Option<i64>>,
-    /// `MAXVALUE`, `NO MAXVALUE`
-    pub max: Option<Option<i64>>,
-    /// `START WITH`
-    pub start: Option<i64>,
-    /// `RESTART`, `RESTART WITH`
-    pub restart: Option<Option<i64>>,
-    /// `CACHE`
-    pub cache: Option<i64>,
-    /// `CYCLE`, `NO CYCLE`
-    pub cycle: Option<bool>,
-    /// `OWNED BY`: table and column, or `NONE`.
-    pub owner: Option<Option<(String, String)>>,
-    /// `SEQUENCE NAME`
-    pub name: Option<String>,
-}
-
-fn invalid(message: String) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-}
-
-fn bounds(ty: PgType) -> (i64, i64) {
-    match ty {
-        PgType::Int2 => (i64::from(i16::MIN), i64::from(i16::MAX)),
-        PgType::Int4 => (i64::from(i32::MIN), i64::from(i32::MAX)),
-        _ => (i64::MIN, i64::MAX),
-    }
-}
-
-impl SequenceOptions {
-    /// Applies the options to a sequence.
-    ///
-    /// # Errors
-    /// `22023` for values that conflict.
-    pub fn apply(&self, mut def: SequenceDef, is_new: bool) -> SqlResult<SequenceDef> {
-        if let Some(ty) = self.ty {
-            if !ty.is_integer() {
-                let message = "sequence type must be smallint, integer, or bigint";
-                return Err(invalid(message.into()));
-            }
-            let before = bounds(def.ty);
-            let (least, greatest) = bounds(ty);
-            def.max = if def.max == before.1 { greatest } else { def.max };
-            def.min = if def.min == before.0 { least } else { def.min };
-            def.ty = ty;
-        }
-        def.increment = self.increment.unwrap_or(def.increment);
-        if def.increment == 0 {
-            return Err(invalid("INCREMENT must not be zero".into()));
-        }
-        let (least, greatest) = bounds(def.ty);
-        let (min, max) = if def.increment > 0 { (1, greatest) } else { (least, -1) };
-        let again = is_new || self.ty.is_some();
-        def.min = self.min.map_or(if is_new { min } else { def.min }, |own| own.unwrap_or(min));
-        def.max = self.max.map_or(if is_new { max } else { def.max }, |own| own.unwrap_or(max));
-        if again && (def.max > greatest || def.min < least) {
-            let (end, value) =
-                if def.max > greatest { ("MAXVALUE", def.max) } else { ("MINVALUE", def.min) };
-            let ty = def.ty.sql_name();
-            return Err(invalid(format!(
-                "{end} ({value}) is out of range for sequence data type {ty}"
-            )));
-        }
-        if def.min >= def.max {
-            let (min, max) = (def.min, def.max);
-            return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
-        }
-        let first = if def.increment > 0 { def.min } else { def.max };
-        def.start = self.start.unwrap_or(if is_new { first } else { def.start });
-        if !(def.min..=def.max).contains(&def.start) {
-            let (word, end, value) = match def.start < def.min {
-                true => ("less", "MINVALUE", def.min),
-                false => ("greater", "MAXVALUE", def.max),
-            };
-            let start = def.start;
-            return Err(invalid(format!(
-                "START value ({start}) cannot be {word} than {end} ({value})"
-            )));
-        }
-        def.cycle = self.cycle.unwrap_or(def.cycle);
-        def.cache = self.cache.unwrap_or(def.cache);
-        if def.cache < 1 {
-            return Err(invalid(format!("CACHE ({}) must be greater than zero", def.cache)));
-        }
-        Ok(def)
-    }
-
-    /// A new sequence.
-    ///
-    /// # Errors
-    /// As [`SequenceOptions::apply`].
-    pub fn create(&self, id: ObjectId, name: String) -> SqlResult<SequenceDef> {
-        let ty = self.ty.unwrap_or(PgType::Int8);
-        let (start, increment, min, max) = (1, 1, 1, bounds(ty).1);
-        let (cycle, cache, owner) = (false, 1, None);
-        let new = SequenceDef { id, name, ty, start, increment, min, max, cycle, cache, owner };
-        self.apply(new, true)
-    }
-
-    fn owner(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<Option<(ObjectId, ColumnId)>>> {
-        let Some(owner) = &self.owner else { return Ok(None) };
-        let Some((table, column)) = owner else { return Ok(Some(None)) };
-        let table = catalog.expect_table(table)?;
-        let found = table.column_named(column).ok_or_else(|| {
-            let message =
-                format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        })?;
-        Ok(Some(Some((table.id, found.id))))
-    }
-}
-
-/// `CREATE SEQUENCE`
-pub(super) fn create(
-    catalog: &CatalogSnapshot,
-    name: &str,
-    if_not_exists: bool,
-    options: &SequenceOptions,
-    id: ObjectId,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let name = short_name(name);
-    if catalog.is_taken(&name) {
-        return exists(&name, if_not_exists, change);
-    }
-    let mut def = options.create(id, name)?;
-    def.owner = options.owner(catalog)?.flatten();
-    change.writes.push(codec::put_sequence(&def)?);
-    Ok(())
-}
-
-/// `ALTER SEQUENCE`
-pub(super) fn alter(
-    catalog: &CatalogSnapshot,
-    name: &str,
-    if_exists: bool,
-    options: &SequenceOptions,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let Some(before) = catalog.sequence(name) else {
-        return missing("relation", name, if_exists, change);
-    };
-    let mut def = options.apply(before.clone(), false)?;
-    if let Some(owner) = options.owner(catalog)? {
-        def.owner = owner;
-    }
-    if let Some(restart) = options.restart {
-        let last = restart.unwrap_or(def.start);
-        if !(def.min..=def.max).contains(&last) {
-            let (min, max) = (def.min, def.max);
-            let message = format!("RESTART value ({last}) must be between {min} and {max}");
-            return Err(invalid(message));
-        }
-        let state = SequenceState { last, called: false };
-        change.writes.push(WriteOp::put(def.key(), state.encode()));
-    }
-    if *options != SequenceOptions::default() {
-        change.sequences.push(def.id);
-    }
-    change.writes.push(codec::put_sequence(&def)?);
-    Ok(())
-}
-
-/// Updates the defaults that call a renamed sequence.
-pub(super) fn renamed_in_defaults(
-    catalog: &CatalogSnapshot,
-    from: &str,
-    to: &str,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    for table in catalog.tables() {
-        let mut table = TableDef::clone(table);
-        if rename_in(&mut table, from, to) {
-            crate::ddl::changed(table, change)?;
-        }
-    }
-    Ok(())
-}
-
-/// Renames a sequence in a table's defaults. Returns whether any of them changed.
-pub fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
-    let mut names = false;
-    for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
-        if let Some(sql) = renamed(&default.sql, from, to) {
-            default.sql = sql;
-            names = true;
-        }
-    }
-    names
-}
-
-/// The default of a serial or identity column.
-pub fn next_value_of(sequence: &str) -> String {
-    format!("nextval({}::regclass)", literal(&full_name::sql(sequence)))
-}
-
-/// A default with another name for a sequence; `None` if it does not name that.
-fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
-    if !may_contain(default, full_name::local(from)) {
-        return None;
-    }
-    let (mut expr, found) = (expressions::parse(default).ok()?, Cell::new(false));
-    rename_sequences(&mut expr, |text| {
-        let name = match parts_of_name(text).ok()?.as_slice() {
-            [.., schema, name] => full_name::in_schema(schema, name),
-            alone => alone.concat(),
-        };
-        (name == from).then(|| full_name::sql(to)).inspect(|_| found.set(true))
-    });
-    found.get().then(|| expressions::printed(&expr))
-}
-
-/// `DROP SEQUENCE`
-pub(super) fn drop(
-    catalog: &CatalogSnapshot,
-    name: &str,
-    if_exists: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let Some(def) = catalog.sequence(name) else {
-        return missing("sequence", name, if_exists, change);
-    };
-    forget(def, change);
-    Ok(())
-}
-
-/// Takes a sequence out of the catalog, and its value out of the store.
-pub(super) fn forget(def: &SequenceDef, change: &mut CatalogChange) {
-    let prefix = quorate_txn::keys::table_prefix(def.id.0);
-    let end = quorate_txn::keys::prefix_end(&prefix);
-    change.garbage.push(Span::new(prefix, end));
-    change.sequences.push(def.id);
-    change.writes.push(WriteOp::delete(codec::sequence_key(def.id)));
-}
-
-/// The sequences of a table, or of one of its columns.
-pub(super) fn owned(
-    catalog: &CatalogSnapshot,
-    table: ObjectId,
-    column: Option<ColumnId>,
-) -> impl Iterator<Item = &SequenceDef> {
-    let all = catalog.sequences_of(table);
-    all.filter(move |def| column.is_none_or(|id| def.owner == Some((table, id))))
 }

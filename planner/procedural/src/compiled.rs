@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use quorate_bind::Declared;
 use quorate_bind::tree::RoutineCall;
+use quorate_catalog::names::Names;
 use quorate_catalog::routines::{Language, RoutineDef};
+use quorate_commands::StatementKind;
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
+use quorate_types::{PgType, RowType};
 
 use crate::plans::{Plan, Plans, Visible};
 use crate::program::{Op, Program, TypeSource};
 use crate::values::Value;
 use crate::{Host, parser, results, sql_body};
-use quorate_catalog::named::Names;
-
-use quorate_types::{PgType, RowType};
 
 /// A compiled routine. Any number of sessions may run it at once.
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl Compiled {
         for query in &self.program.queries {
             let tree =
                 crate::plans::parsed(&query.text).and_then(|statement| match statement.kind {
-                    quorate_bind::StatementKind::Plan => statement.tree_with_literals().map(drop),
+                    StatementKind::Plan => statement.tree_with_literals().map(drop),
                     _ => Ok(()),
                 });
             if let Err(mut error) = tree

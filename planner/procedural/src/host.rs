@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use quorate_bind::tree::{OutColumn, RoutineCall};
-use quorate_bind::{Context, Purpose, Statement};
+use quorate_bind::{Context, Purpose};
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::routines::RoutineDef;
+use quorate_commands::Statement;
 use quorate_rows::plan::Planning;
 use quorate_rows::{Nesting, RowBuffer, Rows, Session};
 use quorate_types::error::{SqlError, SqlResult};

@@ -1,7 +1,9 @@
 //! Commands take no parameters, so the variables in their queries are written as literals.
 
-use quorate_bind::{Statement, StatementKind, Variables};
-use quorate_catalog::DdlOp;
+use quorate_bind::Variables;
+use quorate_commands::{Statement, StatementKind};
+use quorate_ddl::DdlOp;
+use quorate_ddl::views::{RelationKind, ViewOp};
 use quorate_syntax::print::literal;
 use quorate_types::error::{SqlResult, SqlState};
 use quorate_types::text::to_text;
@@ -14,9 +16,7 @@ use crate::values::Value;
 /// The query at the end of a `CREATE TABLE … AS` or an `EXPLAIN`.
 fn query_in(statement: &Statement) -> Option<&str> {
     match &statement.kind {
-        StatementKind::Ddl(DdlOp::CreateOf(new))
-            if new.kind == quorate_catalog::views::RelationKind::Table =>
-        {
+        StatementKind::Ddl(DdlOp::View(ViewOp::Create(new))) if new.kind == RelationKind::Table => {
             Some(&new.query.sql)
         }
         StatementKind::Plan => {

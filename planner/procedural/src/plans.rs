@@ -7,10 +7,9 @@ use parking_lot::{Mutex, RwLock};
 use quorate_bind::tree::{
     Body, Calls, Expr, Input, Kind, Op, OutColumn, Procedure, TransitionTable,
 };
-use quorate_bind::{
-    Binder, BoundValue, Declared, Precedence, Statement, StatementKind, Variables, parse,
-};
-use quorate_catalog::lookups::Dependencies;
+use quorate_bind::{Binder, BoundValue, Declared, Precedence, Variables};
+use quorate_catalog::store::lookups::Dependencies;
+use quorate_commands::{Statement, StatementKind, parse};
 use quorate_rows::plan::{Variants, simplify};
 use quorate_rows::statistics::Basis;
 use quorate_rows::{Demands, Scalar};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_bind::{Statement, StatementKind, parse};
-use quorate_catalog::impact::schema_changed;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::routines::Language;
+use quorate_catalog::store::impact::schema_changed;
+use quorate_commands::{Statement, StatementKind, parse};
 use quorate_rows::plan::Variants;
 use quorate_rows::{Execution, RowBuffer, Rows};
 use quorate_types::error::{SqlError, SqlResult, SqlState};

@@ -1,10 +1,10 @@
 //! What a plan demands of the session that runs it.
 
 use quorate_bind::tree::{Body, Bound};
-use quorate_catalog::foreign_keys::referring_to_rows;
 use quorate_catalog::kv::{LockStrength, TableMode};
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::tables::foreign_keys::referring_to_rows;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;

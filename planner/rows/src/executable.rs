@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
 use quorate_bind::tree::{BoundTrigger, Command, CteId};
-use quorate_catalog::rules::Timing;
+use quorate_catalog::triggers::Timing;
 use quorate_functions::session::SessionValue;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;

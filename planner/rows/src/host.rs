@@ -8,7 +8,7 @@ use quorate_bind::tree::{Col, RoutineCall, SystemTable, Trigger};
 use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::features::Feature;
 use quorate_catalog::kv::{KvTxn, ScanProgram};
-use quorate_catalog::rules::TriggerEvent;
+use quorate_catalog::triggers::TriggerEvent;
 use quorate_functions::call::Call;
 use quorate_functions::session::SessionValue;
 use quorate_types::FormatSettings;

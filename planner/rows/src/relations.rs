@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_bind::tree::{Effect, Modify};
-use quorate_catalog::defs::{Action, ForeignKeyDef};
-use quorate_catalog::foreign_keys::referring_to_rows;
 use quorate_catalog::kv::TableMode;
-use quorate_catalog::privileges::Need;
 use quorate_catalog::roles::Rights;
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::tables::foreign_keys::referring_to_rows;
+use quorate_catalog::tables::{Action, ForeignKeyDef};
 use quorate_catalog::{CatalogSnapshot, ColumnId, ObjectId, TableDef};
 
 /// What a statement may do to the rows of a table.

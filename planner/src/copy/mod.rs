@@ -12,9 +12,7 @@ pub mod plan;
 pub mod records;
 pub mod rows;
 pub mod write;
-
-pub use quorate_bind::copy::{Copy, Of, options};
-
+pub use quorate_commands::copy::{Copy, Of};
 use quorate_types::error::{SqlError, SqlState};
 
 /// `22P04` for a file that does not match the statement's format.

@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
-use quorate_bind::copy::options::CopyOptions;
-use quorate_bind::copy::{Copy, Of};
 use quorate_bind::tree::OutColumn;
 use quorate_catalog::expressions::quoted;
-use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_commands::copy::options::CopyOptions;
+use quorate_commands::copy::{Copy, Of};
 use quorate_functions::cast::keeps_value;
-use quorate_rows::Demands;
 use quorate_rows::eval::cast;
 use quorate_rows::guard::guarded;
 use quorate_rows::write::Events;
-use quorate_rows::{Executable, RowBuffer, Run};
+use quorate_rows::{Demands, Executable, RowBuffer, Run};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, PgType, full_name, style};
 
 use super::rows::RowMaker;
-
 use crate::plan::{Planner, Settings};
 
 /// The query whose rows a `COPY TO` writes.

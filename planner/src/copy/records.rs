@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use encoding_rs::{Decoder, DecoderResult};
-use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_commands::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_types::encodings::TextEncoding;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 

@@ -1,15 +1,15 @@
 //! Fields of a file to rows of a table.
 
-use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_commands::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_rows::RowBuffer;
 use quorate_types::cell::parse_value;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::{Format, FormatSettings, PgType, style};
 
-use super::bad_copy;
-use super::binary::{self, BinaryRecords};
-use super::records::{self, Records};
+use super::binary::BinaryRecords;
+use super::records::Records;
+use super::{bad_copy, binary, records};
 
 /// Rows that are written together at most.
 const ROWS_MAX: usize = 4_096;

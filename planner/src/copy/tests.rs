@@ -1,7 +1,7 @@
 //! Files and rows: what is written is read back, however the bytes are cut.
 
 use proptest::prelude::*;
-use quorate_bind::copy::options::{CopyOptions, Given, Unsettled};
+use quorate_commands::copy::options::{CopyOptions, Given, Unsettled};
 use quorate_types::encodings::TextEncoding;
 use quorate_types::error::SqlResult;
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_commands::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_types::encodings::TextEncoding;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;

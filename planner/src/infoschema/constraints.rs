@@ -1,8 +1,8 @@
 //! Constraints in `information_schema`.
 
-use quorate_catalog::defs::Action;
 use quorate_catalog::expressions::columns_of;
-use quorate_catalog::foreign_keys::key_index;
+use quorate_catalog::tables::Action;
+use quorate_catalog::tables::foreign_keys::key_index;
 use quorate_catalog::{ColumnId, TableDef};
 use quorate_types::PgType::{Int4, Text};
 use quorate_types::full_name::{beside, local};

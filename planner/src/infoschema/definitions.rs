@@ -3,8 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use quorate_catalog::named::Path;
+use quorate_catalog::names::Path;
+use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef};
+use quorate_ddl::print::Shown;
 use quorate_functions::cast::string;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, PUBLIC, in_schema};
@@ -13,11 +15,7 @@ use quorate_types::relations::Names;
 
 use super::keys::owners;
 use super::pg::{INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_OID, shown_indexes};
-use super::shown::Shown;
 use super::{About, layout, parts, user_types};
-
-/// The schema of the system's tables.
-pub const PG_CATALOG: &str = "pg_catalog";
 
 /// Finds the objects of a catalog by their oids.
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +38,7 @@ pub fn exists(catalog: &CatalogSnapshot, oid: u32) -> bool {
 pub fn names(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
     let (catalog, path) = (Arc::clone(catalog), Arc::clone(path));
     Arc::new(move |oid| {
-        let id = quorate_catalog::ObjectId::of_oid(oid);
+        let id = ObjectId::of_oid(oid);
         match id.and_then(|id| catalog.type_by_id(id)) {
             Some(def) => quorate_catalog::routines::lookup::visible_name(&def.name, &path),
             None => Definitions(&catalog).relation(oid, &path),

@@ -3,19 +3,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_catalog::defs::{Reads, Uses};
 use quorate_catalog::expressions::{columns_of, may_contain, mentions};
-use quorate_catalog::foreign_keys::key_index;
-use quorate_catalog::named::public_alone;
+use quorate_catalog::names::public_alone;
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::tables::foreign_keys::key_index;
+use quorate_catalog::triggers::TriggerFunction;
+use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_ddl::bind::Build;
 use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text};
 
 use super::layout::oid_of;
 use super::parts::{check_oid, constraint_oid, default_oid, foreign_oid};
 use super::pg::shown_indexes;
 use super::{About, Relation, boolean, int, oid, text};
-use crate::ddl::Build;
+use crate::infoschema::System;
 
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     match name {
@@ -141,7 +143,7 @@ impl Dependencies<'_> {
         let (catalog, path) = (self.catalog, public_alone());
         let routine = object("pg_proc", def.id.oid());
         let grouped = match may_contain(&def.body, "group") {
-            true => Build::stored(catalog, &path, "").resolver().grouping_keys(def),
+            true => Build::stored(catalog, &path, &System).resolver().grouping_keys(def),
             false => Vec::new(),
         };
         let names_key = may_contain(&def.body, "constraint");
@@ -240,7 +242,7 @@ fn dependencies(about: &About<'_>) -> Relation {
     for (id, table, def) in super::triggers::all(catalog.tables().chain(&views)) {
         let trigger = object("pg_trigger", id);
         all.add(trigger, object("pg_class", table.id.oid()), 0, "a");
-        if let quorate_catalog::rules::TriggerFunction::Routine(function) = def.function {
+        if let TriggerFunction::Routine(function) = def.function {
             all.add_on(trigger, [function]);
         }
         def.condition.iter().for_each(|sql| all.add_named(trigger, sql));

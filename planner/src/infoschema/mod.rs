@@ -1,7 +1,6 @@
 //! `information_schema` and `pg_catalog`: tables of rows made from the catalog, as far as clients
 //! and shells ask for them.
 
-mod bodies;
 mod constraints;
 pub(crate) mod definitions;
 mod depend;
@@ -18,37 +17,35 @@ mod privileges;
 mod queries;
 mod roles;
 pub(crate) mod routines;
-pub(crate) mod shown;
 pub(crate) mod triggers;
 mod type_traits;
 mod user_types;
 mod views;
 
-pub use definitions::names as names_of;
-pub use empty::is_empty;
-
-pub use pg::{PG_CATALOG_OID, PUBLIC_OID};
-pub use roles::DATABASE_OWNER_OID;
-
 use std::sync::Arc;
 
-use quorate_catalog::defs::ViewDef;
+pub use definitions::names as names_of;
+pub use empty::is_empty;
+use layout::INFORMATION_SCHEMA;
+pub use pg::{PG_CATALOG_OID, PUBLIC_OID};
+use quorate_bind::tree::{SystemRows, SystemTable};
+use quorate_bind::{Context, SystemTables};
 use quorate_catalog::routines::RoutineDef;
-use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
+use quorate_catalog::store::lookups;
+use quorate_catalog::views::ViewDef;
+use quorate_catalog::{
+    CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef, TypeKind,
+};
+use quorate_commands::reports;
+use quorate_ddl::print::Shown;
+use quorate_functions::cast::string;
+use quorate_syntax::deparse::Brackets;
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::{self, BETWEEN};
 use quorate_types::keyenc::Datum;
 use quorate_types::{Element, PgType};
-
-use quorate_bind::commands::reports;
-use quorate_bind::tree::{SystemRows, SystemTable};
-use quorate_bind::{Context, SystemTables};
-use quorate_functions::cast::string;
-use quorate_syntax::deparse::Brackets;
-
-use layout::INFORMATION_SCHEMA;
-use shown::Shown;
+pub use roles::DATABASE_OWNER_OID;
 
 /// Arrays that the catalog has.
 pub(crate) const TEXTS: PgType = PgType::Array(Element::Text);
@@ -102,7 +99,7 @@ impl<'a> About<'a> {
     fn types(&self) -> impl Iterator<Item = &'a Arc<TypeDef>> + use<'a> {
         let catalog = self.catalog;
         let all = self.wanted(catalog.types(), |id| catalog.type_by_id(id));
-        all.filter(|def| !matches!(def.kind, quorate_catalog::TypeKind::Collation(_)))
+        all.filter(|def| !matches!(def.kind, TypeKind::Collation(_)))
     }
 
     fn routines(&self) -> impl Iterator<Item = &'a Arc<RoutineDef>> + use<'a> {
@@ -343,7 +340,7 @@ fn built(schema: &str, name: &str, about: &About<'_>) -> Option<SystemTable> {
 }
 
 /// The system tables, for the binder.
-pub(crate) struct System;
+pub struct System;
 
 impl SystemTables for System {
     fn table(
@@ -383,7 +380,7 @@ impl SystemTables for System {
             _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
         };
         if table.is_some() {
-            quorate_catalog::lookups::depend_on_all();
+            lookups::depend_on_all();
         }
         Ok(table.map(Arc::new))
     }

@@ -1,9 +1,10 @@
 //! Constraints, defaults and collations in `pg_catalog`.
 
-use quorate_catalog::defs::Action;
 use quorate_catalog::expressions::columns_of;
-use quorate_catalog::foreign_keys::key_index;
-use quorate_catalog::partitions::acts_alike;
+use quorate_catalog::partitions::lookup::acts_alike;
+use quorate_catalog::tables::Action;
+use quorate_catalog::tables::foreign_keys::key_index;
+use quorate_catalog::types::collations::MARK;
 use quorate_catalog::{ColumnId, IndexDef, TableDef, TypeDef};
 use quorate_types::PgType::{Bool, Byte, Int2, Name, Oid, Text};
 use quorate_types::array::element_of;
@@ -330,7 +331,7 @@ fn collations(about: &About<'_>) -> Relation {
     }
     for (def, collation) in about.catalog.collations() {
         let owner = super::roles::owner(about, quorate_catalog::roles::On::Object(def.id));
-        let name = def.name.strip_suffix(quorate_catalog::collations::MARK).unwrap_or(&def.name);
+        let name = def.name.strip_suffix(MARK).unwrap_or(&def.name);
         add(collation.oid(), name, [oid(PUBLIC_OID), owner], Some(collation));
     }
     out

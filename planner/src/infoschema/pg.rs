@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::bounds::Bound;
 use quorate_catalog::databases::DATABASE_OID;
 use quorate_catalog::expressions::quoted;
-use quorate_catalog::foreign_keys::referring;
-use quorate_catalog::named::is_temporary;
-use quorate_catalog::options::shown;
-use quorate_catalog::partition_keys::is_copy_of;
+use quorate_catalog::names::is_temporary;
+use quorate_catalog::partitions::Bound;
+use quorate_catalog::partitions::keys::is_copy_of;
 use quorate_catalog::roles::{On, Sort};
-use quorate_catalog::{IndexColumn, IndexDef, IndexId, ObjectId, TableDef, view_options};
+use quorate_catalog::tables::foreign_keys::referring;
+use quorate_catalog::tables::options::shown;
+use quorate_catalog::{IndexColumn, IndexDef, IndexId, ObjectId, TableDef, views};
 use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Int4, Name, Oid, Text};
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::full_name::parts;
-use quorate_types::keyenc::Datum;
-use quorate_types::keyenc::can_be_key;
+use quorate_types::keyenc::{Datum, can_be_key};
 
 use super::layout::OWNER_OID;
 use super::parts::DEFAULT_COLLATION;
@@ -403,7 +402,7 @@ fn pg_class(about: &About<'_>) -> Relation {
     }
     for view in about.views() {
         let counts = (view.columns.len(), 0, !view.rules.triggers.is_empty());
-        add(view.id.oid(), &view.name, "v", counts, options(view_options::shown(view)));
+        add(view.id.oid(), &view.name, "v", counts, options(views::shown_options(view)));
     }
     for def in about.sequences() {
         add(def.id.oid(), &def.name, "S", (3, 0, false), Datum::Null);

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quorate_catalog::TableDef;
+use quorate_catalog::policies::PolicyDef;
 use quorate_catalog::roles::role_oid;
-use quorate_catalog::rules::PolicyDef;
+use quorate_ddl::print::Shown;
 use quorate_syntax::deparse::Brackets;
 use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Name, Oid, Text};
@@ -12,7 +13,6 @@ use quorate_types::array::PgArray;
 use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 
-use super::shown::Shown;
 use super::{About, Relation, boolean, oid, text, texts};
 
 /// Each policy with its oid and its table.

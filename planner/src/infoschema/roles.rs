@@ -1,6 +1,6 @@
 //! Roles and object ownership in `pg_catalog`. Password verifiers are never shown.
 
-use quorate_catalog::grants::{grant_shown, shown};
+use quorate_catalog::roles::grants::{grant_shown, shown};
 use quorate_catalog::roles::{On, RoleDef, Scope, Sort, role_oid};
 use quorate_catalog::{ColumnId, ObjectId};
 use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text, TimestampTz};

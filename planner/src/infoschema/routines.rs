@@ -1,24 +1,25 @@
 //! Functions and procedures in `pg_catalog` and `information_schema`, and their definitions in SQL.
 
+use quorate_catalog::names::Names;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_catalog::routines::lookup::visible_name;
 use quorate_catalog::routines::{
-    Argument, Language, Mode, Parallel, RoutineDef, RoutineKind, RoutineType, Volatility,
+    Argument, Language, Mode, RoutineDef, RoutineKind, RoutineType, Volatility,
 };
-use quorate_syntax::deparse::{Brackets, name};
-use quorate_syntax::print::literal;
+use quorate_ddl::print::Shown;
+use quorate_syntax::deparse::Brackets;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Name, Oid, Text};
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::full_name::local;
 use quorate_types::keyenc::Datum;
 
 use super::layout::OWNER_OID;
-use super::shown::Shown;
+use super::pg::PUBLIC_OID;
 use super::{
-    About, OID_VECTOR, OIDS, PUBLIC_OID, Relation, TEXTS, array, boolean, float, oid, roles, text,
-    texts, vector, yes,
+    About, OID_VECTOR, OIDS, Relation, TEXTS, array, boolean, float, oid, text, texts, vector, yes,
 };
+use crate::infoschema;
 
 /// The names and oids of the languages. Users can write in the last two.
 const LANGUAGES: [(&str, u32); 4] = [("internal", 12), ("c", 13), ("sql", 14), ("plpgsql", 13_500)];
@@ -147,7 +148,7 @@ fn pg_proc(about: &About<'_>) -> Relation {
             oid(def.id.oid()),
             text(&def.name),
             oid(PUBLIC_OID),
-            roles::owner(about, on),
+            super::roles::owner(about, on),
             oid(language.map_or(0, |(_, id)| *id)),
             number(&properties.cost, 100.0),
             number(&properties.rows, if def.returns_set { 1000.0 } else { 0.0 }),
@@ -170,7 +171,7 @@ fn pg_proc(about: &About<'_>) -> Relation {
             only_if(!defaults.is_empty(), text(defaults.join(", "))),
             text(source),
             only_if(!properties.settings.is_empty(), texts(settings)),
-            roles::rights(about, on),
+            super::roles::rights(about, on),
         ]);
     }
     out
@@ -225,7 +226,7 @@ pub(super) fn parameters(about: &About<'_>) -> Relation {
             };
             let default = argument.default.as_ref().map(|sql| about.shown().expression(sql));
             let mut row = vec![text(about.database), text("public"), text(specific_name(def))];
-            row.extend([super::int(position), text(mode), yes(false), yes(false)]);
+            row.extend([infoschema::int(position), text(mode), yes(false), yes(false)]);
             row.extend([argument.name.clone(), default].map(|it| it.map_or(Datum::Null, text)));
             row.push(text(about.database));
             row.extend(type_names(about, argument.ty));
@@ -283,100 +284,9 @@ pub(super) fn information(about: &About<'_>) -> Relation {
     out
 }
 
-/// The elements of a setting that is a list of names, such as `search_path`.
-fn list_elements(value: &str) -> Vec<String> {
-    let mut is_quoted = false;
-    let elements = value.split(|c| {
-        is_quoted ^= c == '"';
-        c == ',' && !is_quoted
-    });
-    let unquoted = |element: &str| match element.trim().strip_prefix('"') {
-        Some(rest) => rest.strip_suffix('"').unwrap_or(rest).replace("\"\"", "\""),
-        None => element.trim().to_owned(),
-    };
-    elements.map(unquoted).collect()
-}
-
-impl Shown<'_> {
-    fn argument(&self, def: &RoutineDef, argument: &Argument, with_default: bool) -> String {
-        let mode = match argument.mode {
-            Mode::In if def.kind == RoutineKind::Procedure => "IN ",
-            Mode::In | Mode::Table => "",
-            Mode::Out => "OUT ",
-            Mode::InOut => "INOUT ",
-            Mode::Variadic => "VARIADIC ",
-        };
-        let written = argument.name.as_ref().map(|it| name(it) + " ").unwrap_or_default();
-        let default = argument.default.as_ref().filter(|_| with_default);
-        let default = default.map(|sql| format!(" DEFAULT {}", self.expression(sql)));
-        let ty = argument.ty.sql(self.catalog, self.path);
-        format!("{mode}{written}{ty}{}", default.unwrap_or_default())
-    }
-
-    /// The list in the brackets of `CREATE FUNCTION`.
-    pub fn arguments(&self, def: &RoutineDef, with_defaults: bool) -> String {
-        let listed = def.arguments.iter().filter(|argument| argument.mode != Mode::Table);
-        listed.map(|it| self.argument(def, it, with_defaults)).collect::<Vec<_>>().join(", ")
-    }
-
-    /// What follows `RETURNS`; `None` for a procedure.
-    pub fn result(&self, def: &RoutineDef) -> Option<String> {
-        let columns = def.arguments.iter().filter(|argument| argument.mode == Mode::Table);
-        let columns: Vec<_> = columns.map(|it| self.argument(def, it, false)).collect();
-        let ty = def.result.sql(self.catalog, self.path);
-        (def.kind != RoutineKind::Procedure).then(|| match def.returns_set {
-            _ if !columns.is_empty() => format!("TABLE({})", columns.join(", ")),
-            true => format!("SETOF {ty}"),
-            false => ty,
-        })
-    }
-
-    /// The statement that creates a routine.
-    pub fn routine(&self, def: &RoutineDef) -> String {
-        let (word, properties) = (def.kind.word(), &def.properties);
-        let mut lines = vec![format!(
-            "CREATE OR REPLACE {} {}({})",
-            word.to_uppercase(),
-            visible_name(&def.name, &[]),
-            self.arguments(def, true)
-        )];
-        lines.extend(self.result(def).map(|result| format!(" RETURNS {result}")));
-        lines.push(format!(" LANGUAGE {}", def.language.name()));
-        let words = [
-            (properties.volatility == Volatility::Immutable, " IMMUTABLE"),
-            (properties.volatility == Volatility::Stable, " STABLE"),
-            (properties.parallel == Parallel::Safe, " PARALLEL SAFE"),
-            (properties.parallel == Parallel::Restricted, " PARALLEL RESTRICTED"),
-            (properties.is_strict, " STRICT"),
-            (properties.is_security_definer, " SECURITY DEFINER"),
-            (properties.is_leakproof, " LEAKPROOF"),
-        ];
-        let mut clauses: String = words.iter().filter(|it| it.0).map(|it| it.1).collect();
-        let cost = properties.cost.iter().filter(|cost| *cost != "100");
-        clauses.extend(cost.map(|cost| format!(" COST {cost}")));
-        let rows = properties.rows.iter().filter(|rows| *rows != "1000");
-        clauses.extend(rows.map(|rows| format!(" ROWS {rows}")));
-        lines.extend(Some(clauses).filter(|clauses| !clauses.is_empty()));
-        for (setting, value) in &properties.settings {
-            let values =
-                if setting == "search_path" { list_elements(value) } else { vec![value.clone()] };
-            let values: Vec<String> = values.iter().map(|value| literal(value)).collect();
-            lines.push(format!(" SET {} TO {}", name(setting), values.join(", ")));
-        }
-        let (source, mut quote) = (self.source(def), format!("${word}"));
-        while source.contains(&quote) {
-            quote.push('x');
-        }
-        let body =
-            self.standard_body(def).unwrap_or_else(|| format!("AS {quote}${source}{quote}$"));
-        lines.push(body + "\n");
-        lines.join("\n")
-    }
-}
-
 /// Whether a call without a schema finds a routine.
 pub(crate) fn is_visible(def: &RoutineDef, shown: Shown<'_>) -> bool {
-    let names = quorate_catalog::named::Names::new(shown.catalog, shown.path);
+    let names = Names::new(shown.catalog, shown.path);
     let candidates = names.of_routine(&[local(&def.name).to_owned()]).unwrap_or_default();
     shown.catalog.visible_routines(&candidates).iter().any(|found| found.id == def.id)
 }

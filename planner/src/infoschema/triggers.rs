@@ -3,18 +3,15 @@
 use std::sync::Arc;
 
 use quorate_catalog::TableDef;
-use quorate_catalog::routines::lookup::visible_name;
-use quorate_catalog::rules::{
-    Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction,
-};
-use quorate_syntax::deparse::{Brackets, name};
-use quorate_syntax::print::literal;
+use quorate_catalog::triggers::{Deferral, Enabled, TriggerDef, TriggerEvent, TriggerFunction};
+use quorate_ddl::print::Shown;
+use quorate_ddl::triggers::print::level;
+use quorate_syntax::deparse::Brackets;
 use quorate_types::PgType::{Bool, Byte, Bytea, Int2, Int4, Name, Oid, Text};
 use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::procedure;
 
-use super::shown::Shown;
 use super::{About, INT2_VECTOR, Relation, boolean, oid, text, vector};
 
 /// Each trigger with its oid and its table.
@@ -170,54 +167,4 @@ pub(super) fn information(about: &About<'_>) -> Relation {
         }
     }
     out
-}
-
-fn level(def: &TriggerDef) -> &'static str {
-    if def.is_for_each_row { "ROW" } else { "STATEMENT" }
-}
-
-impl Shown<'_> {
-    fn trigger_action(&self, def: &TriggerDef) -> String {
-        let function = match &def.function {
-            TriggerFunction::Routine(id) => {
-                visible_name(self.catalog.name_by_id(*id).unwrap_or_default(), self.path)
-            }
-            TriggerFunction::BuiltIn(name) => name.clone(),
-        };
-        let arguments: Vec<_> = def.arguments.iter().map(|it| literal(it)).collect();
-        format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
-    }
-
-    /// A trigger as `CREATE TRIGGER` would make it.
-    pub fn trigger(&self, table: &TableDef, def: &TriggerDef) -> String {
-        let columns: Vec<_> =
-            def.columns.iter().filter_map(|id| Some(name(&table.column(*id)?.name))).collect();
-        let event = |event: &TriggerEvent| match event {
-            TriggerEvent::Update if !columns.is_empty() => {
-                format!("UPDATE OF {}", columns.join(", "))
-            }
-            _ => event.word().to_owned(),
-        };
-        let mut text = format!(
-            "CREATE {}TRIGGER {} {} {} ON {} ",
-            if def.constraint.is_some() { "CONSTRAINT " } else { "" },
-            name(&def.name),
-            Timing::words(def.timing),
-            def.events.iter().map(event).collect::<Vec<_>>().join(" OR "),
-            visible_name(&table.name, if self.brackets == Brackets::All { &[] } else { self.path })
-        );
-        text.extend(def.constraint.map(|it| {
-            [
-                "NOT DEFERRABLE INITIALLY IMMEDIATE ",
-                "DEFERRABLE INITIALLY IMMEDIATE ",
-                "DEFERRABLE INITIALLY DEFERRED ",
-            ][it as usize]
-        }));
-        text.extend(def.old_table.as_ref().or(def.new_table.as_ref()).map(|_| "REFERENCING "));
-        text.extend(def.old_table.iter().map(|it| format!("OLD TABLE AS {} ", name(it))));
-        text.extend(def.new_table.iter().map(|it| format!("NEW TABLE AS {} ", name(it))));
-        text.push_str(&format!("FOR EACH {} ", level(def)));
-        text.extend(def.condition.iter().map(|sql| format!("WHEN ({}) ", self.expression(sql))));
-        text + &self.trigger_action(def)
-    }
 }

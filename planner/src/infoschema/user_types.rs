@@ -1,17 +1,16 @@
 //! User-defined types, sequences and comments in `pg_catalog` and `information_schema`.
 
+use quorate_catalog::roles::On;
+use quorate_catalog::types::DomainDef;
 use quorate_catalog::{ColumnDef, TypeDef, TypeKind};
 use quorate_types::PgType::{self, Bool, Float4, Int4, Int8, Name, Oid, Text};
-use quorate_types::Simple;
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::range::Subtype;
+use quorate_types::{Element, Simple};
 
 use super::parts::{check_oid, constraint_oid, foreign_oid};
-use super::pg::{PG_CATALOG_OID, PUBLIC_OID};
-use super::pg::{collation_of, storage_of};
+use super::pg::{PG_CATALOG_OID, PUBLIC_OID, collation_of, storage_of};
 use super::{About, Relation, boolean, float, int, io_functions, oid, roles, small, text};
-use quorate_catalog::roles::On;
-use quorate_types::Element;
 
 /// `pg_class`, `pg_constraint`: what a comment is on.
 const CLASS_TABLE: u32 = 1259;
@@ -155,7 +154,7 @@ pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
 }
 
 /// Whether a type is a domain, and of what.
-pub(super) fn base_of(def: &TypeDef) -> Option<&quorate_catalog::user_types::DomainDef> {
+pub(super) fn base_of(def: &TypeDef) -> Option<&DomainDef> {
     match &def.kind {
         TypeKind::Domain(domain) => Some(domain),
         _ => None,

@@ -1,7 +1,9 @@
 //! Views in `pg_catalog` and `information_schema`.
 
 use quorate_catalog::roles::On;
-use quorate_catalog::rules::TriggerEvent;
+use quorate_catalog::triggers::TriggerEvent;
+use quorate_catalog::views::ViewDef;
+use quorate_commands::EXTENSIONS;
 use quorate_types::PgType::{self, Bool, Float8, Int4, Int8, Name, Oid, Text, TimestampTz};
 use quorate_types::Simple;
 use quorate_types::keyenc::Datum;
@@ -107,7 +109,7 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
 
 fn extensions() -> Relation {
     let mut out = Relation::new(&[("name", Name), ("default_version", Text)]);
-    for (name, version) in quorate_bind::commands::EXTENSIONS {
+    for (name, version) in EXTENSIONS {
         out.push(vec![text(*name), text(*version)]);
     }
     out
@@ -207,10 +209,7 @@ fn uncounted(about: &About<'_>, columns: &'static [(&'static str, PgType)]) -> R
 }
 
 /// For each column of an automatically updatable view, whether it is updatable. Empty for others.
-pub(super) fn writable_columns(
-    about: &About<'_>,
-    view: &quorate_catalog::defs::ViewDef,
-) -> Vec<bool> {
+pub(super) fn writable_columns(about: &About<'_>, view: &ViewDef) -> Vec<bool> {
     let base = quorate_bind::ViewBase::of(about.catalog, &view.sql, &view.reads);
     base.ok().and_then(|base| base.writable(about.catalog)).unwrap_or_default()
 }

@@ -5,6 +5,7 @@
 //!    parses it, [`quorate_bind`] binds it, and [`quorate_rows`] plans it.
 //! 3. [`Prepared::execute`] runs it in a transaction.
 
+mod bodies;
 mod explain;
 pub mod home;
 mod prepare;

@@ -5,14 +5,18 @@ use std::sync::Arc;
 
 use quorate_batch::DataFusion;
 use quorate_bind::tree::{Bound, BoundTrigger};
-use quorate_bind::{Purpose, Statement, StatementKind, Violation};
+use quorate_bind::{Purpose, Violation};
 use quorate_catalog::databases::DatabaseName;
-use quorate_catalog::foreign_keys::truncated;
-use quorate_catalog::lookups::Dependencies;
-use quorate_catalog::named::{Path, public_alone};
+use quorate_catalog::names::{Path, public_alone};
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::privileges::Need;
-use quorate_catalog::{CatalogSnapshot, DdlOp, TableDef};
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::store::lookups::Dependencies;
+use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_commands::{Statement, StatementKind};
+use quorate_ddl::DdlOp;
+use quorate_ddl::bind::Build;
+use quorate_ddl::constraints::foreign_keys::truncated;
+use quorate_ddl::tables::TableOp;
 use quorate_rows::explain::Options;
 use quorate_rows::guard::guarded;
 use quorate_rows::plan::{Planning, Variants};
@@ -21,13 +25,12 @@ use quorate_rows::{Demands, Engine, Placement};
 use quorate_syntax::fingerprint::Literal;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
-
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
 
-use super::{Prepared, explain};
+use super::{Prepared, bodies, explain};
 use crate::cache::{CacheStats, PlanCache};
-use crate::ddl::{self, Build};
+use crate::infoschema::System;
 use crate::session::host::{Bodies, Routines};
 use crate::session::link::Link;
 
@@ -60,7 +63,7 @@ pub struct Settings {
 impl Settings {
     pub(crate) fn build<'a>(&'a self, catalog: &'a Arc<CatalogSnapshot>) -> Build<'a> {
         let author = self.viewer.map(|viewer| viewer.role);
-        Build { catalog, path: &self.path, database: &self.database, author }
+        Build { catalog, path: &self.path, database: &self.database, system: &System, author }
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
@@ -231,9 +234,10 @@ impl Planner {
     ) -> SqlResult<DdlOp> {
         let build = settings.build(catalog);
         let settled = || {
-            let op = ddl::settle(op, &build)?;
+            bodies::refuse_commands(op)?;
+            let op = op.bind(&build)?;
             if settings.checks_bodies {
-                ddl::routines::check_body(&op, &build)?;
+                bodies::check_body(&op, &build)?;
             }
             Ok(op)
         };
@@ -313,7 +317,9 @@ impl Planner {
         catalog: &Arc<CatalogSnapshot>,
         settings: &Settings,
     ) -> SqlResult<(Vec<BoundTrigger>, Vec<Need>)> {
-        let DdlOp::Truncate { names, cascade, .. } = op else { return Ok(Default::default()) };
+        let DdlOp::Table(TableOp::Truncate { names, cascade, .. }) = op else {
+            return Ok(Default::default());
+        };
         // The statement reports its own errors.
         let names =
             truncated(catalog, names, *cascade, &mut Default::default()).unwrap_or_default();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use quorate_bind::tree::SystemTable;
+use quorate_catalog::roles::predefined::READ_ALL_STATS;
 use quorate_catalog::roles::{FIRST, role_oid};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::CANCEL;
@@ -205,7 +206,7 @@ fn is_for(catalog: &CatalogSnapshot, role: ObjectId, user: &str) -> bool {
 
 /// Whether the asking session may see what the sessions of a user do.
 fn is_shown(session: &SessionValues, user: &str) -> bool {
-    let stats = quorate_catalog::predefined::READ_ALL_STATS;
+    let stats = READ_ALL_STATS;
     let (catalog, role) = (&session.context.catalog, session.context.role);
     is_for(catalog, role, user) || catalog.access().has_rights_of(role, stats)
 }

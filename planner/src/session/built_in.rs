@@ -1,7 +1,7 @@
 //! Privileges on the kinds of objects that users cannot create or grant, such as tablespaces.
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::named::is_temporary;
+use quorate_catalog::names::is_temporary;
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::registry::REGISTRY;
 use quorate_types::error::{SqlError, SqlResult, SqlState};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::named::Path;
+use quorate_catalog::names::Path;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 

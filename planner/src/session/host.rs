@@ -8,12 +8,13 @@ use quorate_batch::DataFusion;
 use quorate_bind::tree::RoutineCall;
 use quorate_bind::{Context, Purpose};
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::lookups::Dependencies;
-use quorate_catalog::named::{Path, is_temporary, public_alone};
+use quorate_catalog::names::search_path::SearchPath;
+use quorate_catalog::names::{Path, is_temporary, public_alone};
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::privileges::check_needs;
 use quorate_catalog::roles::On;
+use quorate_catalog::roles::privileges::check_needs;
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::store::lookups::Dependencies;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_procedural::{Compiled, Host, Request, Response, Undo};
 use quorate_rows::plan::Planning;
@@ -31,7 +32,6 @@ use super::nested::Admit;
 use super::settings::Configured;
 use crate::cache::PlanCache;
 use crate::infoschema::System;
-use crate::search_path::SearchPath;
 
 /// The compiled bodies that a cache keeps.
 const BODIES_MAX: usize = 2048;

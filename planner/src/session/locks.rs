@@ -2,7 +2,7 @@
 
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::ObjectId;
-use quorate_catalog::impact::is_object;
+use quorate_catalog::store::impact::is_object;
 use quorate_functions::advisory::AdvisoryKey;
 use quorate_types::keyenc::Datum;
 

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_bind::tree::{RoutineCall, SystemTable};
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::named::Path;
+use quorate_catalog::names::Path;
 use quorate_catalog::roles::On;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
@@ -196,7 +196,7 @@ impl Session for SessionValues {
             SessionValue::BackendPid => Datum::Int(self.backend_pid.into()),
             SessionValue::Schema => {
                 let mut path = self.context.path.iter();
-                path.find(|own| !quorate_catalog::named::is_temporary(own))
+                path.find(|own| !quorate_catalog::names::is_temporary(own))
                     .map_or(Datum::Null, |own| text(own))
             }
         }

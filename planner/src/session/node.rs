@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
+use quorate_catalog::databases::DATABASE_OID;
 use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
@@ -92,9 +93,7 @@ fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply>
     let spans = match (name, oid_of(of)) {
         // The session sees only its own database.
         (DATABASE_SIZE, oid)
-            if oid.map_or(text_of(of) != session.database, |own| {
-                own != quorate_catalog::databases::DATABASE_OID
-            }) =>
+            if oid.map_or(text_of(of) != session.database, |own| own != DATABASE_OID) =>
         {
             None
         }

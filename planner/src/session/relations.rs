@@ -2,9 +2,11 @@
 //! catalog.
 
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::named::Names;
+use quorate_catalog::names::{self, Names};
 use quorate_catalog::routines::lookup::visible_name;
+use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::{CatalogSnapshot, ObjectId, type_oid};
+use quorate_ddl::print::Shown;
 use quorate_functions::session::{
     ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, EXPRESSION, INDEX, IS_OTHER_TEMPORARY,
     IS_VISIBLE, OBJECT_NAME, OBJECT_OID, PARTITION, PARTITION_KEY, QUALIFIED_TYPE, RELATION_NAME,
@@ -15,14 +17,13 @@ use quorate_syntax::deparse::Brackets;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
+use quorate_types::keyenc::Datum;
 use quorate_types::simple::procedure;
 use quorate_types::text::to_text;
 use quorate_types::{PgType, Simple};
 
 use super::{SessionValues, oid, oid_of, text_of};
-use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible};
-use crate::infoschema::shown::Shown;
-use quorate_types::keyenc::Datum;
+use crate::infoschema::definitions::{Definitions, is_visible};
 
 /// What a statement runs with.
 struct Asked<'a> {
@@ -157,8 +158,7 @@ pub(super) fn of_path(
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
     let ((catalog, path), wanted) = (session.names(), args.first().and_then(oid_of));
-    let temporary =
-        || catalog.schemas().filter(|def| quorate_catalog::named::is_temporary(&def.name));
+    let temporary = || catalog.schemas().filter(|def| names::is_temporary(&def.name));
     Ok(match name {
         TEMPORARY_SCHEMA => oid(Some(
             temporary().find(|def| path.contains(&def.name)).map_or(0, |def| def.id.oid()),

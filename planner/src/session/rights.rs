@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::databases::MAIN;
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::in_schema;
-
-use super::built_in::{self, Named};
-use super::{SessionValues, oid_of, text, text_of};
-use crate::infoschema::layout;
-use crate::infoschema::{DATABASE_OWNER_OID, PG_CATALOG_OID, PUBLIC_OID};
 use quorate_types::keyenc::Datum;
+
+use super::built_in::Named;
+use super::{SessionValues, built_in, oid_of, text, text_of};
+use crate::infoschema::{DATABASE_OWNER_OID, PG_CATALOG_OID, PUBLIC_OID, layout};
 
 fn named<'a>(arg: &'a Datum<'_>) -> Named<'a> {
     oid_of(arg).map_or_else(|| Named::Text(text_of(arg)), Named::Oid)
@@ -56,9 +56,7 @@ impl Asked<'_> {
             (Sort::Database, Named::Oid(oid)) => {
                 let mut all = self
                     .catalog
-                    .numbered_databases(
-                        self.catalog.home().as_deref().unwrap_or(quorate_catalog::defs::MAIN),
-                    )
+                    .numbered_databases(self.catalog.home().as_deref().unwrap_or(MAIN))
                     .into_iter();
                 all.find(|(own, _)| own == oid)
                     .map(|(_, name)| self.catalog.database_named(name))

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_bind::commands::routine_named;
-use quorate_catalog::named::Names;
+use quorate_catalog::names::Names;
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::routines::syntax::routine_named;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_ddl::print::Shown;
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::session::{
     ARGUMENT_DEFAULT, ROUTINE_ARGUMENTS, ROUTINE_BODY, ROUTINE_IDENTITY, ROUTINE_IS_VISIBLE,
@@ -19,7 +20,6 @@ use quorate_types::simple::procedure;
 use super::{SessionValues, oid_of, text_of};
 use crate::infoschema::keys::owners;
 use crate::infoschema::routines::is_visible;
-use crate::infoschema::shown::Shown;
 
 /// The user's routine that an oid or a text names.
 pub(super) fn find<'c>(

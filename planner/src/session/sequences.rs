@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
-use quorate_catalog::named::Names;
+use quorate_catalog::names::Names;
 use quorate_functions::session::{CURRVAL, LASTVAL, NEXT_IDENTITY, NEXTVAL, SEQUENCE_PLACE};
 use quorate_rows::Reply;
 use quorate_types::error::{SqlError, SqlResult};

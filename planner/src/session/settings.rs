@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::ObjectId;
+use quorate_catalog::names::search_path::SearchPath;
 use quorate_functions::session::{CLIENT_ENCODING, SET_CONFIG};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -61,7 +62,7 @@ pub struct Configured {
     /// `session_user`
     pub session_user: String,
     /// `search_path`
-    pub path: crate::search_path::SearchPath,
+    pub path: SearchPath,
     /// How values are read and written as text.
     pub style: quorate_types::FormatSettings,
 }

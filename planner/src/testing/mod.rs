@@ -2,23 +2,20 @@
 
 pub mod slt;
 
-pub use quorate_batch::testing::{MemStore, MemTxn};
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use crate::infoschema::names_of;
-use crate::sample::Sample;
-use crate::session::SessionValues;
-use crate::session::context::{Restriction, RunContext};
 use parking_lot::Mutex;
-
-use quorate_bind::{Statement, StatementKind, parse};
-use quorate_catalog::after::finished;
+pub use quorate_batch::testing::{MemStore, MemTxn};
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::named::public_alone;
+use quorate_catalog::names::public_alone;
 use quorate_catalog::roles::FIRST_NAME;
-use quorate_catalog::{CatalogSnapshot, DdlOp, IndexState, Work, catalog_span, decode_catalog};
+use quorate_catalog::{CatalogSnapshot, IndexState, Work, catalog_span, decode_catalog};
+use quorate_commands::{Statement, StatementKind, parse};
+use quorate_ddl::DdlOp;
+use quorate_ddl::indexes::reindex;
+use quorate_ddl::tables::bind::{OpenDefault, open_defaults, with_values};
+use quorate_ddl::tables::work::finished;
 use quorate_proto::Timestamp;
 use quorate_rows::{Placement, Rows};
 use quorate_types::error::{SqlError, SqlResult};
@@ -27,9 +24,12 @@ use quorate_types::relations::{self, Names};
 use quorate_types::text::{from_text, to_text};
 use quorate_types::{FormatSettings, PgType};
 
-use crate::ddl::{OpenDefault, open_defaults, reindex, with_values};
+use crate::infoschema::{System, names_of};
 use crate::parse::Reindex;
 use crate::plan::{ExecContext, Execution, OutColumn, Planner, PlannerConfig, Prepared, Settings};
+use crate::sample::Sample;
+use crate::session::SessionValues;
+use crate::session::context::{Restriction, RunContext};
 
 /// Microseconds since 1970 of the test clock's first reading: 2024-01-01.
 const EPOCH_US: i64 = 1_704_067_200_000_000;
@@ -227,13 +227,13 @@ impl MemDb {
         let mut op = with_values(op, values)?;
         op.name_current(FIRST_NAME, FIRST_NAME);
         let mut ids = || self.ids.fetch_add(1, Ordering::SeqCst);
-        let change = crate::ddl::apply(&op, &catalog, &mut ids, Timestamp::ZERO)?;
+        let change = op.apply(&catalog, &System, &mut ids, Timestamp::ZERO)?;
         self.store.load(change.writes);
         if let Some(work) = change.work {
             let done = self.do_work(work).await;
             let catalog = self.catalog()?;
             let end = if done.is_ok() { DdlOp::Finish(work) } else { DdlOp::TakeBack(work) };
-            self.store.load(crate::ddl::apply(&end, &catalog, &mut ids, Timestamp::ZERO)?.writes);
+            self.store.load(end.apply(&catalog, &System, &mut ids, Timestamp::ZERO)?.writes);
             done?;
         }
         Ok(command(op.tag()))

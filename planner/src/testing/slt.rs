@@ -2,7 +2,7 @@
 //! `SET`, are skipped.
 
 use futures::executor::block_on;
-use quorate_bind::{StatementKind, parse};
+use quorate_commands::{StatementKind, parse};
 
 use super::MemDb;
 

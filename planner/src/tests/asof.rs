@@ -1,6 +1,6 @@
 //! `AS OF SYSTEM TIME`, from text to result.
 
-use quorate_bind::{StatementKind, parse};
+use quorate_commands::{StatementKind, parse};
 
 const NOW_US: i64 = 1_800_000_000_000_000;
 

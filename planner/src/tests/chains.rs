@@ -1,7 +1,6 @@
 //! Long chains of operators, from text to result.
 
-use quorate_bind::parse;
-
+use quorate_commands::parse;
 use quorate_types::error::SqlState;
 use sqlparser::ast::{self, BinaryOperator as Op, Expr};
 

@@ -2,17 +2,21 @@
 
 use std::sync::Arc;
 
-use quorate_bind::parse;
-use quorate_catalog::after::after;
+use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::databases::*;
-use quorate_catalog::named::Names;
-use quorate_catalog::{CatalogSnapshot, DdlOp, Link, ddl_op};
+use quorate_catalog::names::Names;
+use quorate_catalog::store::change::after;
+use quorate_catalog::{CatalogSnapshot, Link};
+use quorate_commands::{StatementKind, parse};
+use quorate_ddl::DdlOp;
+use quorate_ddl::databases::DatabaseOp;
+use quorate_ddl::syntax::ddl_op;
 
 fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
     let mut ids = 100 * (whole.version() + 1)..;
     let now = quorate_proto::Timestamp::ZERO;
     let seen = if matches!(op, DdlOp::Database(_)) { Arc::clone(whole) } else { whole.of(home) };
-    let mut done = op.apply(&seen, &mut || ids.next().unwrap_or(0), now).expect("applies");
+    let mut done = op.direct_change(&seen, &mut || ids.next().unwrap_or(0), now).expect("applies");
     done.writes = kept_in(&if seen.home().is_some() { home.clone() } else { None }, done.writes)
         .expect("definitions");
     Arc::new(after(whole, &done).expect("its own rows"))
@@ -21,7 +25,7 @@ fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<
 fn ddl(text: &str) -> DdlOp {
     let statement = parse(text).expect(text).remove(0);
     match statement.kind {
-        quorate_bind::StatementKind::Ddl(op) => op,
+        StatementKind::Ddl(op) => op,
         _ => ddl_op(&statement.tree_with_literals().expect(text), Names::UNKNOWN)
             .expect(text)
             .expect(text),

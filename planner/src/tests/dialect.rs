@@ -1,6 +1,6 @@
 //! Calls in the dialect that Quorate gives sqlparser.
 
-use quorate_bind::parse;
+use quorate_commands::parse;
 
 /// If each level doubled the time, this would take days.
 #[test]

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::testing::text_rows;
 use futures::executor::block_on;
 use goldenscript::Command;
 use quorate_types::keyenc::Datum;
 use test_each_file::test_each_path;
 
 use crate::plan::Execution;
-use crate::testing::MemDb;
+use crate::testing::{MemDb, text_rows};
 
 test_each_path! { in "planner/src/testscripts" as scripts => run_script }
 
@@ -198,7 +197,7 @@ fn for_update_locks_the_rows_that_are_returned() {
         let prepared = db.prepare(sql, &[]).unwrap_or_else(|e| panic!("{sql}: {e:?}"));
         let txn = db.store.begin(true);
         let context = db.context(Arc::clone(&txn), vec![]).expect("a context");
-        let lifted = quorate_bind::parse(sql).expect("valid")[0].lifted.clone();
+        let lifted = quorate_commands::parse(sql).expect("valid")[0].lifted.clone();
         let Execution::Rows(rows) = block_on(prepared.execute(context, &lifted)).expect("runs")
         else {
             panic!("a query gives rows")
@@ -218,7 +217,7 @@ fn rows_others_hold_are_skipped_and_no_more_are_read_than_taken() {
     let prepared = db.prepare(sql, &[]).expect("it is planned");
     let run = |txn: &Arc<quorate_batch::testing::MemTxn>| {
         let context = db.context(Arc::clone(txn), vec![]).expect("a context");
-        let lifted = quorate_bind::parse(sql).expect("valid")[0].lifted.clone();
+        let lifted = quorate_commands::parse(sql).expect("valid")[0].lifted.clone();
         let Execution::Rows(rows) = block_on(prepared.execute(context, &lifted)).expect("runs")
         else {
             panic!("a query gives rows")
@@ -236,7 +235,7 @@ fn rows_others_hold_are_skipped_and_no_more_are_read_than_taken() {
     let waiting = "select note from jobs where id = 1 for update";
     let prepared = db.prepare(waiting, &[]).expect("it is planned");
     let context = db.context(others, vec![]).expect("a context");
-    let lifted = quorate_bind::parse(waiting).expect("valid")[0].lifted.clone();
+    let lifted = quorate_commands::parse(waiting).expect("valid")[0].lifted.clone();
     let Execution::Rows(rows) = block_on(prepared.execute(context, &lifted)).expect("runs") else {
         panic!("a query gives rows")
     };

@@ -1,9 +1,9 @@
 //! Operators as PostgreSQL cuts them from a text, from text to result.
 
 use futures::executor::block_on;
+use quorate_commands::parse;
 use quorate_types::error::SqlState;
 
-use crate::parse::parse;
 use crate::testing::MemDb;
 
 #[test]

@@ -1,6 +1,6 @@
 //! Syntax that sqlparser lacks, from text to result.
 
-use quorate_bind::parse;
+use quorate_commands::parse;
 
 fn spelled(text: &str) -> String {
     let parsed = parse(text).and_then(|all| all[0].tree_with_literals());

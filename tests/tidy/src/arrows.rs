@@ -65,14 +65,26 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
+        crate_folder: "planner/ddl",
+        may_use: &["rows", "bind", "catalog", "syntax", "functions", "types", "txn", "proto"],
+        knows_nothing_of: WITHOUT_DATAFUSION,
+    },
+    Arrow {
+        crate_folder: "planner/commands",
+        may_use: &["ddl", "bind", "catalog", "syntax", "types"],
+        knows_nothing_of: WITHOUT_DATAFUSION,
+    },
+    Arrow {
         crate_folder: "planner/procedural",
-        may_use: &["rows", "bind", "catalog", "syntax", "functions", "types"],
+        may_use: &["commands", "ddl", "rows", "bind", "catalog", "syntax", "functions", "types"],
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
         crate_folder: "planner",
         may_use: &[
             "procedural",
+            "commands",
+            "ddl",
             "batch",
             "rows",
             "bind",

@@ -12,7 +12,8 @@ const READ_ELSEWHERE: [&str; 2] = ["Ident", "LockClause"];
 fn reads_trees(file: &RustFile) -> bool {
     let path = file.path.as_str();
     path.starts_with("planner/bind/src/binder/")
-        || path.starts_with("planner/catalog/src/") && path.ends_with("_parse.rs")
+        || ["planner/catalog/", "planner/ddl/"].iter().any(|folder| path.starts_with(folder))
+            && path.ends_with("syntax.rs")
         || path == "planner/src/plan/explain.rs"
 }
 

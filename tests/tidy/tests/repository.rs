@@ -91,6 +91,8 @@ fn few_files_import_one_another() {
         ("planner/catalog", 12),
         ("planner/bind", 8),
         ("planner/rows", 23),
+        ("planner/ddl", 12),
+        ("planner/commands", 4),
         ("planner/batch", 12),
         ("planner/procedural", 8),
         ("gateway", 8),

@@ -26,14 +26,13 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+pub use leases::is_lease_key;
+pub use owner::{LocalLocks, locks_to_pb};
 use quorate_catalog::ObjectId;
-use quorate_catalog::impact::is_object;
+use quorate_catalog::store::impact::is_object;
 use quorate_proto::NodeId;
 use quorate_syntax::table_modes::TableMode;
 use quorate_types::error::SqlResult;
-
-pub use leases::is_lease_key;
-pub use owner::{LocalLocks, locks_to_pb};
 pub use service::{LockService, locks_from_pb};
 pub use session::TableLocks;
 

@@ -7,18 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::changes::{Event, Past};
-use quorate_planner::catalog::codec::{self, Definition, catalog_span};
-use quorate_planner::catalog::definitions::{Definitions, with_partitions};
-use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::databases::copies::{Definitions, with_partitions};
+use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::sequences::decode_state;
-use quorate_planner::catalog::{CatalogSnapshot, SequenceState, TableDef, decode_catalog};
+use quorate_planner::catalog::store::codec::{self, Definition};
+use quorate_planner::catalog::{
+    CatalogSnapshot, SequenceState, TableDef, catalog_span, decode_catalog,
+};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{Span, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_txn::keys::next_key;
 
-use super::files::{self, FileInfo, Rows, damaged, states};
+use super::files;
+use super::files::{FileInfo, Rows, damaged, states};
 use super::history::{push_versions, versions};
 use super::manifest::{Manifest, TableBackup};
 use super::selection::chosen;

@@ -9,11 +9,10 @@ use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use quorate_kvclient::changes::{Changes, Past};
 use quorate_kvclient::errors::{check_own_clock, too_old};
-use quorate_kvclient::runtime;
 use quorate_kvclient::statement_info::StatementInfo;
-use quorate_kvclient::{KvClient, Txn, tokens};
+use quorate_kvclient::{KvClient, Txn, runtime, tokens};
 use quorate_planner::catalog::TableDef;
-use quorate_planner::catalog::definitions::with_partitions;
+use quorate_planner::catalog::databases::copies::with_partitions;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span};
@@ -35,8 +34,8 @@ use super::manifest::{
 };
 use super::schedules::Schedules;
 use super::selection::chosen;
-use super::store::{self, Store};
-use super::{PARALLEL, Summary, Wanted};
+use super::store::Store;
+use super::{PARALLEL, Summary, Wanted, store};
 
 /// The number of files between two partial manifests.
 const NOTED_EVERY: usize = 32;

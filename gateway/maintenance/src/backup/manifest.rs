@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_planner::catalog::TableDef;
-use quorate_planner::catalog::definitions::Definitions;
+use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::rows::statistics::TableStatistics;
 use quorate_proto::{OLDEST_FORMAT, Timestamp};

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
-use quorate_planner::catalog::definitions::Definitions;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
+use quorate_planner::catalog::databases::copies::Definitions;
+use quorate_planner::catalog::store::codec;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 use quorate_services::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};

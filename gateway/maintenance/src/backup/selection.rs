@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use quorate_planner::catalog::databases::MAIN;
-use quorate_planner::catalog::definitions::{moved_to, with_partitions};
-use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::sequences::rename_in;
+use quorate_planner::catalog::databases::copies::{moved_to, with_partitions};
+use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
+use quorate_planner::ddl::sequences::change::rename_in;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::{database_of, local, map_local, parts, plain, without_database};
 use quorate_planner::parse::Restored;

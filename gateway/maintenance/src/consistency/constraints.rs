@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
-use quorate_planner::catalog::defs::ForeignKeyDef;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, partition_keys};
-use quorate_planner::ddl::validate::Violation;
+use quorate_planner::catalog::tables::ForeignKeyDef;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, partitions};
 use quorate_planner::error::{SqlResult, SqlState};
 use quorate_planner::full_name::{local, plain};
 use quorate_planner::plan::Planner;
+use quorate_planner::stored_rows::validate::Violation;
 use quorate_services::jobs;
 
 use super::findings::{Finding, KEYS_MAX, Pace};
@@ -33,7 +33,7 @@ impl ConstraintCheck<'_> {
         }
         for parent in self.catalog.ancestors(table).take(1) {
             let problem = format!("the partition lacks this key of \"{}\"", plain(&parent.name));
-            let missing = partition_keys::missing(table, parent).into_iter();
+            let missing = partitions::keys::missing(table, parent).into_iter();
             let missing = missing.filter(|key| !key.is_being_built());
             findings
                 .extend(missing.map(|key| Finding::difference(None, &problem).in_part(&key.name)));

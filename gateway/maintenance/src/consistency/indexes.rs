@@ -12,11 +12,11 @@ use quorate_planner::catalog::row::{inverted, primary_key_of_entry};
 use quorate_planner::catalog::{
     CatalogSnapshot, IndexDef, IndexId, IndexState, TableDef, describe_key,
 };
-use quorate_planner::ddl::backfill::{Backfill, Page};
 use quorate_planner::error::{SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
+use quorate_planner::stored_rows::backfill::{Backfill, Page};
 use quorate_txn::keys::{Pretty, plain};
 
 use super::findings::{Finding, KEYS_MAX, Pace};

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kvclient::runtime;
-use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::schemas::SchemaOp;
-use quorate_planner::catalog::{DdlOp, IndexState, Link, ObjectId, TableDef, Work};
+use quorate_planner::catalog::names::is_temporary;
+use quorate_planner::catalog::{IndexState, Link, ObjectId, TableDef, Work};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::schemas::SchemaOp;
 use quorate_planner::kv::TableMode;
 
 use super::changer::SchemaChanger;

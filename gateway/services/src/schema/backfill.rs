@@ -5,14 +5,14 @@
 use std::sync::Arc;
 
 use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, ObjectId, TableDef, Work};
-use quorate_planner::ddl::backfill::{Backfill, Copying, Page, violation};
+use quorate_planner::ddl::tables::work::finished;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
+use quorate_planner::stored_rows::backfill::{Backfill, Copying, Page, violation};
 use quorate_planner::types::FormatSettings;
 use quorate_proto::Feature;
 use quorate_txn::injected_bugs::Bug;
@@ -20,8 +20,8 @@ use quorate_txn::injected_bugs::Bug;
 use super::catalog::CatalogStore;
 use super::online_fill::OnlineFill;
 use crate::cluster::Cluster;
-use crate::jobs;
-use crate::sequences::{self, Sequences};
+use crate::sequences::Sequences;
+use crate::{jobs, sequences};
 
 /// The number of rows that are read at a time.
 const ROWS: u64 = 2_000;

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::codec::{object_in, put_table, put_version};
-use quorate_planner::catalog::impact::{destroys, is_of_session, is_reshaped};
+use quorate_planner::catalog::store::codec::{object_in, put_table, put_version};
+use quorate_planner::catalog::store::impact::{destroys, is_of_session, is_reshaped};
 use quorate_planner::catalog::{
-    CatalogChange, CatalogSnapshot, DdlOp, TableDef, catalog_span, version_key,
+    CatalogChange, CatalogSnapshot, TableDef, catalog_span, version_key,
 };
+use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::without_database;
 use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};

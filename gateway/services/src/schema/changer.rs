@@ -22,14 +22,17 @@ use std::time::Duration;
 
 use quorate_kvclient::table_locks::{LocalLocks, TableLocks};
 use quorate_kvclient::{KvClient, runtime};
-use quorate_planner::catalog::databases::{DatabaseName, kept_in};
-use quorate_planner::catalog::grants::settle;
-use quorate_planner::catalog::indexes::NewIndex;
+use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
-use quorate_planner::ddl::FIRST_UNUSED_ID;
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, ObjectId, Work};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::apply::FIRST_UNUSED_ID;
+use quorate_planner::ddl::grants::change::settle;
+use quorate_planner::ddl::indexes::{IndexOp, NewIndex};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
+use quorate_planner::infoschema::System;
 use quorate_planner::kv::Span;
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
@@ -44,7 +47,8 @@ use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, STEP_LOCK_MAX};
-use crate::jobs::{self, Jobs};
+use crate::jobs;
+use crate::jobs::Jobs;
 use crate::sequences::Sequences;
 
 /// Rolls a change back if its statement is dropped; otherwise another gateway would complete it.
@@ -107,7 +111,7 @@ impl Inputs {
             used += 1;
             self.first_id + used - 1
         };
-        let change = quorate_planner::ddl::apply(op, catalog, &mut ids, self.now)?;
+        let change = op.apply(catalog, &System, &mut ids, self.now)?;
         Ok((change, used))
     }
 
@@ -206,7 +210,8 @@ impl SchemaChanger {
         locker: &Locker,
     ) -> Result<Vec<SqlError>, SqlError> {
         let role = author.role;
-        if let DdlOp::CreateIndex(NewIndex { online, .. }) | DdlOp::Rebuild { online, .. } = &mut op
+        if let DdlOp::Index(IndexOp::Create(NewIndex { online, .. }))
+        | DdlOp::Index(IndexOp::Rebuild { online, .. }) = &mut op
         {
             *online = true;
         }
@@ -216,7 +221,7 @@ impl SchemaChanger {
             true => locker.lock_step(&op, &catalog).await?,
             false => locker.guard(),
         };
-        if let DdlOp::DropIndex { names, .. } = &op {
+        if let DdlOp::Index(IndexOp::Drop { names, .. }) = &op {
             self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
         }
         let (change, is_temporary) =
@@ -251,7 +256,7 @@ impl SchemaChanger {
     ) -> Result<(), SqlError> {
         let whole = self.catalog.refresh().await?;
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
-        op.apply(&catalog, &mut || 0, self.kv.clock().now())?;
+        op.direct_change(&catalog, &mut || 0, self.kv.clock().now())?;
         let (change, _) = self.commit_change_of(&step, (home, role), None).await?;
         self.announce_once(Some(change.version)).await
     }

@@ -4,22 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
-use quorate_planner::catalog::CatalogChange;
-use quorate_planner::catalog::after::after;
-use quorate_planner::catalog::databases::{DatabaseName, MAIN, kept_in, missing};
-use quorate_planner::catalog::definitions::Definitions;
-use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::databases::copies::Definitions;
+use quorate_planner::catalog::databases::scopes::kept_in;
+use quorate_planner::catalog::databases::{DatabaseName, MAIN, missing};
+use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::roles::{AccessDef, On, Sort};
+use quorate_planner::catalog::schemas::SchemaDef;
+use quorate_planner::catalog::store::change::after;
+use quorate_planner::catalog::store::codec;
 use quorate_planner::catalog::{
-    CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, codec, sharding,
+    CatalogChange, CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, sharding,
 };
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::PUBLIC;
-use quorate_planner::full_name::parts;
+use quorate_planner::full_name::{PUBLIC, parts};
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
 use quorate_txn::injected_bugs::Bug;
-
-use quorate_planner::catalog::defs::SchemaDef;
 
 use super::changer::SchemaChanger;
 use crate::jobs;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use quorate_kvclient::internal::{delete_all, write_all};
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::{Txn, runtime};
+use quorate_planner::catalog::sequences::VALUE_SUFFIX;
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, TableDef, version_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
@@ -384,6 +385,5 @@ impl SchemaChanger {
 }
 
 fn is_sequence_value(key: &[u8]) -> bool {
-    key.get(keys::table_prefix(0).len()..)
-        == Some(quorate_planner::catalog::sequences::VALUE_SUFFIX)
+    key.get(keys::table_prefix(0).len()..) == Some(VALUE_SUFFIX)
 }

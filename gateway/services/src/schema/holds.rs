@@ -12,8 +12,9 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use quorate_kvclient::runtime;
-use quorate_planner::catalog::codec::put_table;
-use quorate_planner::catalog::{DdlOp, ObjectId, TableDef, Work, decode_table, table_key};
+use quorate_planner::catalog::store::codec::put_table;
+use quorate_planner::catalog::{ObjectId, TableDef, Work, decode_table, table_key};
+use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::SqlError;
 use tokio::sync::oneshot;
 

@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::after::after;
-use quorate_planner::catalog::impact::{is_of_session, is_written_alike, new_parents};
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{
-    CatalogChange, CatalogSnapshot, DdlOp, ObjectId, Work, catalog_span,
-};
+use quorate_planner::catalog::store::change::after;
+use quorate_planner::catalog::store::impact::{is_of_session, is_written_alike, new_parents};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId, Work, catalog_span};
+use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, Span, TableMode};
@@ -184,8 +183,8 @@ impl SchemaChanger {
             .filter(|id| catalog.table_of_storage(*id).is_none())
             .for_each(|id| block.txn.has_created(id));
         pending.attached.extend(op.attached().and_then(|name| catalog.table(name)).map(|it| it.id));
-        pending.needs_barrier |=
-            change.version > catalog.version() && !change.is_temporary(op, &catalog);
+        pending.needs_barrier |= change.version > catalog.version()
+            && !change.is_temporary(op.temporary().is_some(), &catalog);
         let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
         let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
         pending.restarted.extend(restarted.map(|def| def.id));

@@ -11,7 +11,8 @@
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
-use quorate_planner::catalog::{DdlOp, IndexState, TableDef, Work};
+use quorate_planner::catalog::{IndexState, TableDef, Work};
+use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::kv::{KvTxn as _, ScanRequest};
 use quorate_txn::injected_bugs::Bug;

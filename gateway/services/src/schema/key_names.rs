@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::{History, SqlSide};
+use quorate_planner::catalog::store::impact;
 use quorate_planner::catalog::{KeyDescription, ObjectId, decode_table, describe_key, table_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::ScanProgram;
@@ -62,7 +63,7 @@ impl SqlSide for CatalogNames {
         let catalog = self.catalog.get().and_then(Weak::upgrade).map(|catalog| catalog.current());
         match catalog.as_ref().and_then(|catalog| catalog.table_by_id(then.id)) {
             Some(now) if now.version >= then.version => Ok(Some(then.storage_id) == storage),
-            _ => Err(quorate_planner::catalog::impact::schema_changed()),
+            _ => Err(impact::schema_changed()),
         }
     }
 

@@ -9,10 +9,10 @@ use quorate_kvclient::changes::Past;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, TableDef};
-use quorate_planner::ddl::backfill::{Backfill, Page, violation};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Unread, WriteOp};
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
+use quorate_planner::stored_rows::backfill::{Backfill, Page, violation};
 use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::DdlOp;
-use quorate_planner::catalog::role_ops::{NewPassword, RoleOp, RoleOptions};
 use quorate_planner::catalog::roles::{FIRST, FIRST_NAME};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::roles::{NewPassword, RoleOp, RoleOptions};
 use quorate_planner::error::{SqlError, SqlState};
 
 use super::changer::SchemaChanger;

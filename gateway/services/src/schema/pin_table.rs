@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kvclient::table_locks::TableLock;
-use quorate_planner::catalog::impact::{disturbs_readers, disturbs_writers};
+use quorate_planner::catalog::store::impact::{disturbs_readers, disturbs_writers};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
 use quorate_planner::syntax::table_modes::TableModes;

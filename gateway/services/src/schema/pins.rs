@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use quorate_kvclient::intent::Hold;
 use quorate_kvclient::snapshot::ReadRight;
 use quorate_kvclient::table_locks::TableLock;
-use quorate_planner::catalog::impact::schema_changed;
+use quorate_planner::catalog::store::impact::schema_changed;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::without_database;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::changes::Past;
-use quorate_planner::catalog::codec::{put_table, put_version};
+use quorate_planner::catalog::store::codec::{put_table, put_version};
 use quorate_planner::catalog::{ObjectId, TableDef, decode_table, table_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::plain;

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use quorate_kvclient::Txn;
 use quorate_kvclient::intent::Intent;
 use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp};
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, ObjectId, catalog_span};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId, catalog_span};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_proto::Feature;
@@ -97,7 +99,7 @@ impl SchemaChanger {
             }
             match self.catalog.commit(&newest, intent).await {
                 Ok(_) => {
-                    let is_temporary = change.is_temporary(op, &catalog);
+                    let is_temporary = change.is_temporary(op.temporary().is_some(), &catalog);
                     return Ok((change, is_temporary));
                 }
                 Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
@@ -143,7 +145,7 @@ impl SchemaChanger {
         };
         match self.catalog.commit(&copy, intent).await {
             Ok(_) => {
-                let is_temporary = change.is_temporary(op, &catalog);
+                let is_temporary = change.is_temporary(op.temporary().is_some(), &catalog);
                 Ok(Some((change, is_temporary)))
             }
             Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => Err(error),

@@ -7,15 +7,23 @@ use std::sync::Arc;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{KvClient, runtime};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp};
+use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::ddl::locks::of_index_step;
 use quorate_planner::error::SqlError;
+use quorate_planner::infoschema::System;
 
 use crate::config::STEP_LOCK_MAX;
 
 /// Whether a statement is made of such steps, if it is a transaction of its own.
 pub fn is_online(op: &DdlOp) -> bool {
-    matches!(op, DdlOp::CreateIndex(_) | DdlOp::Rebuild { .. } | DdlOp::DropIndex { .. })
+    matches!(
+        op,
+        DdlOp::Index(IndexOp::Create(_))
+            | DdlOp::Index(IndexOp::Rebuild { .. })
+            | DdlOp::Index(IndexOp::Drop { .. })
+    )
 }
 
 /// The session for which a schema change waits.
@@ -74,7 +82,7 @@ impl Locker {
         step: &DdlOp,
         catalog: &CatalogSnapshot,
     ) -> Result<StepLock, SqlError> {
-        let (guard, wanted) = (self.guard(), of_index_step(step, catalog).to_vec());
+        let (guard, wanted) = (self.guard(), of_index_step(step, catalog, &System).to_vec());
         Box::pin(self.locks.lock_politely(&wanted, &self.info)).await.map(|()| guard)
     }
 }

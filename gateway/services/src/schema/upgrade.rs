@@ -10,10 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::grants::AccessOp;
 use quorate_planner::catalog::roles::{FIRST, On, Rights};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, Link, ObjectId};
-use quorate_planner::ddl::reindex;
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::grants::AccessOp;
+use quorate_planner::ddl::indexes::{IndexOp, reindex};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
 use quorate_proto::{Feature, OLDEST_FORMAT};
@@ -142,8 +143,11 @@ impl SchemaChanger {
                 if failed.contains(&(table.id, index.id)) {
                     continue;
                 }
-                let op =
-                    DdlOp::Rebuild { index: index.name.clone(), online: false, if_stale: true };
+                let op = DdlOp::Index(IndexOp::Rebuild {
+                    index: index.name.clone(),
+                    online: false,
+                    if_stale: true,
+                });
                 match self.change_as(op, Some(home), FIRST).await {
                     // The rows themselves are at fault: a duplicate, or an expression that fails.
                     Err(error)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::impact::schema_changed;
+use quorate_planner::catalog::store::impact::schema_changed;
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, ObjectId};
 use quorate_planner::error::SqlError;
 

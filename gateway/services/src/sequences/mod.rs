@@ -19,13 +19,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use quorate_kvclient::grants::Grants;
-use quorate_kvclient::runtime;
-use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::privileges::check_schema;
+use quorate_kvclient::{KvClient, Txn, runtime};
+use quorate_planner::catalog::roles::privileges::check_schema;
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
 use quorate_planner::catalog::sequences::decode_state;
 use quorate_planner::catalog::{

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::runtime;
-use quorate_planner::catalog::{CatalogSnapshot, describe::describe_bucket, describe_bound};
+use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::reports::{MOVES, columns_of_cluster};
 use quorate_planner::parse::{ClusterCommand, SplitTarget, key_span};
+use quorate_planner::row::describe::describe_bucket;
 use quorate_planner::types::PgType;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::range_move::State;
-use quorate_proto::pb::{self, range_request::Body};
-use quorate_proto::{NodeId, Timestamp};
+use quorate_proto::pb::range_request::Body;
+use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_services::cluster::placement::PlacedRange;
 use quorate_txn::keys::Pretty;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_planner::catalog::predefined::READ_ALL_STATS;
+use quorate_planner::catalog::roles::predefined::READ_ALL_STATS;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::StatementKind;

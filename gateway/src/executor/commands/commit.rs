@@ -1,7 +1,7 @@
 //! Begins, commits and rolls back the transaction of a session.
 
 use quorate_kvclient::commit::Committed;
-use quorate_planner::catalog::deferrals::constraints_named;
+use quorate_planner::catalog::tables::deferrals::constraints_named;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;

@@ -2,22 +2,26 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::attach::missing_indexes;
-use quorate_planner::catalog::databases::DatabaseOp;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
-use quorate_planner::catalog::grants::{AccessOp, Objects};
-use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::privileges::{check_creates, check_owner};
+use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::roles::{FIRST, On};
-use quorate_planner::catalog::rules::Timing;
-use quorate_planner::catalog::schemas::SchemaOp;
-use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
-use quorate_planner::copy::Copy;
+use quorate_planner::catalog::triggers::Timing;
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::databases::DatabaseOp;
+use quorate_planner::ddl::grants::{AccessOp, Objects};
+use quorate_planner::ddl::indexes::reindex;
 use quorate_planner::ddl::locks::only_validates;
-use quorate_planner::ddl::reindex;
+use quorate_planner::ddl::partitions::attach::missing_indexes;
+use quorate_planner::ddl::rights::{check_creates, check_owner};
+use quorate_planner::ddl::schemas::SchemaOp;
+use quorate_planner::ddl::tables::TableOp;
+use quorate_planner::ddl::tables::options::OnCommit;
+use quorate_planner::ddl::views::ViewOp;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
 use quorate_planner::kv::KvTxn as _;
+use quorate_planner::parse::copy::Copy;
 use quorate_planner::parse::{Reindex, StatementKind, parse};
 use quorate_planner::plan::BoundTrigger;
 use quorate_planner::rows::write::triggers::of_statement;
@@ -26,10 +30,9 @@ use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::Feature;
-use quorate_services::schema::Author;
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
-use quorate_services::schema::password;
+use quorate_services::schema::{Author, password};
 
 use crate::executor::Executor;
 use crate::executor::copy::BulkInsert;
@@ -312,7 +315,7 @@ impl Executor {
     /// Inserts the rows of its query into a new or emptied relation.
     async fn fill(&mut self, op: &DdlOp, relation: &str) -> Result<Outcome, SqlError> {
         let sql = match op {
-            DdlOp::CreateOf(new) => Some(new.query.sql.clone()),
+            DdlOp::View(ViewOp::Create(new)) => Some(new.query.sql.clone()),
             _ => {
                 let catalog = self.txn.catalog();
                 let table = catalog.table(relation);
@@ -320,7 +323,7 @@ impl Executor {
             }
         };
         let query = parse(&sql.unwrap_or_default())?.remove(0);
-        let plan = if matches!(op, DdlOp::Refresh { .. }) {
+        let plan = if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
             let plan = self.plan_to_refresh(&query).await?;
             self.privileges().check_owner_may(relation, &plan)?;
             plan
@@ -344,7 +347,7 @@ impl Executor {
         }
         let count = adding.finish(self).await?;
         Ok(match op {
-            DdlOp::CreateOf(_) => tag(format!("SELECT {count}")),
+            DdlOp::View(ViewOp::Create(_)) => tag(format!("SELECT {count}")),
             _ => tag(op.tag()),
         })
     }
@@ -411,7 +414,7 @@ impl Executor {
             match action {
                 OnCommit::Drop => {
                     let names = vec![name];
-                    let op = DdlOp::DropTable { names, if_exists: true, cascade: true };
+                    let op = DdlOp::Table(TableOp::Drop { names, if_exists: true, cascade: true });
                     Box::pin(self.change_schema_as(FIRST, &op)).await?;
                 }
                 // Such a transaction has written nothing.

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::impact::{LockSet, is_object, is_of_session};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexDef, Link, ObjectId, TableDef};
+use quorate_planner::catalog::store::impact::{LockSet, is_object, is_of_session};
+use quorate_planner::catalog::{CatalogSnapshot, IndexDef, Link, ObjectId, TableDef};
+use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::locks::Trial;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::local;
+use quorate_planner::infoschema::System;
 use quorate_planner::kv::{KvTxn as _, TableMode};
 use quorate_planner::parse::LockTable;
 use quorate_services::schema::step_locks::{Locker, is_online};
@@ -45,7 +47,8 @@ impl Executor {
         }
         let (catalog, privileges) = (self.txn.catalog(), self.privileges());
         let op = &privileges.issued(&self.settings, op, false)?;
-        let mut trial = self.client.watched(|| Ok(Trial::of(op, &catalog, privileges.role)))?;
+        let mut trial =
+            self.client.watched(|| Ok(Trial::of(op, &catalog, &System, privileges.role)))?;
         trial.add_dependencies(&catalog, objects.iter().copied());
         let is_alone = self.txn.is_idle()
             && !self.situation.in_list

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
 use quorate_planner::error::SqlError;
+use quorate_planner::parse::copy::Copy;
 use quorate_planner::plan::Settings;
 use quorate_planner::rows::write::Events;
 use quorate_planner::rows::{RowBuffer, Run, supervised};

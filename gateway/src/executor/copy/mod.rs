@@ -3,14 +3,13 @@
 mod insert;
 
 pub(super) use insert::BulkInsert;
-
-use quorate_planner::copy::Copy;
-use quorate_planner::copy::options::CopyOptions;
 use quorate_planner::copy::plan::query_of;
 use quorate_planner::copy::rows::RowMaker;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
+use quorate_planner::parse::copy::Copy;
+use quorate_planner::parse::copy::options::CopyOptions;
 use quorate_planner::parse::{Statement, StatementKind, parse};
 use quorate_planner::session::activity::CopyProgress;
 

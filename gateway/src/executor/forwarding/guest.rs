@@ -12,7 +12,8 @@ use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::StatementKind;
 use quorate_planner::session::guest::Guest;
-use quorate_proto::pb::{self, statement_response::Outcome as Remote};
+use quorate_proto::pb;
+use quorate_proto::pb::statement_response::Outcome as Remote;
 
 use super::{MESSAGE_BYTES_MAX, messages};
 use crate::Gateway;

@@ -3,10 +3,10 @@
 //! A value that should change behaviour but is not implemented is refused, never ignored. A value
 //! that cannot change a result is accepted; for [`inert`] settings the client gets a notice.
 
+use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
-use quorate_planner::parse::SearchPath;
 use quorate_planner::session::settings::RESTRICTED_KINDS;
 use quorate_planner::types::Zone;
 use quorate_planner::types::datetime::{SECOND, parse_interval};

@@ -11,15 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
+use cache::CachedSettings;
+use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
+use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
-use quorate_planner::parse::SearchPath;
 use quorate_planner::session::settings::SettingRow;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{FormatSettings, Zone};
-
-use cache::CachedSettings;
-use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 
 /// The time between two scheduled consistency checks. Only `ALTER SYSTEM` changes it.
 pub(crate) fn check_interval(

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::lookups::Dependencies;
-use quorate_planner::catalog::named::Names;
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, qualified_user_type, type_named};
-use quorate_planner::ddl::{OpenDefault, open_defaults, with_values};
+use quorate_planner::catalog::names::Names;
+use quorate_planner::catalog::store::lookups::Dependencies;
+use quorate_planner::catalog::{CatalogSnapshot, qualified_user_type, type_named};
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::tables::bind::{OpenDefault, open_defaults, with_values};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};

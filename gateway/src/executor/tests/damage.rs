@@ -1,7 +1,7 @@
 //! Definitions that cannot be used (rule D8).
 
 use quorate_kvclient::internal::write_all;
-use quorate_planner::catalog::codec::{put_table, put_version};
+use quorate_planner::catalog::store::codec::{put_table, put_version};
 use quorate_planner::catalog::{ObjectId, TableDef, table_key};
 use quorate_planner::error::SqlState;
 use quorate_planner::kv::WriteOp;

@@ -1,8 +1,8 @@
 //! Definitions as other releases have stored them.
 
 use quorate_kvclient::internal::write_all;
-use quorate_planner::catalog::codec::{put_table, put_version, put_view};
-use quorate_planner::catalog::defs::ViewDef;
+use quorate_planner::catalog::store::codec::{put_table, put_version, put_view};
+use quorate_planner::catalog::views::ViewDef;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::SqlState;
 use quorate_planner::kv::WriteOp;

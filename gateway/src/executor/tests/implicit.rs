@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::Statement;
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
 use quorate_services::schema::key_names::CatalogNames;
@@ -51,7 +52,7 @@ pub(super) async fn together(
 
 async fn unended(
     session: &mut Executor,
-    statements: Vec<quorate_planner::parse::Statement>,
+    statements: Vec<Statement>,
     in_list: bool,
 ) -> Result<usize, SqlError> {
     let situation = Situation { in_list, ..Situation::default() };

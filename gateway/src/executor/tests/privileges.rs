@@ -4,7 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use quorate_kvclient::testing::{FakeNode, TestClock};
-use quorate_planner::catalog::DdlOp;
+use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::indexes::IndexOp;
+use quorate_planner::ddl::sequences::SequenceOp;
+use quorate_planner::ddl::tables::TableOp;
+use quorate_planner::ddl::types::TypeOp;
+use quorate_planner::ddl::views::ViewOp;
 use quorate_planner::error::SqlState;
 use quorate_planner::parse::{StatementKind, parse};
 use quorate_proto::Timestamp;
@@ -92,24 +97,27 @@ const GUARDED: usize = 37;
 /// here.
 #[rustfmt::skip]
 fn guarded(kind: &StatementKind) -> Option<usize> {
-    use {DdlOp as D, StatementKind as K};
+    use {DdlOp as D, StatementKind as K, TableOp as T};
     Some(match kind {
         K::Plan => 1, K::Copy(_) => 2, K::Declare(_) => 3, K::LockTable(_) => 4, K::Do(_) => 5,
         K::Show(_) => 6, K::Cluster(_) => 7, K::SplitAt(..) => 8, K::UnsplitAt(..) => 9,
         K::Backup(_) => 10, K::Schedule(_) => 11, K::Reindex(_) => 33,
         K::Ddl(op) => match op {
-            D::CreateTable { .. } => 12, D::DropTable { .. } => 13, D::CreateIndex(_) => 14,
-            D::CreateOf(_) => 15, D::DropView { .. } => 16, D::AlterRelation { .. } => 17,
-            D::Refresh { .. } => 18, D::DropIndex { .. } => 19, D::Truncate { .. } => 20,
-            D::SetOptions { .. } => 21, D::AlterTable { .. } => 22, D::Access(_) => 23,
-            D::CreateType { .. } => 24, D::AlterType { .. } => 25, D::DropType { .. } => 26,
-            D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
-            D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
+            D::Table(T::Create { .. }) => 12, D::Table(T::Drop { .. }) => 13,
+            D::Table(T::Truncate { .. }) => 20, D::Table(T::SetOptions { .. }) => 21,
+            D::Table(T::Alter { .. }) => 22, D::Table(T::AlterRelation { .. }) => 17,
+            D::Index(IndexOp::Create(_)) => 14, D::Index(IndexOp::Drop { .. }) => 19,
+            D::View(ViewOp::Create(_)) => 15, D::View(ViewOp::Drop { .. }) => 16,
+            D::View(ViewOp::Refresh { .. }) => 18, D::Access(_) => 23,
+            D::Type(TypeOp::Create { .. }) => 24, D::Type(TypeOp::Alter { .. }) => 25,
+            D::Type(TypeOp::Drop { .. }) => 26, D::Sequence(SequenceOp::Create { .. }) => 27,
+            D::Sequence(SequenceOp::Alter { .. }) => 28, D::Sequence(SequenceOp::Drop { .. }) => 29,
+            D::Schema(_) => 30, D::Database(_) => 31,
             D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Policy(_) => 36,
             D::Comment { .. } => GUARDED,
             // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
-            D::Withdraw(_) | D::Rebuild { .. } | D::Convert => return None,
+            D::Withdraw(_) | D::Index(IndexOp::Rebuild { .. }) | D::Convert => return None,
             D::SetFrozen(..) => return None,
         },
         // `EXECUTE` runs as the statement that was prepared.

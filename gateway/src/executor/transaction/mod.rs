@@ -10,6 +10,9 @@ pub(super) mod usage;
 
 use std::sync::Arc;
 
+pub(super) use modes::{Modes, on_or_off, spelled};
+pub(super) use open::Open;
+use open::Spare;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{KvClient, Txn};
@@ -20,16 +23,12 @@ use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_proto::Timestamp;
 use quorate_services::schema::catalog::CatalogStore;
+pub(super) use savepoints::Savepoint;
+use usage::{Entered, NestedUsage};
 
 use super::advisory::Advisory;
 use super::settings::SessionSettings;
 use crate::Gateway;
-
-pub(super) use modes::{Modes, on_or_off, spelled};
-pub(super) use open::Open;
-use open::Spare;
-pub(super) use savepoints::Savepoint;
-use usage::{Entered, NestedUsage};
 
 /// The status in `ReadyForQuery`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,10 +8,9 @@ use std::time::Duration;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{Txn, runtime};
-use quorate_planner::catalog::impact::{AtOldSnapshot, at_old_snapshot, schema_changed};
-use quorate_planner::catalog::{
-    CatalogSnapshot, IndexId, IndexState, Link, ObjectId, TableDef, alter_table,
-};
+use quorate_planner::catalog::store::impact::{AtOldSnapshot, at_old_snapshot, schema_changed};
+use quorate_planner::catalog::{CatalogSnapshot, IndexId, IndexState, Link, ObjectId, TableDef};
+use quorate_planner::ddl::messages;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, ScanRequest, TableMode, Unread};
 use quorate_services::schema::catalog::CatalogStore;
@@ -48,7 +47,7 @@ pub(crate) async fn wait_for_change(
         Ok(())
     };
     let ended = locks.limited(info, runtime::within(UNLOCKED_CHANGE_TIMEOUT, poll)).await?;
-    ended.unwrap_or_else(|| Err(alter_table::under_way(&table.name)))
+    ended.unwrap_or_else(|| Err(messages::under_way(&table.name)))
 }
 
 /// Whether a statement can run as it was planned.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::defs::Reads;
-use quorate_catalog::named::Path;
-use quorate_catalog::privileges::Need;
+use quorate_catalog::names::Path;
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::views::Reads;
 use quorate_catalog::{ColumnId, ObjectId};
 
 /// The author of the text that is being bound: the client, or the owner of a definition.

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::named::is_temporary;
+use quorate_catalog::names::is_temporary;
+use quorate_functions::call::Arg;
 use quorate_functions::operators::{OperatorFunction, operator_of_function};
 use quorate_functions::registry::{Code, REGISTRY, Signature};
 use quorate_functions::resolve::{self, postgres};
@@ -11,7 +12,7 @@ use quorate_functions::session::{
     CHANGEABLE, CHANGED_SETTING, CURRENT_SETTING, CURRVAL, NEXTVAL, QUALIFIED_TYPE, RELATION_SIZES,
     SET_CONFIG, SETVAL,
 };
-use quorate_functions::{aggregates, call::Arg, names};
+use quorate_functions::{aggregates, names};
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::VARIADIC;

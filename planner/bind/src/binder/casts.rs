@@ -1,7 +1,8 @@
 //! Conversions: implicit ones, assignments and explicit casts.
 
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::named::Names;
+use quorate_catalog::names::Names;
+use quorate_catalog::routines::syntax::routine_named;
 use quorate_catalog::{DomainUse, object_name, pg_type, type_oid};
 use quorate_functions::cast::{Context, allowed, keeps_value, string};
 use quorate_functions::resolve::common::common_type;
@@ -18,7 +19,6 @@ use sqlparser::ast;
 use super::literals::{signed_number, unknown};
 use super::object_names::has_relation;
 use super::{Binder, error};
-use crate::commands::routine_named;
 use crate::tree::{Expr, Kind};
 
 /// Types that show an oid as a name, beside `regclass`, `regtype` and `regproc`.

@@ -1,8 +1,8 @@
 //! Domains. A value has the base type, so the binder checks it wherever it enters a domain, and
 //! notes which columns are known to belong to one.
 
-use quorate_catalog::defs::ViewDef;
 use quorate_catalog::routines::RoutineType;
+use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogSnapshot, DomainUse, ObjectId, TableDef, TypeKind, object_name};
 use quorate_functions::cast::string;
 use quorate_syntax::tree;

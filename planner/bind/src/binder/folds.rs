@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::privileges::Need;
 use quorate_catalog::roles::Rights;
+use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_catalog::routines::lookup::marked_overload;
 use quorate_catalog::routines::{RoutineDef, RoutineKind};

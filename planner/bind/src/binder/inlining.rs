@@ -5,14 +5,15 @@ use std::cell::Cell;
 
 use quorate_catalog::routines::{Language, RoutineDef, Volatility};
 use quorate_functions::cast::Context;
+use quorate_syntax::{chains, tokens};
 use quorate_types::{PgType, RowType};
 
 use super::casts::is_assignable;
 use super::variables::{Declared, Precedence, Variables};
 use super::{Binder, Purpose};
+use crate::internal::checked_tokens;
 use crate::settings::read_by;
 use crate::tree::{Expr, Kind, RoutineCall};
-use crate::{StatementKind, parse};
 
 /// How many bodies may be inlined into one another.
 const DEPTH_MAX: usize = 8;
@@ -106,10 +107,11 @@ impl Binder<'_> {
         {
             return None;
         }
-        let statements = parse(&def.body).ok()?;
-        let [statement] = statements.as_slice() else { return None };
-        let tree = (statement.kind == StatementKind::Plan)
-            .then(|| statement.tree_with_literals().ok())??;
+        let mut tokens = checked_tokens(&def.body).ok()?;
+        tokens::cut_names(&mut tokens);
+        let [tokens] = &tokens::split(tokens)[..] else { return None };
+        chains::check(tokens).ok()?;
+        let tree = quorate_syntax::tree::statement(tokens, &def.body).ok()?;
         let inputs = Inputs { def, types: &call.types, is_resolved: def.has_resolved_body() };
         let mut binder =
             Binder::new(self.context, Purpose::default(), Vec::new()).with_variables(&inputs);

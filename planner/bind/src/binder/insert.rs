@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quorate_catalog::roles::Rights;
-use quorate_catalog::rules::TriggerEvent;
+use quorate_catalog::triggers::TriggerEvent;
 use quorate_catalog::{ColumnDef, IndexDef, IndexId, TableDef};
+use quorate_syntax::assignments::{PART, WHOLE};
 use quorate_syntax::inference::Inference;
 use quorate_syntax::spelling::Overriding;
 use quorate_syntax::tree::expression;
@@ -25,7 +26,6 @@ use crate::implication::{bare, is_implied};
 use crate::tree::{
     Action, Body, Bound, Col, Cols, Command, Conflict, Effect, Expr, Modify, Op, Rel, RowShape,
 };
-use quorate_syntax::assignments::{PART, WHOLE};
 
 /// The columns that an `INSERT` gives values for.
 pub(super) struct Targets<'t> {

@@ -2,7 +2,7 @@
 
 use quorate_catalog::TableDef;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::rules::TriggerEvent;
+use quorate_catalog::triggers::TriggerEvent;
 use quorate_syntax::spelling::{NOTHING, Overriding};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};

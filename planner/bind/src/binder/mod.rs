@@ -54,10 +54,17 @@ mod with;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_catalog::defs::{Reads, Uses};
-use quorate_catalog::named::Path;
+use access::{Access, Reader};
+pub(crate) use inlining::Inputs;
+pub(crate) use items::{At, Source};
+use items::{Level, Named, Output};
+pub(crate) use literals::signed_number;
+pub use modify::Referring;
+pub(crate) use notes::{ItemNote, Notes};
+use quorate_catalog::names::{self, Path};
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -65,23 +72,15 @@ use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
+pub use stored::Definition;
+pub use updatable::ViewBase;
+pub use variables::{BoundValue, Declared, Precedence, Variables};
+pub use violations::Violation;
 
 use crate::tree::{
     Body, Bound, Calls, Col, Cols, ColumnInfo, Cte, CteId, Expr, Input, Kind, Modify, OutColumn,
     Query, SystemTable,
 };
-use access::{Access, Reader};
-use items::{Level, Named, Output};
-
-pub(crate) use inlining::Inputs;
-pub(crate) use items::{At, Source};
-pub(crate) use literals::signed_number;
-pub use modify::Referring;
-pub(crate) use notes::{ItemNote, Notes};
-pub use stored::Definition;
-pub use updatable::ViewBase;
-pub use variables::{BoundValue, Declared, Precedence, Variables};
-pub use violations::Violation;
 
 /// The tables of `pg_catalog` and `information_schema`.
 pub trait SystemTables {
@@ -252,7 +251,7 @@ impl<'a> Binder<'a> {
 
     /// Looks names up as for a stored definition, which does not depend on the session's path.
     pub(crate) fn without_path(mut self) -> Self {
-        self.reader.path = quorate_catalog::named::public_alone();
+        self.reader.path = names::public_alone();
         self.reader.is_resolved = true;
         self
     }

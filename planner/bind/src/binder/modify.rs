@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::defs::{Action as Referential, ForeignKeyDef};
-use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::rules::TriggerEvent;
-use quorate_catalog::views::refuse_write;
+use quorate_catalog::tables::key_types::KeyTypes;
+use quorate_catalog::tables::{Action as Referential, ForeignKeyDef};
+use quorate_catalog::triggers::TriggerEvent;
+use quorate_catalog::views::lookup::refuse_write;
 use quorate_catalog::{ColumnDef, TableDef};
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::CURRENT_OF;

@@ -1,7 +1,7 @@
 //! The condition that the rows of a partition satisfy.
 
 use quorate_catalog::TableDef;
-use quorate_catalog::bounds::{Bound, Edge};
+use quorate_catalog::partitions::{Bound, Edge};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::{FormatSettings, PgType, style};

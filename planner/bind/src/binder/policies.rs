@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::policies::{PolicyCommand, PolicyDef};
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::Volatility;
-use quorate_catalog::rules::{PolicyCommand, PolicyDef};
 use quorate_catalog::{ObjectId, TableDef};
 use quorate_syntax::{tree, walk};
 use quorate_types::error::{SqlError, SqlResult, SqlState};

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::defs::{SequenceDef, ViewDef};
-use quorate_catalog::named::{TEMPORARY, is_temporary, public_alone};
-use quorate_catalog::privileges::{Need, SECRET_TABLES};
+use quorate_catalog::names::{TEMPORARY, is_temporary, public_alone};
+use quorate_catalog::policies::PolicyCommand;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::rules::PolicyCommand;
-use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
+use quorate_catalog::roles::privileges::{Need, SECRET_TABLES};
+use quorate_catalog::views::ViewDef;
+use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, SequenceDef, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
+use quorate_syntax::names::folded;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, Simple};
-
-use quorate_syntax::names::folded;
 use sqlparser::ast;
 
 use super::access::{Access, Reader};

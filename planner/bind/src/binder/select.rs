@@ -1,6 +1,7 @@
 //! One `SELECT`, and the clauses that may follow any query.
 
 use quorate_catalog::kv::{LockWait, RowLock};
+use quorate_catalog::policies::PolicyCommand;
 use quorate_syntax::locking::Clause;
 use quorate_syntax::names::{column_name, folded};
 use quorate_syntax::spelling::WITH_TIES;
@@ -417,7 +418,7 @@ impl Binder<'_> {
             }
             for row in items.iter().flat_map(|own| &own.rows) {
                 self.lock_access(row.access);
-                self.admit(&mut rel, row.key, quorate_catalog::rules::PolicyCommand::Update)?;
+                self.admit(&mut rel, row.key, PolicyCommand::Update)?;
                 self.locks = self.locks.max(Some(strength));
                 let key = self.column(row.key);
                 match locks.iter_mut().find(|(own, _)| *own == key) {

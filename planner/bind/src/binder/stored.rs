@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::privileges::Need;
-use quorate_catalog::texts::Role;
+use quorate_catalog::expressions::texts::Role;
+use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::{ColumnDef, ColumnId, IndexDef, TableDef};
+use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 use quorate_syntax::tree::expression;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::local;
@@ -16,7 +17,6 @@ use super::items::{At, Attribute, Item, Place};
 use super::notes::Notes;
 use crate::settings::{as_seen_with, fixed, may_have_differed, split};
 use crate::tree::{Check, CheckKind, Col, ColumnInfo, Expr, Kind, RowShape};
-use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 
 pub(super) const DEFAULT: &str = "DEFAULT expressions";
 pub(super) const CHECK: &str = "check constraints";

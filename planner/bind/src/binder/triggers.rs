@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use quorate_catalog::TableDef;
+use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, quoted};
-use quorate_catalog::privileges::Need;
-use quorate_catalog::rules::{Enabled, TriggerDef, TriggerEvent, TriggerFunction};
-use quorate_catalog::texts::Role;
-use quorate_catalog::triggers::{SUPPRESS_REDUNDANT, TSVECTOR_UPDATE};
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::triggers::{
+    Enabled, SUPPRESS_REDUNDANT, TSVECTOR_UPDATE, TriggerDef, TriggerEvent, TriggerFunction,
+};
 use quorate_syntax::print::literal;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};

@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use quorate_catalog::defs::Reads;
 use quorate_catalog::routines::RoutineKind;
+use quorate_catalog::views::Reads;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_functions::aggregates;
 use quorate_syntax::names::folded;

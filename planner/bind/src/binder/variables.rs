@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::{CatalogSnapshot, DomainUse};
 use quorate_functions::cast::Context;

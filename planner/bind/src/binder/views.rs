@@ -5,10 +5,9 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::defs::ViewDef;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::rules::{Timing, TriggerEvent};
-use quorate_catalog::view_options::CheckOption;
+use quorate_catalog::triggers::{Timing, TriggerEvent};
+use quorate_catalog::views::{CheckOption, ViewDef};
 use quorate_catalog::{ColumnDef, ObjectId, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};

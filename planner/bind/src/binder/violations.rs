@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::defs::ForeignKeyDef;
 use quorate_catalog::expressions::quoted;
-use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::roles::Rights;
+use quorate_catalog::tables::ForeignKeyDef;
+use quorate_catalog::tables::key_types::KeyTypes;
 use quorate_catalog::{ColumnId, IndexDef, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};

@@ -4,17 +4,17 @@
 use std::collections::HashSet;
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::defs::Reads;
-use quorate_catalog::named::Names;
-use quorate_catalog::privileges::Need;
+use quorate_catalog::names::Names;
+use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::RoutineDef;
-use quorate_syntax::tree;
+use quorate_catalog::views::Reads;
+use quorate_syntax::{chains, tree};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::{Resolver, cannot_be_stored, rewrite, writes};
 use crate::binder::Inputs;
-use crate::{StatementKind, parse};
+use crate::internal::checked_tokens;
 
 fn is_unsupported(error: &SqlError) -> bool {
     error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
@@ -50,12 +50,8 @@ impl Resolver<'_> {
     }
 
     fn statement(&self, sql: &str) -> SqlResult<String> {
-        let is_command = parse(sql)?.iter().any(|it| it.kind != StatementKind::Plan);
-        let mut statement = match tree::query_or_write(sql) {
-            Ok(statement) if !is_command => statement,
-            Err(error) if !is_command => return Err(error),
-            _ => return Err(SqlError::unsupported("a command in an unquoted SQL function body")),
-        };
+        chains::check(&checked_tokens(sql)?)?;
+        let mut statement = tree::query_or_write(sql)?;
         if !tree::writes(&statement) {
             match self.query(sql, &Reads::new(), &[]) {
                 Err(error) if is_unsupported(&error) => {}

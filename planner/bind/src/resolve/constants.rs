@@ -1,5 +1,6 @@
 //! Constants and types as syntax.
 
+use quorate_catalog::types::collations;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_syntax::deparse;
 use quorate_syntax::objects::name_of;
@@ -27,7 +28,7 @@ pub(super) fn user_type(id: ObjectId, catalog: &CatalogSnapshot) -> Option<DataT
 }
 
 pub(super) fn collation(id: ObjectId, catalog: &CatalogSnapshot) -> Option<ast::ObjectName> {
-    let (schema, local) = parts(quorate_catalog::collations::unmarked(catalog.name_by_id(id)?));
+    let (schema, local) = parts(collations::unmarked(catalog.name_by_id(id)?));
     Some(name_of(&[schema, local].map(String::from)))
 }
 

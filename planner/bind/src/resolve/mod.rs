@@ -17,26 +17,27 @@ mod writes;
 
 use std::sync::Arc;
 
-use quorate_catalog::collations::MARK;
-use quorate_catalog::defs::{Reads, Uses};
-use quorate_catalog::privileges::{Need, check_needs, check_schema};
+use comparing::{meaning, normalized};
+pub use policies::policy_query;
+use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::texts::Role;
+use quorate_catalog::roles::privileges::{Need, check_needs, check_schema};
+use quorate_catalog::types::collations::MARK;
+use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::print::{ToSql, literal};
 use quorate_syntax::tree;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, PgType, style};
+use rewrite::{Detail, Rewriter};
 use sqlparser::ast;
 
 use crate::binder::{Binder, Context, Notes, Purpose, Variables};
 use crate::implication::bare;
-use crate::settings::{self, WITH_SETTINGS};
+use crate::settings;
+use crate::settings::WITH_SETTINGS;
 use crate::tree::{Bound, Expr};
-use comparing::{meaning, normalized};
-pub use policies::policy_query;
-use rewrite::{Detail, Rewriter};
 
 /// A query in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]

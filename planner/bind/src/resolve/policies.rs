@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use quorate_catalog::TableDef;
-use quorate_catalog::defs::{Reads, Uses};
+use quorate_catalog::views::{Reads, Uses};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::{tree, walk};
 use quorate_types::error::SqlResult;

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use quorate_catalog::CatalogSnapshot;
-use quorate_catalog::named::Names;
-use quorate_catalog::texts::Role;
+use quorate_catalog::expressions::texts::Role;
+use quorate_catalog::names::Names;
 use quorate_syntax::deparse::unnested;
 use quorate_syntax::names::{column_name, folded, is_star};
 use quorate_syntax::objects::name_of;
@@ -17,7 +17,8 @@ use sqlparser::ast::{
 };
 use sqlparser::tokenizer::{Location, Span};
 
-use super::constants::{self, cast, number};
+use super::constants;
+use super::constants::{cast, number};
 use super::naming::{Named, name_all};
 use crate::binder::{At, Notes, Source};
 use crate::places::{alias_of, at_expr, at_factor, at_ident, at_name};

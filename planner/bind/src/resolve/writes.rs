@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
-use quorate_catalog::collations::unmarked;
-use quorate_catalog::named::Names;
+use quorate_catalog::names::Names;
+use quorate_catalog::types::collations::unmarked;
 use quorate_catalog::{CatalogSnapshot, ObjectId, object_name};
 use quorate_syntax::deparse::{self, unnested};
 use quorate_syntax::offsets::byte_at;

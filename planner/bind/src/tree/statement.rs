@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::defs::Reads;
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::privileges::Need;
+use quorate_catalog::views::Reads;
 use quorate_catalog::{IndexId, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;

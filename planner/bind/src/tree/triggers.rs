@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::TableDef;
-use quorate_catalog::rules::{Timing, TriggerDef, TriggerEvent};
-
+use quorate_catalog::triggers::{Timing, TriggerDef, TriggerEvent};
 use quorate_types::RowType;
 
 use super::{Col, Expr, InputRows, RoutineCall};

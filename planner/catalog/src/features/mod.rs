@@ -17,11 +17,10 @@ pub use quorate_proto::Feature;
 use quorate_types::error::SqlResult;
 
 pub use self::values::needed_by_value;
-use crate::after::after;
-use crate::change::CatalogChange;
-use crate::codec::{RowChange, catalog_span};
-use crate::objects::Object;
-use crate::snapshot::CatalogSnapshot;
+use crate::store::change::{CatalogChange, after};
+use crate::store::codec::{RowChange, catalog_span};
+use crate::store::objects::Object;
+use crate::store::snapshot::CatalogSnapshot;
 
 /// Collects the newest feature that some definitions need.
 struct Needs<'c> {

@@ -4,19 +4,19 @@ use quorate_types::full_name::database_of;
 use quorate_types::pseudo::Pseudo;
 
 use super::{Feature, Needs};
-use crate::defs::{SchemaDef, SequenceDef, ViewDef};
-use crate::predefined;
 use crate::roles::{
     AccessDef, Attributes, DatabaseSetting, DefaultGrant, DefaultPrivileges, Grant, Membership, On,
-    RoleDef, Scope, Sort,
+    RoleDef, Scope, Sort, predefined,
 };
 use crate::routines::aggregates::{AggregateDef, SupportFunction};
 use crate::routines::{
     Argument, Language, Mode, Parallel, Properties, RoutineDef, RoutineKind, RoutineType,
     Volatility,
 };
-use crate::rules::CheckOption;
-use crate::user_types::{DomainDef, TypeDef, TypeKind};
+use crate::schemas::SchemaDef;
+use crate::sequences::SequenceDef;
+use crate::types::{DomainDef, TypeDef, TypeKind};
+use crate::views::{CheckOption, ViewDef};
 
 impl Needs<'_> {
     pub(super) fn user_type(&mut self, def: &TypeDef) {

@@ -6,18 +6,17 @@ use quorate_types::value::value_from;
 use quorate_types::{PgType, Simple};
 
 use super::{Feature, Needs, needed_by_value};
-use crate::bounds::{Bound, Edge, Partitioning, Strategy};
-use crate::defs::{
-    Action, CheckDef, ColumnDef, DefaultExpr, DomainUse, ForeignKeyDef, IndexColumn, IndexDef,
-    IndexState, Materialized, Method, Noted, PartitionOf, TableDef,
-};
-use crate::foreign_keys::referring;
-use crate::key_types::KeyTypes;
-use crate::rules::{
-    Deferral, Enabled, Exclusion, Operator, PolicyCommand, PolicyDef, Rules, Timing, TriggerDef,
-    TriggerEvent, TriggerFunction,
-};
+use crate::indexes::{Exclusion, IndexColumn, IndexDef, IndexState, Method, Noted, Operator};
+use crate::partitions::{Bound, Edge, PartitionOf, Partitioning, Strategy};
+use crate::policies::{PolicyCommand, PolicyDef};
 use crate::sharding::{Buckets, Reference, ShardGroup, Sharding};
+use crate::tables::columns::{CheckDef, ColumnDef, DefaultExpr, DomainUse};
+use crate::tables::foreign_keys::referring;
+use crate::tables::key_types::KeyTypes;
+use crate::tables::rules::Rules;
+use crate::tables::{Action, ForeignKeyDef, TableDef};
+use crate::triggers::{Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction};
+use crate::views::Materialized;
 
 impl Needs<'_> {
     pub(super) fn table(&mut self, table: &TableDef) {

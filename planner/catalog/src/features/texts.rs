@@ -11,9 +11,9 @@ use quorate_types::numeric::{Numeric, is_long};
 use sqlparser::ast::{self, BinaryOperator, Expr, TypedString, Value, Visitor};
 
 use super::{Feature, Needs};
-use crate::ddl_parse::pg_type;
 use crate::expressions::WITH_SETTINGS;
-use crate::named::{Names, public_alone};
+use crate::names::{Names, public_alone};
+use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
 const FUNCTIONS: [(Feature, &str); 4] = [

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::lookup::{RoutineName, WrittenType};
 use super::{RoutineDef, RoutineKind, RoutineType};
-use crate::defs::ObjectId;
-use crate::snapshot::CatalogSnapshot;
+use crate::ids::ObjectId;
+use crate::store::snapshot::CatalogSnapshot;
 
 /// A function that an aggregate calls.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ impl NewAggregate {
     ///
     /// # Errors
     /// `42883`, `42704`; `42P13` if no input decides the type of the state.
-    pub(super) fn resolve(
+    pub fn resolve(
         &self,
         inputs: &[RoutineType],
         catalog: &CatalogSnapshot,
@@ -118,7 +118,7 @@ impl NewAggregate {
 
 impl AggregateDef {
     /// The type of the result, as far as the declarations tell it.
-    pub(super) fn declared_result(&self, catalog: &CatalogSnapshot) -> RoutineType {
+    pub fn declared_result(&self, catalog: &CatalogSnapshot) -> RoutineType {
         let finish = match &self.finish {
             Some(SupportFunction::Routine(id)) => catalog.routine_by_id(*id),
             _ => None,

@@ -12,10 +12,11 @@ use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
-use crate::defs::{ColumnDef, DomainUse, ObjectId};
-use crate::new_type::NewType;
-use crate::snapshot::CatalogSnapshot;
-use crate::user_types::undefined_type;
+use crate::ids::{ColumnId, ObjectId};
+use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::columns::{ColumnDef, DomainUse};
+use crate::types::undefined_type;
+use crate::types::written::NewType;
 
 /// A type as the statements on routines write it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -129,6 +130,12 @@ pub fn visible_name(full: &str, path: &[String]) -> String {
 }
 
 impl RoutineDef {
+    /// The error for a statement that needs a plain function, and has named this aggregate.
+    pub fn is_aggregate_error(&self) -> SqlError {
+        let message = format!("\"{}\" is an aggregate function", local(&self.name));
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+    }
+
     /// The name and the types of the inputs, as `regprocedure` shows them.
     pub fn signature(&self, catalog: &CatalogSnapshot, path: &[String]) -> String {
         let types: Vec<_> = self.inputs().map(|argument| argument.ty.sql(catalog, path)).collect();
@@ -288,9 +295,8 @@ impl CatalogSnapshot {
         let columns = match (self.id_of_relation(relation), self.row_type(relation)) {
             (Some(id), _) => self.columns_by_id(id),
             (_, Some(row)) => {
-                let field = |(name, ty): &(String, PgType)| {
-                    ColumnDef::of(crate::defs::ColumnId(0), name.clone(), *ty)
-                };
+                let field =
+                    |(name, ty): &(String, PgType)| ColumnDef::of(ColumnId(0), name.clone(), *ty);
                 row.def().fields.iter().map(field).collect()
             }
             _ => self.expect_table(relation).map(|_| Vec::new())?,

@@ -1,16 +1,16 @@
 //! Functions, procedures and [`aggregates`]. This file has their definitions, [`lookup`] finds them
-//! by the names and types that a statement writes, and [`changes`] has the statements on them.
+//! by the names and types that a statement writes, and [`syntax`] reads those.
 
 pub mod aggregates;
-pub mod changes;
 pub mod lookup;
+pub mod syntax;
 
 use quorate_syntax::tokens::{split, text_of, tokenize};
 use quorate_types::PgType;
 use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
 
-use crate::defs::ObjectId;
+use crate::ids::ObjectId;
 
 /// Whether a routine is called in an expression or by `CALL`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -10,19 +10,20 @@
 //! end; not every release writes or reads these, so the key stands in for them.
 
 mod decoder;
+pub mod describe;
 mod entry_layout;
 pub mod inverted;
 
 use bytes::Bytes;
 use quorate_txn::keys::plain;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::{self, Datum};
 use quorate_types::value::{corrupt, value_bytes, value_from};
 
 pub use self::decoder::{Decoding, RowLayout, TableDecoder};
 pub use self::entry_layout::{entry_layout, row_keys};
 use crate::{ColumnDef, ColumnId, IndexDef, IndexId, TableDef};
-use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::keyenc::{self, Datum};
 
 /// The first byte of every value.
 const VERSION: u8 = 1;

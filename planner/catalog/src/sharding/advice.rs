@@ -9,9 +9,12 @@ use quorate_txn::keys::table_and_index;
 use quorate_types::full_name;
 use quorate_types::keyenc::{Datum, owned};
 
-use crate::defs::{ColumnDef, ColumnId, IndexDef, IndexId, ObjectId, TableDef};
+use crate::ids::{ColumnId, IndexId, ObjectId};
+use crate::indexes::IndexDef;
 use crate::row::{Decoding, RowLayout};
-use crate::snapshot::CatalogSnapshot;
+use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::TableDef;
+use crate::tables::columns::ColumnDef;
 
 /// The name of a suggested group, unless one of the tables has one.
 const NEW_GROUP: &str = "tenants";

@@ -35,7 +35,7 @@ pub enum Buckets {
 }
 
 /// The type that stands for all types whose values are placed alike.
-pub(super) fn family(ty: PgType) -> PgType {
+pub fn family(ty: PgType) -> PgType {
     match ty.plain() {
         PgType::Int2 | PgType::Int4 => PgType::Int8,
         PgType::Varchar(_) | PgType::Char(_) | PgType::Name => PgType::Text,
@@ -45,7 +45,7 @@ pub(super) fn family(ty: PgType) -> PgType {
 }
 
 /// A value as a key column, with integers of every width alike.
-pub(super) fn comparable(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
+pub fn comparable(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
     let mut key = Vec::new();
     keyenc::encode(value, if ty.is_integer() { PgType::Int8 } else { ty }, &mut key).map(|()| key)
 }

@@ -10,8 +10,10 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc;
 
 use super::ShardGroup;
-use crate::defs::{IndexDef, IndexId, TableDef};
+use crate::ids::IndexId;
+use crate::indexes::IndexDef;
 use crate::kv::Span;
+use crate::tables::TableDef;
 
 fn within(bucket: Bucket, span: &Span) -> Span {
     Span::new(bucket.key(&span.start), bucket.key(&span.end))

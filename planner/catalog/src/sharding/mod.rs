@@ -5,22 +5,19 @@
 //! * `keys`: where the keys and spans of a table are stored. No other code adds a bucket to a key.
 //! * `options`: the storage parameters that put a table into a group.
 //! * `reference`: small tables that every gateway keeps in memory (rule G2).
-//! * `stored_key`: the key of rows whose primary key lacks the shard key.
 
 pub mod advice;
-mod group;
+pub mod group;
 mod keys;
-mod options;
-pub(crate) mod reference;
-pub(crate) mod stored_key;
+pub mod options;
+mod reference;
 
 pub use quorate_txn::keys::Bucket;
 use serde::{Deserialize, Serialize};
 
 pub use self::group::{Buckets, ShardGroup};
-pub(crate) use self::options::check_type_change;
-pub use self::options::{ShardOptions, rejoin};
-use crate::defs::ColumnId;
+pub use self::options::rejoin;
+use crate::ids::ColumnId;
 
 /// A table's place in a group. It does not change while the table keeps its storage.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -1,94 +1,33 @@
-//! The storage parameters that put a table into a shard group, or make it a reference table.
+//! The storage parameters of a table in a shard group, and the other members of the group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_types::array::PgArray;
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
-use quorate_types::keyenc::Datum;
-use quorate_types::text::{NAME_BYTES_MAX, from_text};
-use quorate_types::{FormatSettings, PgType, style};
-use serde::{Deserialize, Serialize};
 
-use super::group::{comparable, family};
-use super::{Buckets, ShardGroup, Sharding};
-use crate::defs::{ColumnDef, TableDef};
-use crate::objects::Link;
-use crate::options::{invalid, replace_once};
-use crate::snapshot::CatalogSnapshot;
+use super::group::{Buckets, ShardGroup, family};
+use crate::store::objects::Link;
+use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::TableDef;
+use crate::tables::columns::ColumnDef;
+use crate::tables::options::invalid;
 
-const KEY: &str = "shard_key";
-const GROUP: &str = "shard_group";
-const BUCKETS: &str = "shard_buckets";
-const BOUNDS: &str = "shard_bounds";
-const REFERENCE: &str = "reference";
+/// The column of the shard key.
+pub const KEY: &str = "shard_key";
 
-/// The buckets of a new group. A scan without the shard key seeks once in each.
-const BUCKETS_DEFAULT: u16 = 64;
-const BUCKETS_MAX: u16 = 4_096;
+/// The name of the group.
+pub const GROUP: &str = "shard_group";
 
-/// What a statement sets. `Some(None)` resets a parameter.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ShardOptions {
-    key: Option<Option<String>>,
-    group: Option<Option<String>>,
-    buckets: Option<Option<u16>>,
-    bounds: Option<Option<String>>,
-    reference: Option<bool>,
-}
+/// The number of hashed buckets.
+pub const BUCKETS: &str = "shard_buckets";
 
-fn invalid_value(name: &str, text: &str, detail: impl Into<String>) -> SqlError {
-    invalid(format!("invalid value for parameter \"{name}\": \"{text}\"")).with_detail(detail)
-}
+/// The bounds of ordered buckets.
+pub const BOUNDS: &str = "shard_bounds";
 
-fn bucket_count(text: &str) -> SqlResult<u16> {
-    let count = text.trim().parse().ok().filter(|count| (1..=BUCKETS_MAX).contains(count));
-    let detail = format!("Valid values are between 1 and {BUCKETS_MAX}.");
-    count.ok_or_else(|| invalid_value(BUCKETS, text, detail))
-}
-
-fn boolean(text: &str) -> SqlResult<bool> {
-    match from_text(text, PgType::Bool) {
-        Ok(value) => Ok(value == Datum::Bool(true)),
-        Err(_) => Err(invalid_value(REFERENCE, text, "Valid values are true and false.")),
-    }
-}
-
-fn group_name(text: &str) -> SqlResult<String> {
-    match (1..=NAME_BYTES_MAX).contains(&text.len()) {
-        true => Ok(text.to_owned()),
-        false => {
-            Err(invalid_value(GROUP, text, format!("A name has 1 to {NAME_BYTES_MAX} bytes.")))
-        }
-    }
-}
-
-/// Parses the bounds of ranges. They mean the same in every session.
-fn ranges(text: &str, ty: PgType) -> SqlResult<Buckets> {
-    use PgType::{Bytea, Date, Int8, Numeric, Text, Timestamp, TimestampTz, Uuid};
-    let ty = family(ty);
-    if !matches!(ty, Int8 | Numeric(_) | Text | Bytea | Uuid | Date | Timestamp | TimestampTz) {
-        return Err(SqlError::unsupported(format_args!("{BOUNDS} for a shard key of type {ty}")));
-    }
-    style::with(FormatSettings::default(), || {
-        let parsed = PgArray::parse(text, ty);
-        let items = parsed
-            .map_err(|error| invalid_value(BOUNDS, text, format!("{}.", error.message)))?
-            .items;
-        let keys = items.iter().map(|item| comparable(item, ty)).collect::<SqlResult<Vec<_>>>()?;
-        if !(1..usize::from(BUCKETS_MAX)).contains(&keys.len())
-            || !keys.is_sorted_by(|a, b| a < b)
-            || items.iter().any(|item| item.is_null())
-        {
-            let detail = format!("It takes 1 to {} ascending values.", BUCKETS_MAX - 1);
-            return Err(invalid_value(BOUNDS, text, detail));
-        }
-        let mut text = Vec::new();
-        PgArray::of(items).write(ty, &mut text)?;
-        Ok(Buckets::Ranges { text: String::from_utf8_lossy(&text).into_owned(), keys })
-    })
-}
+/// Whether the table is a reference table.
+pub const REFERENCE: &str = "reference";
 
 impl TableDef {
     /// The column of the shard key.
@@ -115,7 +54,7 @@ impl TableDef {
     }
 
     /// The tables of a catalog that are in the group of this name, apart from this one.
-    pub(crate) fn fellows<'c>(
+    pub fn fellows<'c>(
         &self,
         catalog: &'c CatalogSnapshot,
         name: Option<&'c str>,
@@ -127,7 +66,7 @@ impl TableDef {
     }
 
     /// Refuses placements that contradict each other, because a group's ranges have only one.
-    pub(crate) fn check_group_placement(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
+    pub fn check_group_placement(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
         let placement = |table: &TableDef| {
             Some((table.replicas, table.constraints.clone())).filter(|it| *it != (None, None))
         };
@@ -143,7 +82,7 @@ impl TableDef {
 }
 
 /// The group of a member, if a table with a shard key of this type and these buckets can join it.
-fn joined(member: &TableDef, ty: PgType, buckets: Option<&Buckets>) -> SqlResult<ShardGroup> {
+pub fn joined(member: &TableDef, ty: PgType, buckets: Option<&Buckets>) -> SqlResult<ShardGroup> {
     let (Some(key), Some(group)) = (member.shard_key(), member.group()) else {
         return Err(SqlError::internal("a member of a group has no shard key"));
     };
@@ -159,128 +98,6 @@ fn joined(member: &TableDef, ty: PgType, buckets: Option<&Buckets>) -> SqlResult
             .with_hint("To change the buckets, move each table into a group of another name."));
     }
     Ok(group.clone())
-}
-
-impl ShardOptions {
-    /// Takes a parameter, and returns whether it is one of shard groups.
-    ///
-    /// # Errors
-    /// `22023` for a value that the parameter cannot have.
-    pub fn take(&mut self, name: &str, value: Option<&str>) -> SqlResult<bool> {
-        match name {
-            KEY => replace_once(&mut self.key, name, value.map(str::to_owned))?,
-            GROUP => replace_once(&mut self.group, name, value.map(group_name).transpose()?)?,
-            BUCKETS => replace_once(&mut self.buckets, name, value.map(bucket_count).transpose()?)?,
-            BOUNDS => replace_once(&mut self.bounds, name, value.map(str::to_owned))?,
-            REFERENCE => {
-                replace_once(&mut self.reference, name, value.map_or(Ok(false), boolean)?)?
-            }
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
-
-    /// The tables that are in the group that the statement names.
-    pub(crate) fn members<'c>(
-        &'c self,
-        catalog: &'c CatalogSnapshot,
-    ) -> impl Iterator<Item = &'c Arc<TableDef>> {
-        let named = self.group.iter().flatten();
-        named.flat_map(|name| {
-            let tables = catalog.linked_tables(Link::Sharded);
-            tables.filter(move |it| it.group().is_some_and(|it| it.name.as_ref() == Some(name)))
-        })
-    }
-
-    /// Whether the statement names none of the parameters.
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
-    fn column<'t>(&self, table: &'t TableDef) -> SqlResult<Option<&'t ColumnDef>> {
-        let Some(name) = self.key.as_ref() else { return Ok(table.shard_key()) };
-        let Some(name) = name else { return Ok(None) };
-        let Some(column) = table.column_named(name) else {
-            let message = format!("column \"{name}\" named as shard key does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
-        };
-        if table.partitioning.is_some() || table.materialized.is_some() {
-            let kind = if table.materialized.is_some() {
-                "materialized view"
-            } else {
-                "partitioned table"
-            };
-            return Err(SqlError::unsupported(format_args!("a shard key for a {kind}")));
-        }
-        crate::key_types::check_type(column.ty).map(|()| Some(column))
-    }
-
-    /// The buckets that the statement asks for, if it does.
-    fn buckets(&self, ty: PgType) -> SqlResult<Option<Buckets>> {
-        Ok(match (self.buckets, &self.bounds) {
-            (None, None) => None,
-            (Some(Some(_)), Some(Some(_))) => {
-                return Err(invalid(format!("cannot set both \"{BUCKETS}\" and \"{BOUNDS}\"")));
-            }
-            (_, Some(Some(text))) => Some(ranges(text, ty)?),
-            (count, _) => Some(Buckets::Hash(count.flatten().unwrap_or(BUCKETS_DEFAULT))),
-        })
-    }
-
-    /// Sets the table's sharding. A new group gets its id from `ids`.
-    pub(crate) fn apply(
-        &self,
-        catalog: &CatalogSnapshot,
-        table: &mut TableDef,
-        ids: &mut dyn FnMut() -> u64,
-    ) -> SqlResult<()> {
-        self.reference.map_or(Ok(()), |is_wanted| table.set_reference(is_wanted))?;
-        let Some(column) = self.column(table)? else {
-            if let (Some(Some(_)), ..) | (_, Some(Some(_)), _) | (.., Some(Some(_))) =
-                (&self.group, self.buckets, &self.bounds)
-            {
-                return Err(invalid(format!("a shard group needs parameter \"{KEY}\"")));
-            }
-            table.sharding = None;
-            return Ok(());
-        };
-        if table.is_reference() {
-            return Err(invalid(format!("cannot set both \"{KEY}\" and \"{REFERENCE}\"")));
-        }
-        let name = self.group.clone().unwrap_or_else(|| table.group()?.name.clone());
-        let buckets = self.buckets(column.ty)?;
-        let group = match table.fellows(catalog, name.as_deref()).next() {
-            Some(member) => joined(member, column.ty, buckets.as_ref())?,
-            None => {
-                let fits = table.shard_key().is_some_and(|old| family(old.ty) == family(column.ty));
-                let current = table.group().filter(|_| fits);
-                let buckets = buckets.or_else(|| Some(current?.buckets.clone()));
-                let buckets = buckets.unwrap_or(Buckets::Hash(BUCKETS_DEFAULT));
-                let kept = current.filter(|it| it.name == name && it.buckets == buckets);
-                // Two groups with one id would only share ranges: their storages differ.
-                let id = kept.map_or_else(|| ids() as u32, |group| group.id);
-                ShardGroup { id, name: name.clone(), buckets }
-            }
-        };
-        table.sharding = Some(Sharding { key: column.id, group });
-        table.check_group_placement(catalog)
-    }
-}
-
-/// Refuses a new type for a shard key whose bounds or fellow tables need the present one.
-pub(crate) fn check_type_change(
-    catalog: &CatalogSnapshot,
-    table: &TableDef,
-    (column, ty): (&ColumnDef, PgType),
-) -> SqlResult<()> {
-    let Some(Sharding { key, group }) = &table.sharding else { return Ok(()) };
-    let is_shared = || table.fellows(catalog, group.name.as_deref()).next().is_some();
-    if *key == column.id && family(ty) != family(column.ty) && (group.is_ordered() || is_shared()) {
-        let message = format!("cannot change shard key \"{}\" to type {ty}", column.name);
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_hint(format!("Take the table out of its group first, with RESET ({KEY}).")));
-    }
-    Ok(())
 }
 
 /// Gives restored or copied tables their groups: those of their names in `whole`, or new ones.

@@ -2,10 +2,7 @@
 
 use quorate_types::error::{SqlError, SqlResult};
 
-use crate::change::CatalogChange;
-use crate::ddl::{changed, table_of};
-use crate::defs::{ObjectId, TableDef};
-use crate::snapshot::CatalogSnapshot;
+use crate::tables::TableDef;
 
 impl TableDef {
     /// Whether the table has the parameter `reference`.
@@ -19,14 +16,14 @@ impl TableDef {
     }
 
     /// Prepares the end of a freeze, for a change that raises the version.
-    fn thaw(&mut self) {
+    pub fn thaw(&mut self) {
         if let Some(reference) = self.reference.as_mut().filter(|it| it.is_frozen) {
             (reference.is_frozen, reference.thawed_at) = (false, self.version + 1);
         }
     }
 
     /// Sets or resets the parameter. The state outlives it, because stale copies may too.
-    pub(super) fn set_reference(&mut self, is_wanted: bool) -> SqlResult<()> {
+    pub fn set_reference(&mut self, is_wanted: bool) -> SqlResult<()> {
         if is_wanted && (self.partitioning.is_some() || self.materialized.is_some()) {
             return Err(SqlError::unsupported("a reference table of this kind"));
         }
@@ -38,19 +35,4 @@ impl TableDef {
         }
         Ok(())
     }
-}
-
-/// Freezes or thaws a table, unless it is in that state.
-pub(crate) fn set_frozen(
-    catalog: &CatalogSnapshot,
-    (id, is_frozen): (ObjectId, bool),
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let mut table = table_of(catalog, id)?;
-    match &mut table.reference {
-        Some(state) if is_frozen && state.is_wanted && !state.is_frozen => state.is_frozen = true,
-        Some(state) if !is_frozen && state.is_frozen => table.thaw(),
-        _ => return Ok(()),
-    }
-    changed(table, change)
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_catalog::bounds::KeySpan;
 use quorate_catalog::kv::Span;
+use quorate_catalog::partitions::KeySpan;
 use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::arrays::elements;
 use quorate_txn::keys::plain;
@@ -18,8 +18,8 @@ use super::{Builder, Reset};
 use crate::arena::Arena;
 use crate::eval::Program;
 use crate::plan::{Access, Equal, Holds, Keys, Pruning, Scan};
-use crate::spans::{self, Edge, append_exact, whole_prefix};
-use crate::{Frame, Slot};
+use crate::spans::{Edge, append_exact, whole_prefix};
+use crate::{Frame, Slot, spans};
 
 /// What a scan reads.
 #[derive(Debug, Default, Clone, PartialEq)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Command, Expr, Kind, Modify, Op};
-use quorate_catalog::{IndexId, TableDef};
+use quorate_catalog::{IndexColumn, IndexId, TableDef};
 use quorate_txn::keys::prefix_end;
 use quorate_types::keyenc::Datum;
 
@@ -36,7 +36,7 @@ fn known_prefix<'a>(
     parameters: Parameters<'_>,
 ) -> Option<(Vec<u8>, usize)> {
     let mut key = table.index_prefix(index).to_vec();
-    let append = |(expr, part): (&Expr, &quorate_catalog::defs::IndexColumn)| {
+    let append = |(expr, part): (&Expr, &IndexColumn)| {
         let keeps_value = |from: &Expr| {
             from.ty.is_integer() && expr.ty.is_integer()
                 || from.ty.is_string() && expr.ty.is_string()

@@ -1,6 +1,6 @@
 //! The tests by which a scan finds out, for its values, that a partition has no wanted row.
 
-use quorate_catalog::bounds::{Bound, KeySpan};
+use quorate_catalog::partitions::{Bound, KeySpan};
 use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef};
 use quorate_types::keyenc;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_bind::tree::{Cols, Expr, Table};
-use quorate_catalog::bounds::KeySpan;
+use quorate_catalog::partitions::KeySpan;
 use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::terms::{Relation, Scheme};
 use quorate_functions::text::prefixes::Syntax;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_bind::tree::{Command, Expr, Kind, Modify, Op};
-use quorate_catalog::foreign_keys::{key_index, referring_to_rows};
+use quorate_catalog::tables::foreign_keys::{key_index, referring_to_rows};
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_types::keyenc::Datum;
 

@@ -12,10 +12,12 @@ use parking_lot::Mutex;
 use quorate_bind::tree::SystemTable;
 use quorate_bind::{Binder, Context, Purpose, Referring, SystemTables};
 use quorate_catalog::ObjectId;
-use quorate_catalog::defs::Action;
-use quorate_catalog::lookups::Dependencies;
-use quorate_catalog::named::public_alone;
+use quorate_catalog::names::public_alone;
+use quorate_catalog::store::lookups::Dependencies;
+use quorate_catalog::tables::Action;
+use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
 use quorate_types::watchdog;
 
 use super::claims::reference;
@@ -27,8 +29,6 @@ use super::unique;
 use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
 use crate::{Demands, Engine, Executable, Firing, Placement, RowBuffer, Run, Transition};
-use quorate_catalog::rules::{Timing, TriggerEvent};
-use quorate_types::keyenc::Datum;
 
 /// What a statement does with the children of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Effect, Guarded};
-use quorate_catalog::IndexId;
 use quorate_catalog::kv::{Addition, KvTxn, RowLock};
 use quorate_catalog::row::{Decoding, RowLayout, primary_key_of_entry};
+use quorate_catalog::store::impact;
+use quorate_catalog::{IndexId, IndexState};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
@@ -168,8 +169,8 @@ impl Writer {
     /// An index that the transaction has built may have entries for rows after its snapshot.
     fn missing_row(&self, proposed: &Proposed) -> SqlError {
         let indexes = &self.leaves[proposed.leaf].target.def.indexes;
-        match indexes.iter().any(|index| index.state == quorate_catalog::IndexState::Unread) {
-            true => quorate_catalog::impact::schema_changed(),
+        match indexes.iter().any(|index| index.state == IndexState::Unread) {
+            true => impact::schema_changed(),
             false => SqlError::corrupt("an index entry without its row"),
         }
     }

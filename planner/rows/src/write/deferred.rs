@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use quorate_catalog::defs::ForeignKeyDef;
+use quorate_catalog::tables::ForeignKeyDef;
 use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
 use quorate_types::error::SqlResult;
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Effect, Modify};
-use quorate_catalog::defs::Action;
-use quorate_catalog::foreign_keys::{referring_to_rows, same_columns};
-use quorate_catalog::rules::TriggerEvent;
+use quorate_catalog::tables::Action;
+use quorate_catalog::tables::foreign_keys::{referring_to_rows, same_columns};
+use quorate_catalog::triggers::TriggerEvent;
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, IndexId, ObjectId, TableDef};
 use quorate_txn::keys::table_and_index;
 use quorate_types::error::{SqlError, SqlResult};

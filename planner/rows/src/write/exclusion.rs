@@ -6,17 +6,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_catalog::exclusions::{Exclusion, Operator, violation};
+use quorate_catalog::indexes::exclusions::violation;
+use quorate_catalog::indexes::{Exclusion, Operator};
 use quorate_catalog::kv::{Addition, KvTxn, ScanRequest, Span};
 use quorate_catalog::routines::lookup::without_marks;
 use quorate_catalog::{ColumnDef, IndexDef, TableDef};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{next_key, split_table_key};
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::keyenc;
 use quorate_types::simple::range::{RangeSet, Subtype};
 use quorate_types::text::to_text;
-use quorate_types::{PgType, Simple};
+use quorate_types::{PgType, Simple, keyenc};
 
 use super::foreign::Values;
 use crate::spans::whole_prefix;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_catalog::defs::{Action, ForeignKeyDef};
-use quorate_catalog::foreign_keys::key_index;
-use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::kv::Span;
+use quorate_catalog::tables::foreign_keys::key_index;
+use quorate_catalog::tables::key_types::KeyTypes;
+use quorate_catalog::tables::{Action, ForeignKeyDef};
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};

@@ -32,23 +32,23 @@ mod writer;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate_bind::tree::{Action, Effect, Modify};
-use quorate_catalog::describe::describe_written;
-use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
-use quorate_catalog::row::Encoding;
-use quorate_catalog::{CatalogSnapshot, TableDef};
-use quorate_types::collation::Collated;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
-
-use crate::Run;
-use crate::plan::Planning;
 pub(crate) use actions::ActionPlans;
+use bytes::Bytes;
 use entries::{Entries, Writes};
 pub use events::Events;
 use events::References;
 use key_set::Keys;
+use quorate_bind::tree::{Action, Effect, Modify};
+use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
+use quorate_catalog::row::Encoding;
+use quorate_catalog::row::describe::describe_written;
+use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_types::collation::Collated;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 pub(crate) use writer::Writer;
+
+use crate::Run;
+use crate::plan::Planning;
 
 /// A table that a statement writes to, with its row encoding and its foreign keys.
 #[derive(Debug)]

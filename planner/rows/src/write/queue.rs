@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashSet};
 
 use parking_lot::Mutex;
 use quorate_catalog::ObjectId;
-use quorate_catalog::deferrals::Constraint;
+use quorate_catalog::tables::deferrals::Constraint;
+use quorate_catalog::triggers::Deferral;
 
 use super::events::{Referenced, UniqueValues};
 use super::foreign::ForeignKey;
 use crate::Firing;
-use quorate_catalog::rules::Deferral;
 
 /// A deferred check.
 #[derive(Debug, Clone)]

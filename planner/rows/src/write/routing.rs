@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::bounds::Bound;
-use quorate_catalog::foreign_keys::same_columns;
+use quorate_catalog::partitions::Bound;
+use quorate_catalog::tables::foreign_keys::same_columns;
 use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{self, Datum};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_bind::tree::{BoundTrigger, Modify, Trigger, Triggers};
 use quorate_catalog::TableDef;
-use quorate_catalog::rules::{Timing, TriggerEvent};
+use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 

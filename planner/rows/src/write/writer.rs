@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_bind::tree::{self, Command, Effect, Guarded};
 use quorate_catalog::kv::{LockStrength, RowLock};
-use quorate_catalog::rules::{Timing, TriggerEvent};
+use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
 use quorate_functions::session::SessionValue;
 use quorate_types::error::{SqlError, SqlResult, SqlState};

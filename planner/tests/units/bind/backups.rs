@@ -1,10 +1,8 @@
 //! `BACKUP` and `RESTORE`.
 
-use quorate_bind::commands::{BackupCommand, Restored};
-use quorate_bind::{StatementKind, parse};
+use quorate_commands::{BackupCommand, Restored, StatementKind, parse};
 use quorate_syntax::asof::AsOf;
-use quorate_types::error::SqlResult;
-use quorate_types::error::SqlState;
+use quorate_types::error::{SqlResult, SqlState};
 
 fn command(sql: &str) -> SqlResult<BackupCommand> {
     match parse(sql)?.remove(0).kind {

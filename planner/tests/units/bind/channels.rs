@@ -1,8 +1,6 @@
 //! `LISTEN` and `NOTIFY`.
 
-use quorate_bind::StatementKind;
-use quorate_bind::commands::ChannelCommand;
-use quorate_bind::parse;
+use quorate_commands::{ChannelCommand, StatementKind, parse};
 
 #[test]
 fn channels_are_names() {

@@ -1,7 +1,6 @@
 //! Commands about nodes and ranges.
 
-use quorate_bind::commands::{Checked, ClusterCommand, JobAction, SplitTarget};
-use quorate_bind::{StatementKind, parse};
+use quorate_commands::{Checked, ClusterCommand, JobAction, SplitTarget, StatementKind, parse};
 use quorate_types::error::{SqlResult, SqlState};
 
 fn command(sql: &str) -> SqlResult<ClusterCommand> {

@@ -1,8 +1,8 @@
 //! `CREATE DATABASE` and `DROP DATABASE`.
 
-use quorate_bind::{StatementKind, parse};
-use quorate_catalog::DdlOp;
-use quorate_catalog::databases::DatabaseOp;
+use quorate_commands::{StatementKind, parse};
+use quorate_ddl::DdlOp;
+use quorate_ddl::databases::DatabaseOp;
 
 #[test]
 fn options_of_other_systems_are_read() {

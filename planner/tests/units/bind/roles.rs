@@ -1,11 +1,10 @@
 //! Statements about roles and privileges.
 
-use quorate_bind::StatementKind;
-use quorate_bind::parse;
-use quorate_catalog::DdlOp;
-use quorate_catalog::grants::{AccessOp, Objects};
-use quorate_catalog::role_ops::{NewPassword, RoleOp};
 use quorate_catalog::roles::Sort;
+use quorate_commands::{StatementKind, parse};
+use quorate_ddl::DdlOp;
+use quorate_ddl::grants::{AccessOp, Objects};
+use quorate_ddl::roles::{NewPassword, RoleOp};
 
 fn op(text: &str) -> DdlOp {
     match parse(text).expect(text).remove(0).kind {

@@ -1,7 +1,6 @@
 //! Statements about backup schedules.
 
-use quorate_bind::commands::{BackupCommand, ScheduleCommand};
-use quorate_bind::{StatementKind, parse};
+use quorate_commands::{BackupCommand, ScheduleCommand, StatementKind, parse};
 use quorate_types::error::SqlState;
 
 fn command(sql: &str) -> ScheduleCommand {

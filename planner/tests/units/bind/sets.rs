@@ -1,10 +1,7 @@
 //! The spellings of `SET`.
 
-use quorate_bind::StatementKind;
-use quorate_bind::commands::SetValue;
-use quorate_bind::parse;
-use quorate_types::error::SqlResult;
-use quorate_types::error::SqlState;
+use quorate_commands::{SetValue, StatementKind, parse};
+use quorate_types::error::{SqlResult, SqlState};
 
 fn kind(sql: &str) -> SqlResult<StatementKind> {
     parse(sql).map(|mut statements| statements.remove(0).kind)

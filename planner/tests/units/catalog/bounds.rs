@@ -1,6 +1,6 @@
 //! The bounds of partitions.
 
-use quorate_catalog::bounds::{Bound, Edge};
+use quorate_catalog::partitions::{Bound, Edge};
 
 #[test]
 fn bounds_are_conditions() {

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_catalog::IndexState;
-use quorate_catalog::Work;
-use quorate_catalog::ddl::HIDDEN_KEY;
-use quorate_catalog::describe_key;
 use quorate_catalog::kv::Span;
-use quorate_catalog::named::{Names, public_alone};
-use quorate_catalog::row;
+use quorate_catalog::names::{Names, public_alone};
+use quorate_catalog::tables::empty::HIDDEN_KEY;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnId, DdlOp, IndexId, TableDef, TableOptions,
+    CatalogChange, CatalogSnapshot, ColumnId, IndexId, IndexState, TableDef, Work, describe_key,
+    row,
 };
-use quorate_catalog::{codec, ddl_parse};
+use quorate_ddl::tables::TableOp;
+use quorate_ddl::tables::options::TableOptions;
+use quorate_ddl::types::{DropMode, TypeOp};
+use quorate_ddl::{DdlOp, syntax};
 use quorate_proto::{Feature, Timestamp};
 use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
@@ -43,7 +43,7 @@ impl Store {
             Parser::parse_sql(&PostgreSqlDialect {}, sql).expect("valid syntax").remove(0);
         let code = |e: SqlError| e.sqlstate.to_string();
         let catalog = Arc::new(self.catalog());
-        let op = ddl_parse::ddl_op(&statement, Names::new(&catalog, &public_alone()));
+        let op = syntax::ddl_op(&statement, Names::new(&catalog, &public_alone()));
         self.apply(&op.map_err(code)?.expect("DDL"))
     }
 
@@ -55,7 +55,8 @@ impl Store {
             *next_id += 1;
             100 + *next_id
         };
-        let change = op.apply(&catalog, &mut ids, now).map_err(|e| e.sqlstate.to_string())?;
+        let change =
+            op.direct_change(&catalog, &mut ids, now).map_err(|e| e.sqlstate.to_string())?;
         for write in &change.writes {
             match &write.value {
                 Some(value) => self.rows.insert(write.key.clone(), value.clone()),
@@ -163,8 +164,8 @@ fn an_index_is_building_until_it_is_finished() {
     let catalog = store.catalog();
     let (_, def) = catalog.index("t_a_idx").expect("the index");
     assert_eq!(def.state, IndexState::Building);
-    let change = DdlOp::Finish(work).apply(&catalog, &mut || 0, NOW).expect("finished");
-    let def = codec::decode_table(change.writes[0].value.as_ref().expect("a table"));
+    let change = DdlOp::Finish(work).direct_change(&catalog, &mut || 0, NOW).expect("finished");
+    let def = quorate_catalog::decode_table(change.writes[0].value.as_ref().expect("a table"));
     assert_eq!(def.expect("own row").indexes[1].state, IndexState::Public);
 }
 
@@ -174,23 +175,25 @@ fn only_an_index_that_is_building_is_taken_back() {
     store.run("create table t (a int)").expect("created");
     let work = store.run("create index on t (a)").expect("created").work.expect("new");
     let take_back = DdlOp::TakeBack(work);
-    let change = take_back.apply(&store.catalog(), &mut || 0, NOW).expect("taken back");
-    let def = codec::decode_table(change.writes[0].value.as_ref().expect("a table"));
+    let change = take_back.direct_change(&store.catalog(), &mut || 0, NOW).expect("taken back");
+    let def = quorate_catalog::decode_table(change.writes[0].value.as_ref().expect("a table"));
     assert_eq!(def.expect("own row").indexes.len(), 1);
     assert_eq!(change.garbage.len(), 1);
-    let finish = DdlOp::Finish(work).apply(&store.catalog(), &mut || 0, NOW);
+    let finish = DdlOp::Finish(work).direct_change(&store.catalog(), &mut || 0, NOW);
     for write in finish.expect("finished").writes {
         store.rows.insert(write.key, write.value.expect("a put"));
     }
-    let change = take_back.apply(&store.catalog(), &mut || 0, NOW).expect("nothing to do");
+    let change = take_back.direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing to do");
     assert!(change.writes.is_empty(), "it is complete");
     let gone = DdlOp::TakeBack(Work::Index(work.table(), IndexId(99)));
-    assert!(gone.apply(&store.catalog(), &mut || 0, NOW).expect("nothing").writes.is_empty());
+    assert!(
+        gone.direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing").writes.is_empty()
+    );
 }
 
 /// The table as it stands after an operation.
 fn applied(store: &mut Store, op: &DdlOp) -> TableDef {
-    let change = op.apply(&store.catalog(), &mut || 0, NOW).expect("applied");
+    let change = op.direct_change(&store.catalog(), &mut || 0, NOW).expect("applied");
     for write in change.writes {
         store.rows.insert(write.key, write.value.expect("a put"));
     }
@@ -217,7 +220,8 @@ fn an_alteration_that_fails_leaves_the_table_as_it_was() {
     after.next_column_id = before.next_column_id;
     after.next_index_id = before.next_index_id;
     assert_eq!(after, before);
-    let none = DdlOp::TakeBack(work).apply(&store.catalog(), &mut || 0, NOW).expect("nothing");
+    let none =
+        DdlOp::TakeBack(work).direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing");
     assert!(none.writes.is_empty());
 }
 
@@ -230,7 +234,7 @@ fn an_alteration_holds_when_its_rows_were_looked_at() {
     let catalog = store.catalog();
     let table = catalog.table("t").expect("the table");
     assert!(table.column_named("a").expect("it is there").nullable, "rows may still have NULL");
-    let change = DdlOp::Finish(work).apply(&catalog, &mut || 0, NOW).expect("finished");
+    let change = DdlOp::Finish(work).direct_change(&catalog, &mut || 0, NOW).expect("finished");
     assert_eq!(change.garbage.len(), 1, "the index that was dropped");
     let table = applied(&mut store, &DdlOp::Finish(work));
     assert!(!table.column_named("a").expect("it is there").nullable);
@@ -248,7 +252,7 @@ fn readers_go_by_the_definition_before_until_the_rows_are_copied() {
     let table = catalog.table("t").expect("the table");
     assert!(table.is_copied() && table.storage_id != before.storage_id);
     assert_eq!(TableDef::readable(table), before);
-    let change = DdlOp::Finish(work).apply(&catalog, &mut || 0, NOW).expect("finished");
+    let change = DdlOp::Finish(work).direct_change(&catalog, &mut || 0, NOW).expect("finished");
     assert_eq!(change.garbage, [Span::new(before.prefix(), prefix_end(&before.prefix()))]);
     let table = applied(&mut store, &DdlOp::Finish(work));
     assert!(table.before.is_none() && !table.has_hidden_key() && table.fills.is_empty());
@@ -266,7 +270,7 @@ fn a_table_that_is_held_is_altered_by_nobody_else() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let id = store.catalog().table("t").expect("the table").id;
-    let hold = DdlOp::Hold(id).apply(&store.catalog(), &mut || 0, NOW).expect("held");
+    let hold = DdlOp::Hold(id).direct_change(&store.catalog(), &mut || 0, NOW).expect("held");
     let needed = hold.needs(&store.catalog());
     assert_eq!(needed, Ok(Some(Feature::Rewrites)), "older nodes would write on");
     let held = applied(&mut store, &DdlOp::Hold(id));
@@ -274,11 +278,11 @@ fn a_table_that_is_held_is_altered_by_nobody_else() {
     for other in ["alter table t add b int", "create index on t (a)", "drop table t"] {
         assert_eq!(store.state(other), "55006", "{other}");
     }
-    let again = DdlOp::Hold(id).apply(&store.catalog(), &mut || 0, NOW).expect_err("held");
+    let again = DdlOp::Hold(id).direct_change(&store.catalog(), &mut || 0, NOW).expect_err("held");
     assert_eq!(again.sqlstate.code(), "55006");
     let free = DdlOp::TakeBack(Work::Held(id));
     assert!(!applied(&mut store, &free).held);
-    let none = free.apply(&store.catalog(), &mut || 0, NOW).expect("nothing");
+    let none = free.direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing");
     assert!(none.writes.is_empty(), "after a commit there is nothing to take back");
 }
 
@@ -319,9 +323,11 @@ fn types_of_users_are_part_of_the_tables_that_have_them() {
         let labels: Vec<&str> = own.def().labels.iter().map(|(_, label)| &**label).collect();
         assert_eq!(labels, ["sad", "ok", "happy"]);
     }
-    let drop = |cascade| DdlOp::DropType {
-        names: vec!["mood".into()],
-        mode: quorate_catalog::type_ddl::DropMode { if_exists: false, domain: false, cascade },
+    let drop = |cascade| {
+        DdlOp::Type(TypeOp::Drop {
+            names: vec!["mood".into()],
+            mode: DropMode { if_exists: false, domain: false, cascade },
+        })
     };
     assert_eq!(store.apply(&drop(false)).err().as_deref(), Some("2BP01"));
     store.apply(&drop(true)).expect("dropped");
@@ -363,7 +369,7 @@ fn notices_have_the_states_that_postgres_gives_them() {
         assert_eq!(states, [state], "{sql}");
     }
     let options = TableOptions::default();
-    let alter = DdlOp::SetOptions { table: "u".into(), if_exists: true, options };
-    let change = alter.apply(&store.catalog(), &mut || 0, NOW).expect("skipped");
+    let alter = DdlOp::Table(TableOp::SetOptions { table: "u".into(), if_exists: true, options });
+    let change = alter.direct_change(&store.catalog(), &mut || 0, NOW).expect("skipped");
     assert_eq!(change.notices[0].sqlstate, SqlState::SUCCESSFUL_COMPLETION);
 }

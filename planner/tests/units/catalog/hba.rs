@@ -1,8 +1,8 @@
 //! Authentication rules.
 
 use proptest::prelude::*;
-use quorate_catalog::hba::{Client, Method, Rules};
 use quorate_catalog::roles::Access;
+use quorate_catalog::roles::hba::{Client, Method, Rules};
 
 #[test]
 fn the_first_rule_that_fits_decides() {

@@ -1,6 +1,6 @@
 //! Storage parameters of tables.
 
-use quorate_catalog::TableOptions;
+use quorate_ddl::tables::options::TableOptions;
 use quorate_types::error::SqlResult;
 
 fn seconds(text: &str) -> SqlResult<u64> {

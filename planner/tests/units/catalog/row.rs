@@ -7,8 +7,11 @@ use arrow::array::AsArray;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_catalog::row::*;
-use quorate_catalog::{CatalogSnapshot, DdlOp, NewColumn, NewKey, TableOptions, decode_catalog};
-use quorate_catalog::{ColumnId, TableDef};
+use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, decode_catalog};
+use quorate_ddl::DdlOp;
+use quorate_ddl::constraints::NewKey;
+use quorate_ddl::tables::options::TableOptions;
+use quorate_ddl::tables::{NewColumn, TableOp};
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
@@ -17,7 +20,7 @@ use quorate_types::text::from_text;
 fn table() -> std::sync::Arc<TableDef> {
     let column =
         |name: &str, ty: PgType, nullable| NewColumn { nullable, ..NewColumn::of(name.into(), ty) };
-    let op = DdlOp::CreateTable {
+    let op = DdlOp::Table(TableOp::Create {
         exclusions: Vec::new(),
         name: "t".into(),
         if_not_exists: false,
@@ -53,9 +56,10 @@ fn table() -> std::sync::Arc<TableDef> {
         checks: vec![],
         foreign_keys: vec![],
         options: TableOptions::default(),
-    };
-    let change =
-        op.apply(&CatalogSnapshot::default(), &mut || 7, Timestamp::ZERO).expect("a new table");
+    });
+    let change = op
+        .direct_change(&CatalogSnapshot::default(), &mut || 7, Timestamp::ZERO)
+        .expect("a new table");
     let rows: Vec<_> =
         change.writes.iter().map(|w| (w.key.clone(), w.value.clone().expect("a put"))).collect();
     let catalog =

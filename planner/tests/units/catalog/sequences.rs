@@ -1,7 +1,8 @@
 //! The values of sequences.
 
 use quorate_catalog::sequences::Run;
-use quorate_catalog::{ObjectId, SequenceDef, SequenceOptions, SequenceState};
+use quorate_catalog::{ObjectId, SequenceDef, SequenceState};
+use quorate_ddl::sequences::SequenceOptions;
 
 fn def(options: &SequenceOptions) -> SequenceDef {
     options.create(ObjectId(1), "s".into()).expect("a sequence")

@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 use quorate_catalog::kv::Span;
 use quorate_catalog::sharding::{Buckets, ShardGroup, Sharding};
-use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, NewColumn, NewKey, ObjectId, TableDef};
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, ObjectId, TableDef};
+use quorate_ddl::constraints::NewKey;
+use quorate_ddl::tables::{self, NewColumn};
 use quorate_txn::keys::{plain, prefix_end};
 use quorate_types::PgType;
 use quorate_types::keyenc::{self, Datum};
@@ -58,8 +60,7 @@ fn table(key: u32, is_hashed: bool) -> TableDef {
         ignores_deferral: false,
     };
     let (catalog, keys) = (CatalogSnapshot::default(), (Some(&primary), &[][..]));
-    let table =
-        quorate_catalog::ddl::new_table(&catalog, "t", &columns, keys, ObjectId(7)).unwrap();
+    let table = tables::change::new_table(&catalog, "t", &columns, keys, ObjectId(7)).unwrap();
     let keys = [254, 256].map(comparable).to_vec();
     let ranges = Buckets::Ranges { text: String::new(), keys };
     let group = group(if is_hashed { Buckets::Hash(5) } else { ranges });

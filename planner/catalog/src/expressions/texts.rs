@@ -1,0 +1,277 @@
+//! The SQL texts that definitions contain.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_syntax::objects::{self, Kind};
+use quorate_syntax::tree;
+use quorate_types::PgType;
+use quorate_types::array::{array_of, element_of};
+use quorate_types::error::SqlResult;
+use quorate_types::full_name::{self, in_schema};
+
+use super::parse;
+use crate::expressions::quoted;
+use crate::ids::{ColumnId, ObjectId};
+use crate::partitions::key_sql;
+use crate::routines::RoutineDef;
+use crate::store::objects::Link;
+use crate::store::snapshot::{self, CatalogSnapshot};
+use crate::tables::TableDef;
+use crate::tables::columns::{ColumnDef, DomainUse};
+use crate::types::collations::unmarked;
+use crate::types::{TypeDef, TypeKind};
+
+/// What an expression is for.
+#[derive(Debug, Clone)]
+pub enum Role {
+    /// The default of a column.
+    Default(ColumnDef),
+    /// The value of a generated column.
+    Generated(ColumnDef),
+    /// The new value of a column whose type changes.
+    Fill(ColumnDef),
+    /// A condition on the rows of a table.
+    Check,
+    /// A condition on `VALUE`, which has this type.
+    DomainCheck(PgType),
+    /// The condition of a trigger, on the rows `old` and `new`.
+    Trigger,
+    /// A part of an index.
+    IndexPart,
+    /// The condition of a partial index.
+    Predicate,
+    /// A part of a partition key.
+    PartitionKey,
+}
+
+impl Role {
+    /// The name of such expressions in messages.
+    pub fn place(&self) -> &'static str {
+        match self {
+            Self::Default(_) => "DEFAULT expressions",
+            Self::Generated(_) => "column generation expressions",
+            Self::Fill(_) => "transform expressions",
+            Self::Check | Self::DomainCheck(_) => "check constraints",
+            Self::IndexPart => "index expressions",
+            Self::Trigger => "trigger WHEN conditions",
+            Self::Predicate => "index predicates",
+            Self::PartitionKey => "partition key expressions",
+        }
+    }
+
+    /// Whether the expression is evaluated with its own settings instead of the session's.
+    pub fn is_fixed(&self) -> bool {
+        !matches!(self, Self::Default(_) | Self::Check | Self::DomainCheck(_) | Self::Trigger)
+    }
+
+    /// Whether the planner looks for the expression in queries.
+    pub fn is_indexed(&self) -> bool {
+        matches!(self, Self::IndexPart | Self::Predicate)
+    }
+}
+
+/// Gives the new text of an expression; `None` to keep it.
+pub type Rewrite<'f> = &'f mut dyn FnMut(&str, &Role) -> SqlResult<Option<String>>;
+
+fn replace(sql: &mut String, role: &Role, new: Rewrite<'_>) -> SqlResult<()> {
+    new(sql, role).map(|text| text.into_iter().for_each(|text| *sql = text))
+}
+
+impl CatalogSnapshot {
+    /// Whether all definitions have their stored form.
+    pub fn is_resolved(&self) -> bool {
+        let is_done = |table: &Arc<TableDef>| {
+            table.resolved && table.materialized.iter().all(|query| query.uses.is_some())
+        };
+        self.linked_tables(Link::Unfinished).all(is_done)
+            && self.linked(Link::Unfinished).all(|id| self.view_by_id(id).is_none())
+            && self.types().all(|def| def.is_resolved())
+            && !self.routines().any(|def| def.lacks_form())
+    }
+
+    /// The name of a relation, a type or a routine.
+    pub fn name_by_id(&self, id: ObjectId) -> Option<&str> {
+        let table = self.table_by_id(id).map(|def| &def.name);
+        let name = table.or_else(|| Some(&self.view_by_id(id)?.name));
+        let name = name.or_else(|| Some(&self.sequence_by_id(id)?.name));
+        let name = name.or_else(|| Some(&self.routine_by_id(id)?.name));
+        name.or_else(|| Some(&self.type_by_id(id)?.name)).map(String::as_str)
+    }
+
+    /// This catalog's version of a type, which may have other labels or another name elsewhere.
+    pub fn type_like(&self, ty: PgType) -> PgType {
+        let defined = |ty: PgType| Some(self.type_by_id(ObjectId::of_oid(ty.oid())?)?.ty());
+        match element_of(ty) {
+            Some(element) => defined(element).and_then(|ty| array_of(ty).ok()).unwrap_or(ty),
+            None => defined(ty).unwrap_or(ty),
+        }
+    }
+
+    /// The id of a table, view or sequence.
+    pub fn id_of_relation(&self, name: &str) -> Option<ObjectId> {
+        snapshot::by_name(&self.names, name).copied()
+    }
+
+    /// The id of a user's type, or of the relation whose rows have that type.
+    pub fn id_of_type(&self, name: &str) -> Option<ObjectId> {
+        self.user_type(name).map(|def| def.id).or_else(|| self.id_of_relation(name))
+    }
+
+    /// The columns that a query sees in a table or a view.
+    pub fn columns_by_id(&self, id: ObjectId) -> Vec<ColumnDef> {
+        let of_view = || self.view_by_id(id).map(|view| view.columns.clone());
+        let of_table = |table: &Arc<TableDef>| {
+            TableDef::readable(table).visible_columns().cloned().collect::<Vec<_>>()
+        };
+        self.table_by_id(id).map(of_table).or_else(of_view).unwrap_or_default()
+    }
+
+    /// The types, relations and routines that a stored expression or query names.
+    pub fn named_in(&self, sql: &str) -> BTreeSet<ObjectId> {
+        let mut found = BTreeSet::new();
+        let mut note = |kind, parts: &mut Vec<String>| {
+            let name = match parts.as_slice() {
+                [.., schema, name] => in_schema(schema, name),
+                _ => parts.concat(),
+            };
+            found.extend(match kind {
+                Kind::Relation => self.id_of_relation(&name),
+                Kind::Type if quorate_types::PgType::by_name(&parts.join(".")).is_some() => None,
+                Kind::Type => self.id_of_type(&name),
+                Kind::Collation => self.made_collation(&name).map(|(def, _)| def.id),
+                Kind::Function => self.stored_routine(parts).map(|def| def.id),
+            });
+        };
+        if let Ok(mut statement) = tree::query_or_write(sql) {
+            objects::visit_mut(&mut statement, &mut note);
+        } else if let Ok(mut expr) = tree::expression(sql) {
+            objects::visit_mut(&mut expr, &mut note);
+        }
+        found
+    }
+
+    /// An object as messages call it.
+    pub fn described(&self, id: ObjectId) -> String {
+        if let Some(def) = self.routine_by_id(id) {
+            return def.described(self);
+        }
+        let kind = match self.table_by_id(id) {
+            Some(table) if table.materialized.is_some() => "materialized view",
+            Some(_) => "table",
+            None if self.view_by_id(id).is_some() => "view",
+            None if self.collations().any(|(def, _)| def.id == id) => "collation",
+            None if self.type_by_id(id).is_some() => "type",
+            None => "sequence",
+        };
+        format!("{kind} {}", full_name::sql(self.name_by_id(id).map_or("", unmarked)))
+    }
+}
+
+impl TableDef {
+    /// Replaces the table's expressions.
+    ///
+    /// # Errors
+    /// Those of `new`.
+    pub fn rewrite(&mut self, new: Rewrite<'_>) -> SqlResult<()> {
+        let plain: Vec<String> = self.columns.iter().map(|column| quoted(&column.name)).collect();
+        for column in &mut self.columns {
+            let target = ColumnDef::of(column.id, column.name.clone(), column.ty);
+            if let Some(default) = &mut column.default {
+                replace(&mut default.sql, &Role::Default(target.clone()), new)?;
+            }
+            if let Some(sql) = &mut column.generated {
+                replace(sql, &Role::Generated(target), new)?;
+            }
+            column.domain.iter_mut().try_for_each(|domain| domain.rewrite(column.ty, new))?;
+        }
+        for check in &mut self.checks {
+            replace(&mut check.sql, &Role::Check, new)?;
+        }
+        for sql in self.rules.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
+            replace(sql, &Role::Trigger, new)?;
+        }
+        for part in &mut self.computed {
+            replace(&mut part.name, &Role::IndexPart, new)?;
+            part.generated = Some(part.name.clone());
+        }
+        for key in self.partitioning.iter_mut().flat_map(|by| &mut by.keys) {
+            if !plain.contains(key)
+                && let Some(sql) = new(key, &Role::PartitionKey)?
+            {
+                *key = key_sql(&parse(&sql)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// The table's expressions, and the query of a materialized view.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        let columns = self.columns.iter().chain(&self.computed);
+        let values = columns.flat_map(|column| {
+            column.default.iter().map(|default| &default.sql).chain(&column.generated)
+        });
+        let checks = self.checks.iter().map(|check| &check.sql);
+        let keys = self.partitioning.iter().flat_map(|by| &by.keys);
+        let query = self.materialized.iter().map(|query| &query.sql);
+        let conditions = self.rules.triggers.iter().flat_map(|trigger| &trigger.condition);
+        let conditions = conditions.chain(self.rules.policies.iter().flat_map(|it| it.texts()));
+        values.chain(checks).chain(keys).chain(conditions).chain(query).map(String::as_str)
+    }
+}
+
+impl DomainUse {
+    fn rewrite(&mut self, ty: PgType, new: Rewrite<'_>) -> SqlResult<()> {
+        for (checks, ty) in self.checks_mut(ty) {
+            checks
+                .iter_mut()
+                .try_for_each(|it| replace(&mut it.sql, &Role::DomainCheck(ty), new))?;
+        }
+        Ok(())
+    }
+}
+
+impl TypeDef {
+    /// Whether the type's expressions, if it has any, have their stored form.
+    pub fn is_resolved(&self) -> bool {
+        !matches!(&self.kind, TypeKind::Domain(domain) if !domain.resolved)
+    }
+
+    /// Replaces the expressions of a domain.
+    ///
+    /// # Errors
+    /// Those of `new`.
+    pub fn rewrite(&mut self, new: Rewrite<'_>) -> SqlResult<()> {
+        let TypeKind::Domain(domain) = &mut self.kind else { return Ok(()) };
+        if let Some(default) = &mut domain.default {
+            let value = ColumnDef::of(ColumnId(0), String::from("value"), domain.ty);
+            replace(&mut default.sql, &Role::Default(value), new)?;
+        }
+        domain.base.iter_mut().try_for_each(|base| base.rewrite(domain.ty, new))?;
+        let role = Role::DomainCheck(domain.ty);
+        domain.checks.iter_mut().try_for_each(|check| replace(&mut check.sql, &role, new))
+    }
+
+    /// The default and the conditions of a domain.
+    pub fn texts(&self) -> Vec<&str> {
+        let TypeKind::Domain(domain) = &self.kind else { return Vec::new() };
+        let default = domain.default.iter().map(|default| default.sql.as_str());
+        default.chain(domain.checks.iter().map(|check| check.sql.as_str())).collect()
+    }
+}
+
+impl RoutineDef {
+    /// Replaces the defaults of the arguments, except those of pseudo-types.
+    ///
+    /// # Errors
+    /// Those of `new`.
+    pub fn rewrite(&mut self, catalog: &CatalogSnapshot, new: Rewrite<'_>) -> SqlResult<()> {
+        for argument in &mut self.arguments {
+            if let (Some(sql), Some(ty)) = (&mut argument.default, argument.ty.values(catalog)?) {
+                let name = argument.name.clone().unwrap_or_default();
+                replace(sql, &Role::Default(ColumnDef::of(ColumnId(0), name, ty)), new)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,25 @@
+//! The definitions of schemas.
+
+pub mod lookup;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::ObjectId;
+
+/// A schema that a user made.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SchemaDef {
+    /// The schema's id.
+    pub id: ObjectId,
+    /// The schema's name.
+    pub name: String,
+    /// `COMMENT ON SCHEMA`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+}
+
+/// Schemas of the system.
+pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
+
+/// The schema of the system's tables.
+pub const PG_CATALOG: &str = "pg_catalog";

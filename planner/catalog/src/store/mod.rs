@@ -1,0 +1,17 @@
+//! The catalog as a whole: its rows, its snapshots, and what a change does to them.
+//!
+//! * [`snapshot`]: all definitions at one version, by name and by id; `objects`: their links.
+//! * [`codec`]: the rows that store definitions; `loading`: makes a snapshot from them;
+//!   `damage`, `stand_in`: the definitions that cannot be used.
+//! * [`change`]: the writes that make the next snapshot; [`impact`]: whom they disturb.
+//! * [`lookups`]: what a plan depends on.
+
+pub mod change;
+pub mod codec;
+mod damage;
+pub mod impact;
+pub(crate) mod loading;
+pub mod lookups;
+pub(crate) mod objects;
+pub(crate) mod snapshot;
+pub(crate) mod stand_in;

@@ -1,0 +1,149 @@
+//! The named objects of a catalog, and the links by which they are found without a search.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use quorate_types::RowType;
+use quorate_types::array::element_of;
+
+use crate::ids::ObjectId;
+use crate::routines::RoutineDef;
+use crate::schemas::SchemaDef;
+use crate::sequences::SequenceDef;
+use crate::tables::TableDef;
+use crate::tables::columns::ColumnDef;
+use crate::triggers::TriggerFunction;
+use crate::types::TypeDef;
+use crate::views::ViewDef;
+
+/// A definition that catalogs of several versions share.
+#[derive(Debug, Clone)]
+pub(crate) enum Object {
+    Table(Arc<TableDef>),
+    Type(Arc<TypeDef>),
+    Sequence(Arc<SequenceDef>),
+    View(Arc<ViewDef>),
+    Schema(Arc<SchemaDef>),
+    Routine(Arc<RoutineDef>),
+}
+
+/// A property that few objects have. A catalog has an index from each to its objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Link {
+    /// A table has a foreign key to this one.
+    RefersTo(ObjectId),
+    /// A table is a partition of this one.
+    PartitionOf(ObjectId),
+    /// A sequence belongs to a column of this table.
+    OwnedBy(ObjectId),
+    /// A trigger of a table calls this routine.
+    Calls(ObjectId),
+    /// A stored expression of a table has the word with this hash.
+    HasWord(u64),
+    /// A table has policies.
+    Policies,
+    /// A table is a materialized view.
+    Materialized,
+    /// A table has a column or an index expression whose values contain rows.
+    StoresRows,
+    /// A table sets its own retention or placement.
+    Placed,
+    /// A table is in a shard group.
+    Sharded,
+    /// A table is or has been a reference table.
+    Reference,
+    /// A table or a view is being changed, or waits to be converted from an earlier format.
+    Unfinished,
+    /// A table stands in for a definition that cannot be used.
+    Damaged,
+}
+
+impl Link {
+    /// The links by which definitions refer to an object that must exist.
+    pub(crate) fn all_to(id: ObjectId) -> [Self; 4] {
+        [Self::RefersTo(id), Self::PartitionOf(id), Self::OwnedBy(id), Self::Calls(id)]
+    }
+
+    /// The object of such a link.
+    pub(crate) fn target(self) -> Option<ObjectId> {
+        match self {
+            Self::RefersTo(id) | Self::PartitionOf(id) | Self::OwnedBy(id) | Self::Calls(id) => {
+                Some(id)
+            }
+            _ => None,
+        }
+    }
+
+    /// A link for each run of letters and digits in a text. An expression that names an object has
+    /// all the links of the name.
+    pub(crate) fn of_words(text: &str) -> impl Iterator<Item = Self> {
+        text.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty()).map(|word| {
+            let mut hasher = DefaultHasher::new();
+            word.to_lowercase().hash(&mut hasher);
+            Self::HasWord(hasher.finish())
+        })
+    }
+}
+
+impl Object {
+    pub fn id(&self) -> ObjectId {
+        match self {
+            Self::Table(def) => def.id,
+            Self::Type(def) => def.id,
+            Self::Sequence(def) => def.id,
+            Self::View(def) => def.id,
+            Self::Schema(def) => def.id,
+            Self::Routine(def) => def.id,
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Table(def) => &def.name,
+            Self::Type(def) => &def.name,
+            Self::Sequence(def) => &def.name,
+            Self::View(def) => &def.name,
+            Self::Schema(def) => &def.name,
+            Self::Routine(def) => &def.name,
+        }
+    }
+
+    pub fn links(&self) -> Vec<Link> {
+        match self {
+            Self::Table(def) => links_of(def),
+            Self::Sequence(def) => Vec::from_iter(def.owner.map(|(table, _)| Link::OwnedBy(table))),
+            Self::View(def) => Vec::from_iter(def.uses.is_none().then_some(Link::Unfinished)),
+            Self::Type(_) | Self::Schema(_) | Self::Routine(_) => Vec::new(),
+        }
+    }
+}
+
+pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
+    let has_rows =
+        |column: &ColumnDef| RowType::in_type(element_of(column.ty).unwrap_or(column.ty)).is_some();
+    let is_placed =
+        table.gc_window_s.is_some() || table.replicas.is_some() || table.constraints.is_some();
+    let is_unfinished = table.before.is_some()
+        || table.held
+        || !table.resolved
+        || table.materialized.iter().any(|query| query.uses.is_none())
+        || table.indexes.iter().any(|index| index.stale || index.is_being_built());
+    let single = [
+        table.partition_of.as_ref().map(|of| Link::PartitionOf(of.parent)),
+        table.materialized.as_ref().map(|_| Link::Materialized),
+        table.columns.iter().chain(&table.computed).any(has_rows).then_some(Link::StoresRows),
+        is_placed.then_some(Link::Placed),
+        table.rules.policies.first().map(|_| Link::Policies),
+        table.sharding.as_ref().map(|_| Link::Sharded),
+        table.reference.map(|_| Link::Reference),
+        is_unfinished.then_some(Link::Unfinished),
+        table.damage.as_ref().map(|_| Link::Damaged),
+    ];
+    let keys = table.foreign_keys.iter().map(|key| Link::RefersTo(key.parent));
+    let calls = table.rules.triggers.iter().filter_map(|trigger| match trigger.function {
+        TriggerFunction::Routine(id) => Some(Link::Calls(id)),
+        TriggerFunction::BuiltIn(_) => None,
+    });
+    let words = table.texts().flat_map(Link::of_words);
+    keys.chain(calls).chain(words).chain(single.into_iter().flatten()).collect()
+}

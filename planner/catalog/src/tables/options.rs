@@ -1,0 +1,27 @@
+//! The names of the storage parameters of tables, and their values as text.
+
+use quorate_types::error::{SqlError, SqlState};
+
+use super::TableDef;
+
+/// How long old versions of a table's rows stay readable.
+pub const GC_WINDOW: &str = "gc_window";
+
+/// How many replicas a table's ranges have.
+pub const REPLICAS: &str = "replicas";
+
+/// Where a table's replicas are placed, for instance `region=eu`.
+pub const CONSTRAINTS: &str = "constraints";
+
+/// A table's storage parameters, as in `pg_class.reloptions`.
+pub fn shown(table: &TableDef) -> Vec<String> {
+    let window = table.gc_window_s.map(|seconds| format!("{GC_WINDOW}={seconds}"));
+    let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));
+    let constraints = table.constraints.as_ref().map(|places| format!("{CONSTRAINTS}={places}"));
+    window.into_iter().chain(replicas).chain(constraints).chain(table.shard_parameters()).collect()
+}
+
+/// `22023`
+pub fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}

@@ -1,0 +1,180 @@
+//! Types that users make: enumerated types, domains and composite types.
+
+pub mod collations;
+pub(crate) mod parts;
+pub mod rows;
+pub(crate) mod syntax;
+pub(crate) mod written;
+
+use quorate_types::array::element_of;
+use quorate_types::enums::EnumDef;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::composite::{RowDef, RowType};
+use quorate_types::{EnumType, PgType, full_name};
+use serde::{Deserialize, Serialize};
+
+use crate::ids::ObjectId;
+use crate::names::Names;
+use crate::tables::columns::{CheckDef, DefaultExpr, DomainUse};
+
+/// A type that a user made.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TypeDef {
+    /// The type's id: what `pg_type.oid` is derived from. The next one is that of its arrays.
+    pub id: ObjectId,
+    /// The type's name, distinct from those of all tables.
+    pub name: String,
+    /// The kind of type, with its definition.
+    pub kind: TypeKind,
+}
+
+/// The kind of a user-defined type.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TypeKind {
+    /// `CREATE TYPE … AS ENUM`
+    Enum(EnumType),
+    /// `CREATE DOMAIN`
+    Domain(DomainDef),
+    /// `AS (name type, …)`
+    Composite(RowType),
+    /// `CREATE COLLATION`: `text` with that collation. See [`crate::collations`].
+    Collation(quorate_types::collation::Collated),
+}
+
+/// What a domain adds to the type it is made of.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DomainDef {
+    /// The base type.
+    pub ty: PgType,
+    /// Whether values may be NULL.
+    pub nullable: bool,
+    /// What a column of it gets where an INSERT names none.
+    pub default: Option<DefaultExpr>,
+    /// Conditions on `VALUE`.
+    pub checks: Vec<CheckDef>,
+    /// As [`TableDef::resolved`](crate::TableDef::resolved).
+    #[serde(default)]
+    pub resolved: bool,
+    /// The domain that this one is made of, or of whose arrays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<Box<DomainUse>>,
+}
+
+impl DomainUse {
+    /// The domain, and those that it is made of.
+    pub fn levels(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |level| level.base.as_deref())
+    }
+
+    /// The oid of the type: that of the domain, or of its arrays.
+    pub fn type_oid(&self) -> u32 {
+        self.oid.saturating_add(u32::from(self.is_array))
+    }
+
+    /// Whether some value of the base type does not belong to the domain.
+    pub fn has_constraints(&self) -> bool {
+        self.levels().any(|level| !level.nullable || !level.checks.is_empty())
+    }
+
+    /// Whether a value, as opposed to an element of it, must not be NULL.
+    pub fn refuses_null(&self) -> bool {
+        self.levels().take_while(|level| !level.is_array).any(|level| !level.nullable)
+    }
+
+    /// The constraints of each level with the type that they check, for values of type `ty`.
+    pub fn checks_mut(&mut self, mut ty: PgType) -> Vec<(&mut Vec<CheckDef>, PgType)> {
+        let (mut all, mut next) = (Vec::new(), Some(self));
+        while let Some(Self { checks, base, is_array, .. }) = next {
+            ty = element_of(ty).filter(|_| *is_array).unwrap_or(ty);
+            all.push((checks, ty));
+            next = base.as_deref_mut();
+        }
+        all
+    }
+
+    /// Takes over another definition of the level with this oid.
+    pub(crate) fn replace(&mut self, oid: u32, def: &TypeDef) {
+        match (def.domain().filter(|_| self.oid == oid), &mut self.base) {
+            (Some(new), _) => *self = Self { is_array: self.is_array, ..new },
+            (None, Some(base)) => base.replace(oid, def),
+            (None, None) => {}
+        }
+    }
+}
+
+/// The oid of a type's arrays.
+fn array_oid(id: ObjectId) -> u32 {
+    ObjectId(id.0 + 1).oid()
+}
+
+impl TypeDef {
+    /// A composite type.
+    pub fn of_fields(id: ObjectId, name: &str, fields: Vec<(String, PgType)>) -> Self {
+        let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), fields };
+        Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
+    }
+
+    /// An enumerated type.
+    ///
+    /// # Errors
+    /// What is wrong with its labels.
+    pub fn of_labels(id: ObjectId, name: &str, labels: &[String]) -> SqlResult<Self> {
+        let def = EnumDef::new((id.oid(), array_oid(id)), name.to_owned(), labels)?;
+        Ok(Self { id, name: name.to_owned(), kind: TypeKind::Enum(EnumType::of(def)) })
+    }
+
+    /// What its values are kept as.
+    pub fn ty(&self) -> PgType {
+        match &self.kind {
+            TypeKind::Enum(own) => PgType::Enum(*own),
+            TypeKind::Domain(domain) => domain.ty,
+            TypeKind::Composite(own) => own.ty(),
+            TypeKind::Collation(text) => text.ty(),
+        }
+    }
+
+    /// What a column of it remembers; `None` for what is no domain.
+    pub fn domain(&self) -> Option<DomainUse> {
+        let TypeKind::Domain(domain) = &self.kind else { return None };
+        let (nullable, checks) = (domain.nullable, domain.checks.clone());
+        let (oid, name, base) = (self.id.oid(), self.name.clone(), domain.base.clone());
+        Some(DomainUse { oid, name, nullable, checks, base, is_array: false })
+    }
+
+    /// What values of type `ty` remember, which is this type or that of its arrays.
+    pub fn domain_of(&self, ty: PgType) -> Option<DomainUse> {
+        self.domain().map(|domain| DomainUse { is_array: ty.oid() != self.ty().oid(), ..domain })
+    }
+
+    /// A copy of the type under another id, which changes its oid and that of its array type.
+    #[must_use]
+    pub fn with_id(&self, id: ObjectId) -> Self {
+        let kind = match &self.kind {
+            TypeKind::Enum(own) => {
+                let (oid, array_oid) = (id.oid(), array_oid(id));
+                TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..own.def().clone() }))
+            }
+            TypeKind::Domain(_) | TypeKind::Collation(_) => self.kind.clone(),
+            TypeKind::Composite(own) => {
+                let oids = (id.oid(), array_oid(id));
+                TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&own.def()) }))
+            }
+        };
+        Self { id, name: self.name.clone(), kind }
+    }
+
+    /// The type's name as messages have it.
+    pub fn sql_name(&self) -> String {
+        full_name::sql(&self.name)
+    }
+}
+
+/// The type that a cast to a user's type gives. A domain's constraints are checked around the cast.
+pub fn cast_target(name: &str, names: Names<'_>) -> Option<PgType> {
+    names.catalog()?.user_type(name).map(|def| def.ty())
+}
+
+/// `42704`
+pub fn undefined_type(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
+}

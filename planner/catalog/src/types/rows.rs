@@ -1,0 +1,88 @@
+//! Composite values whose definition is elsewhere: in a composite type, or in a table. A column
+//! holds a copy of the definition, which `reshaping` keeps current.
+
+use std::sync::Arc;
+
+use quorate_types::array::{array_of, element_of};
+use quorate_types::full_name::without_database;
+use quorate_types::simple::composite::RowDef;
+use quorate_types::{PgType, RowType};
+
+use super::{TypeDef, TypeKind};
+use crate::ids::ObjectId;
+use crate::store::objects::Link;
+use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::TableDef;
+
+/// Marks the oid of the arrays of a table's rows.
+const ARRAY_BIT: u32 = 1 << 28;
+
+impl ObjectId {
+    /// The oids of the type of this table's rows, and of its arrays.
+    pub fn row_type_oids(self) -> (u32, u32) {
+        (self.oid(), self.oid() | ARRAY_BIT)
+    }
+
+    /// The table that may have a type with this oid, and whether that is the one of arrays.
+    pub fn of_row_type_oid(oid: u32) -> Option<(Self, bool)> {
+        Some((Self::of_oid(oid & !ARRAY_BIT)?, oid & ARRAY_BIT != 0))
+    }
+}
+
+impl TableDef {
+    /// The type of a column that stores rows of this table.
+    pub fn row_type(&self) -> RowType {
+        let table = self.before.as_deref().filter(|_| self.is_copied()).unwrap_or(self);
+        let fields = table.visible_columns().map(|it| (it.name.clone(), it.ty)).collect();
+        RowType::of(RowDef {
+            oids: self.id.row_type_oids(),
+            name: without_database(&self.name),
+            fields,
+        })
+    }
+}
+
+/// The composite types and the tables whose rows the values of a type contain, at any depth.
+pub fn named_rows(ty: PgType) -> Vec<ObjectId> {
+    let Some(row) = RowType::in_type(element_of(ty).unwrap_or(ty)) else { return Vec::new() };
+    row.types().flat_map(named_rows).chain(ObjectId::of_oid(row.def().oids.0)).collect()
+}
+
+impl CatalogSnapshot {
+    /// The types of all columns that may contain rows, and of all users' types.
+    pub fn stored_types(&self) -> impl Iterator<Item = PgType> {
+        let columns = self.linked_tables(Link::StoresRows).flat_map(|table| &table.columns);
+        let columns = columns.map(|column| column.ty);
+        columns.chain(self.types().map(|def| def.ty()))
+    }
+
+    /// The tables whose rows the values of a type contain.
+    pub fn tables_in(&self, ty: PgType) -> impl Iterator<Item = ObjectId> {
+        named_rows(ty).into_iter().filter(|id| self.table_by_id(*id).is_some())
+    }
+
+    /// The tables whose rows are stored as values, each as a composite type.
+    pub fn tables_as_types(&self) -> Vec<TypeDef> {
+        let ids = std::collections::BTreeSet::from_iter(self.stored_types().flat_map(named_rows));
+        let def = |table: &Arc<TableDef>| {
+            let kind = TypeKind::Composite(table.row_type());
+            TypeDef { id: table.id, name: table.name.clone(), kind }
+        };
+        ids.into_iter().filter_map(|id| self.table_by_id(id)).map(def).collect()
+    }
+
+    /// A type with the current definitions of all composite types in it.
+    pub fn current(&self, ty: PgType) -> PgType {
+        if let Some(element) = element_of(ty).filter(|it| RowType::in_type(*it).is_some()) {
+            return array_of(self.current(element)).unwrap_or(ty);
+        }
+        let Some(row) = RowType::in_type(ty) else { return ty };
+        let defined = ObjectId::of_oid(ty.oid()).and_then(|id| match self.type_by_id(id) {
+            Some(def) => RowType::in_type(def.ty()),
+            None => self.table_by_id(id).map(|table| table.row_type()),
+        });
+        let mut def = RowDef::clone(&defined.unwrap_or(row).def());
+        def.fields.iter_mut().for_each(|(_, field)| *field = self.current(*field));
+        RowType::of(def).ty()
+    }
+}

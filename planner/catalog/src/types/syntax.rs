@@ -1,0 +1,224 @@
+//! Types from their syntax trees.
+
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::lacking::refuse_present;
+use quorate_syntax::tokens::parser_error;
+use quorate_types::PgType;
+use quorate_types::array::array_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{self, local};
+use quorate_types::simple::is_of_extension;
+use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
+use sqlparser::ast::{
+    self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
+};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+use super::written::NewType;
+use super::{cast_target, undefined_type};
+use crate::names::Names;
+use crate::names::syntax::{folded, object_name, object_named};
+use crate::store::snapshot::CatalogSnapshot;
+
+/// A type from its syntax; `42704` for types Quorate does not know, `0A000` for known ones it
+/// does not have.
+pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
+    let (name, modifiers): (&str, Vec<i64>) = match ty {
+        DataType::Boolean | DataType::Bool => ("bool", vec![]),
+        DataType::SmallInt(None) | DataType::Int2(None) => ("int2", vec![]),
+        DataType::Int(None) | DataType::Integer(None) | DataType::Int4(None) => ("int4", vec![]),
+        DataType::BigInt(None) | DataType::Int8(None) => ("int8", vec![]),
+        DataType::Real | DataType::Float4 => ("float4", vec![]),
+        DataType::DoublePrecision | DataType::Float8 => ("float8", vec![]),
+        DataType::Float(ExactNumberInfo::None) => ("float8", vec![]),
+        DataType::Float(ExactNumberInfo::Precision(1..=24)) => ("float4", vec![]),
+        DataType::Float(ExactNumberInfo::Precision(25..=53)) => ("float8", vec![]),
+        DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => {
+            ("numeric", exact(info))
+        }
+        DataType::Text => ("text", vec![]),
+        DataType::Varchar(n) | DataType::CharacterVarying(n) | DataType::CharVarying(n) => {
+            ("varchar", length(n)?)
+        }
+        DataType::Char(n) | DataType::Character(n) => ("char", length(n)?),
+        DataType::Bytea => ("bytea", vec![]),
+        DataType::Date => ("date", vec![]),
+        DataType::Timestamp(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            ("timestamp", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Timestamp(p, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            ("timestamptz", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Uuid => ("uuid", vec![]),
+        // Fields before the last one limit no value.
+        DataType::Interval {
+            fields: None | Some(Second | HourToSecond | DayToSecond),
+            precision,
+        } => ("interval", precision.iter().map(|p| *p as i64).collect()),
+        DataType::JSON => ("json", vec![]),
+        DataType::JSONB => ("jsonb", vec![]),
+        DataType::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            ("time", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Time(p, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            ("timetz", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Bit(n) => ("bit", vec![n.unwrap_or(1) as i64]),
+        DataType::BitVarying(n) | DataType::VarBit(n) => {
+            ("varbit", n.iter().map(|n| *n as i64).collect())
+        }
+        DataType::Regclass => ("regclass", vec![]),
+        DataType::TsVector => ("tsvector", vec![]),
+        DataType::TsQuery => ("tsquery", vec![]),
+        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
+            // However many brackets there are, it is the same type.
+            return match pg_type(element, names)? {
+                PgType::Array(_) if is_domain(element, names) => {
+                    Err(SqlError::unsupported("an array of a domain over an array"))
+                }
+                array @ PgType::Array(_) => Ok(array),
+                element => array_of(element),
+            };
+        }
+        DataType::Custom(name, modifiers) => return custom(name, modifiers, names),
+        other => return Err(SqlError::unsupported(format_args!("the type {other}"))),
+    };
+    PgType::with_modifiers(name, &modifiers)?
+        .ok_or_else(|| SqlError::internal("a type without a name"))
+}
+
+fn is_domain(ty: &DataType, names: Names<'_>) -> bool {
+    let DataType::Custom(name, _) = ty else { return false };
+    let def = || names.catalog()?.user_type(&object_name(name, names).ok()?);
+    def().is_some_and(|def| def.domain().is_some())
+}
+
+/// A type by its name in SQL.
+pub fn type_named(text: &str, names: Names<'_>) -> SqlResult<PgType> {
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    let ty = parser.parse_data_type().map_err(parser_error)?;
+    if parser.peek_token().token != Token::EOF {
+        return Err(SqlError::syntax(format!("syntax error at or near \"{text}\"")));
+    }
+    pg_type(&ty, names)
+}
+
+/// The name of a user's type, or of an array of it, in a form that needs no search path.
+pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
+    let element = text.trim_end_matches("[]");
+    let def = names.catalog()?.user_type(&object_named(element, names).ok()?)?;
+    let (name, brackets) =
+        (quorate_types::full_name::sql_with_schema(&def.name), &text[element.len()..]);
+    Some(format!("{name}{brackets}"))
+}
+
+/// The oid of a type by its name in SQL, that of a domain included.
+///
+/// # Errors
+/// `42704` if there is none.
+pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
+    if let Some(pseudo) = quorate_types::pseudo::Pseudo::named(text) {
+        return Ok(pseudo.oid());
+    }
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    if let DataType::Custom(name, modifiers) = parser.parse_data_type().map_err(parser_error)?
+        && modifiers.is_empty()
+        && parser.peek_token().token == Token::EOF
+        && (name.0.len() > 1 || PgType::by_name(&name.to_string().to_lowercase()).is_none())
+    {
+        let full = object_name(&name, names)?;
+        if let Some(def) = names.catalog().and_then(|catalog| catalog.user_type(&full)) {
+            return Ok(def.id.oid());
+        }
+    }
+    type_named(text, names).map(|ty| ty.oid())
+}
+
+fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
+    let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
+    // Users may make types of these names.
+    const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path \
+        polygon cid xid xid8 pg_lsn pg_snapshot";
+    let undefined = || match LACKING.split(' ').any(|own| own == last) {
+        true => SqlError::unsupported(format_args!("the type {last}")),
+        false => undefined_type(&last),
+    };
+    let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
+    // An extension has its types in `public`.
+    let home = if is_of_extension(&last) { full_name::PUBLIC } else { "pg_catalog" };
+    let of_system = schema.as_ref().is_none_or(|schema| schema == home || schema == "pg_catalog");
+    // Quoted, `char` is another type than without.
+    let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
+    if quoted && last == "char" && modifiers.is_empty() {
+        return Ok(PgType::Byte);
+    }
+    let numbers: Result<Vec<i64>, _> = modifiers.iter().map(|m| m.parse()).collect();
+    let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
+    let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
+    // A user's type may be older than one of these, and keeps its name.
+    let is_recent = last == "tid" || last != "citext" && is_of_extension(&last);
+    let is_defined = || object_name(name, names).is_ok_and(|it| cast_target(&it, names).is_some());
+    if let Some(found) = found.filter(|_| !is_recent || !is_defined()) {
+        return Ok(found);
+    }
+    const KNOWN: [&str; 7] =
+        ["serial", "bigserial", "smallserial", "serial4", "serial8", "xml", "point"];
+    if KNOWN.contains(&last.as_str()) {
+        return Err(SqlError::unsupported(format_args!("the type {last}")));
+    }
+    let name = object_name(name, names)?;
+    let is_row = names.catalog().map(|catalog| catalog.row_type(&name).is_some());
+    match cast_target(&name, names) {
+        Some(found) if modifiers.is_empty() => Ok(found),
+        _ if is_row == Some(true) => Err(SqlError::unsupported("the type of a table's rows")),
+        _ => Err(undefined()),
+    }
+}
+
+fn exact(info: &ExactNumberInfo) -> Vec<i64> {
+    match info {
+        ExactNumberInfo::None => vec![],
+        ExactNumberInfo::Precision(p) => vec![*p as i64],
+        ExactNumberInfo::PrecisionAndScale(p, s) => vec![*p as i64, *s],
+    }
+}
+
+fn length(length: &Option<CharacterLength>) -> SqlResult<Vec<i64>> {
+    match length {
+        None => Ok(vec![]),
+        Some(CharacterLength::IntegerLength { length, unit }) => {
+            refuse_present(&[(*unit == Some(ast::CharLengthUnits::Octets), "a length in OCTETS")])?;
+            Ok(vec![*length as i64])
+        }
+        Some(CharacterLength::Max) => Err(SqlError::syntax("syntax error at or near \"max\"")),
+    }
+}
+
+/// A type as a definition names it.
+pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
+    let name_of = |ty: &DataType| match ty {
+        DataType::Custom(name, modifiers) if modifiers.is_empty() => object_name(name, names).ok(),
+        _ => None,
+    };
+    let (element, array) = match ty {
+        DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => (&**element, true),
+        ty => (ty, false),
+    };
+    // A domain, which a cast may not name.
+    let is_users = |name: &String| {
+        let is_built_in = PgType::by_name(local(name)).is_some();
+        let is_table = |catalog: &CatalogSnapshot| catalog.table(name).is_some() && !is_built_in;
+        names.catalog().map(|catalog| catalog.user_type(name).is_some() || is_table(catalog))
+    };
+    if let Some(name) = name_of(element).filter(|name| is_users(name).unwrap_or(false)) {
+        return Ok(NewType::Named { name, array });
+    }
+    match pg_type(ty, names) {
+        Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => match name_of(element) {
+            Some(name) => Ok(NewType::Named { name, array }),
+            None => Err(error),
+        },
+        known => known.map(NewType::Known),
+    }
+}

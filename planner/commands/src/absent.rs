@@ -1,0 +1,168 @@
+//! Kinds of objects that Quorate lacks: operators, rules, casts and so on. Creating one is
+//! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
+
+use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_syntax::table_modes::TableMode;
+use quorate_syntax::tokens::is_word;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use crate::kind::StatementKind;
+
+/// The name of each kind, and the SQLSTATE for a missing object of that kind.
+const KINDS: &[(&str, SqlState)] = &[
+    ("operator", SqlState::UNDEFINED_FUNCTION),
+    ("event trigger", SqlState::UNDEFINED_OBJECT),
+    ("rule", SqlState::UNDEFINED_OBJECT),
+    ("user mapping", SqlState::UNDEFINED_OBJECT),
+    ("database", SqlState::INVALID_CATALOG_NAME),
+    ("collation", SqlState::UNDEFINED_OBJECT),
+    ("cast", SqlState::UNDEFINED_OBJECT),
+    ("conversion", SqlState::UNDEFINED_OBJECT),
+    ("language", SqlState::UNDEFINED_OBJECT),
+    ("publication", SqlState::UNDEFINED_OBJECT),
+    ("subscription", SqlState::UNDEFINED_OBJECT),
+    ("server", SqlState::UNDEFINED_OBJECT),
+    ("foreign table", SqlState::UNDEFINED_TABLE),
+    ("foreign data wrapper", SqlState::UNDEFINED_OBJECT),
+    ("statistics", SqlState::UNDEFINED_OBJECT),
+    ("tablespace", SqlState::UNDEFINED_OBJECT),
+    ("text search configuration", SqlState::UNDEFINED_OBJECT),
+    ("text search dictionary", SqlState::UNDEFINED_OBJECT),
+];
+
+/// Extensions whose types, functions and index methods are built in, as far as there are any, with
+/// their versions in PostgreSQL 15.
+pub const EXTENSIONS: &[(&str, &str)] = &[
+    ("btree_gin", "1.3"),
+    ("btree_gist", "1.7"),
+    ("citext", "1.6"),
+    ("hstore", "1.8"),
+    ("ltree", "1.2"),
+    ("pg_stat_statements", "1.10"),
+    ("pg_trgm", "1.6"),
+    ("pgcrypto", "1.3"),
+    ("plpgsql", "1.0"),
+    ("unaccent", "1.1"),
+    ("uuid-ossp", "1.1"),
+    ("vector", "0.8.0"),
+];
+
+/// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.
+pub(crate) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+    if r.take("extension") {
+        return extension(first, r).map(Some);
+    }
+    r.take_all(&["or", "replace"]);
+    r.take("trusted");
+    r.take("procedural");
+    let takes = |(kind, _): &&(&str, SqlState)| r.take_all(&kind.split(' ').collect::<Vec<_>>());
+    let Some((kind, missing)) = KINDS.iter().find(takes) else { return Ok(None) };
+    let command = format!("{} {}", first.to_uppercase(), kind.to_uppercase());
+    r.take_all(&["if", "not", "exists"]);
+    let if_exists = r.take_all(&["if", "exists"]);
+    if first == "create" && *kind == "statistics" {
+        return statistics(r).map(Some);
+    }
+    let name = r.name().unwrap_or_default();
+    match first {
+        "drop" if *kind != "database" => {
+            let message = format!("{kind} \"{name}\" does not exist");
+            match if_exists {
+                true => Ok(Some(noted(command, SqlState::SUCCESSFUL_COMPLETION, &message, r))),
+                false => Err(SqlError::new(*missing, message)),
+            }
+        }
+        _ => Err(SqlError::unsupported(command)),
+    }
+}
+
+/// What follows `CREATE STATISTICS`. An object without a name goes into the schema of its table.
+fn statistics(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    let name = if r.take("on") || r.take_token(&Token::LParen) {
+        let from = r.tokens.iter().rposition(|token| is_word(Some(token), "from"));
+        r.at = from.map_or(r.tokens.len(), |at| at + 1);
+        r.object()?
+    } else {
+        r.new_object()?
+    };
+    r.rest();
+    Ok(StatementKind::CreateStatistics(name))
+}
+
+fn noted(command: String, state: SqlState, message: &str, r: &mut Reader<'_>) -> StatementKind {
+    r.rest();
+    let notice = SqlError::new(state, format!("{message}, skipping"));
+    StatementKind::Noted(command, Box::new(notice))
+}
+
+fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    r.take_all(&["if", "not", "exists"]);
+    let if_exists = r.take_all(&["if", "exists"]);
+    let name = r.name()?;
+    let command = format!("{} EXTENSION", first.to_uppercase());
+    if built_in().contains(&name.as_str()) {
+        if first == "alter" && (r.take("add") || r.take("drop")) {
+            return Err(SqlError::unsupported("changing the objects of an extension"));
+        }
+        r.rest();
+        return Ok(match first {
+            "create" => StatementKind::Nothing("CREATE EXTENSION"),
+            "drop" => {
+                let message = format!("extension \"{name}\" is built in, and stays");
+                let warning = SqlError::new(SqlState::WARNING, message)
+                    .with_detail("The columns and other objects that use it are not dropped.");
+                StatementKind::Noted(command, Box::new(warning))
+            }
+            _ => StatementKind::Nothing("ALTER EXTENSION"),
+        });
+    }
+    if first == "create" {
+        let message = format!("extension \"{name}\" is not available");
+        let hint = format!("These are built in: {}.", built_in().join(", "));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
+    }
+    let message = format!("extension \"{name}\" does not exist");
+    match if_exists {
+        true => Ok(noted(command, SqlState::SUCCESSFUL_COMPLETION, &message, r)),
+        false => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)),
+    }
+}
+
+/// What `LOCK TABLE` asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct LockTable {
+    /// The tables.
+    pub tables: Vec<String>,
+    /// The mode.
+    pub mode: TableMode,
+    /// `NOWAIT`
+    pub nowait: bool,
+}
+
+/// `LOCK TABLE`
+pub(crate) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    r.take("table");
+    let mut tables = Vec::new();
+    loop {
+        r.take("only");
+        tables.push(r.object()?);
+        r.take_token(&Token::Mul);
+        if !r.take_token(&Token::Comma) {
+            break;
+        }
+    }
+    let mode = match r.take("in") {
+        true => TableMode::ALL
+            .into_iter()
+            .find(|mode| r.take_all(&[mode.words(), &["mode"]].concat()))
+            .ok_or_else(|| SqlError::syntax("a lock mode is expected after IN"))?,
+        false => TableMode::AccessExclusive,
+    };
+    let nowait = r.take("nowait");
+    Ok(StatementKind::LockTable(LockTable { tables, mode, nowait }))
+}
+
+fn built_in() -> Vec<&'static str> {
+    EXTENSIONS.iter().map(|(name, _)| *name).collect()
+}

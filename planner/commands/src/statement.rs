@@ -1,0 +1,178 @@
+//! From a text to its statements.
+
+use std::sync::Arc;
+
+use quorate_bind::checked_tokens;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::names::{Names, Path, public_alone};
+use quorate_ddl::{DdlOp, syntax};
+use quorate_syntax::asof::{self, AsOf};
+use quorate_syntax::fingerprint::{self, Literal};
+use quorate_syntax::{chains, locate, tokens};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::tokenizer::TokenWithSpan;
+
+use crate::kind::StatementKind;
+use crate::{command, reports};
+
+/// One statement of a text.
+#[derive(Debug, Clone)]
+pub struct Statement {
+    /// The statement's text, without the semicolon.
+    pub text: Arc<str>,
+    /// The plan cache key: the statement's tokens with literals lifted.
+    pub fingerprint: Arc<str>,
+    /// The literals that were lifted: parameters after the client's own.
+    pub lifted: Vec<Literal>,
+    /// The highest `$n` in the text.
+    pub params: usize,
+    /// The kind of statement.
+    pub kind: StatementKind,
+    /// The `AS OF SYSTEM TIME` timestamp at which the statement reads.
+    pub as_of: Option<AsOf>,
+    /// Notices for the client about the text up to the end of this statement.
+    pub notices: Vec<SqlError>,
+    /// Whether the statement is the query of a cursor.
+    pub of_cursor: bool,
+    tokens: Arc<[TokenWithSpan]>,
+    whole: Arc<str>,
+}
+
+/// The statements of a text. A text of only white space is one [`StatementKind::Empty`].
+pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
+    parse_with(text, Names::UNKNOWN)
+}
+
+fn parse_with(text: &str, names: Names<'_>) -> SqlResult<Vec<Statement>> {
+    statements(checked_tokens(text)?, text, names)
+}
+
+fn statements(
+    mut all: Vec<TokenWithSpan>,
+    text: &str,
+    names: Names<'_>,
+) -> SqlResult<Vec<Statement>> {
+    let whole: Arc<str> = text.into();
+    let notices = tokens::cut_names(&mut all);
+    let mut out = Vec::new();
+    for part in tokens::split(all) {
+        out.push(statement(&whole, part, names)?);
+    }
+    if out.is_empty() {
+        out.push(statement(&whole, Vec::new(), names)?);
+    }
+    out[0].notices = notices;
+    Ok(out)
+}
+
+fn statement(
+    whole: &Arc<str>,
+    mut tokens: Vec<TokenWithSpan>,
+    names: Names<'_>,
+) -> SqlResult<Statement> {
+    chains::check(&tokens)?;
+    let text: Arc<str> = tokens::text_of(whole, &tokens).into();
+    let kind = command::command(&tokens, whole, names)?.unwrap_or(StatementKind::Plan);
+    let text = match &kind {
+        // Other sessions can see the statement's text, so remove the password.
+        StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
+            Arc::from(fingerprint::without_values(&text))
+        }
+        // A url may have a secret, and a block a password.
+        StatementKind::Backup(_) | StatementKind::Schedule(_) | StatementKind::Do(_) => {
+            Arc::from(fingerprint::without_values(&text))
+        }
+        _ => text,
+    };
+    let mut statement = Statement {
+        text,
+        fingerprint: "".into(),
+        lifted: Vec::new(),
+        params: fingerprint::highest_parameter(&tokens),
+        kind,
+        as_of: None,
+        notices: Vec::new(),
+        of_cursor: false,
+        tokens: Arc::from([]),
+        whole: Arc::clone(whole),
+    };
+    if statement.kind == StatementKind::Plan {
+        if syntax::is_ddl(&tokens) {
+            let op = syntax::from_tree(&tokens, whole, names)?;
+            statement.kind = op.map_or(StatementKind::Plan, StatementKind::Ddl);
+            statement.tokens = tokens.into();
+            statement.fingerprint = Arc::clone(&statement.text);
+        } else {
+            statement.as_of = asof::take(&mut tokens, whole)?;
+            reports::as_tables(&mut tokens, whole)?;
+            let (tokens, lifted) = fingerprint::lift(tokens, statement.params);
+            statement.fingerprint = fingerprint::fingerprint(&tokens, &lifted).into();
+            statement.tokens = tokens.into();
+            statement.lifted = lifted;
+        }
+    }
+    Ok(statement)
+}
+
+impl Statement {
+    /// The text that the statement is a part of, with the comments around it.
+    pub fn source(&self) -> &str {
+        &self.whole
+    }
+
+    /// The types of the lifted literals, which follow the client's parameters.
+    pub fn lifted_types(&self) -> impl Iterator<Item = Option<PgType>> + '_ {
+        self.lifted.iter().map(|literal| literal.ty)
+    }
+
+    /// The syntax tree, with placeholders for the lifted literals.
+    pub fn tree(&self) -> SqlResult<sqlparser::ast::Statement> {
+        quorate_syntax::tree::statement(&self.tokens, &self.whole)
+    }
+
+    /// The syntax tree with the literals as they stand in the text.
+    pub fn tree_with_literals(&self) -> SqlResult<sqlparser::ast::Statement> {
+        let mut tokens = tokens::split(tokens::tokenize(&self.text)?).pop().unwrap_or_default();
+        tokens::cut_names(&mut tokens);
+        asof::take(&mut tokens, &self.text)?;
+        reports::as_tables(&mut tokens, &self.text)?;
+        quorate_syntax::tree::statement(&tokens, &self.text)
+    }
+
+    /// Adds to an error the position of the name that it mentions, if any.
+    pub fn located(&self, error: SqlError) -> SqlError {
+        locate::located(error, &self.tokens)
+    }
+
+    /// Resolves the names of a command in a catalog. The names of other statements are resolved
+    /// during planning.
+    ///
+    /// # Errors
+    /// `3F000` for a schema that does not exist.
+    pub fn looked_up(self, catalog: &Arc<CatalogSnapshot>, path: &Path) -> SqlResult<Self> {
+        let has_names = matches!(
+            self.kind,
+            StatementKind::Ddl(_)
+                | StatementKind::Copy(_)
+                | StatementKind::CreateStatistics(_)
+                | StatementKind::LockTable(_)
+                | StatementKind::Maintenance(_)
+                | StatementKind::Reindex(_)
+                | StatementKind::Cluster(_)
+                | StatementKind::SplitAt(..)
+                | StatementKind::UnsplitAt(..)
+        );
+        // A user's type may be older than the built-in one of its name.
+        let is_older = |name: &&str| catalog.user_type(name).is_some();
+        let hides = ["hstore", "lquery", "ltree", "tid", "vector"].iter().any(is_older);
+        let plain = *path == public_alone() && !self.text.contains('.') && !hides;
+        // Roles are in no schema, and their passwords not in the text.
+        let of_role = matches!(self.kind, StatementKind::Ddl(DdlOp::Role(_)));
+        if !has_names || plain || of_role {
+            return Ok(self);
+        }
+        let mut again = parse_with(&self.text, Names::new(catalog, path))?;
+        Ok(Self { notices: self.notices, whole: self.whole, ..again.swap_remove(0) })
+    }
+}

@@ -1,0 +1,92 @@
+//! `CREATE COLLATION`, `DROP COLLATION`, and `COLLATE` where sqlparser does not read it.
+
+use quorate_catalog::names::Names;
+use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::types::collations::MARK;
+use quorate_syntax::tokens::is_word;
+use quorate_types::collation::BYTEWISE;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::{PgType, text};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::NewCollation;
+use crate::statement::DdlOp;
+use crate::tables;
+use crate::types::{DropMode, NewKind, TypeOp};
+
+/// The statement after `CREATE` or `DROP`; `None` if it is about something else.
+pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
+    if !matches!(verb, "create" | "drop") || !r.take("collation") {
+        return Ok(None);
+    }
+    if verb == "drop" {
+        let (names, if_exists, cascade) = r.dropped()?;
+        let names = names.into_iter().map(|name| name + MARK).collect();
+        let mode = DropMode { if_exists, domain: false, cascade };
+        return Ok(Some(DdlOp::Type(TypeOp::Drop { names, mode })));
+    }
+    let if_not_exists = r.take_all(&["if", "not", "exists"]);
+    let name = r.new_relation(false)? + MARK;
+    let new = match (r.take("from"), r.take_token(&Token::LParen)) {
+        (true, false) => NewCollation::Like(named(r)?),
+        (false, true) => options(&tables::options::list(r, true)?)?,
+        _ => return Err(r.error()),
+    };
+    r.end()?;
+    Ok(Some(DdlOp::Type(TypeOp::Create { name, kind: NewKind::Collation(new, if_not_exists) })))
+}
+
+fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
+    let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    let (mut locale, mut is_icu, mut is_deterministic) = (None, false, true);
+    for (name, value) in given {
+        match (name.as_str(), value.as_deref().unwrap_or_default()) {
+            ("locale" | "lc_collate", value) => locale = Some(value),
+            ("provider", value) => match value.to_lowercase().as_str() {
+                provider @ ("icu" | "libc") => is_icu = provider == "icu",
+                _ => return invalid(&format!("unrecognized collation provider: {value}")),
+            },
+            ("deterministic", value) => {
+                is_deterministic = text::from_text(value, PgType::Bool)? == Datum::Bool(true);
+            }
+            ("lc_ctype" | "version", _) => {}
+            _ => {
+                return Err(SqlError::syntax(format!(
+                    "collation attribute \"{name}\" not recognized"
+                )));
+            }
+        }
+    }
+    match locale {
+        None => invalid("parameter \"locale\" must be specified"),
+        Some(locale) if is_icu => Ok(NewCollation::Of(Some(locale.to_owned()), is_deterministic)),
+        Some(locale) if is_deterministic && BYTEWISE.contains(&locale) => {
+            Ok(NewCollation::Of(None, true))
+        }
+        Some(_) => Err(SqlError::unsupported("a collation of the operating system")
+            .with_hint("Use provider = icu.")),
+    }
+}
+
+/// The name of a collation.
+fn named(r: &mut Reader<'_>) -> SqlResult<String> {
+    let parts = r.parts()?;
+    r.names.of_collation(&parts)
+}
+
+/// Removes the `COLLATE` that follows a type, in a domain or in `ALTER COLUMN … TYPE`, and returns
+/// its name.
+pub(crate) fn take(
+    tokens: &mut Vec<TokenWithSpan>,
+    text: &str,
+    names: Names<'_>,
+) -> SqlResult<Option<String>> {
+    let words = ["collate", "using", "check", "default"];
+    let at = tokens.iter().position(|token| words.iter().any(|word| is_word(Some(token), word)));
+    let Some(at) = at.filter(|at| is_word(tokens.get(*at), "collate")) else { return Ok(None) };
+    let mut r = Reader::with_names(&tokens[at + 1..], text, names);
+    let (name, length) = (named(&mut r)?, r.at);
+    tokens.drain(at..=at + length);
+    Ok(Some(name))
+}

@@ -1,0 +1,96 @@
+//! Reads `COMMENT ON` for all kinds of objects.
+
+use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_types::error::SqlResult;
+use sqlparser::tokenizer::Token;
+
+use super::Commented;
+use crate::policies::{PolicyAction, PolicyOp};
+use crate::routines::RoutineOp;
+use crate::schemas::SchemaOp;
+use crate::statement::DdlOp;
+use crate::triggers::{TriggerAction, TriggerOp};
+use crate::{routines, triggers};
+
+/// The statement after `COMMENT`.
+pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
+    if !r.take("on") {
+        return Err(r.error());
+    }
+    if let Some(kind) = routines::syntax::kind(r) {
+        let name = quorate_catalog::routines::syntax::name(r, kind)?;
+        return match r.take("is") {
+            true => Ok(DdlOp::Routine(RoutineOp::Comment(name, text(r)?))),
+            false => Err(r.error()),
+        };
+    }
+    if r.take("trigger") {
+        let (name, table) = triggers::syntax::named(r, false)?;
+        let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
+        return Ok(DdlOp::Trigger(TriggerOp {
+            table,
+            if_exists: false,
+            action: TriggerAction::Comment(name, text),
+        }));
+    }
+    if r.take("policy") {
+        let (name, table) = triggers::syntax::named(r, false)?;
+        let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
+        let action = PolicyAction::Comment(name, text);
+        return Ok(DdlOp::Policy(PolicyOp { table, if_exists: false, action }));
+    }
+    let kind = r.name()?;
+    let on = match kind.as_str() {
+        "table" | "view" => Commented::Table(r.object()?),
+        "materialized" if r.take("view") => Commented::Table(r.object()?),
+        "index" => Commented::Index(r.object()?),
+        "column" => {
+            let (table, column) = r.column()?;
+            Commented::Column(table, column)
+        }
+        "schema" => {
+            let name = r.name()?;
+            if !r.take("is") {
+                return Err(r.error());
+            }
+            return Ok(DdlOp::Schema(SchemaOp::Comment(name, text(r)?)));
+        }
+        "constraint" => {
+            let name = r.name()?;
+            if !r.take("on") {
+                return Err(r.error());
+            }
+            match r.take("domain") {
+                true => Commented::Other(kind, Some(r.object()?)),
+                false => Commented::Constraint(name, r.object()?),
+            }
+        }
+        "sequence" | "type" | "domain" => Commented::Other(kind, Some(r.object()?)),
+        "role" | "database" => Commented::Other(kind, Some(r.name()?)),
+        _ => {
+            // Whatever it is called, with the types of its arguments perhaps.
+            while !r.take("is") {
+                if r.advance().is_none() {
+                    return Err(r.error());
+                }
+            }
+            return Ok(DdlOp::Comment { on: Commented::Other(kind, None), text: text(r)? });
+        }
+    };
+    if !r.take("is") {
+        return Err(r.error());
+    }
+    Ok(DdlOp::Comment { on, text: text(r)? })
+}
+
+fn text(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
+    let error = r.error();
+    let text = match r.advance().map(|t| &t.token) {
+        Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Some(s.clone()),
+        Some(Token::DollarQuotedString(s)) => Some(s.value.clone()),
+        Some(Token::Word(w)) if w.value.eq_ignore_ascii_case("null") => None,
+        _ => return Err(error),
+    };
+    r.end()?;
+    Ok(text)
+}

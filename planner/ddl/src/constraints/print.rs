@@ -1,0 +1,73 @@
+//! Prints constraints.
+
+use quorate_catalog::tables::{Action, ForeignKeyDef};
+use quorate_catalog::{CheckDef, IndexDef, TableDef};
+
+use crate::print::{Shown, columns};
+
+fn deferral(deferred: Option<bool>) -> &'static str {
+    match deferred {
+        Some(true) => " DEFERRABLE INITIALLY DEFERRED",
+        Some(false) => " DEFERRABLE",
+        None => "",
+    }
+}
+
+impl Shown<'_> {
+    /// A primary key, a unique constraint or an exclusion constraint.
+    pub fn unique(&self, table: &TableDef, index: &IndexDef) -> String {
+        let more = columns(table, index.include.iter().copied());
+        let more = if more.is_empty() { more } else { format!(" INCLUDE ({more})") };
+        if let Some(exclusion) = &index.exclusion {
+            let part = |at: usize| {
+                format!(
+                    "{} WITH {}",
+                    self.index_column(table, &index.columns[at]),
+                    exclusion.parts[at].0.sign()
+                )
+            };
+            let parts = Vec::from_iter(index.written_order().into_iter().map(part)).join(", ");
+            let predicate = index.predicate.and_then(|id| table.part(id));
+            let only = predicate.map(|it| format!(" WHERE ({})", self.expression(&it.name)));
+            let (only, deferral) = (only.unwrap_or_default(), deferral(index.deferred));
+            return format!("EXCLUDE USING {} ({parts}){more}{only}{deferral}", exclusion.method);
+        }
+        let word = match (table.is_primary_key(index), index.nulls_equal) {
+            (true, _) => "PRIMARY KEY",
+            (false, true) => "UNIQUE NULLS NOT DISTINCT",
+            (false, false) => "UNIQUE",
+        };
+        let keys = columns(table, index.columns.iter().map(|part| part.column));
+        format!("{word} ({keys}){more}{}", deferral(index.deferred))
+    }
+
+    /// A check of a table or a domain.
+    pub fn check(&self, check: &CheckDef) -> String {
+        let state = if check.valid { "" } else { " NOT VALID" };
+        format!("CHECK ({}){state}", self.expression(&check.sql))
+    }
+
+    /// A foreign key.
+    pub fn foreign_key(&self, table: &TableDef, key: &ForeignKeyDef) -> Option<String> {
+        let parent = self.catalog.table_by_id(key.parent)?;
+        let mut text = format!(
+            "FOREIGN KEY ({}) REFERENCES {}({}){}",
+            columns(table, key.columns.iter().copied()),
+            self.relation(&parent.name, false),
+            columns(parent, key.parent_columns.iter().copied()),
+            if key.full { " MATCH FULL" } else { "" },
+        );
+        for (on, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
+            let action = match action {
+                Action::NoAction => continue,
+                Action::Restrict => "RESTRICT",
+                Action::Cascade => "CASCADE",
+                Action::SetNull => "SET NULL",
+                Action::SetDefault => "SET DEFAULT",
+            };
+            text.push_str(&format!(" ON {on} {action}"));
+        }
+        text.push_str(deferral(key.deferrable.then_some(key.deferred)));
+        Some(text + if key.valid { "" } else { " NOT VALID" })
+    }
+}

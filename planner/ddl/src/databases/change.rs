@@ -1,0 +1,51 @@
+//! Creates and drops databases.
+
+use quorate_catalog::databases::missing;
+use quorate_catalog::schemas::SchemaDef;
+use quorate_catalog::store::codec;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, database_of, schema_in_database};
+
+use super::DatabaseOp;
+use crate::schemas::SchemaOp;
+
+impl DatabaseOp {
+    /// Applies the statement to the whole catalog. The caller adds the contents of the template.
+    pub(crate) fn apply(
+        &self,
+        whole: &CatalogSnapshot,
+        id: ObjectId,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::Create { name, warnings, .. } => {
+                if whole.databases().any(|known| known == name) {
+                    let message = format!("database \"{name}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+                }
+                let warning = |text: &String| SqlError::new(SqlState::WARNING, text.as_str());
+                change.notices.extend(warnings.iter().map(warning));
+                let name = schema_in_database(name, PUBLIC);
+                change.writes.push(codec::put_schema(&SchemaDef { id, name, comment: None })?);
+                Ok(())
+            }
+            Self::Drop { name, if_exists } => {
+                if whole.databases().all(|known| known != name) {
+                    if !if_exists {
+                        return Err(missing(name));
+                    }
+                    let message = format!("{}, skipping", missing(name).message);
+                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                    return Ok(());
+                }
+                let own = whole.kept_schemas().map(|def| def.name.clone());
+                let names = own.filter(|schema| database_of(schema) == Some(name)).collect();
+                SchemaOp::Drop { names, if_exists: false, cascade: true }
+                    .apply(whole, id, change)?;
+                change.notices.clear();
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Databases: `CREATE` and `DROP`.
+
+mod change;
+mod rights;
+pub mod syntax;
+
+/// A change of databases.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum DatabaseOp {
+    /// `CREATE DATABASE`
+    Create {
+        /// The database's name.
+        name: String,
+        /// The template database to copy.
+        template: Option<String>,
+        /// The owner.
+        owner: Option<String>,
+        /// The warnings about options that are not obeyed.
+        warnings: Vec<String>,
+    },
+    /// `DROP DATABASE`
+    Drop {
+        /// The database's name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+    },
+}
+
+impl DatabaseOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE DATABASE",
+            Self::Drop { .. } => "DROP DATABASE",
+        }
+    }
+}

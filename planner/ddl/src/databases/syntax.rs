@@ -1,0 +1,98 @@
+//! `CREATE DATABASE` and `DROP DATABASE`.
+
+use quorate_catalog::names::reader::Reader;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use super::DatabaseOp;
+use crate::statement::DdlOp;
+
+/// The statement after `CREATE` or `DROP`; `None` if it is about something else.
+pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
+    if !matches!(verb, "create" | "drop") || !r.take("database") {
+        return Ok(None);
+    }
+    let if_exists = verb == "drop" && r.take_all(&["if", "exists"]);
+    let name = r.name()?;
+    let op = match verb {
+        "create" => create(name, r)?,
+        _ => {
+            // Sessions connected to the database find it empty from then on.
+            r.take("with");
+            if r.take_token(&Token::LParen) && !(r.take("force") && r.take_token(&Token::RParen)) {
+                return Err(r.error());
+            }
+            DatabaseOp::Drop { name, if_exists }
+        }
+    };
+    r.end()?;
+    Ok(Some(DdlOp::Database(op)))
+}
+
+/// The options of a `CREATE DATABASE`. Only the template and the owner have an effect.
+fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
+    let (mut template, mut owner, mut others) = (None, None, Vec::new());
+    r.take("with");
+    while r.peek().is_some() {
+        let option = match r.take_all(&["connection", "limit"]) {
+            true => String::from("connection limit"),
+            false => r.name()?,
+        };
+        r.take_token(&Token::Eq);
+        let value = match r.advance().map(|token| &token.token) {
+            Some(Token::Word(word)) if word.quote_style.is_some() => word.value.clone(),
+            Some(Token::Word(word)) => word.value.to_lowercase(),
+            Some(Token::SingleQuotedString(text)) => text.clone(),
+            Some(Token::Minus) => r.advance().map(|n| format!("-{}", n.token)).unwrap_or_default(),
+            Some(Token::Number(number, _)) => number.clone(),
+            _ => {
+                r.at -= 1;
+                return Err(r.error());
+            }
+        };
+        match option.as_str() {
+            "template" => template = Some(value),
+            "owner" => owner = Some(value).filter(|name| name != "default"),
+            "encoding" if !["UTF8", "UTF-8", "DEFAULT"].contains(&&*value.to_uppercase()) => {
+                return Err(SqlError::unsupported(format_args!("the encoding {value}")));
+            }
+            "encoding" | "lc_ctype" | "strategy" | "collation_version" | "tablespace" | "oid" => {}
+            "locale" | "lc_collate" | "icu_locale" | "locale_provider" | "allow_connections"
+            | "connection limit" | "is_template" => others.push((option, value.to_lowercase())),
+            _ => {
+                let message = format!("option \"{option}\" not recognized");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+        }
+    }
+    let begun = |name: &String| !matches!(&**name, "template0" | "template1" | "default");
+    let (template, warnings) = (template.filter(begun), warnings(&others)?);
+    Ok(DatabaseOp::Create { name, template, owner, warnings })
+}
+
+/// The warnings about options that are not obeyed. Those that would keep everybody out are refused.
+fn warnings(options: &[(String, String)]) -> SqlResult<Vec<String>> {
+    const BYTE_ORDERS: [&str; 4] = ["c", "posix", "c.utf-8", "c.utf8"];
+    let given = |name: &str| {
+        let found = options.iter().find(|(option, value)| option == name && value != "default");
+        found.map(|(_, value)| value.as_str())
+    };
+    if matches!(given("allow_connections"), Some("false" | "off" | "0")) {
+        return Err(SqlError::unsupported("ALLOW_CONNECTIONS false"));
+    }
+    let limit = given("connection limit").and_then(|value| value.parse::<i64>().ok());
+    if limit == Some(0) {
+        return Err(SqlError::unsupported("CONNECTION LIMIT 0 for a database"));
+    }
+    let locale = given("lc_collate").or(given("locale"));
+    let has_other_order = locale.is_some_and(|name| !BYTE_ORDERS.contains(&name))
+        || given("icu_locale").is_some()
+        || given("locale_provider") == Some("icu");
+    let is_template = matches!(given("is_template"), Some("true" | "on" | "1"));
+    let all = [
+        (limit > Some(0), "CONNECTION LIMIT is ignored: the database has no limit of its own"),
+        (is_template, "IS_TEMPLATE is ignored: the database is an ordinary one"),
+        (has_other_order, "the locale is ignored: the database sorts text by its bytes"),
+    ];
+    Ok(all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect())
+}

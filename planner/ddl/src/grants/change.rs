@@ -1,0 +1,388 @@
+//! Changes the privileges and the owners of objects.
+
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::roles::grants::{add_grant, take_grant};
+use quorate_catalog::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
+use quorate_catalog::routines::lookup::RoutineName;
+use quorate_catalog::store::codec::{self, Definition};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{IN_DATABASE, PUBLIC, parts, sql};
+
+use super::defaults::Alteration;
+use super::{AccessOp, Issuer, Objects, defaults};
+use crate::routines::change::built_in_notice;
+
+impl AccessOp {
+    pub(crate) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let access = catalog.access();
+        match self {
+            Self::Grant { roles, granted_by, issuer, .. } => {
+                granted_by.iter().try_for_each(|name| check_grantor(access, name, *issuer))?;
+                let mut to = Vec::with_capacity(roles.len());
+                for role in roles {
+                    match role.as_ref().map(|name| access.expect_role(name)).transpose() {
+                        Ok(role) => to.push(role.map(|role| role.id)),
+                        Err(missing) if issuer.skips_missing => skipped(&missing, change),
+                        Err(missing) => return Err(missing),
+                    }
+                }
+                if to.is_empty() { Ok(()) } else { self.grant(catalog, &to, change) }
+            }
+            Self::Owner { sort, name, routine, if_exists, to, issuer, .. } => {
+                let on = match (routine, catalog.object(*sort, name)) {
+                    (Some(routine), _) => match routine.find_defined(catalog)? {
+                        Some(def) => On::Object(def.id),
+                        None => return Ok(()),
+                    },
+                    (_, Ok(on)) => on,
+                    (_, Err(missing)) if *if_exists => {
+                        skipped(&missing, change);
+                        return Ok(());
+                    }
+                    (_, Err(missing)) => return Err(missing),
+                };
+                let owner = match access.expect_role(to) {
+                    Ok(role) => role.id,
+                    Err(missing) if issuer.skips_missing => {
+                        skipped(&missing, change);
+                        return Ok(());
+                    }
+                    Err(missing) => return Err(missing),
+                };
+                let own = |def: &&SequenceDef| {
+                    def.owner.is_some_and(|(table, _)| On::Object(table) == on)
+                };
+                let sequences = catalog.sequences().filter(own).map(|def| On::Object(def.id));
+                let all = std::iter::once(on).chain(sequences);
+                all.into_iter().try_for_each(|on| give(access, on, owner, change))
+            }
+            Self::MoveDefaults => defaults::move_to_databases(catalog, change),
+            Self::Reassign { from, to } => {
+                let to = access.expect_role(to)?.id;
+                for from in from {
+                    let from = access.expect_role(from)?.id;
+                    for def in access.objects().filter(|def| def.owner == from) {
+                        give(access, def.on, to, change)?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn grant(
+        &self,
+        catalog: &CatalogSnapshot,
+        to: &[Option<ObjectId>],
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let Self::Grant { what, on, revoke, cascade, option, issuer, .. } = self else {
+            return Ok(());
+        };
+        let by = issuer.role.unwrap_or(FIRST);
+        let how = |by: ObjectId, to: &Option<ObjectId>, rights| {
+            let options = if *option { rights } else { Rights::default() };
+            Grant { to: *to, by, rights, options }
+        };
+        if let Objects::Later { sort, makers, schemas } = on {
+            let grants = what.iter().flat_map(|named| {
+                let rights = named.rights.unwrap_or(sort.all());
+                to.iter().map(move |to| how(by, to, rights))
+            });
+            let grants: Vec<Grant> = grants.collect();
+            let makers = match &makers[..] {
+                [] => vec![by],
+                names => {
+                    let ids = names.iter().map(|it| Ok(catalog.access().expect_role(it)?.id));
+                    ids.collect::<SqlResult<_>>()?
+                }
+            };
+            let (sort, revokes, is_new_format) = (*sort, *revoke, issuer.has_database_defaults);
+            let alteration = Alteration { sort, makers, grants, revokes };
+            return alteration.apply(catalog, schemas, is_new_format, change);
+        }
+        for (on, sort, name) in objects_of(catalog, on, *revoke, change)? {
+            let mut def = catalog.access_or_new(on, sort);
+            for named in what {
+                let rights = named.rights.unwrap_or(sort.all());
+                check_applicable(rights, sort)?;
+                let by = grantor(catalog.access(), &def, by, rights);
+                let options = catalog.access().options(by, on, sort);
+                let granted = Rights(rights.0 & options.0);
+                let columns = columns_named(catalog, on, &named.columns)?;
+                let access = catalog.access();
+                let holds_column = |column: &ColumnId| match on {
+                    On::Object(table) => access.column_rights(by, table, *column).any(),
+                    _ => false,
+                };
+                let holds_any =
+                    access.rights(by, on, sort).any() || columns.iter().any(holds_column);
+                if !options.any() && !holds_any {
+                    return Err(denied(sort.word(), &name));
+                } else if !granted.any() || named.rights.is_some() && granted != rights {
+                    let what = if granted.any() { "not all" } else { "no" };
+                    let done = if *revoke { "could be revoked" } else { "were granted" };
+                    let message = format!("{what} privileges {done} for \"{name}\"");
+                    change.notices.push(SqlError::new(SqlState::WARNING, message));
+                }
+                let rights = granted;
+                for to in to.iter().filter(|_| rights.any()) {
+                    let grant = how(by, to, rights);
+                    match revoke {
+                        true => revoke_from(&mut def, &columns, &grant, *cascade)?,
+                        false => grant_to(&mut def, &columns, &grant),
+                    }
+                }
+            }
+            change.writes.push(codec::put_access(&def)?);
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a privilege that objects of a sort do not have.
+fn check_applicable(rights: Rights, sort: Sort) -> SqlResult<()> {
+    match RIGHTS.iter().find(|(right, ..)| rights.has(*right) && !sort.all().has(*right)) {
+        Some((.., right)) => {
+            let message = format!("invalid privilege type {right} for {}", sort.word());
+            Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
+        }
+        None => Ok(()),
+    }
+}
+
+/// `GRANTED BY` can only name the current role.
+fn check_grantor(access: &Access, name: &str, issuer: Issuer) -> SqlResult<()> {
+    let named = match access.expect_role(name) {
+        Ok(role) => role.id,
+        // In an open cluster, a user that is no role acts as the first role.
+        Err(_) if issuer.skips_missing => FIRST,
+        Err(missing) => return Err(missing),
+    };
+    match named == issuer.role.unwrap_or(FIRST) {
+        true => Ok(()),
+        false => {
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"))
+        }
+    }
+}
+
+/// The warning for a `REVOKE` on a built-in function.
+fn not_revoked(name: &RoutineName) -> SqlError {
+    let name = name.written.join(".");
+    let message = format!("nothing was revoked: function {name} is built in, and its rights stay");
+    SqlError::new(SqlState::WARNING, message)
+}
+
+fn skipped(missing: &SqlError, change: &mut CatalogChange) {
+    let message = format!("{}, skipping", missing.message);
+    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+}
+
+/// In whose name a role grants: the owner's if it has the owner's rights, else that of the role it
+/// has the grant option by.
+fn grantor(access: &Access, def: &AccessDef, by: ObjectId, rights: Rights) -> ObjectId {
+    if access.has_rights_of(by, def.owner) {
+        return def.owner;
+    }
+    let own = |grant: &&Grant| grant.to.is_some_and(|to| access.has_rights_of(by, to));
+    let options = |grant: &&Grant| {
+        ((grant.options.0 & rights.0).count_ones(), u32::from(grant.to == Some(by)))
+    };
+    let best = def.grants.iter().flatten().filter(own).max_by_key(options);
+    best.and_then(|grant| grant.to).unwrap_or(by)
+}
+
+fn grant_to(def: &mut AccessDef, columns: &[ColumnId], grant: &Grant) {
+    if columns.is_empty() {
+        add_grant(def.grants.get_or_insert_default(), grant);
+    }
+    for column in columns {
+        let at = def.columns.iter().position(|(id, _)| id == column).unwrap_or_else(|| {
+            def.columns.push((*column, Vec::new()));
+            def.columns.len() - 1
+        });
+        add_grant(&mut def.columns[at].1, grant);
+    }
+}
+
+/// Revokes a grant. If no columns are named, column-level grants are revoked too.
+fn revoke_from(
+    def: &mut AccessDef,
+    columns: &[ColumnId],
+    grant: &Grant,
+    cascade: bool,
+) -> SqlResult<()> {
+    let owner = def.owner;
+    if columns.is_empty() {
+        take_grant(def.grants.get_or_insert_default(), owner, grant, cascade)?;
+    }
+    for (id, grants) in &mut def.columns {
+        if columns.is_empty() || columns.contains(id) {
+            take_grant(grants, owner, grant, cascade)?;
+        }
+    }
+    def.columns.retain(|(_, grants)| !grants.is_empty());
+    Ok(())
+}
+
+/// Transfers an object to a new owner. The old owner's grants remain, in the new owner's name.
+fn give(access: &Access, on: On, owner: ObjectId, change: &mut CatalogChange) -> SqlResult<()> {
+    let mut def = access.row_of(on);
+    let before = std::mem::replace(&mut def.owner, owner);
+    let columns = def.columns.iter_mut().flat_map(|(_, grants)| grants);
+    for grant in def.grants.iter_mut().flatten().chain(columns) {
+        if grant.by == before {
+            grant.by = owner;
+        }
+        if grant.to == Some(before) {
+            grant.to = Some(owner);
+        }
+    }
+    change.writes.push(codec::put_access(&def)?);
+    Ok(())
+}
+
+fn objects_of(
+    catalog: &CatalogSnapshot,
+    on: &Objects,
+    revokes: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<Vec<(On, Sort, String)>> {
+    let shown = |sort, name: &str| match sort {
+        Sort::Schema | Sort::Database => name.to_owned(),
+        _ => sql(name),
+    };
+    match on {
+        Objects::Named(sort, names) => {
+            let found = names.iter().map(|name| {
+                let sort = match catalog.sequence(name) {
+                    Some(_) if *sort == Sort::Table => Sort::Sequence,
+                    _ => *sort,
+                };
+                Ok((catalog.object(sort, name)?, sort, shown(sort, name)))
+            });
+            found.collect()
+        }
+        Objects::AllIn(sort, schemas) => {
+            for schema in schemas {
+                catalog.object(Sort::Schema, schema)?;
+            }
+            let own = |name: &&String| schemas.iter().any(|schema| parts(name).0 == schema);
+            let names: Vec<&String> = match sort {
+                Sort::Sequence => catalog.sequences().map(|def| &def.name).filter(own).collect(),
+                _ => {
+                    let views = catalog.views().map(|view| &view.name);
+                    catalog.tables().map(|table| &table.name).chain(views).filter(own).collect()
+                }
+            };
+            let found = names.into_iter();
+            found.map(|name| Ok((catalog.object(*sort, name)?, *sort, sql(name)))).collect()
+        }
+        Objects::Routines(names) => {
+            let mut all = Vec::new();
+            for name in names {
+                match name.find_defined(catalog)? {
+                    Some(def) => all.push((On::Object(def.id), Sort::Routine, sql(&def.name))),
+                    None if revokes => change.notices.push(not_revoked(name)),
+                    None => change.notices.push(built_in_notice(name)),
+                }
+            }
+            Ok(all)
+        }
+        Objects::RoutinesIn(kind, schemas) => {
+            schemas.iter().try_for_each(|name| catalog.object(Sort::Schema, name).map(drop))?;
+            let all = catalog.routines().filter(|def| {
+                kind.is_none_or(|kind| kind.includes(def.kind))
+                    && schemas.iter().any(|schema| parts(&def.name).0 == schema)
+            });
+            Ok(all.map(|def| (On::Object(def.id), Sort::Routine, sql(&def.name))).collect())
+        }
+        Objects::Later { .. } => Ok(Vec::new()),
+    }
+}
+
+fn columns_named(catalog: &CatalogSnapshot, on: On, names: &[String]) -> SqlResult<Vec<ColumnId>> {
+    let On::Object(id) = on else { return Ok(Vec::new()) };
+    let columns = match (catalog.table_by_id(id), catalog.view_by_id(id)) {
+        (Some(table), _) => table.columns.as_slice(),
+        (_, Some(view)) => view.columns.as_slice(),
+        _ => &[],
+    };
+    let found = names.iter().map(|name| {
+        let column = columns.iter().find(|column| !column.hidden && column.name == *name);
+        column.map(|column| column.id).ok_or_else(|| {
+            let message = format!("column \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    });
+    found.collect()
+}
+
+/// Makes the creating role own the objects that a change creates, with its default privileges, and
+/// removes the privileges of dropped objects.
+///
+/// # Errors
+/// A definition cannot be decoded.
+pub fn settle(
+    catalog: &CatalogSnapshot,
+    maker: ObjectId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let access = catalog.access();
+    let mut more = Vec::new();
+    for write in &change.writes {
+        let Some(id) = codec::object_in(&write.key) else { continue };
+        if write.value.is_none() {
+            let ons = [On::Object(id), On::Database(id), On::Public(id)];
+            let gone = ons.into_iter().filter(|on| access.of(*on).is_some());
+            more.extend(gone.map(|on| WriteOp::delete(codec::access_key(on))));
+            continue;
+        }
+        let Some(definition) = codec::definition_in(write)? else { continue };
+        let is_known = catalog.name_by_id(id).is_some() || catalog.schema_by_id(id).is_some();
+        if !is_known && let Some(def) = new_access(catalog, maker, &definition)? {
+            more.push(codec::put_access(&def)?);
+        }
+    }
+    change.writes.extend(more);
+    defaults::forget_dropped_schemas(catalog, change)
+}
+
+fn new_access(
+    catalog: &CatalogSnapshot,
+    maker: ObjectId,
+    definition: &Definition,
+) -> SqlResult<Option<AccessDef>> {
+    let (id, sort, name) = match definition {
+        Definition::Table(def) => (def.id, Sort::Table, table_name(def)),
+        Definition::View(def) => (def.id, Sort::Table, def.name.as_str()),
+        Definition::Sequence(def) => (def.id, Sort::Sequence, def.name.as_str()),
+        Definition::Type(def) => (def.id, Sort::Type, def.name.as_str()),
+        Definition::Schema(def) => (def.id, Sort::Schema, def.name.as_str()),
+        Definition::Routine(def) => (def.id, Sort::Routine, def.name.as_str()),
+    };
+    // A new database is known by its schema `public`.
+    let is_database = sort == Sort::Schema && name.ends_with(&in_other_database());
+    let schema = Some(parts(name).0).filter(|_| sort != Sort::Schema);
+    let grants = (!is_database).then(|| catalog.default_grants(maker, sort, schema)).flatten();
+    if maker == FIRST && grants.is_none() {
+        return Ok(None);
+    }
+    let on = if is_database { On::Database(id) } else { On::Object(id) };
+    Ok(Some(AccessDef { owner: maker, grants, ..catalog.access().row_of(on) }))
+}
+
+fn table_name(def: &TableDef) -> &str {
+    &def.name
+}
+
+/// How the name of a schema `public` ends that is not the first database's.
+fn in_other_database() -> String {
+    format!("{IN_DATABASE}{PUBLIC}")
+}

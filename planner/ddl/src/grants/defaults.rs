@@ -1,0 +1,144 @@
+//! `ALTER DEFAULT PRIVILEGES`
+
+use quorate_catalog::roles::defaults::{change_entry, has_old_defaults, id_of};
+use quorate_catalog::roles::grants::{add_grant, take_grant};
+use quorate_catalog::roles::{DefaultGrant, DefaultPrivileges, Grant, On, RoleDef, Scope, Sort};
+use quorate_catalog::store::codec;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, database_of, schema_without_database};
+
+/// What one statement grants or revokes.
+pub(super) struct Alteration {
+    pub sort: Sort,
+    pub makers: Vec<ObjectId>,
+    pub grants: Vec<Grant>,
+    pub revokes: bool,
+}
+
+impl Alteration {
+    fn change(&self, maker: ObjectId, grants: &mut Vec<Grant>) {
+        for grant in self.grants.iter().map(|grant| Grant { by: maker, ..grant.clone() }) {
+            match self.revokes {
+                // With `CASCADE` it cannot fail.
+                true => drop(take_grant(grants, maker, &grant, true)),
+                false => add_grant(grants, &grant),
+            }
+        }
+    }
+
+    /// Applies the statement to some schemas, or without any to the database.
+    pub fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        schemas: &[String],
+        is_new_format: bool,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        if self.grants.iter().any(|grant| !self.sort.all().has(grant.rights)) {
+            let message = format!("invalid privilege type for {}", self.sort.word());
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+        }
+        let scope = |name: &String| {
+            let message = format!("schema \"{name}\" does not exist");
+            catalog.scope_of(name).ok_or(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message))
+        };
+        let mut scopes: Vec<Scope> = schemas.iter().map(scope).collect::<SqlResult<_>>()?;
+        scopes.extend(schemas.is_empty().then_some(Scope::Database));
+        let mut row = catalog.access().row_of(catalog.database());
+        if catalog.has_defaults_of_roles() || !is_new_format && row.defaults.is_empty() {
+            return self.apply_to_roles(catalog, &scopes, change);
+        }
+        for (maker, scope) in
+            self.makers.iter().flat_map(|it| scopes.iter().map(move |at| (it, at)))
+        {
+            let entry = (*maker, *scope, self.sort);
+            change_entry(&mut row.defaults, entry, |grants| self.change(*maker, grants));
+        }
+        change.writes.push(codec::put_access(&row)?);
+        Ok(())
+    }
+
+    /// Applies the statement as formats before 24 store it.
+    fn apply_to_roles(
+        &self,
+        catalog: &CatalogSnapshot,
+        scopes: &[Scope],
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let sort = self.sort;
+        for role in self.makers.iter().filter_map(|id| catalog.access().role(*id)) {
+            let mut role = RoleDef::clone(role);
+            for scope in scopes {
+                let schema = match *scope {
+                    Scope::Database => None,
+                    Scope::Public => Some(id_of(catalog.database())),
+                    Scope::Schema(id) => Some(id),
+                };
+                let known =
+                    role.defaults.extract_if(.., |it| (it.schema, it.sort) == (schema, sort));
+                let mut grants = Vec::from_iter(known.map(|it| it.grant));
+                self.change(role.id, &mut grants);
+                // `PUBLIC` may execute routines without an entry.
+                if (sort, schema) == (Sort::Routine, None)
+                    && self.grants.iter().any(|it| it.to.is_none())
+                {
+                    role.hides_routines = self.revokes;
+                    grants.retain(|grant| grant.to.is_some());
+                }
+                role.defaults.extend(grants.into_iter().map(|grant| DefaultGrant {
+                    schema,
+                    sort,
+                    grant,
+                }));
+            }
+            change.writes.push(codec::put_role(&role)?);
+        }
+        Ok(())
+    }
+}
+
+/// Gives each database of the whole catalog the default privileges that have applied to it.
+pub(super) fn move_to_databases(
+    whole: &CatalogSnapshot,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if !whole.has_defaults_of_roles() {
+        return Ok(());
+    }
+    for name in whole.databases().map(Some).chain([None]) {
+        let has_schema = |id| {
+            whole.schema_by_id(id).is_some_and(|def| {
+                database_of(&def.name) == name && schema_without_database(&def.name) != PUBLIC
+            })
+        };
+        let database = whole.database_id(name);
+        let mut row = whole.access().row_of(On::Database(database));
+        row.defaults = whole.defaults_in(database, has_schema);
+        change.writes.push(codec::put_access(&row)?);
+    }
+    for role in whole.access().roles().filter(|role| has_old_defaults(role)) {
+        let role = RoleDef { defaults: Vec::new(), hides_routines: false, ..RoleDef::clone(role) };
+        change.writes.push(codec::put_role(&role)?);
+    }
+    Ok(())
+}
+
+/// Drops the default privileges in the schemas that a change drops.
+pub(super) fn forget_dropped_schemas(
+    catalog: &CatalogSnapshot,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(known) = catalog.access().of(catalog.database()) else { return Ok(()) };
+    let is_dropped = |entry: &DefaultPrivileges| {
+        let Scope::Schema(id) = entry.scope else { return false };
+        let mut deleted = change.writes.iter().filter(|write| write.value.is_none());
+        deleted.any(|write| codec::object_in(&write.key) == Some(id))
+    };
+    if known.defaults.iter().any(is_dropped) {
+        let mut row = catalog.access().row_of(catalog.database());
+        row.defaults.retain(|entry| !is_dropped(entry));
+        change.writes.push(codec::put_access(&row)?);
+    }
+    Ok(())
+}

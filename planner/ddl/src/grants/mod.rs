@@ -1,0 +1,142 @@
+//! Privileges and owners: `GRANT`, `REVOKE`, `OWNER TO` and `REASSIGN OWNED`.
+
+pub mod change;
+mod defaults;
+mod rights;
+pub mod syntax;
+
+use quorate_catalog::ObjectId;
+use quorate_catalog::roles::{Rights, Sort};
+use quorate_catalog::routines::RoutineKind;
+use quorate_catalog::routines::lookup::RoutineName;
+
+/// The role that executes a statement.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Issuer {
+    /// The role.
+    pub role: Option<ObjectId>,
+    /// Whether roles that do not exist are skipped. An open cluster does so, because dumps of other
+    /// clusters name their own roles.
+    pub skips_missing: bool,
+    /// Whether the cluster's format keeps default privileges with their database.
+    pub has_database_defaults: bool,
+}
+
+/// Rights as a statement has them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Named {
+    /// `None`: `ALL`.
+    pub rights: Option<Rights>,
+    /// On these columns alone.
+    pub columns: Vec<String>,
+}
+
+/// Objects as a statement has them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Objects {
+    /// By their names.
+    Named(Sort, Vec<String>),
+    /// `ALL TABLES IN SCHEMA`
+    AllIn(Sort, Vec<String>),
+    /// Routines by their names and arguments.
+    Routines(Vec<RoutineName>),
+    /// `ALL FUNCTIONS IN SCHEMA`; without a kind, `ALL ROUTINES`.
+    RoutinesIn(Option<RoutineKind>, Vec<String>),
+    /// `ALTER DEFAULT PRIVILEGES`: objects that roles (by default the issuer) create later.
+    Later {
+        /// The kind of object.
+        sort: Sort,
+        /// `FOR ROLE`
+        makers: Vec<String>,
+        /// `IN SCHEMA`
+        schemas: Vec<String>,
+    },
+}
+
+/// A change of rights.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum AccessOp {
+    /// `GRANT`, `REVOKE`
+    Grant {
+        /// The privileges.
+        what: Vec<Named>,
+        /// The objects.
+        on: Objects,
+        /// The grantees; `None`: `PUBLIC`.
+        roles: Vec<Option<String>>,
+        /// `REVOKE`
+        revoke: bool,
+        /// `CASCADE`: also revoke the grants that depend on this one.
+        cascade: bool,
+        /// `WITH GRANT OPTION`, `GRANT OPTION FOR`
+        option: bool,
+        /// `GRANTED BY`
+        granted_by: Option<String>,
+        /// The role that executes the statement.
+        issuer: Issuer,
+    },
+    /// `ALTER … OWNER TO`
+    Owner {
+        /// The sort of the object.
+        sort: Sort,
+        /// The object's name.
+        name: String,
+        /// For a routine: the name with its arguments.
+        routine: Option<RoutineName>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// The role.
+        to: String,
+        /// The command's tag.
+        tag: String,
+        /// The role that executes the statement.
+        issuer: Issuer,
+    },
+    /// `REASSIGN OWNED`
+    Reassign {
+        /// The current owners.
+        from: Vec<String>,
+        /// The new owner.
+        to: String,
+    },
+    /// The upgrade to format 24, on the whole catalog: default privileges go from roles to
+    /// databases.
+    MoveDefaults,
+}
+
+impl AccessOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &str {
+        match self {
+            Self::Grant { on: Objects::Later { .. }, .. } | Self::MoveDefaults => {
+                "ALTER DEFAULT PRIVILEGES"
+            }
+            Self::Grant { revoke: true, .. } => "REVOKE",
+            Self::Grant { .. } => "GRANT",
+            Self::Owner { tag, .. } => tag,
+            Self::Reassign { .. } => "REASSIGN OWNED",
+        }
+    }
+
+    /// The roles that the statement names.
+    pub(crate) fn roles(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Grant { roles, granted_by, on: Objects::Later { makers, .. }, .. } => {
+                roles.iter_mut().flatten().chain(granted_by).chain(makers).collect()
+            }
+            Self::Grant { roles, granted_by, .. } => {
+                roles.iter_mut().flatten().chain(granted_by).collect()
+            }
+            Self::Owner { to, .. } => vec![to],
+            Self::Reassign { from, to } => from.iter_mut().chain([to]).collect(),
+            Self::MoveDefaults => Vec::new(),
+        }
+    }
+
+    /// Sets the role that executes the statement.
+    pub fn issued_by(&mut self, by: Issuer) {
+        if let Self::Grant { issuer, .. } | Self::Owner { issuer, .. } = self {
+            *issuer = by;
+        }
+    }
+}

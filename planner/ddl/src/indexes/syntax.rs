@@ -1,0 +1,93 @@
+//! `CREATE INDEX` from its syntax tree.
+
+use quorate_catalog::expressions::columns_in;
+use quorate_catalog::indexes::Method;
+use quorate_catalog::names::Names;
+use quorate_catalog::names::syntax::folded;
+use quorate_catalog::object_name;
+use quorate_syntax::lacking::refuse_present;
+use quorate_syntax::names::column_name;
+use quorate_syntax::print::ToSql;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, Expr, IndexColumn, IndexType};
+
+use super::{NewExpression, NewIndex, NewPart, PartOf};
+
+fn expression(expr: &Expr) -> NewExpression {
+    NewExpression { sql: expr.to_sql(), columns: columns_in(expr), ty: None }
+}
+
+fn part(column: &IndexColumn) -> SqlResult<NewPart> {
+    let IndexColumn { column: ast::OrderByExpr { expr, options, with_fill }, operator_class } =
+        column;
+    refuse_present(&[(with_fill.is_some(), "WITH FILL")])?;
+    let mut expr = expr;
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    let of = match expr {
+        Expr::Identifier(ident) => PartOf::Column(folded(ident)),
+        expr => {
+            let name = column_name(expr);
+            let name = if name == "?column?" { String::from("expr") } else { name };
+            PartOf::Expression(expression(expr), name)
+        }
+    };
+    let class = operator_class.as_ref().map(ToSql::to_sql);
+    let descending = options.asc == Some(false);
+    Ok(NewPart { of, descending, nulls_first: options.nulls_first, class })
+}
+
+/// The index that a statement makes.
+pub(crate) fn new_index(create: &ast::CreateIndex, names: Names<'_>) -> SqlResult<NewIndex> {
+    // The storage parameters and options of other databases change no result.
+    #[rustfmt::skip]
+    let ast::CreateIndex {
+        name, table_name, using, columns, unique, concurrently, if_not_exists, include,
+        nulls_distinct, predicate, with: _, index_options: _, alter_options: _,
+    } = create;
+    let parts = columns.iter().map(part).collect::<SqlResult<_>>()?;
+    let unlike = !matches!(using, None | Some(IndexType::BTree | IndexType::Hash));
+    if let (true, true, Some(method)) = (*unique, unlike, using) {
+        let method = method.to_string().to_lowercase();
+        let message = format!("access method \"{method}\" does not support unique indexes");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(NewIndex {
+        online: false,
+        // How `ON ONLY` is spelled for the parser.
+        only: *concurrently,
+        name: name.as_ref().map(|name| object_name(name, names)).transpose()?,
+        if_not_exists: *if_not_exists,
+        unique: *unique,
+        table: object_name(table_name, names)?,
+        parts,
+        include: include.iter().map(folded).collect(),
+        predicate: predicate.as_ref().map(expression),
+        nulls_equal: *nulls_distinct == Some(false),
+        hash: *using == Some(IndexType::Hash),
+        noted: unlike.then(|| definition(create)),
+        inverted: match using {
+            Some(IndexType::GIN) => Some(Method::Gin),
+            Some(IndexType::GiST) => Some(Method::Gist),
+            _ => None,
+        },
+        rebuilds: false,
+    })
+}
+
+/// What follows the table's name.
+fn definition(create: &ast::CreateIndex) -> String {
+    let list = |parts: Vec<String>| parts.join(", ");
+    let columns = list(create.columns.iter().map(ToSql::to_sql).collect());
+    let using = create.using.as_ref().map_or_else(String::new, ToSql::to_sql);
+    let mut text = format!("USING {} ({columns})", using.to_lowercase());
+    if !create.include.is_empty() {
+        let include = list(create.include.iter().map(ToSql::to_sql).collect());
+        text.push_str(&format!(" INCLUDE ({include})"));
+    }
+    if let Some(predicate) = &create.predicate {
+        text.push_str(&format!(" WHERE {predicate}", predicate = predicate.to_sql()));
+    }
+    text
+}

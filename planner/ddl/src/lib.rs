@@ -1,0 +1,44 @@
+//! Schema changes, from their text to the rows of the catalog. Nothing here does I/O.
+//!
+//! 1. [`syntax`] reads a statement into a [`DdlOp`].
+//! 2. [`bind`] gives its texts their stored form, and [`rights`] checks its author.
+//! 3. `parts` expands it, for example to the partitions of its table.
+//! 4. [`locks`] finds the locks that it needs, by a trial run.
+//! 5. [`apply`] computes its change of a snapshot. `dependents` adds what is dropped with it, and
+//!    `renames` the texts that name what it renames.
+//!
+//! Each kind of object has a folder. Its `mod.rs` has the statements as data, and its files
+//! `syntax`, `bind`, `rights` and `change` have its share of these steps. Its `print` turns a
+//! stored definition back into SQL. `conversion` resolves the definitions of earlier releases.
+
+pub mod apply;
+pub mod bind;
+pub mod collations;
+pub mod comments;
+pub mod constraints;
+mod conversion;
+pub mod databases;
+mod dependents;
+pub mod grants;
+pub mod indexes;
+pub mod locks;
+pub mod messages;
+pub mod partitions;
+mod parts;
+pub mod policies;
+pub mod print;
+mod renames;
+pub mod rights;
+pub mod roles;
+pub mod routines;
+pub mod schemas;
+pub mod sequences;
+mod statement;
+pub mod syntax;
+pub mod tables;
+mod texts;
+pub mod triggers;
+pub mod types;
+pub mod views;
+
+pub use statement::{DdlOp, Parsed};

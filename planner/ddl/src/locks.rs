@@ -1,0 +1,159 @@
+//! The locks that a schema change needs (rule W2), found by a trial run.
+
+use std::sync::Arc;
+
+use quorate_bind::SystemTables;
+use quorate_catalog::kv::TableMode;
+use quorate_catalog::store::change::after;
+use quorate_catalog::store::impact::{self, LockSet};
+use quorate_catalog::store::lookups::Dependencies;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use crate::apply::{FIRST_UNUSED_ID, unused_ids};
+use crate::indexes::IndexOp;
+use crate::statement::DdlOp;
+use crate::tables::work::finished;
+use crate::tables::{Alteration, TableOp};
+use crate::views::ViewOp;
+
+/// The result of a trial run.
+#[derive(Debug, Default)]
+pub struct Trial {
+    /// The locks of the steps that succeeded.
+    pub locks: LockSet,
+    /// Whether a step reads or copies the rows of a table.
+    pub has_work: bool,
+    /// The error of the step that failed. Another transaction may be about to remove its cause.
+    pub error: Option<SqlError>,
+}
+
+/// Whether a change only validates constraints, which writers already obey.
+pub fn only_validates(op: &DdlOp) -> bool {
+    let validates = |it: &Alteration| matches!(it, Alteration::Validate(_) | Alteration::Only);
+    matches!(op, DdlOp::Table(TableOp::Alter{ alterations, .. }) if alterations.iter().all(validates))
+}
+
+/// The tables that a statement names as its subject.
+fn subjects(op: &DdlOp, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
+    let names = match op {
+        DdlOp::Table(TableOp::Alter { table: name, .. })
+        | DdlOp::Table(TableOp::SetOptions { table: name, .. })
+        | DdlOp::Table(TableOp::AlterRelation { name, .. })
+        | DdlOp::Index(IndexOp::Rebuild { index: name, .. })
+        | DdlOp::View(ViewOp::Refresh { name, .. }) => std::slice::from_ref(name),
+        DdlOp::Index(IndexOp::Create(new)) => std::slice::from_ref(&new.table),
+        DdlOp::Trigger(op) => std::slice::from_ref(&op.table),
+        DdlOp::Policy(op) => std::slice::from_ref(&op.table),
+        DdlOp::Table(TableOp::Drop { names, .. })
+        | DdlOp::Index(IndexOp::Drop { names, .. })
+        | DdlOp::Table(TableOp::Truncate { names, .. }) => names,
+        _ => &[],
+    };
+    let table = |name: &String| catalog.table(name).or_else(|| Some(catalog.index(name)?.0));
+    names.iter().filter_map(table).map(|table| table.id).collect()
+}
+
+impl Trial {
+    /// Tries a statement as a role.
+    pub fn of(
+        op: &DdlOp,
+        catalog: &Arc<CatalogSnapshot>,
+        system: &dyn SystemTables,
+        role: ObjectId,
+    ) -> Self {
+        let mut trial = Self::default();
+        let (tried, dependencies) =
+            Dependencies::record(catalog, || trial.run(op, catalog, system, role));
+        trial.add_dependencies(catalog, dependencies.objects());
+        // Queries go on while a table is filled anew.
+        if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
+            trial.locks.limit(TableMode::Exclusive);
+        }
+        trial.error = tried.err();
+        // A statement that fails or changes nothing may do otherwise after another one has ended.
+        if trial.error.as_ref().is_none_or(|it| it.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+            let likes =
+                if let DdlOp::Table(TableOp::Create { likes, .. }) = op { &likes[..] } else { &[] };
+            for source in likes.iter().filter_map(|like| catalog.id_of_relation(&like.source)) {
+                trial.locks.add(catalog, source, TableMode::RowShare);
+            }
+            for table in subjects(op, catalog) {
+                trial.locks.add(catalog, table, TableMode::ShareUpdateExclusive);
+            }
+        }
+        trial
+    }
+
+    /// Keeps the types, routines and schemas among these objects from being dropped.
+    pub fn add_dependencies(
+        &mut self,
+        catalog: &CatalogSnapshot,
+        objects: impl Iterator<Item = ObjectId>,
+    ) {
+        let is_relation =
+            |id| catalog.table_by_id(id).is_some() || catalog.view_by_id(id).is_some();
+        for id in objects.filter(|id| !is_relation(*id)) {
+            self.locks.add(catalog, id, TableMode::AccessShare);
+        }
+    }
+
+    fn run(
+        &mut self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+        system: &dyn SystemTables,
+        role: ObjectId,
+    ) -> SqlResult<()> {
+        op.check_rights(catalog, role)?;
+        let (mut ids, mut before) = (unused_ids(), catalog.clone());
+        for step in op.steps(catalog)? {
+            step.check_rights(&before, role)?;
+            let change = step.apply(&before, system, &mut ids, Timestamp::ZERO)?;
+            let mut next = after(&before, &change)?;
+            if let Some(work) = change.work {
+                next = finished(&next, work, Timestamp::ZERO)?;
+                self.add_work(&step, &before, work.table());
+            }
+            self.locks.add_change((&before, &next), &change);
+            before = next;
+        }
+        // Objects that an earlier step has made need no lock.
+        self.locks.0.retain(|id, _| !is_made_up(*id));
+        Ok(())
+    }
+
+    fn add_work(&mut self, step: &DdlOp, catalog: &CatalogSnapshot, table: ObjectId) {
+        self.has_work = true;
+        if !only_validates(step) {
+            self.locks.add_table(catalog, table, TableMode::ShareRowExclusive);
+        }
+        for key in catalog.table_by_id(table).iter().flat_map(|table| &table.foreign_keys) {
+            if !key.valid {
+                self.locks.add(catalog, key.parent, TableMode::RowShare);
+            }
+        }
+    }
+}
+
+fn is_made_up(tag: ObjectId) -> bool {
+    impact::is_object(tag) && tag.0 >= FIRST_UNUSED_ID
+}
+
+/// The locks on tables for one step of an index build, without the work that follows it. There are
+/// none if the step will fail.
+pub fn of_index_step(
+    step: &DdlOp,
+    catalog: &CatalogSnapshot,
+    system: &dyn SystemTables,
+) -> LockSet {
+    let mut locks = LockSet::default();
+    let change = step.apply(catalog, system, &mut unused_ids(), Timestamp::ZERO);
+    let with_result = |change: CatalogChange| Ok((after(catalog, &change)?, change));
+    if let Ok((next, change)) = change.and_then(with_result) {
+        locks.add_change((catalog, &next), &change);
+    }
+    locks.0.retain(|_, mode| *mode >= TableMode::Share);
+    locks
+}

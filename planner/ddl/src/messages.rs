@@ -1,0 +1,48 @@
+//! The errors and notices that several kinds of objects have in common.
+
+use quorate_catalog::CatalogChange;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name;
+use quorate_types::text::cut_name;
+
+/// A name cut to the length names may have.
+pub(crate) fn short_name(name: &str) -> String {
+    full_name::map_local(name, |name| cut_name(name).to_owned())
+}
+
+pub(crate) fn exists(name: &str, allowed: bool, change: &mut CatalogChange) -> SqlResult<()> {
+    let error = |message| SqlError::new(SqlState::DUPLICATE_TABLE, message);
+    if !allowed {
+        return Err(error(format!("relation \"{name}\" already exists")));
+    }
+    change.notices.push(error(format!("relation \"{name}\" already exists, skipping")));
+    Ok(())
+}
+
+pub(crate) fn missing(
+    kind: &str,
+    name: &str,
+    allowed: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let relations = ["table", "relation", "view", "materialized view"];
+    let state = if relations.contains(&kind) {
+        SqlState::UNDEFINED_TABLE
+    } else {
+        SqlState::UNDEFINED_OBJECT
+    };
+    let message = format!("{kind} \"{name}\" does not exist");
+    if !allowed {
+        return Err(SqlError::new(state, message));
+    }
+    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping"));
+    Ok(())
+}
+
+/// `55006` for a table that another statement alters.
+pub fn under_way(table: &str) -> SqlError {
+    let message = format!("table \"{table}\" is being altered");
+    SqlError::new(SqlState::OBJECT_IN_USE, message)
+        .with_hint("Try again when that is complete.")
+        .on_table(table)
+}

@@ -1,0 +1,120 @@
+//! The conditions of policies: their stored form, and the columns that they keep from changing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_bind::SystemTables;
+use quorate_bind::resolve::policy_query;
+use quorate_catalog::names::public_alone;
+use quorate_catalog::store::change::after;
+use quorate_catalog::store::codec::{self, Definition};
+use quorate_catalog::views::Reads;
+use quorate_catalog::{
+    CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, Link, ObjectId, TableDef, store,
+};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::sql;
+
+use super::PolicyOp;
+use crate::bind::Build;
+use crate::statement::DdlOp;
+use crate::views;
+
+impl PolicyOp {
+    pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
+        let table = build.catalog.table(&self.table);
+        let Some((table, clauses)) = table.zip(self.clauses_mut()) else { return Ok(()) };
+        for sql in clauses.using.iter_mut().chain(&mut clauses.check) {
+            let in_policy = |mut error: SqlError| {
+                error.message = error.message.replace("argument of WHERE", "argument of POLICY");
+                error.message =
+                    error.message.replace("allowed in WHERE", "allowed in policy expressions");
+                error
+            };
+            views::bind::bound(&policy_query(sql, table), &Reads::new(), build)
+                .map_err(in_policy)?;
+            *sql = build.resolver().policy(sql, table)?.0;
+        }
+        Ok(())
+    }
+}
+
+/// The columns that a change drops (true) or gives another type, with their names.
+fn changed_columns(
+    before: &CatalogSnapshot,
+    change: &CatalogChange,
+) -> SqlResult<BTreeMap<(ObjectId, ColumnId), (String, bool)>> {
+    let (mut changed, type_of) = (BTreeMap::new(), |it: &ColumnDef| (it.ty.oid(), it.ty.typmod()));
+    for write in &change.writes {
+        let Some(Definition::Table(new)) = codec::definition_in(write)? else { continue };
+        for old in before.table_by_id(new.id).iter().flat_map(|old| old.visible_columns()) {
+            let kept = new.column(old.id);
+            if kept.is_none_or(|kept| type_of(kept) != type_of(old)) {
+                changed.insert((new.id, old.id), (old.name.clone(), kept.is_none()));
+            }
+        }
+    }
+    Ok(changed)
+}
+
+/// Drops the policies that read a dropped column.
+///
+/// # Errors
+/// `2BP01` without `CASCADE`; `0A000` if a policy reads a column that gets another type.
+pub(crate) fn protect_columns(
+    op: &DdlOp,
+    before: &CatalogSnapshot,
+    system: &dyn SystemTables,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(cascades) = op.cascades() else { return Ok(()) };
+    let has_policies = before.linked(Link::Policies).next().is_some();
+    let changed = if has_policies { changed_columns(before, change)? } else { BTreeMap::new() };
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let path = &public_alone();
+    let catalog = Arc::new(before.clone());
+    let build = Build::stored(&catalog, path, system);
+    for table in after(before, change)?.linked_tables(Link::Policies) {
+        let Some(old) = before.table_by_id(table.id) else { continue };
+        let mut left = TableDef::clone(table);
+        for policy in &table.rules.policies {
+            let uses = policy.texts().filter_map(|sql| build.resolver().policy(sql, old).ok());
+            let mut columns = uses.flat_map(|(_, uses)| uses.columns);
+            let Some(((of, _), (column, is_dropped))) =
+                columns.find_map(|it| changed.get_key_value(&it))
+            else {
+                continue;
+            };
+            let what = format!("policy {} on table {}", policy.name, sql(&table.name));
+            let column = format!(
+                "column {column} of table {}",
+                sql(before.name_by_id(*of).unwrap_or_default())
+            );
+            let (state, message) = match (is_dropped, cascades) {
+                (true, true) => {
+                    left.rules.policies.retain(|it| it.name != policy.name);
+                    let message = format!("drop cascades to {what}");
+                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                    continue;
+                }
+                (true, false) => (
+                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!("cannot drop {column} because other objects depend on it"),
+                ),
+                (false, _) => (
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    String::from("cannot alter type of a column used in a policy definition"),
+                ),
+            };
+            return Err(
+                SqlError::new(state, message).with_detail(format!("{what} depends on {column}"))
+            );
+        }
+        if left != **table {
+            store::change::changed(left, change)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! Definitions as a session sees them: with the schemas that its search path does not supply.
+
+use std::ops::ControlFlow;
+
+use quorate_catalog::schemas::PG_CATALOG;
+use quorate_catalog::types::collations::MARK;
+use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, names};
+use quorate_functions::REGISTRY;
+use quorate_functions::resolve::postgres;
+use quorate_syntax::deparse::{self, Brackets, name};
+use quorate_syntax::objects::{self, Kind};
+use quorate_syntax::{tree, walk};
+use quorate_types::full_name::{self, PUBLIC, in_schema};
+use quorate_types::keywords::is_quoted;
+use quorate_types::text::{from_text, to_text};
+use quorate_types::{FormatSettings, PgType, style};
+use sqlparser::ast::{DataType, Expr, TimezoneInfo, Value, VisitMut};
+
+/// Prints definitions for one session.
+#[derive(Clone, Copy)]
+pub struct Shown<'a> {
+    /// The catalog.
+    pub catalog: &'a CatalogSnapshot,
+    /// The session's search path.
+    pub path: &'a [String],
+    /// Which brackets are written.
+    pub brackets: Brackets,
+}
+
+fn dotted(parts: &[String]) -> String {
+    parts.iter().map(|part| name(part)).collect::<Vec<_>>().join(".")
+}
+
+pub(crate) fn columns(table: &TableDef, ids: impl IntoIterator<Item = ColumnId>) -> String {
+    let names = ids.into_iter().filter_map(|id| table.column(id)).map(|column| name(&column.name));
+    names.collect::<Vec<_>>().join(", ")
+}
+
+impl Shown<'_> {
+    pub(crate) fn has_public(&self) -> bool {
+        self.path.iter().any(|schema| schema == PUBLIC)
+    }
+
+    /// Adds or removes the schema of a name. Extensions have their objects in `public`.
+    fn qualify(&self, kind: Kind, parts: &mut Vec<String>) {
+        let exists = |schema: &str, local: &str| {
+            let full = in_schema(schema, local);
+            self.catalog.is_taken(&full) || self.catalog.user_type(&full).is_some()
+        };
+        let is_built_in = |local: &str| kind == Kind::Type && PgType::by_name(local).is_some();
+        let first = |local: &str| self.path.iter().find(|schema| exists(schema, local));
+        if kind == Kind::Function && self.catalog.stored_routine(parts).is_some() {
+            let has_name = |schema: &&String| {
+                self.catalog.routines_named(&in_schema(schema, &parts[2])).next().is_some()
+            };
+            let is_visible =
+                self.path.iter().find(has_name) == Some(&parts[1]) && !postgres::knows(&parts[2]);
+            return drop(parts.drain(..=usize::from(is_visible)));
+        }
+        let needs_public = match (kind, parts.as_slice()) {
+            (Kind::Collation, [schema, local])
+                if first(&format!("{local}{}", MARK)) == Some(schema) =>
+            {
+                return drop(parts.remove(0));
+            }
+            (Kind::Collation, _) => false,
+            (Kind::Function, [local]) => {
+                let is_extension = !postgres::knows(local) && !REGISTRY.named(local).is_empty();
+                is_extension && !is_quoted(local) && !self.has_public()
+            }
+            (Kind::Function, [schema, _]) if schema == PUBLIC && self.has_public() => {
+                return drop(parts.remove(0));
+            }
+            (Kind::Type, [local]) if quorate_types::simple::is_of_extension(local) => {
+                !self.has_public()
+            }
+            (_, [local]) => {
+                !is_built_in(local)
+                    && exists(PUBLIC, local)
+                    && first(local).is_none_or(|s| s != PUBLIC)
+            }
+            (Kind::Relation | Kind::Type, [schema, local])
+                if schema == PG_CATALOG && first(local).is_none()
+                    || first(local) == Some(schema) && !is_built_in(local) =>
+            {
+                return drop(parts.remove(0));
+            }
+            _ => false,
+        };
+        if needs_public {
+            parts.insert(0, PUBLIC.to_owned());
+        }
+    }
+
+    /// A stored expression, or a list of them. Any other text stays as it is.
+    pub fn expression(&self, sql: &str) -> String {
+        // The bound of a default partition is not the name of a column.
+        if sql == "DEFAULT" {
+            return sql.to_owned();
+        }
+        let parsed = tree::expression(sql).map(|expr| vec![expr]).ok().or_else(|| {
+            if let Ok(Expr::Tuple(all)) = tree::expression(&format!("({sql})")) {
+                Some(all)
+            } else {
+                None
+            }
+        });
+        let Some(all) = parsed else { return sql.to_owned() };
+        all.into_iter().map(|expr| self.printed(expr)).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Writes names and moments as the session does.
+    pub(crate) fn localize(&self, tree: &mut impl VisitMut) {
+        objects::visit_mut(tree, &mut |kind, parts| self.qualify(kind, parts));
+        let _ = walk::expressions_mut(tree, |part| {
+            if let Expr::Cast {
+                expr,
+                data_type: DataType::Timestamp(_, TimezoneInfo::WithTimeZone),
+                ..
+            } = part
+                && let Expr::Value(literal) = &mut **expr
+                && let Value::SingleQuotedString(text) = &mut literal.value
+                && text.ends_with("+00")
+            {
+                let local = style::with(FormatSettings::of_zone(style::current().zone), || {
+                    to_text(&from_text(text, PgType::TimestampTz)?, PgType::TimestampTz)
+                });
+                local.into_iter().flatten().for_each(|local| *text = local);
+            }
+            ControlFlow::<()>::Continue(())
+        });
+    }
+
+    fn printed(&self, mut expr: Expr) -> String {
+        self.localize(&mut expr);
+        deparse::expression(&expr, self.brackets)
+    }
+
+    /// A stored query, as `pg_get_viewdef` shows it.
+    pub fn query(&self, sql: &str) -> String {
+        let Ok(mut query) = tree::query(sql) else { return format!(" {sql};") };
+        self.localize(&mut *query);
+        deparse::query(&query, self.brackets) + ";"
+    }
+
+    pub(crate) fn relation(&self, full: &str, is_qualified: bool) -> String {
+        let mut parts = <[&str; 2]>::from(full_name::parts(full)).map(String::from).to_vec();
+        if !is_qualified || names::is_temporary(&parts[0]) {
+            self.qualify(Kind::Relation, &mut parts);
+        }
+        dotted(&parts)
+    }
+
+    /// An expression in a list of keys, where it needs brackets unless it is a name or a call.
+    pub(crate) fn key(&self, sql: &str) -> String {
+        let Ok(expr) = tree::expression(sql) else { return format!("({sql})") };
+        let is_plain = matches!(
+            deparse::unnested(&expr),
+            Expr::Identifier(_)
+                | Expr::Function(_)
+                | Expr::Substring { .. }
+                | Expr::Extract { .. }
+                | Expr::Trim { .. }
+                | Expr::Position { .. }
+                | Expr::Ceil { .. }
+                | Expr::Floor { .. }
+        );
+        let text = self.printed(expr);
+        if is_plain { text } else { format!("({text})") }
+    }
+}

@@ -1,0 +1,205 @@
+//! Reads the statements on roles and on stored settings.
+
+use quorate_catalog::names::reader::Reader;
+use quorate_types::error::SqlResult;
+use sqlparser::tokenizer::Token;
+
+use super::{CURRENT, NewPassword, RoleOp, RoleOptions, SESSION};
+use crate::statement::DdlOp;
+
+/// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
+pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
+    if verb == "alter"
+        && let Some(op) = in_database(r)?
+    {
+        return Ok(Some(DdlOp::Role(op)));
+    }
+    let for_all: [&[&str]; 3] = [&["system"], &["role", "all"], &["user", "all"]];
+    if verb == "alter" && for_all.iter().any(|words| r.take_all(words)) {
+        let (setting, value) = assignment(r)?.ok_or_else(|| r.error())?;
+        r.end()?;
+        return Ok(Some(DdlOp::Role(RoleOp::SetForAll { setting, value })));
+    }
+    let user = r.take("user");
+    if r.take("mapping") || !(user || r.take("role") || r.take("group")) {
+        return Ok(None);
+    }
+    let op = match verb {
+        "create" => create(r, user)?,
+        "alter" => alter(r)?,
+        "drop" => {
+            let if_exists = r.take_all(&["if", "exists"]);
+            RoleOp::Drop { names: roles(r)?, if_exists }
+        }
+        _ => return Ok(None),
+    };
+    r.end()?;
+    Ok(Some(DdlOp::Role(op)))
+}
+
+/// `DATABASE d SET …` or `ROLE r IN DATABASE d SET …`. Nothing is consumed if neither follows.
+fn in_database(r: &mut Reader<'_>) -> SqlResult<Option<RoleOp>> {
+    let start = r.at;
+    let is_role = r.take("role") || r.take("user");
+    let name = if is_role && !r.take("all") { role(r).ok() } else { None };
+    if (!is_role || r.take("in")) && r.take("database") {
+        let database = r.name()?;
+        if !r.take_all(&["set", "tablespace"])
+            && let Some((setting, value)) = assignment(r)?
+        {
+            r.end()?;
+            return Ok(Some(RoleOp::SetInDatabase { database, role: name, setting, value }));
+        }
+    }
+    r.at = start;
+    Ok(None)
+}
+
+fn create(r: &mut Reader<'_>, user: bool) -> SqlResult<RoleOp> {
+    let name = r.name()?;
+    let mut options = RoleOptions { login: Some(user), ..RoleOptions::default() };
+    let (mut member_of, mut members) = (Vec::new(), Vec::new());
+    r.take("with");
+    while r.peek().is_some() {
+        if r.take_all(&["in", "role"]) || r.take_all(&["in", "group"]) {
+            member_of.extend(roles(r)?);
+        } else if r.take("role") || r.take("user") {
+            members.extend(roles(r)?.into_iter().map(|name| (name, false)));
+        } else if r.take("admin") {
+            members.extend(roles(r)?.into_iter().map(|name| (name, true)));
+        } else if r.take("sysid") {
+            r.advance();
+        } else {
+            option(r, &mut options)?;
+        }
+    }
+    Ok(RoleOp::Create { name, options, member_of, members })
+}
+
+fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
+    let name = role(r)?;
+    if r.take_all(&["rename", "to"]) {
+        return Ok(RoleOp::Rename(name, r.name()?));
+    }
+
+    if let Some((setting, value)) = assignment(r)? {
+        return Ok(RoleOp::Set { name, setting, value });
+    }
+    let (add, drop) = (r.take_all(&["add", "user"]), r.take_all(&["drop", "user"]));
+    if add || drop {
+        // ALTER GROUP
+        return Ok(RoleOp::Members {
+            roles: vec![name],
+            members: roles(r)?,
+            revoke: drop,
+            admin: false,
+        });
+    }
+    let mut options = RoleOptions::default();
+    r.take("with");
+    while r.peek().is_some() {
+        option(r, &mut options)?;
+    }
+    Ok(RoleOp::Alter { name, options })
+}
+
+/// The setting and the value of a `SET` or `RESET`, if one follows.
+fn assignment(r: &mut Reader<'_>) -> SqlResult<Option<(Option<String>, Option<String>)>> {
+    if r.take("reset") {
+        let setting = if r.take("all") { None } else { Some(r.parts()?.join(".")) };
+        return Ok(Some((setting, None)));
+    }
+    if !r.take("set") {
+        return Ok(None);
+    }
+    let setting = Some(r.parts()?.join("."));
+    if !r.take("to") && !r.take_token(&Token::Eq) || r.peek().is_none() {
+        return Err(r.error());
+    }
+    if r.take("default") {
+        return Ok(Some((setting, None)));
+    }
+    let part = |token: &Token| match token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text.clone(),
+        Token::DollarQuotedString(text) => text.value.clone(),
+        Token::Comma => String::from(", "),
+        other => other.to_string(),
+    };
+    Ok(Some((setting, Some(r.rest().iter().map(|token| part(&token.token)).collect()))))
+}
+
+fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
+    let encrypted = r.take("encrypted");
+    if r.take("password") {
+        let error = r.error();
+        options.password = Some(match r.advance().map(|token| &token.token) {
+            Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
+                NewPassword::Plain(text.clone())
+            }
+            Some(Token::Word(word)) if word.value.eq_ignore_ascii_case("null") => NewPassword::None,
+            _ => return Err(error),
+        });
+        return Ok(());
+    }
+    if encrypted {
+        return Err(r.error());
+    }
+    if r.take_all(&["valid", "until"]) {
+        let error = r.error();
+        return match r.advance().map(|token| &token.token) {
+            Some(Token::SingleQuotedString(text)) => {
+                options.valid_until = Some(text.clone());
+                Ok(())
+            }
+            _ => Err(error),
+        };
+    }
+    if r.take_all(&["connection", "limit"]) {
+        let minus = r.take_token(&Token::Minus);
+        let error = r.error();
+        let Some(Token::Number(number, _)) = r.advance().map(|token| &token.token) else {
+            return Err(error);
+        };
+        let number: i64 = number.parse().map_err(|_| error)?;
+        options.sessions_max = Some(if minus { -number } else { number });
+        return Ok(());
+    }
+    let error = r.error();
+    let word = r.name()?;
+    let (on, word) = match word.strip_prefix("no") {
+        Some(rest) => (false, rest),
+        None => (true, word.as_str()),
+    };
+    let place = match word {
+        "superuser" => &mut options.superuser,
+        "inherit" => &mut options.inherit,
+        "createrole" | "createuser" => &mut options.create_role,
+        "createdb" => &mut options.create_db,
+        "login" => &mut options.login,
+        "replication" => &mut options.replication,
+        "bypassrls" => &mut options.bypass_rls,
+        _ => return Err(error),
+    };
+    *place = Some(on);
+    Ok(())
+}
+
+/// The name of a role, or one of the placeholders [`CURRENT`] and [`SESSION`].
+pub(crate) fn role(r: &mut Reader<'_>) -> SqlResult<String> {
+    r.take("group");
+    if r.take("current_user") || r.take("current_role") {
+        return Ok(CURRENT.to_owned());
+    }
+    if r.take("session_user") {
+        return Ok(SESSION.to_owned());
+    }
+    r.name()
+}
+
+pub(crate) fn roles(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+    let mut names = vec![role(r)?];
+    while r.take_token(&Token::Comma) {
+        names.push(role(r)?);
+    }
+    Ok(names)
+}

@@ -1,0 +1,291 @@
+//! Creates, renames and drops schemas, and moves tables between them.
+
+use std::sync::Arc;
+
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::names::moved_name;
+use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::schemas::lookup::NO_PUBLIC;
+use quorate_catalog::schemas::{SYSTEM_SCHEMAS, SchemaDef};
+use quorate_catalog::store::change::changed;
+use quorate_catalog::store::codec;
+use quorate_catalog::views::ViewDef;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, SequenceDef, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, in_schema, local, parts};
+
+use super::SchemaOp;
+use crate::constraints::foreign_keys;
+use crate::messages::short_name;
+use crate::tables::change::drop_table;
+use crate::{sequences, tables};
+
+fn missing(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+}
+
+fn check_new(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
+    if catalog.has_schema(name) {
+        let message = format!("schema \"{name}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
+    }
+    if name.starts_with("pg_") {
+        let message = format!("unacceptable schema name \"{name}\"");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, message)
+            .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+    }
+    Ok(())
+}
+
+fn put(def: &SchemaDef, change: &mut CatalogChange) -> SqlResult<()> {
+    change.writes.push(codec::put_schema(def)?);
+    Ok(())
+}
+
+impl SchemaOp {
+    pub(crate) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        id: ObjectId,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::Create { name, if_not_exists, .. } => {
+                let name = short_name(name);
+                if *if_not_exists && catalog.has_schema(&name) {
+                    let message = format!("schema \"{name}\" already exists, skipping");
+                    change.notices.push(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
+                    return Ok(());
+                }
+                check_new(catalog, &name)?;
+                if name == PUBLIC {
+                    let dropped = catalog.schema(NO_PUBLIC).map(|def| codec::schema_key(def.id));
+                    change.writes.extend(dropped.map(WriteOp::delete));
+                    return Ok(());
+                }
+                put(&SchemaDef { id, name, comment: None }, change)
+            }
+            Self::Drop { names, if_exists, cascade } => {
+                drop(catalog, id, names, (*if_exists, *cascade), change)
+            }
+            Self::Rename(name, to) => rename(catalog, name, &short_name(to), change),
+            Self::Comment(name, text) => {
+                if name == PUBLIC || SYSTEM_SCHEMAS.contains(&name.as_str()) {
+                    return Ok(());
+                }
+                let def = catalog.schema(name).ok_or_else(|| missing(name))?;
+                put(&SchemaDef { comment: text.clone(), ..SchemaDef::clone(def) }, change)
+            }
+        }
+    }
+}
+
+/// Creates a session's temporary schema along with its first temporary object.
+pub(crate) fn for_temporary(
+    catalog: &CatalogSnapshot,
+    object: &str,
+    id: ObjectId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let schema = parts(object).0;
+    match catalog.schema(schema) {
+        Some(_) => Ok(()),
+        None => put(&SchemaDef { id, name: schema.to_owned(), comment: None }, change),
+    }
+}
+
+/// What is in a schema, for messages.
+fn contents(catalog: &CatalogSnapshot, schema: &str) -> Vec<String> {
+    let own = |name: &str| parts(name).0 == schema;
+    let tables = catalog.tables().filter(|table| own(&table.name)).map(|table| {
+        let kind = if table.materialized.is_some() { "materialized view" } else { "table" };
+        format!("{kind} {}", quorate_types::full_name::sql(&table.name))
+    });
+    let views = catalog.views().map(|view| ("view", &view.name));
+    let free = catalog.sequences().filter(|def| def.owner.is_none());
+    let free = free.map(|def| ("sequence", &def.name));
+    let types = catalog.types().map(|def| ("type", &def.name));
+    let others = views.chain(free).chain(types).filter(|(_, name)| own(name));
+    let others =
+        others.map(|(kind, name)| format!("{kind} {}", quorate_types::full_name::sql(name)));
+    let routines = catalog.routines().filter(|def| own(&def.name));
+    tables.chain(others).chain(routines.map(|def| def.described(catalog))).collect()
+}
+
+fn drop(
+    catalog: &CatalogSnapshot,
+    id: ObjectId,
+    schemas: &[String],
+    (if_exists, cascade): (bool, bool),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut all: Vec<String> = Vec::new();
+    for name in schemas {
+        if SYSTEM_SCHEMAS.contains(&name.as_str()) {
+            let message = format!("cannot drop schema {name} because it is required by the system");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        if !catalog.has_schema(name) {
+            if !if_exists {
+                return Err(missing(name));
+            }
+            let message = format!("schema \"{name}\" does not exist, skipping");
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            continue;
+        }
+        let inside = contents(catalog, name);
+        if !inside.is_empty() && !cascade {
+            let message = format!("cannot drop schema {name} because other objects depend on it");
+            let detail = inside.iter().map(|one| format!("{one} depends on schema {name}"));
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(detail.collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        all.extend(inside);
+        match catalog.schema(name) {
+            Some(def) => change.writes.push(WriteOp::delete(codec::schema_key(def.id))),
+            None => put(&SchemaDef { id, name: NO_PUBLIC.to_owned(), comment: None }, change)?,
+        }
+    }
+    if all.is_empty() {
+        return Ok(());
+    }
+    let told = change.notices.len();
+    drop_contents(catalog, schemas, change)?;
+    change.notices.truncate(told);
+    let notice = match all.as_slice() {
+        [one] => format!("drop cascades to {one}"),
+        several => format!("drop cascades to {} other objects", several.len()),
+    };
+    let detail = all.iter().map(|one| format!("drop cascades to {one}")).collect::<Vec<_>>();
+    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+    change.notices.push(match detail.len() {
+        1 => notice,
+        _ => notice.with_detail(detail.join("\n")),
+    });
+    Ok(())
+}
+
+fn drop_contents(
+    catalog: &CatalogSnapshot,
+    schemas: &[String],
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let own = |name: &str| schemas.iter().any(|schema| parts(name).0 == schema);
+    let tables: Vec<&Arc<TableDef>> = catalog.tables().filter(|table| own(&table.name)).collect();
+    for def in catalog.types().filter(|def| own(&def.name)) {
+        let mut others = catalog.tables().filter(|table| !own(&table.name));
+        if let Some(table) = others.find(|table| table.columns.iter().any(|c| def.is_of(c))) {
+            let what = format!("table {} has a column of type {}", table.name, def.sql_name());
+            return Err(
+                SqlError::unsupported("dropping a type that other schemas use").with_detail(what)
+            );
+        }
+        change.writes.push(WriteOp::delete(codec::type_key(def.id)));
+    }
+    let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
+    change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
+    let routines = catalog.routines().filter(|def| own(&def.name));
+    change.writes.extend(routines.map(|def| WriteOp::delete(codec::routine_key(def.id))));
+    let names: Vec<String> = tables.iter().map(|table| table.name.clone()).collect();
+    foreign_keys::before_drop(catalog, &names, true, change)?;
+    for table in tables {
+        match table.materialized {
+            Some(_) => tables::change::remove(catalog, table, change),
+            None => drop_table(catalog, &table.name, false, change)?,
+        }
+    }
+    let free = catalog.sequences().filter(|def| own(&def.name) && def.owner.is_none());
+    free.for_each(|def| sequences::change::forget(def, change));
+    Ok(())
+}
+
+fn rename(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    to: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(def) = catalog.schema(name) else {
+        return Err(match catalog.has_schema(name) {
+            true => SqlError::unsupported(format_args!("renaming schema {name}")),
+            false => missing(name),
+        });
+    };
+    check_new(catalog, to)?;
+    let own = |full: &str| parts(full).0 == name;
+    if catalog.types().any(|def| own(&def.name)) {
+        return Err(SqlError::unsupported("renaming a schema that has types"));
+    }
+    for view in catalog.views().filter(|view| own(&view.name)) {
+        let name = in_schema(to, local(&view.name));
+        change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
+    }
+    for def in catalog.routines().filter(|def| own(&def.name)) {
+        let name = in_schema(to, local(&def.name));
+        change.writes.push(codec::put_routine(&RoutineDef { name, ..RoutineDef::clone(def) })?);
+    }
+    let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| own(&def.name)).collect();
+    for table in catalog.tables() {
+        let mut new = TableDef::clone(table);
+        if own(&table.name) {
+            move_table(&mut new, to);
+        }
+        move_sequences(&mut new, &moved, to);
+        if new != **table {
+            changed(new, change)?;
+        }
+    }
+    put_moved(&moved, to, change)?;
+    put(&SchemaDef { name: to.to_owned(), ..SchemaDef::clone(def) }, change)
+}
+
+/// Moves a table and its indexes to another schema.
+fn move_table(table: &mut TableDef, schema: &str) {
+    table.name = in_schema(schema, local(&table.name));
+    for index in &mut table.indexes {
+        index.name = in_schema(schema, local(&index.name));
+    }
+}
+
+/// Defaults of a table name the schema that these sequences will be in.
+fn move_sequences(table: &mut TableDef, sequences: &[&SequenceDef], schema: &str) {
+    for def in sequences {
+        sequences::change::rename_in(table, &def.name, &in_schema(schema, local(&def.name)));
+    }
+}
+
+fn put_moved(
+    sequences: &[&SequenceDef],
+    schema: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for def in sequences {
+        let name = in_schema(schema, local(&def.name));
+        change.writes.push(codec::put_sequence(&SequenceDef { name, ..SequenceDef::clone(def) })?);
+    }
+    Ok(())
+}
+
+/// `ALTER TABLE … SET SCHEMA`: sequences of its columns go with it.
+pub(crate) fn set_schema(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    schema: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if moved_name(catalog, &table.name, schema)? == table.name {
+        return Ok(());
+    }
+    let owned: Vec<&SequenceDef> = sequences::change::owned(catalog, table.id, None).collect();
+    let indexes = table.indexes.iter().map(|index| &index.name);
+    let names = [&table.name].into_iter().chain(indexes).chain(owned.iter().map(|def| &def.name));
+    let taken = |name: &&str| catalog.is_taken(&in_schema(schema, name));
+    if let Some(name) = names.map(|name| local(name)).find(taken) {
+        let message = format!("relation \"{name}\" already exists in schema \"{schema}\"");
+        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+    }
+    move_table(table, schema);
+    move_sequences(table, &owned, schema);
+    put_moved(&owned, schema, change)
+}

@@ -1,0 +1,75 @@
+//! Sequences: `CREATE`, `ALTER` and `DROP`.
+
+pub mod change;
+mod rights;
+pub mod syntax;
+
+use quorate_types::PgType;
+
+/// The sequence options of a statement.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct SequenceOptions {
+    /// `AS`
+    pub ty: Option<PgType>,
+    /// `INCREMENT BY`
+    pub increment: Option<i64>,
+    /// `MINVALUE`, `NO MINVALUE`
+    pub min: Option<Option<i64>>,
+    /// `MAXVALUE`, `NO MAXVALUE`
+    pub max: Option<Option<i64>>,
+    /// `START WITH`
+    pub start: Option<i64>,
+    /// `RESTART`, `RESTART WITH`
+    pub restart: Option<Option<i64>>,
+    /// `CACHE`
+    pub cache: Option<i64>,
+    /// `CYCLE`, `NO CYCLE`
+    pub cycle: Option<bool>,
+    /// `OWNED BY`: table and column, or `NONE`.
+    pub owner: Option<Option<(String, String)>>,
+    /// `SEQUENCE NAME`
+    pub name: Option<String>,
+}
+
+/// A statement on sequences.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum SequenceOp {
+    /// `CREATE SEQUENCE`
+    Create {
+        /// The sequence's name.
+        name: String,
+        /// `IF NOT EXISTS`
+        if_not_exists: bool,
+        /// The sequence's options.
+        options: SequenceOptions,
+    },
+    /// `ALTER SEQUENCE`
+    Alter {
+        /// The sequence's name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// The sequence's new options.
+        options: SequenceOptions,
+    },
+    /// `DROP SEQUENCE`
+    Drop {
+        /// Names of the sequences.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+}
+
+impl SequenceOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &str {
+        match self {
+            Self::Create { .. } => "CREATE SEQUENCE",
+            Self::Alter { .. } => "ALTER SEQUENCE",
+            Self::Drop { .. } => "DROP SEQUENCE",
+        }
+    }
+}

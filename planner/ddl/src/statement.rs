@@ -1,0 +1,238 @@
+//! A statement that changes the catalog.
+
+use quorate_catalog::names::is_temporary;
+use quorate_catalog::{CatalogSnapshot, ObjectId, Work};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::parts;
+
+use crate::comments::Commented;
+use crate::databases::DatabaseOp;
+use crate::grants::AccessOp;
+use crate::indexes::IndexOp;
+use crate::policies::PolicyOp;
+use crate::roles::{CURRENT, RoleOp, SESSION};
+use crate::routines::RoutineOp;
+use crate::schemas::SchemaOp;
+use crate::sequences::{SequenceOp, SequenceOptions};
+use crate::tables::options::OnCommit;
+use crate::tables::{Alteration, NewColumn, TableOp};
+use crate::triggers::TriggerOp;
+use crate::types::TypeOp;
+use crate::views::{RelationKind, ViewOp};
+
+/// A statement that changes the catalog.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum DdlOp {
+    /// A statement on tables.
+    Table(TableOp),
+    /// A statement on indexes.
+    Index(IndexOp),
+    /// A statement on views.
+    View(ViewOp),
+    /// A statement on sequences.
+    Sequence(SequenceOp),
+    /// A statement on types.
+    Type(TypeOp),
+    /// Gives the definitions of earlier releases in a database their stored form.
+    Convert,
+    /// Advances a new index towards write-only (rules D1 and I2).
+    Advance(Work),
+    /// The first step of `DROP INDEX`: readers stop using these indexes.
+    Withdraw(Vec<String>),
+    /// Completes a change whose scan of the rows has succeeded.
+    Finish(Work),
+    /// Reverts a pending change. A change that is already complete stays.
+    TakeBack(Work),
+    /// Reserves the table for a transaction block that alters it: other writers are blocked until
+    /// the block ends.
+    Hold(ObjectId),
+    /// Freezes a reference table, or thaws it.
+    SetFrozen(ObjectId, bool),
+    /// Begins the bulk load of a new index, or begins it again (rule I2).
+    Load(Work),
+    /// `CREATE SCHEMA` and related statements
+    Schema(SchemaOp),
+    /// `CREATE FUNCTION` and related statements
+    Routine(RoutineOp),
+    /// A statement on triggers.
+    Trigger(TriggerOp),
+    /// A statement on row-level security.
+    Policy(PolicyOp),
+    /// `CREATE DATABASE`, `DROP DATABASE`
+    Database(DatabaseOp),
+    /// `CREATE ROLE` and related statements
+    Role(RoleOp),
+    /// `GRANT`, `REVOKE` and `OWNER TO`
+    Access(AccessOp),
+    /// `COMMENT ON`
+    Comment {
+        /// What is commented.
+        on: Commented,
+        /// The comment; without it, none.
+        text: Option<String>,
+    },
+}
+
+impl DdlOp {
+    /// The temporary object that the statement creates, and its `ON COMMIT` action.
+    pub fn temporary(&self) -> Option<(&str, Option<OnCommit>)> {
+        let (name, on_commit) = match self {
+            Self::Table(TableOp::Create { name, options, .. }) => (name, options.on_commit),
+            Self::View(ViewOp::Create(new)) => (&new.name, new.on_commit),
+            Self::Sequence(SequenceOp::Create { name, .. })
+            | Self::Type(TypeOp::Create { name, .. }) => (name, None),
+            Self::Routine(RoutineOp::Create(new)) => (&new.name, None),
+            _ => return None,
+        };
+        is_temporary(parts(name).0).then_some((name, on_commit))
+    }
+
+    /// The command tag: `CREATE TABLE`, ….
+    pub fn tag(&self) -> &str {
+        match self {
+            DdlOp::Table(op) => op.tag(),
+            DdlOp::Index(op) => op.tag(),
+            DdlOp::View(op) => op.tag(),
+            DdlOp::Sequence(op) => op.tag(),
+            DdlOp::Type(op) => op.tag(),
+            DdlOp::Schema(op) => op.tag(),
+            DdlOp::Load(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
+            DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
+            DdlOp::Convert => "REINDEX",
+            DdlOp::Hold(_) | DdlOp::SetFrozen(..) => "ALTER TABLE",
+            DdlOp::Routine(op) => op.tag(),
+            DdlOp::Trigger(op) => op.tag(),
+            DdlOp::Policy(op) => op.tag(),
+            DdlOp::Database(op) => op.tag(),
+            DdlOp::Role(op) => op.tag(),
+            DdlOp::Access(op) => op.tag(),
+            DdlOp::Comment { .. } => "COMMENT",
+        }
+    }
+
+    /// Whether the statement applies to the whole catalog rather than to one database.
+    pub fn is_of_all(&self) -> bool {
+        matches!(
+            self,
+            Self::Advance(_)
+                | Self::Finish(_)
+                | Self::TakeBack(_)
+                | Self::Hold(_)
+                | Self::SetFrozen(..)
+                | Self::Load(_)
+                | Self::Database(_)
+        )
+    }
+
+    /// Whether transactions that use an older catalog would misbehave, and so must be fenced off.
+    /// Storage parameters are read when they are needed.
+    pub fn changes_meaning(&self) -> bool {
+        !matches!(self, DdlOp::Table(TableOp::SetOptions { .. }) | DdlOp::Comment { .. })
+    }
+
+    /// Replaces `CURRENT_USER` and `SESSION_USER` wherever the statement names a role.
+    pub fn name_current(&mut self, current: &str, session: &str) {
+        let named = match self {
+            Self::Role(op) => op.roles(),
+            Self::Access(op) => op.roles(),
+            Self::Policy(op) => op.clauses_mut().into_iter().flat_map(|it| &mut it.roles).collect(),
+            Self::Schema(SchemaOp::Create { name, owner, .. }) => {
+                std::iter::once(name).chain(owner).collect()
+            }
+            Self::Database(DatabaseOp::Create { owner, .. }) => owner.iter_mut().collect(),
+            _ => Vec::new(),
+        };
+        for name in named {
+            match name.as_str() {
+                CURRENT => current.clone_into(name),
+                SESSION => session.clone_into(name),
+                _ => {}
+            }
+        }
+    }
+
+    /// The owner that the statement names for the schema or database it creates.
+    pub fn owner(&mut self) -> Option<&mut Option<String>> {
+        match self {
+            Self::Schema(SchemaOp::Create { owner, .. })
+            | Self::Database(DatabaseOp::Create { owner, .. }) => Some(owner),
+            _ => None,
+        }
+    }
+
+    /// The owner of what the statement creates when role `by` executes it.
+    ///
+    /// # Errors
+    /// `42704` if it names a role that does not exist.
+    pub fn maker(&self, catalog: &CatalogSnapshot, by: ObjectId) -> SqlResult<ObjectId> {
+        match self {
+            Self::Schema(SchemaOp::Create { owner: Some(owner), .. })
+            | Self::Database(DatabaseOp::Create { owner: Some(owner), .. }) => {
+                Ok(catalog.access().expect_role(owner)?.id)
+            }
+            _ => Ok(by),
+        }
+    }
+
+    /// The relation that the statement creates or refreshes and then fills from its query.
+    pub fn fills(&self) -> Option<&str> {
+        match self {
+            Self::View(ViewOp::Create(new)) if new.kind != RelationKind::View && new.with_data => {
+                Some(&new.name)
+            }
+            Self::View(ViewOp::Refresh { name, with_data: true, .. }) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The sequence options of the identity columns, in textual order.
+    pub fn identity_options(&mut self) -> Vec<&mut SequenceOptions> {
+        match self {
+            Self::Table(TableOp::Create { columns, .. }) => {
+                columns.iter_mut().filter_map(of_column).collect()
+            }
+            Self::Table(TableOp::Alter { alterations, .. }) => {
+                let own = alterations.iter_mut().filter_map(|alteration| match alteration {
+                    Alteration::AddColumn { column, .. } => of_column(column),
+                    Alteration::AddIdentity(_, sequence) => Some(&mut sequence.options),
+                    _ => None,
+                });
+                own.collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The warning for a `DEFERRABLE` constraint that is checked at once.
+    pub(crate) fn deferral_warning(&self) -> Option<SqlError> {
+        let is_ignored = match self {
+            Self::Table(TableOp::Create { primary_key: Some(key), .. }) => key.ignores_deferral,
+            Self::Table(TableOp::Alter { alterations, .. }) => {
+                alterations.iter().any(|it| match it {
+                    Alteration::AddPrimaryKey(key) => key.ignores_deferral,
+                    Alteration::UseIndex(key) => key.ignores_deferral,
+                    _ => false,
+                })
+            }
+            _ => false,
+        };
+        let message = "DEFERRABLE is ignored: a primary key, or a constraint that is added with \
+                       USING INDEX, is checked at once";
+        is_ignored.then(|| SqlError::new(SqlState::WARNING, message))
+    }
+}
+
+fn of_column(column: &mut NewColumn) -> Option<&mut SequenceOptions> {
+    let sequence = column.sequence.as_mut().filter(|own| own.identity.is_some());
+    sequence.map(|sequence| &mut sequence.options)
+}
+
+/// What the parser makes of a statement.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is only returned")]
+pub enum Parsed {
+    /// A change of the catalog.
+    Change(DdlOp),
+    /// A statement on objects that Quorate lacks, with its tag and its notice.
+    Skipped(&'static str, Option<SqlError>),
+}

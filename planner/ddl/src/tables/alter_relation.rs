@@ -1,0 +1,138 @@
+//! Alterations of views, sequences and indexes, which `ALTER TABLE` may name as well.
+
+use quorate_catalog::store::change::changed;
+use quorate_catalog::store::codec;
+use quorate_catalog::views::ViewDef;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, SequenceDef, TableDef, names};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::beside;
+
+use super::{Alteration, alter};
+use crate::messages::{exists, missing, short_name};
+use crate::sequences;
+
+/// Alters a relation of any kind.
+pub(crate) fn alter(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    (if_exists, alterations): (bool, &[Alteration]),
+    ids: &mut dyn FnMut() -> u64,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if !catalog.is_taken(name) {
+        return missing("relation", name, if_exists, change);
+    }
+    // Each alteration of a view starts from the stored definition, and would undo the others.
+    let sets_options = alterations.iter().any(|own| matches!(own, Alteration::SetViewOptions(_)));
+    if sets_options && alterations.len() > 1 {
+        return Err(SqlError::unsupported("changing the options of a view beside other actions"));
+    }
+    if let Some(table) = catalog.table(name) {
+        if sets_options {
+            return Err(wrong_kind(name, "view"));
+        }
+        return alter::alter(catalog, table, alterations, ids, change);
+    }
+    alterations.iter().try_for_each(|alteration| match alteration {
+        Alteration::Only | Alteration::Nothing | Alteration::Then(_) => Ok(()),
+        Alteration::Rename(to) => rename(catalog, name, beside(name, &short_name(to)), change),
+        Alteration::SetSchema(schema) if catalog.index(name).is_none() => {
+            match names::moved_name(catalog, name, schema)? {
+                same if same == name => Ok(()),
+                to => rename(catalog, name, to, change),
+            }
+        }
+        Alteration::RenameColumn(from, to) if let Some(view) = catalog.view(name) => {
+            rename_column(view, (from, &short_name(to)), change)
+        }
+        Alteration::SetViewOptions(options) if let Some(view) = catalog.view(name) => {
+            let mut view = ViewDef::clone(view);
+            options.apply(&mut view);
+            change.writes.push(codec::put_view(&view)?);
+            Ok(())
+        }
+        Alteration::SetDefault(..) if catalog.view(name).is_some() => {
+            Err(SqlError::unsupported("a default in a view"))
+        }
+        _ => Err(wrong_kind(name, "table")),
+    })
+}
+
+fn wrong_kind(name: &str, kind: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {kind}"))
+}
+
+/// Refuses a relation that is of another kind than the statement says.
+pub(crate) fn check_kind(catalog: &CatalogSnapshot, name: &str, tag: &str) -> SqlResult<()> {
+    let of_query = || catalog.table(name).is_some_and(|table| table.materialized.is_some());
+    let kind = match tag {
+        "ALTER INDEX" => return Ok(()),
+        "ALTER SEQUENCE" => catalog.sequence(name).is_none().then_some("sequence"),
+        _ => (catalog.view(name).is_none() && !of_query()).then_some("view"),
+    };
+    kind.filter(|_| catalog.is_taken(name)).map_or(Ok(()), |kind| Err(wrong_kind(name, kind)))
+}
+
+fn rename(
+    catalog: &CatalogSnapshot,
+    from: &str,
+    name: String,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if catalog.is_taken(&name) {
+        return exists(&name, false, change);
+    }
+    if let Some(view) = catalog.view(from) {
+        change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
+    } else if let Some(def) = catalog.sequence(from) {
+        if def.owner.is_some() && beside(from, "") != beside(&name, "") {
+            let message = "cannot move an owned sequence into another schema";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        sequences::change::renamed_in_defaults(catalog, from, &name, change)?;
+        change.writes.push(codec::put_sequence(&SequenceDef { name, ..def.clone() })?);
+    } else if let Some((table, index)) = catalog.index(from) {
+        let mut table = TableDef::clone(table);
+        for own in table.indexes.iter_mut().filter(|own| own.id == index.id) {
+            own.name.clone_from(&name);
+        }
+        changed(table, change)?;
+    }
+    Ok(())
+}
+
+fn rename_column(
+    view: &ViewDef,
+    (from, to): (&str, &str),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let place = |name: &str| view.columns.iter().position(|column| column.name == name);
+    let Some(at) = place(from) else {
+        let message = format!("column \"{from}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+    };
+    if place(to).is_some() {
+        let message = format!("column \"{to}\" of relation \"{}\" already exists", view.name);
+        return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+    }
+
+    let mut view = view.clone();
+    to.clone_into(&mut view.columns[at].name);
+    change.writes.push(codec::put_view(&view)?);
+    Ok(())
+}
+
+impl Alteration {
+    /// Whether the alteration applies to views, indexes and sequences as well as to tables.
+    pub fn is_for_any_relation(&self) -> bool {
+        matches!(
+            self,
+            Self::Rename(_)
+                | Self::RenameColumn(..)
+                | Self::SetSchema(_)
+                | Self::SetViewOptions(_)
+                | Self::Nothing
+                | Self::Then(_)
+        )
+    }
+}

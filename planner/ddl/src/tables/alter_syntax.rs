@@ -1,0 +1,330 @@
+//! `ALTER` of tables, views, indexes and sequences, action by action. Those that sqlparser lacks are
+//! read from their tokens.
+
+use quorate_catalog::names::Names;
+use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::names::syntax::folded;
+use quorate_catalog::{new_type, object_name};
+use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::is_word;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{
+    self, AlterColumnOperation, AlterTableOperation, RenameTableNameKind, TableConstraint,
+};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::options::TableOptions;
+use super::syntax::{Keys, default_of, new_column};
+use super::{Alteration, NewSequence, options};
+use crate::constraints::exclusion_syntax;
+use crate::constraints::syntax::{
+    Parse, foreign_key, new_check, primary_key, read_deferral, unique_key, use_index,
+};
+use crate::partitions::syntax::of_partition;
+use crate::policies::PolicyOp;
+use crate::statement::DdlOp;
+use crate::tables::TableOp;
+use crate::triggers::TriggerOp;
+use crate::views::options::ViewOptions;
+use crate::{collations, grants, policies, sequences, triggers};
+
+/// The last part of a name: a new one has no schema.
+fn last_name(name: &ast::ObjectName) -> String {
+    name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
+}
+
+pub(crate) fn alter_table(alter: &ast::AlterTable, names: Names<'_>) -> SqlResult<DdlOp> {
+    #[rustfmt::skip]
+    let ast::AlterTable {
+        name, if_exists, only, operations, location: None, on_cluster: None, table_type: None,
+        end_token: _,
+    } = alter else {
+        return Err(SqlError::unsupported("this form of ALTER TABLE"));
+    };
+    let table = object_name(name, names)?;
+    let mut alterations: Vec<_> = only.then_some(Alteration::Only).into_iter().collect();
+    for operation in operations {
+        alteration(&table, operation, &mut alterations, names)?;
+    }
+    Ok(DdlOp::Table(TableOp::Alter { table, if_exists: *if_exists, alterations }))
+}
+
+fn alteration(
+    table: &str,
+    operation: &AlterTableOperation,
+    out: &mut Vec<Alteration>,
+    names: Names<'_>,
+) -> SqlResult<()> {
+    use AlterTableOperation as Op;
+    let cascades = |how: &Option<_>| *how == Some(ast::DropBehavior::Cascade);
+    out.push(match operation {
+        Op::AddColumn { if_not_exists, column_def, column_position: None, column_keyword: _ } => {
+            let mut keys = Keys::of(table);
+            let column = new_column(column_def, &mut keys, names)?;
+            let if_not_exists = *if_not_exists;
+            let (value, computed) = (None, false);
+            let unique = keys.uniques.len() + usize::from(keys.primary.is_some());
+            let constraints = unique + keys.checks.len() + keys.foreign.len();
+            out.push(Alteration::AddColumn { if_not_exists, column, value, computed, constraints });
+            out.extend(keys.primary.map(Alteration::AddPrimaryKey));
+            out.extend(keys.uniques.into_iter().map(Alteration::AddUnique));
+            out.extend(keys.checks.into_iter().map(|check| Alteration::AddCheck(check, false)));
+            let foreign = keys.foreign.into_iter();
+            out.extend(foreign.map(|key| Alteration::AddForeignKey(key, false)));
+            return Ok(());
+        }
+        Op::DropColumn { column_names, if_exists, drop_behavior, has_column_keyword: _ } => {
+            let (if_exists, cascade) = (*if_exists, || cascades(drop_behavior).then(Vec::new));
+            let drop =
+                |name| Alteration::DropColumn { name: folded(name), if_exists, cascade: cascade() };
+            out.extend(column_names.iter().map(drop));
+            return Ok(());
+        }
+        Op::RenameColumn { old_column_name, new_column_name } => {
+            Alteration::RenameColumn(folded(old_column_name), folded(new_column_name))
+        }
+        Op::RenameTable {
+            table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name),
+        } => Alteration::Rename(last_name(name)),
+        Op::RenameConstraint { old_name, new_name } => {
+            Alteration::RenameConstraint(folded(old_name), folded(new_name))
+        }
+        Op::AddConstraint { constraint, not_valid } => match constraint {
+            TableConstraint::Check(check) => {
+                Alteration::AddCheck(new_check(None, check)?, *not_valid)
+            }
+            TableConstraint::Unique(key) => Alteration::AddUnique(unique_key(key)?),
+            TableConstraint::PrimaryKey(key) => Alteration::AddPrimaryKey(primary_key(key)?),
+            TableConstraint::PrimaryKeyUsingIndex(key) => {
+                Alteration::UseIndex(use_index(key, true)?)
+            }
+            TableConstraint::UniqueUsingIndex(key) => Alteration::UseIndex(use_index(key, false)?),
+            TableConstraint::ForeignKey(key) => {
+                Alteration::AddForeignKey(foreign_key(key, None, names)?, *not_valid)
+            }
+            other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
+        },
+        Op::ValidateConstraint { name } => Alteration::Validate(folded(name)),
+        Op::DropConstraint { name, if_exists, drop_behavior } => {
+            let cascade = cascades(drop_behavior);
+            Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
+        }
+        Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op, names)?,
+        // There is no logical replication.
+        Op::ReplicaIdentity { identity: _ } => Alteration::Nothing,
+        other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
+    });
+    Ok(())
+}
+
+fn alter_column(
+    column: String,
+    op: &AlterColumnOperation,
+    names: Names<'_>,
+) -> SqlResult<Alteration> {
+    Ok(match op {
+        AlterColumnOperation::SetNotNull => Alteration::SetNullable(column, false),
+        AlterColumnOperation::DropNotNull => Alteration::SetNullable(column, true),
+        AlterColumnOperation::SetDefault { value } => {
+            Alteration::SetDefault(column, Some(default_of(value, names)))
+        }
+        AlterColumnOperation::DropDefault => Alteration::SetDefault(column, None),
+        AlterColumnOperation::SetDataType { data_type, using, had_set: _ } => {
+            let ty = new_type(data_type, names)?;
+            Alteration::SetType(column, ty, using.as_ref().map(ToSql::to_sql))
+        }
+        // The options of the sequence are read before the parser runs.
+        AlterColumnOperation::AddGenerated { generated_as, sequence_options: _ } => {
+            let identity = Some(*generated_as == Some(ast::GeneratedAs::Always));
+            let sequence = NewSequence { identity, ..NewSequence::default() };
+            Alteration::AddIdentity(column, sequence)
+        }
+    })
+}
+
+/// Actions without effect here; `true`: a name follows.
+const WITHOUT_EFFECT: &[(&[&str], bool)] = &[
+    (&["cluster", "on"], true),
+    (&["set", "tablespace"], true),
+    (&["set", "access", "method", "heap"], false),
+    (&["set", "without", "cluster"], false),
+    (&["set", "without", "oids"], false),
+    (&["set", "logged"], false),
+    (&["set", "unlogged"], false),
+];
+
+/// The statement after `ALTER`; `None` if it is about no relation.
+pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp>> {
+    let kinds: [&[&str]; 5] =
+        [&["table"], &["view"], &["materialized", "view"], &["index"], &["sequence"]];
+    let Some(kind) = kinds.into_iter().find(|kind| r.take_all(kind)) else { return Ok(None) };
+    let if_exists = r.take_all(&["if", "exists"]);
+    let only = r.take("only");
+    let name = r.object_if(if_exists)?;
+    r.take_token(&Token::Mul);
+    if kind == ["table"]
+        && let Some(op) = of_partition(r, &name, if_exists)?
+    {
+        return Ok(Some(op));
+    }
+    let mut alterations = Vec::new();
+    loop {
+        let from = r.at;
+        match action(r, kind, (&name, if_exists))? {
+            Some(alteration) => alterations.extend(sharding_first(alteration)),
+            None if kind == ["table"]
+                && is_word(r.tokens.get(from), "add")
+                && exclusion_syntax::begins(&r.tokens[from + 1..]) =>
+            {
+                r.at = from + 1;
+                let new = exclusion_syntax::read(
+                    &mut Reader::with_names(r.until_comma(), r.text, r.names),
+                    parse,
+                )?;
+                alterations.push(Alteration::AddExclusion(Box::new(new)));
+            }
+            None => {
+                r.at = from;
+                alterations.extend(parsed(r, &name, parse)?);
+            }
+        }
+        if !r.take_token(&Token::Comma) {
+            break;
+        }
+    }
+    r.end()?;
+    if kind != ["table"] {
+        let tag = format!("ALTER {}", kind.join(" ").to_uppercase());
+        if alterations.iter().any(|own| !own.is_for_any_relation()) {
+            return Err(SqlError::unsupported(format_args!("this form of {tag}")));
+        }
+        return Ok(Some(DdlOp::Table(TableOp::AlterRelation {
+            tag,
+            name,
+            if_exists,
+            alterations,
+        })));
+    }
+    if let [Alteration::Then(op)] = alterations.as_slice()
+        && !(only && op.switches_triggers())
+    {
+        return Ok(Some(DdlOp::clone(op)));
+    }
+    alterations.extend(only.then_some(Alteration::Only));
+    Ok(Some(DdlOp::Table(TableOp::Alter { table: name, if_exists, alterations })))
+}
+
+/// Takes the parameters of shard groups out of a `SET (…)`, because they need an alteration.
+fn sharding_first(mut alteration: Alteration) -> Vec<Alteration> {
+    if let Alteration::Then(op) = &mut alteration
+        && let DdlOp::Table(TableOp::SetOptions { options, .. }) = &mut **op
+        && !options.sharding.is_empty()
+    {
+        let sharding = Alteration::SetSharding(std::mem::take(&mut *options.sharding));
+        let has_others = *options != TableOptions::default();
+        return [sharding].into_iter().chain(has_others.then_some(alteration)).collect();
+    }
+    vec![alteration]
+}
+
+/// The next action, as sqlparser reads it.
+fn parsed(r: &mut Reader<'_>, table: &str, parse: Parse<'_>) -> SqlResult<Vec<Alteration>> {
+    let name = Token::make_word(quorate_types::full_name::local(table), Some('"'));
+    let head = [Token::make_keyword("ALTER"), Token::make_keyword("TABLE"), name];
+    let head = head.map(|token| TokenWithSpan::new(token, r.tokens[0].span));
+    let mut action = r.until_comma().to_vec();
+    let retypes = is_word(action.first(), "alter");
+    let collation = retypes.then(|| collations::syntax::take(&mut action, r.text, r.names));
+    let collation = collation.transpose()?.flatten();
+    match parse(&[&head, &action[..]].concat())? {
+        Some(DdlOp::Table(TableOp::Alter { mut alterations, .. })) => {
+            if let [Alteration::SetType(_, ty, _)] = &mut alterations[..] {
+                ty.collate(collation);
+            }
+            Ok(alterations)
+        }
+        _ => Err(r.error()),
+    }
+}
+
+/// The next action, unless it is one for sqlparser.
+fn action(
+    r: &mut Reader<'_>,
+    kind: &[&str],
+    (name, if_exists): (&str, bool),
+) -> SqlResult<Option<Alteration>> {
+    let then = |op| Alteration::Then(Box::new(op));
+    Ok(Some(if let Some(given) = options::parameters(r)? {
+        match kind {
+            ["table"] | ["materialized", _] => {
+                let (table, options) = (name.to_owned(), options::of_table(&given)?);
+                then(DdlOp::Table(TableOp::SetOptions { table, if_exists, options }))
+            }
+            ["index"] => Alteration::Nothing,
+            ["view"] => Alteration::SetViewOptions(ViewOptions::of(&given)?),
+            _ => return Err(SqlError::unsupported("changing the options of a sequence")),
+        }
+    } else if r.take_all(&["owner", "to"]) {
+        then(grants::syntax::table_owner(r, name, if_exists)?)
+    } else if r.take_all(&["set", "schema"]) {
+        Alteration::SetSchema(r.name()?)
+    } else if r.take_all(&["alter", "constraint"]) {
+        Alteration::SetDeferral(r.name()?, read_deferral(r)?)
+    } else if r.take("alter") {
+        r.take("column");
+        return of_column(r);
+    } else if let Some((_, named)) = WITHOUT_EFFECT.iter().find(|(words, _)| r.take_all(words)) {
+        named.then(|| r.name()).transpose()?;
+        Alteration::Nothing
+    } else if kind == ["index"] && r.take_all(&["attach", "partition"]) {
+        // The partition's index is attached already.
+        r.object().map(|_| Alteration::Nothing)?
+    } else if let Some(action) = triggers::syntax::enabling(r)? {
+        then(DdlOp::Trigger(TriggerOp { table: name.to_owned(), if_exists, action }))
+    } else if let Some(action) = policies::syntax::enabling(r) {
+        then(DdlOp::Policy(PolicyOp { table: name.to_owned(), if_exists, action }))
+    } else if r.take("inherit") || r.take_all(&["no", "inherit"]) || r.take("of") {
+        return Err(SqlError::unsupported("inheritance"));
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn of_column(r: &mut Reader<'_>) -> SqlResult<Option<Alteration>> {
+    let column = r.name()?;
+    Ok(Some(if r.take_all(&["drop", "expression"]) {
+        r.take_all(&["if", "exists"]);
+        Alteration::DropExpression(column)
+    } else if r.take_all(&["drop", "identity"]) {
+        Alteration::DropIdentity(column, r.take_all(&["if", "exists"]))
+    } else if r.take_all(&["set", "statistics"]) {
+        sequences::syntax::number(r).map(|_| Alteration::Nothing)?
+    } else if r.take_all(&["set", "storage"]) || r.take_all(&["set", "compression"]) {
+        r.name().map(|_| Alteration::Nothing)?
+    } else if options::parameters(r)?.is_some() {
+        Alteration::Nothing
+    } else {
+        return Ok(identity(r)?.map(|new| Alteration::SetIdentity(column, new)));
+    }))
+}
+
+/// `SET GENERATED ALWAYS SET INCREMENT 2 RESTART`, in any order.
+fn identity(r: &mut Reader<'_>) -> SqlResult<Option<NewSequence>> {
+    let mut new = NewSequence::default();
+    loop {
+        let from = r.at;
+        r.take("set");
+        if r.take_all(&["generated", "always"]) {
+            new.identity = Some(true);
+        } else if r.take_all(&["generated", "by", "default"]) {
+            new.identity = Some(false);
+        } else {
+            let options = sequences::syntax::more_options(r, new.options.clone())?;
+            if options == new.options {
+                r.at = from;
+                return Ok((new != NewSequence::default()).then_some(new));
+            }
+            new.options = options;
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Creates and drops types.
+
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::store::{self, codec};
+use quorate_catalog::types::collations::{self, MARK};
+use quorate_catalog::types::{DomainDef, undefined_type};
+use quorate_catalog::{
+    CatalogChange, CatalogSnapshot, CheckDef, ColumnDef, NewType, ObjectId, TableDef, TypeDef,
+    TypeKind,
+};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::composite::RowType;
+use quorate_types::{PgType, full_name};
+
+use super::{DropMode, NewKind, TypeOp};
+use crate::messages::short_name;
+use crate::tables;
+
+impl TypeOp {
+    pub(crate) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut dyn FnMut() -> u64,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::Create { name, kind } => {
+                let id = ObjectId(ids()).unmarked();
+                // The next id is that of its arrays.
+                ids();
+                create(catalog, name, kind, id, change)
+            }
+            Self::Alter { name, alteration, domain } => {
+                super::alter::alter(catalog, (name, *domain), alteration, change)
+            }
+            Self::Drop { names, mode } => drop_types(catalog, names, *mode, change),
+        }
+    }
+}
+
+pub(crate) fn drop_types(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    mode: DropMode,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    // A type can only contain older ones.
+    let mut names: Vec<&String> = names.iter().collect();
+    names.sort_by_key(|name| std::cmp::Reverse(catalog.user_type(name).map(|def| def.id)));
+    names.dedup();
+    for name in names {
+        // A table may have columns of several of the types.
+        let left = (!change.writes.is_empty()).then(|| store::change::after(catalog, change));
+        drop(left.transpose()?.as_ref().unwrap_or(catalog), name, mode, change)?;
+    }
+    Ok(())
+}
+
+pub(super) fn taken(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
+    if catalog.user_type(name).is_none() && catalog.table(name).is_none() {
+        return Ok(());
+    }
+    let message = format!("type \"{name}\" already exists");
+    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
+}
+
+/// `CREATE TYPE`, `CREATE DOMAIN`
+pub(crate) fn create(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    kind: &NewKind,
+    id: ObjectId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let (whole, name) = (name, short_name(name));
+    let def = match kind {
+        NewKind::Collation(new, if_not_exists) => {
+            return new.create(catalog, (id, whole), *if_not_exists, change);
+        }
+        _ if let Err(error) = taken(catalog, &name) => return Err(error),
+        NewKind::Enum(labels) => TypeDef::of_labels(id, &name, labels)?,
+        NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
+        NewKind::Domain { ty, nullable, default, checks } => {
+            let (ty, of) = ty.resolve(catalog)?;
+            let base = of.as_ref().and_then(|of| of.domain_of(ty)).map(Box::new);
+            let inherited = of.filter(|of| of.ty() == ty).and_then(|of| match &of.kind {
+                TypeKind::Domain(domain) => domain.default.clone(),
+                _ => None,
+            });
+            let mut named: Vec<CheckDef> = Vec::with_capacity(checks.len());
+            for check in checks {
+                let taken = |name: &str| named.iter().any(|known| known.name == name);
+                named.push(check.named(full_name::local(&name), "", taken)?);
+            }
+            named.sort_by(|a, b| a.name.cmp(&b.name));
+            let (nullable, default) = (*nullable, default.clone().or(inherited));
+            let domain = DomainDef { ty, nullable, default, checks: named, resolved: true, base };
+            TypeDef { id, name, kind: TypeKind::Domain(domain) }
+        }
+    };
+    change.writes.push(codec::put_type(&def)?);
+    Ok(())
+}
+
+/// The fields of a new composite type.
+pub(super) fn resolved(
+    catalog: &CatalogSnapshot,
+    fields: &[(String, NewType)],
+) -> SqlResult<Vec<(String, PgType)>> {
+    let mut all: Vec<(String, PgType)> = Vec::with_capacity(fields.len());
+    for (name, ty) in fields {
+        if all.iter().any(|(own, _)| own == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let (ty, of) = ty.resolve(catalog)?;
+        if of.is_some_and(|of| of.domain().is_some()) {
+            return Err(SqlError::unsupported("a domain as a field of a composite type"));
+        }
+        all.push((name.clone(), ty));
+    }
+    RowType::check(&all)?;
+    Ok(all)
+}
+
+/// `DROP TYPE`, `DROP DOMAIN`
+fn drop(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    mode: DropMode,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let def = match catalog.user_type(name) {
+        Some(def) => def,
+        None if PgType::by_name(name).is_some() => {
+            let message = format!("cannot drop type {name} because it is required by the system");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        None if mode.if_exists => {
+            let message = format!("type \"{name}\" does not exist, skipping");
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            return Ok(());
+        }
+        None if let Some(name) = name.strip_suffix(MARK) => {
+            return Err(collations::missing(name));
+        }
+        None => return Err(undefined_type(name)),
+    };
+    if mode.domain && !matches!(def.kind, TypeKind::Domain(_)) {
+        let message = format!("\"{name}\" is not a domain");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    let uses = uses_of(catalog, def, mode.cascade, change)?;
+    drop_with(def, &uses, mode.cascade, change)?;
+    change.writes.push(WriteOp::delete(codec::type_key(def.id)));
+    Ok(())
+}
+
+/// Lists what uses a type. With `cascade`, drops the columns of that type.
+fn uses_of(
+    catalog: &CatalogSnapshot,
+    def: &TypeDef,
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<Vec<String>> {
+    let mut uses = Vec::new();
+    for table in catalog.tables() {
+        let mut left = TableDef::clone(table);
+        let is_affected = |column: &&ColumnDef| def.is_of(column) || def.is_in(column.ty);
+        for column in table.columns.iter().rev().filter(is_affected) {
+            uses.push(format!("column {} of table {}", column.name, table.name));
+            if cascade {
+                tables::alter::drop_dependent_column(catalog, &mut left, column, change)?;
+            }
+        }
+        if left != **table {
+            change.garbage.extend(tables::alter::gone_indexes(table, &left));
+            store::change::changed(left, change)?;
+        }
+    }
+    for other in catalog.types().filter(|other| def.is_part_of(other)) {
+        match other.kind {
+            TypeKind::Domain(_) => change.writes.push(WriteOp::delete(codec::type_key(other.id))),
+            _ if cascade => return Err(SqlError::unsupported("CASCADE to a composite type")),
+            _ => {}
+        }
+        uses.push(format!("type {}", other.sql_name()));
+    }
+    Ok(uses)
+}
+
+/// Reports what is dropped with a type, or refuses the drop because of it.
+fn drop_with(
+    def: &TypeDef,
+    uses: &[String],
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let shown = def.sql_name();
+    match (uses, cascade) {
+        ([], _) => {}
+        ([one], true) => {
+            let message = format!("drop cascades to {one}");
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+        (several, true) => {
+            let message = format!("drop cascades to {} other objects", several.len());
+            let detail = several.iter().map(|one| format!("drop cascades to {one}"));
+            let detail = detail.collect::<Vec<_>>().join("\n");
+            let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
+            change.notices.push(notice.with_detail(detail));
+        }
+        (uses, false) => {
+            let message = format!("cannot drop type {shown} because other objects depend on it");
+            let detail = uses.iter().map(|one| format!("{one} depends on type {shown}"));
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(detail.collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+    }
+    Ok(())
+}

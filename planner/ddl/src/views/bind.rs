@@ -1,0 +1,155 @@
+//! The queries of views, which are bound when a view is made and after changes that they may feel.
+
+use std::sync::Arc;
+
+use quorate_bind::ViewBase;
+use quorate_bind::tree::{Body, Bound};
+use quorate_catalog::names::public_alone;
+use quorate_catalog::store::change::after;
+use quorate_catalog::store::codec::object_in;
+use quorate_catalog::views::lookup::reading;
+use quorate_catalog::views::{Materialized, Reads, ViewDef};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::Statement;
+
+use super::options::ViewOptions;
+use super::{NewRelation, RelationKind, ViewOp};
+use crate::bind::Build;
+use crate::statement::DdlOp;
+
+impl ViewOp {
+    pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
+        let Self::Create(new) = self else { return Ok(()) };
+        settle(new, build)?;
+        check_options(build.catalog, &new.options, (&new.query.sql, &new.query.reads))?;
+        if new.replace {
+            refuse_circle(build.catalog, &new.name, &new.query.reads)?;
+        }
+        Ok(())
+    }
+}
+
+/// Binds a query that the catalog keeps. It sees the relations as `known` describes them.
+pub(crate) fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
+    let query = Statement::Query(quorate_syntax::tree::query(sql)?);
+    let bound = build.plain().within_view(known).statement(&query)?;
+    if !bound.params.is_empty() {
+        return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+    }
+    if !bound.writes.is_empty() || matches!(bound.body, Body::Modify(_)) {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "views must not contain data-modifying statements in WITH",
+        ));
+    }
+    if bound.locks.is_some() {
+        return Err(SqlError::unsupported("a locking clause in a view"));
+    }
+    if bound.has_moments {
+        // PostgreSQL keeps the moment at which the query was written.
+        return Err(SqlError::unsupported("'today' or its like in a query that is kept")
+            .with_hint("Write CURRENT_DATE or now()."));
+    }
+    Ok(bound)
+}
+
+/// Finds out the columns of a query and what it reads, and gives that of a view its stored form.
+pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> {
+    let query = &mut new.query;
+    let bound = bound(&query.sql, &Reads::new(), build)?;
+    query.domains = bound.domains();
+    query.columns =
+        bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
+    query.reads = bound.reads;
+    if new.kind != RelationKind::Table {
+        let resolved = build.resolver().query(&query.sql, &query.reads, &new.columns)?;
+        (query.sql, query.uses) = (resolved.sql, Some(resolved.uses));
+    }
+    Ok(())
+}
+
+/// `42P17` if a view would read itself.
+pub(crate) fn refuse_circle(catalog: &CatalogSnapshot, name: &str, reads: &Reads) -> SqlResult<()> {
+    let Some(view) = catalog.view(name) else { return Ok(()) };
+    let mut readers = vec![view.id];
+    loop {
+        let more = reading(catalog, &readers).into_iter().map(|(id, _)| id);
+        let more: Vec<ObjectId> = more.filter(|id| !readers.contains(id)).collect();
+        if more.is_empty() {
+            break;
+        }
+        readers.extend(more);
+    }
+    match reads.iter().any(|(id, _)| readers.contains(id)) {
+        true => {
+            let message = format!("infinite recursion detected in rules for relation \"{name}\"");
+            Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message))
+        }
+        false => Ok(()),
+    }
+}
+
+/// The views that would not give what they gave after a change.
+pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<Vec<Arc<ViewDef>>> {
+    let written: Vec<ObjectId> =
+        change.writes.iter().filter_map(|own| object_in(&own.key)).collect();
+    let readers = reading(build.catalog, &written);
+    if readers.is_empty() {
+        return Ok(Vec::new());
+    }
+    let works = |catalog: &Arc<CatalogSnapshot>, view: &Arc<ViewDef>| {
+        let results =
+            bound(&view.sql, &view.reads, &Build { path: &public_alone(), ..build.of(catalog) })
+                .map(|own| own.results);
+        results.is_ok_and(|all| {
+            all.iter().flatten().map(|own| own.ty).eq(view.columns.iter().map(|own| own.ty))
+        })
+    };
+    let mut newer = after(build.catalog, change)?;
+    if let Some(work) = change.work {
+        newer = after(
+            &newer,
+            &DdlOp::Finish(work).apply(&newer, build.system, &mut || 0, Timestamp::ZERO)?,
+        )?;
+    }
+    let newer = Arc::new(newer);
+    let broken = readers.iter().filter_map(|(id, _)| {
+        let (old, new) = (as_view(build.catalog, *id)?, as_view(&newer, *id)?);
+        (!works(&newer, &new) && works(build.catalog, &old)).then_some(old)
+    });
+    Ok(broken.collect())
+}
+
+/// A view, materialized or not.
+fn as_view(catalog: &CatalogSnapshot, id: ObjectId) -> Option<Arc<ViewDef>> {
+    let Some(table) = catalog.table_by_id(id) else { return catalog.view_by_id(id).cloned() };
+    let Materialized { sql, reads, .. } = table.materialized.clone()?;
+    let (name, columns) = (table.name.clone(), table.visible_columns().cloned().collect());
+    Some(Arc::new(ViewDef::of(id, name, columns, sql, reads)))
+}
+
+pub(crate) fn in_the_way(what: &str, view: &ViewDef) -> SqlError {
+    let message = format!("cannot {what} because other objects depend on it");
+    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_detail(format!("view {} depends on it", view.name))
+        .with_hint("Drop the view, and make it again afterwards.")
+}
+
+/// Refuses a check option for a view that is not automatically updatable.
+pub(crate) fn check_options(
+    catalog: &CatalogSnapshot,
+    options: &ViewOptions,
+    (sql, reads): (&str, &Reads),
+) -> SqlResult<()> {
+    let why = match options.checks().then(|| ViewBase::of(catalog, sql, reads)) {
+        Some(Ok(base)) if base.places.iter().all(Option::is_none) => {
+            "The view has no updatable columns.".into()
+        }
+        Some(Err(why)) => why,
+        _ => return Ok(()),
+    };
+    let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(why))
+}

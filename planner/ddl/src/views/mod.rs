@@ -1,0 +1,116 @@
+//! Views, and tables that are made of a query.
+
+pub(crate) mod bind;
+pub(crate) mod change;
+pub(crate) mod options;
+mod rights;
+pub mod syntax;
+
+use quorate_catalog::ObjectId;
+use quorate_catalog::views::{Reads, Uses};
+use quorate_types::PgType;
+
+use self::options::ViewOptions;
+use crate::tables::options::{OnCommit, TableOptions};
+
+/// The query of a statement that makes something of it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct NewQuery {
+    /// The query's text.
+    pub sql: String,
+    /// The query's columns, found out when the statement is planned.
+    pub columns: Vec<(String, PgType)>,
+    /// The domain of each column, found out likewise.
+    pub domains: Vec<Option<ObjectId>>,
+    /// The relations that the query reads, determined when the statement is planned.
+    pub reads: Reads,
+    /// What the query needs of them, determined likewise.
+    pub uses: Option<Uses>,
+}
+
+impl NewQuery {
+    /// A query that is not planned yet.
+    pub fn of(sql: &str) -> Self {
+        let (columns, domains, reads, uses) = Default::default();
+        Self { sql: sql.trim().to_owned(), columns, domains, reads, uses }
+    }
+}
+
+/// What a query makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum RelationKind {
+    /// `CREATE TABLE AS`
+    Table,
+    /// `CREATE VIEW`
+    View,
+    /// `CREATE MATERIALIZED VIEW`
+    Materialized,
+}
+
+/// A statement that makes something of a query.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct NewRelation {
+    /// The relation's name.
+    pub name: String,
+    /// What is made.
+    pub kind: RelationKind,
+    /// `OR REPLACE`
+    pub replace: bool,
+    /// `IF NOT EXISTS`
+    pub if_not_exists: bool,
+    /// Names of its columns; the query has those of the rest.
+    pub columns: Vec<String>,
+    /// The query.
+    pub query: NewQuery,
+    /// Unless `WITH NO DATA`.
+    pub with_data: bool,
+    /// The `ON COMMIT` action of a temporary table.
+    pub on_commit: Option<OnCommit>,
+    /// The options of a view.
+    pub options: ViewOptions,
+    /// The storage parameters of a table.
+    pub storage: TableOptions,
+}
+
+/// A statement on views.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum ViewOp {
+    /// `CREATE VIEW`, `CREATE TABLE AS` and so on
+    Create(NewRelation),
+    /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
+    Drop {
+        /// Names of the views.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+        /// `MATERIALIZED`
+        materialized: bool,
+    },
+    /// `REFRESH MATERIALIZED VIEW`
+    Refresh {
+        /// The view's name.
+        name: String,
+        /// `CONCURRENTLY`
+        concurrently: bool,
+        /// Unless `WITH NO DATA`.
+        with_data: bool,
+    },
+}
+
+impl ViewOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &str {
+        match self {
+            Self::Create(new) => match new.kind {
+                RelationKind::Table => "CREATE TABLE AS",
+                RelationKind::View => "CREATE VIEW",
+                RelationKind::Materialized => "CREATE MATERIALIZED VIEW",
+            },
+            Self::Drop { materialized: true, .. } => "DROP MATERIALIZED VIEW",
+            Self::Drop { .. } => "DROP VIEW",
+            Self::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
+        }
+    }
+}
