@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::clock::{ClockError, NodeClock, Standing};
-use quorate_types::error::{SqlError, SqlState};
+use quorate_types::error::{Cause, SqlError, SqlState};
 
 use super::KvClient;
 use super::locks::CutOff;
@@ -119,6 +119,7 @@ pub fn conflict(kv: &KvClient, key: &[u8]) -> SqlError {
             SqlState::SERIALIZATION_FAILURE,
             "could not serialize access due to concurrent update",
         )
+        .caused_by(Cause::ConcurrentChange)
         .with_detail(format!("{}.", kv.name(key))),
     }
 }

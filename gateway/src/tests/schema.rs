@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use quorate_kvclient::sender::{Failure, Outgoing};
 use quorate_kvclient::testing::{Book, FakeNode, FaultKind, TestClock};
 use quorate_kvclient::{History, SqlSide, Txn, runtime};
-use quorate_planner::catalog::{KeyDescription, catalog_span};
-use quorate_planner::ddl::DdlOp;
+use quorate_planner::catalog::{CatalogChange, KeyDescription, catalog_span};
 use quorate_planner::ddl::indexes::IndexOp;
+use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanProgram, TableMode, WriteOp};
 use quorate_planner::parse::StatementKind;
@@ -105,8 +105,12 @@ impl Cluster {
             next += 1;
             next
         };
-        let change = op.direct_change(&catalog, &mut ids, Timestamp(1));
-        for write in change.unwrap().writes {
+        self.commit(txn, op.direct_change(&catalog, &mut ids, Timestamp(1)).unwrap()).await;
+    }
+
+    async fn commit(&self, txn: Txn, change: CatalogChange) {
+        let kv = self.gateway.kv();
+        for write in change.writes {
             txn.write(write).unwrap();
         }
         kv.clone().commit(txn.intent().unwrap()).await.unwrap();
@@ -481,7 +485,11 @@ async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
     gateway.schema.change(ddl("drop index i, none")).await.unwrap_err();
     gateway.schema.change(ddl("drop index i")).await.unwrap();
     assert_eq!(barriers.lock().len(), 2);
-    cluster.change_and_die(&DdlOp::Withdraw(vec!["j".into()])).await;
+    let catalog = gateway.catalog().refresh().await.unwrap();
+    let (table, index) = catalog.index("j").unwrap();
+    let withdrawal =
+        Step::Withdraw(vec![(table.id, index.id)]).direct_change(&catalog, Timestamp(1));
+    cluster.commit(Txn::begin(gateway.kv().clone(), true), withdrawal.unwrap()).await;
     assert!(!gateway.catalog().refresh().await.unwrap().index("j").unwrap().1.is_complete());
     let mut orphans = Orphans::new();
     gateway.schema.check_abandoned(&mut orphans).await;

@@ -1,17 +1,14 @@
 //! DDL as a pure function: a statement and a snapshot give the writes that make the next one.
 
-use std::sync::Arc;
-
 use quorate_bind::SystemTables;
-use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
 
 use crate::statement::DdlOp;
-use crate::tables::work::set_frozen;
-use crate::{comments, conversion, messages, policies, renames, schemas, tables, texts};
+use crate::types::reshaping::follow_row_types;
+use crate::{comments, messages, policies, renames, schemas, texts};
 
 impl DdlOp {
     /// Computes the whole effect of the statement on a catalog: its direct change, and the texts that
@@ -24,26 +21,11 @@ impl DdlOp {
         now: Timestamp,
     ) -> SqlResult<CatalogChange> {
         let mut change = self.direct_change(catalog, ids, now)?;
-        match self {
-            // Queries see the columns of a table that is copied only when the copy is complete.
-            DdlOp::Finish(work)
-                if catalog.table_by_id(work.table()).is_some_and(|table| table.is_copied()) =>
-            {
-                let seen = Arc::new(catalog.clone()).around(work.table());
-                let mut finishing = self.direct_change(&seen, ids, now)?;
-                let known = finishing.writes.len();
-                renames::follow(&seen, system, &mut finishing)?;
-                let home = seen.home().clone().filter(|_| catalog.home().is_none());
-                change.writes.extend(kept_in(&home, finishing.writes.split_off(known))?);
-            }
-            DdlOp::Convert => conversion::convert(catalog, system, &mut change)?,
-            _ if self.is_of_all() => {}
-            _ => {
-                let notices = texts::settings_notices(&texts::new_texts(self, &change, catalog));
-                change.notices.extend(notices);
-                policies::bind::protect_columns(self, catalog, system, &mut change)?;
-                renames::follow(catalog, system, &mut change)?;
-            }
+        if !self.is_of_all() {
+            let notices = texts::settings_notices(&texts::new_texts(self, &change, catalog));
+            change.notices.extend(notices);
+            policies::bind::protect_columns(self, catalog, system, &mut change)?;
+            renames::follow(catalog, system, &mut change)?;
         }
         Ok(change)
     }
@@ -72,44 +54,39 @@ impl DdlOp {
             Self::Comment { on, text } => {
                 comments::change::comment(catalog, on, text.as_deref(), &mut change)
             }
-            Self::Convert => Ok(()),
-            Self::Advance(work) => tables::work::advance(catalog, *work, &mut change),
-            Self::Finish(work) => tables::work::finish(catalog, *work, now, &mut change),
-            Self::Hold(table) => tables::work::hold(catalog, *table, &mut change),
-            Self::SetFrozen(table, to) => set_frozen(catalog, (*table, *to), &mut change),
-            Self::Load(work) => tables::work::load(catalog, *work, &mut change),
-            Self::TakeBack(work) => tables::work::take_back(catalog, *work, &mut change),
-            Self::Withdraw(names) => tables::work::withdraw(catalog, names, &mut change),
         }?;
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
             schemas::change::for_temporary(catalog, name, ObjectId(ids()).unmarked(), &mut change)?;
         }
         change.notices.extend(self.deferral_warning().filter(|_| !change.writes.is_empty()));
         self.drop_dependents(catalog, &mut change)?;
-        self.follow_row_types(catalog, &mut change)?;
-        self.leave_altered_alone(catalog, &change)?;
-        if !change.writes.is_empty() && self.changes_meaning() {
-            change.version = catalog.version() + 1;
-            change.writes.push(codec::put_version(change.version));
+        follow_row_types(self.field_effect(), catalog, &mut change)?;
+        leave_altered_alone(catalog, &change)?;
+        if self.changes_meaning() {
+            raise_version(catalog, &mut change);
         }
         Ok(change)
     }
+}
 
-    /// Refuses to change a table that is being altered, because a failed alteration restores the
-    /// previous definition.
-    fn leave_altered_alone(
-        &self,
-        catalog: &CatalogSnapshot,
-        change: &CatalogChange,
-    ) -> SqlResult<()> {
-        if matches!(self, DdlOp::Finish(_) | DdlOp::TakeBack(_)) {
-            return Ok(());
-        }
-        let mut tables = change.tables.iter().filter_map(|id| catalog.table_by_id(*id));
-        match tables.find(|table| table.before.is_some() || table.held) {
-            Some(table) => Err(messages::under_way(&table.name)),
-            None => Ok(()),
-        }
+/// Makes a change that writes anything the next version of the catalog.
+pub(crate) fn raise_version(catalog: &CatalogSnapshot, change: &mut CatalogChange) {
+    if !change.writes.is_empty() {
+        change.version = catalog.version() + 1;
+        change.writes.push(codec::put_version(change.version));
+    }
+}
+
+/// Refuses to change a table that is being altered, because a failed alteration restores the
+/// previous definition.
+pub(crate) fn leave_altered_alone(
+    catalog: &CatalogSnapshot,
+    change: &CatalogChange,
+) -> SqlResult<()> {
+    let mut tables = change.tables.iter().filter_map(|id| catalog.table_by_id(*id));
+    match tables.find(|table| table.before.is_some() || table.held) {
+        Some(table) => Err(messages::under_way(&table.name)),
+        None => Ok(()),
     }
 }
 
@@ -125,7 +102,7 @@ pub fn trial(
 pub const FIRST_UNUSED_ID: u64 = 1 << 32;
 
 /// A source of ids that no object has.
-pub(crate) fn unused_ids() -> impl FnMut() -> u64 {
+pub fn unused_ids() -> impl FnMut() -> u64 {
     let mut unused = FIRST_UNUSED_ID..;
     move || unused.next().unwrap_or(u64::MAX)
 }

@@ -7,6 +7,8 @@
 //! 5. [`apply`] computes its change of a snapshot. `dependents` adds what is dropped with it, and
 //!    `renames` the texts that name what it renames.
 //!
+//! What follows a statement, such as the phases of an index build, is a [`Step`].
+//!
 //! Each kind of object has a folder. Its `mod.rs` has the statements as data, and its files
 //! `syntax`, `bind`, `rights` and `change` have its share of these steps. Its `print` turns a
 //! stored definition back into SQL. `conversion` resolves the definitions of earlier releases.
@@ -34,6 +36,7 @@ pub mod routines;
 pub mod schemas;
 pub mod sequences;
 mod statement;
+mod steps;
 pub mod syntax;
 pub mod tables;
 mod texts;
@@ -42,3 +45,4 @@ pub mod types;
 pub mod views;
 
 pub use statement::{DdlOp, Parsed};
+pub use steps::Step;

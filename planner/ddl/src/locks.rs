@@ -21,11 +21,11 @@ use crate::views::ViewOp;
 /// The result of a trial run.
 #[derive(Debug, Default)]
 pub struct Trial {
-    /// The locks of the steps that succeeded.
+    /// The locks of the parts that succeeded.
     pub locks: LockSet,
-    /// Whether a step reads or copies the rows of a table.
+    /// Whether a part reads or copies the rows of a table.
     pub has_work: bool,
-    /// The error of the step that failed. Another transaction may be about to remove its cause.
+    /// The error of the part that failed. Another transaction may be about to remove its cause.
     pub error: Option<SqlError>,
 }
 
@@ -108,25 +108,25 @@ impl Trial {
     ) -> SqlResult<()> {
         op.check_rights(catalog, role)?;
         let (mut ids, mut before) = (unused_ids(), catalog.clone());
-        for step in op.steps(catalog)? {
-            step.check_rights(&before, role)?;
-            let change = step.apply(&before, system, &mut ids, Timestamp::ZERO)?;
+        for part in op.parts(catalog)? {
+            part.check_rights(&before, role)?;
+            let change = part.apply(&before, system, &mut ids, Timestamp::ZERO)?;
             let mut next = after(&before, &change)?;
             if let Some(work) = change.work {
                 next = finished(&next, work, Timestamp::ZERO)?;
-                self.add_work(&step, &before, work.table());
+                self.add_work(&part, &before, work.table());
             }
             self.locks.add_change((&before, &next), &change);
             before = next;
         }
-        // Objects that an earlier step has made need no lock.
+        // Objects that an earlier part has made need no lock.
         self.locks.0.retain(|id, _| !is_made_up(*id));
         Ok(())
     }
 
-    fn add_work(&mut self, step: &DdlOp, catalog: &CatalogSnapshot, table: ObjectId) {
+    fn add_work(&mut self, part: &DdlOp, catalog: &CatalogSnapshot, table: ObjectId) {
         self.has_work = true;
-        if !only_validates(step) {
+        if !only_validates(part) {
             self.locks.add_table(catalog, table, TableMode::ShareRowExclusive);
         }
         for key in catalog.table_by_id(table).iter().flat_map(|table| &table.foreign_keys) {
@@ -143,13 +143,8 @@ fn is_made_up(tag: ObjectId) -> bool {
 
 /// The locks on tables for one step of an index build, without the work that follows it. There are
 /// none if the step will fail.
-pub fn of_index_step(
-    step: &DdlOp,
-    catalog: &CatalogSnapshot,
-    system: &dyn SystemTables,
-) -> LockSet {
+pub fn of_index_step(catalog: &CatalogSnapshot, change: SqlResult<CatalogChange>) -> LockSet {
     let mut locks = LockSet::default();
-    let change = step.apply(catalog, system, &mut unused_ids(), Timestamp::ZERO);
     let with_result = |change: CatalogChange| Ok((after(catalog, &change)?, change));
     if let Ok((next, change)) = change.and_then(with_result) {
         locks.add_change((catalog, &next), &change);

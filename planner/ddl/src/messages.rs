@@ -31,7 +31,10 @@ pub(crate) fn missing(
     } else {
         SqlState::UNDEFINED_OBJECT
     };
-    let message = format!("{kind} \"{name}\" does not exist");
+    let message = match kind {
+        "relation" => SqlError::undefined_relation(name).message.clone(),
+        _ => format!("{kind} \"{name}\" does not exist"),
+    };
     if !allowed {
         return Err(SqlError::new(state, message));
     }
@@ -45,4 +48,9 @@ pub fn under_way(table: &str) -> SqlError {
     SqlError::new(SqlState::OBJECT_IN_USE, message)
         .with_hint("Try again when that is complete.")
         .on_table(table)
+}
+
+/// The notice of `DROP … IF EXISTS` for a trigger or a policy that a relation lacks.
+pub(crate) fn not_on_relation(kind: &str, name: &str, relation: &str) -> String {
+    format!("{kind} \"{name}\" for relation \"{relation}\" does not exist, skipping")
 }

@@ -10,7 +10,7 @@ use quorate_catalog::partitions::keys::copy_in;
 use quorate_catalog::tables::foreign_keys::{key_index, referring};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, TableDef, TypeDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
+use quorate_types::full_name::{self, local};
 
 use crate::constraints::{NewCheck, NewKey};
 use crate::indexes::IndexOp;
@@ -92,9 +92,9 @@ fn drops_of_foreign_keys(catalog: &CatalogSnapshot, names: &[String]) -> Vec<Ddl
         let mut left = TableDef::clone(table);
         left.indexes.retain(|index| !names.contains(&index.name));
         for (child, key) in referring(catalog, table.id) {
-            let step = drop_constraint(child, key.name.clone());
-            if key_index(&left, &key.parent_columns).is_none() && !drops.contains(&step) {
-                drops.push(step);
+            let part = drop_constraint(child, key.name.clone());
+            if key_index(&left, &key.parent_columns).is_none() && !drops.contains(&part) {
+                drops.push(part);
             }
         }
     }
@@ -150,7 +150,7 @@ impl DdlOp {
         matches!(alterations.last(), Some(Alteration::Attach(..))).then_some(table)
     }
 
-    /// Whether the session has more to do after the steps, for which it needs their transaction.
+    /// Whether the session has more to do after the parts, for which it needs their transaction.
     pub fn has_later_work(&self) -> bool {
         match self {
             Self::Schema(SchemaOp::Create { elements, .. }) => !elements.is_empty(),
@@ -171,7 +171,7 @@ impl DdlOp {
             Self::Trigger(op) => &op.table,
             _ => return Ok(()),
         };
-        match parts(name).0 {
+        match full_name::parts(name).0 {
             written if written == schema => Ok(()),
             written if is_temporary(written) => {
                 let message = "cannot create temporary relation in non-temporary schema";
@@ -191,35 +191,35 @@ impl DdlOp {
     ///
     /// # Errors
     /// A condition that is no expression.
-    pub fn steps(&self, catalog: &CatalogSnapshot) -> SqlResult<Vec<DdlOp>> {
-        let mut steps = self.cascaded(catalog);
-        steps.extend(self.dropped_key_columns(catalog));
+    pub fn parts(&self, catalog: &CatalogSnapshot) -> SqlResult<Vec<DdlOp>> {
+        let mut parts = self.cascaded(catalog);
+        parts.extend(self.dropped_key_columns(catalog));
         if let Self::Type(TypeOp::Alter { name, alteration, .. }) = self
             && let Some(def) = catalog.user_type(name)
         {
-            steps.extend(trials(catalog, def, alteration)?);
+            parts.extend(trials(catalog, def, alteration)?);
         }
-        steps.extend(self.with_partitions(catalog));
-        steps.extend(self.after_detach(catalog));
+        parts.extend(self.with_partitions(catalog));
+        parts.extend(self.after_detach(catalog));
         if let Self::Table(TableOp::Create { name, exclusions, .. }) = self
             && !exclusions.is_empty()
             && !catalog.is_taken(&messages::short_name(name))
         {
             let added = exclusions.iter().cloned().map(Box::new).map(Alteration::AddExclusion);
             let (table, alterations) = (name.clone(), added.collect());
-            steps.push(Self::Table(TableOp::Alter { table, if_exists: false, alterations }));
+            parts.push(Self::Table(TableOp::Alter { table, if_exists: false, alterations }));
         }
         let refitted = self.refitted(catalog)?.into_iter();
-        steps.extend(refitted.map(|table| alter_only(table, Alteration::Refit)));
+        parts.extend(refitted.map(|table| alter_only(table, Alteration::Refit)));
         if let Self::Table(TableOp::Alter { alterations, .. })
         | Self::Table(TableOp::AlterRelation { alterations, .. }) = self
         {
-            steps.extend(alterations.iter().filter_map(|alteration| match alteration {
+            parts.extend(alterations.iter().filter_map(|alteration| match alteration {
                 Alteration::Then(op) => Some(DdlOp::clone(op)),
                 _ => None,
             }));
         }
-        Ok(steps)
+        Ok(parts)
     }
 
     /// `DROP TYPE … CASCADE` drops a column of a primary key by an alteration, which copies the
@@ -229,19 +229,19 @@ impl DdlOp {
         let types = names.iter().filter(|_| mode.cascade).filter_map(|it| catalog.user_type(it));
         let is_dropped =
             |column: &&ColumnDef| types.clone().any(|it| it.is_of(column) || it.is_in(column.ty));
-        let mut steps = Vec::new();
+        let mut parts = Vec::new();
         for table in catalog.tables().filter(|table| table.partition_of.is_none()) {
             let key = table.primary().columns.iter().filter_map(|part| table.column(part.column));
             for ColumnDef { name, .. } in key.filter(is_dropped) {
                 let (name, cascade) = (name.clone(), Some(Vec::new()));
                 let alterations = vec![Alteration::DropColumn { name, if_exists: true, cascade }];
                 let (table, if_exists) = (table.name.clone(), false);
-                let step = Self::Table(TableOp::Alter { table, if_exists, alterations });
-                steps.extend(step.cascaded(catalog));
-                steps.extend(step.with_partitions(catalog));
+                let part = Self::Table(TableOp::Alter { table, if_exists, alterations });
+                parts.extend(part.cascaded(catalog));
+                parts.extend(part.with_partitions(catalog));
             }
         }
-        steps
+        parts
     }
 
     /// No row may be left that references one in a detached partition.

@@ -169,7 +169,6 @@ impl DdlOp {
             Self::View(op) => checked.view(op),
             Self::Sequence(op) => checked.sequence(op),
             Self::Type(op) => checked.user_type(op),
-            Self::Withdraw(names) => names.iter().try_for_each(|name| checked.owns_index(name)),
             Self::Schema(op) => checked.schema(op),
             Self::Routine(op) => checked.routine(op),
             Self::Trigger(op) => checked.trigger(op),
@@ -178,9 +177,6 @@ impl DdlOp {
             Self::Comment { on, .. } => checked.comment(on),
             Self::Role(op) => checked.role(op),
             Self::Access(op) => checked.rights(op),
-            // These are steps of a statement that was checked already.
-            Self::Advance(_) | Self::Finish(_) | Self::TakeBack(_) | Self::SetFrozen(..) => Ok(()),
-            Self::Hold(_) | Self::Load(_) | Self::Convert => Ok(()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A statement that changes the catalog.
 
 use quorate_catalog::names::is_temporary;
-use quorate_catalog::{CatalogSnapshot, ObjectId, Work};
+use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::parts;
 
@@ -33,23 +33,6 @@ pub enum DdlOp {
     Sequence(SequenceOp),
     /// A statement on types.
     Type(TypeOp),
-    /// Gives the definitions of earlier releases in a database their stored form.
-    Convert,
-    /// Advances a new index towards write-only (rules D1 and I2).
-    Advance(Work),
-    /// The first step of `DROP INDEX`: readers stop using these indexes.
-    Withdraw(Vec<String>),
-    /// Completes a change whose scan of the rows has succeeded.
-    Finish(Work),
-    /// Reverts a pending change. A change that is already complete stays.
-    TakeBack(Work),
-    /// Reserves the table for a transaction block that alters it: other writers are blocked until
-    /// the block ends.
-    Hold(ObjectId),
-    /// Freezes a reference table, or thaws it.
-    SetFrozen(ObjectId, bool),
-    /// Begins the bulk load of a new index, or begins it again (rule I2).
-    Load(Work),
     /// `CREATE SCHEMA` and related statements
     Schema(SchemaOp),
     /// `CREATE FUNCTION` and related statements
@@ -96,10 +79,6 @@ impl DdlOp {
             DdlOp::Sequence(op) => op.tag(),
             DdlOp::Type(op) => op.tag(),
             DdlOp::Schema(op) => op.tag(),
-            DdlOp::Load(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
-            DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
-            DdlOp::Convert => "REINDEX",
-            DdlOp::Hold(_) | DdlOp::SetFrozen(..) => "ALTER TABLE",
             DdlOp::Routine(op) => op.tag(),
             DdlOp::Trigger(op) => op.tag(),
             DdlOp::Policy(op) => op.tag(),
@@ -112,16 +91,7 @@ impl DdlOp {
 
     /// Whether the statement applies to the whole catalog rather than to one database.
     pub fn is_of_all(&self) -> bool {
-        matches!(
-            self,
-            Self::Advance(_)
-                | Self::Finish(_)
-                | Self::TakeBack(_)
-                | Self::Hold(_)
-                | Self::SetFrozen(..)
-                | Self::Load(_)
-                | Self::Database(_)
-        )
+        matches!(self, Self::Database(_))
     }
 
     /// Whether transactions that use an older catalog would misbehave, and so must be fenced off.

@@ -1,6 +1,6 @@
 //! Rows as values: making one, and reading and changing its fields. And the check of a domain.
 
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::{PgType, RowType, hash};
 
@@ -28,7 +28,7 @@ fn field(ty: PgType, name: &str) -> SqlResult<(usize, PgType)> {
     let found = def.fields.iter().enumerate().find(|(_, (own, _))| own == name);
     found.map(|(at, (_, ty))| (at, *ty)).ok_or_else(|| {
         let message = format!("column \"{name}\" not found in data type {shown}");
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message).about(Mention::Name, name)
     })
 }
 

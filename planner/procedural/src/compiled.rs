@@ -68,10 +68,7 @@ fn type_of(
                 // A system table has no row type, so its variable is a record.
                 None if context.system.oid(local(&name)).is_some() => PgType::Unknown.into(),
                 None => {
-                    return Err(SqlError::new(
-                        SqlState::UNDEFINED_TABLE,
-                        format!("relation \"{name}\" does not exist"),
-                    ));
+                    return Err(SqlError::undefined_relation(&name));
                 }
             }
         }

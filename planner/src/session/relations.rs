@@ -80,10 +80,7 @@ impl Asked<'_> {
 
     /// The sequence that goes with a column.
     fn sequence(&self, table: &str, column: &str) -> SqlResult<Option<String>> {
-        let undefined = || {
-            let message = format!("relation \"{table}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_TABLE, message)
-        };
+        let undefined = || SqlError::undefined_relation(&table);
         let oid = self.oid(table)?.ok_or_else(undefined)?;
         let found = ObjectId::of_oid(oid).and_then(|id| self.catalog.table_by_id(id));
         let found = found.ok_or_else(undefined)?;
@@ -139,12 +136,7 @@ pub(super) fn call(
             oids.to_bytes(PgType::RegClass)?.into()
         }
         RELATION_OID => {
-            let missing = || {
-                SqlError::new(
-                    SqlState::UNDEFINED_TABLE,
-                    format!("relation \"{text}\" does not exist"),
-                )
-            };
+            let missing = || SqlError::undefined_relation(&text);
             oid(Some(asked.oid(text)?.ok_or_else(missing)?))
         }
         _ => description(&asked, name, args)?.map_or(Datum::Null, Datum::from),

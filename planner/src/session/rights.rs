@@ -149,7 +149,7 @@ impl Asked<'_> {
 }
 
 fn missing(name: &str) -> SqlError {
-    SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+    SqlError::undefined_relation(&name)
 }
 
 /// `acldefault`

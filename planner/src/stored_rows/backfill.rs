@@ -18,7 +18,7 @@ use quorate_ddl::tables::copying::{CopyPlan, Origin};
 use quorate_rows::write::entries::{Entry, entries_of, entry_of};
 use quorate_rows::write::shape::{Row, Shape, row_id};
 use quorate_rows::{Detached, Run, Slot, supervised};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Cause, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use crate::infoschema::System;
@@ -183,8 +183,9 @@ pub fn violation(catalog: Option<&CatalogSnapshot>, index: &IndexDef, key: &[u8]
         return index.cannot_exclude();
     }
     let message = format!("could not create unique index \"{}\"", index.name);
-    let error =
-        SqlError::new(SqlState::UNIQUE_VIOLATION, message).on_constraint(index.name.clone());
+    let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .on_constraint(index.name.clone())
+        .caused_by(Cause::DuplicateRows);
     match catalog.and_then(|catalog| describe_key(catalog, key)) {
         Some(key) => error.with_detail(format!("Key {} is duplicated.", key.key())),
         None => error,

@@ -12,10 +12,10 @@ use quorate_catalog::names::public_alone;
 use quorate_catalog::roles::FIRST_NAME;
 use quorate_catalog::{CatalogSnapshot, IndexState, Work, catalog_span, decode_catalog};
 use quorate_commands::{Statement, StatementKind, parse};
-use quorate_ddl::DdlOp;
 use quorate_ddl::indexes::reindex;
 use quorate_ddl::tables::bind::{OpenDefault, open_defaults, with_values};
 use quorate_ddl::tables::work::finished;
+use quorate_ddl::{DdlOp, Step};
 use quorate_proto::Timestamp;
 use quorate_rows::{Placement, Rows};
 use quorate_types::error::{SqlError, SqlResult};
@@ -232,8 +232,8 @@ impl MemDb {
         if let Some(work) = change.work {
             let done = self.do_work(work).await;
             let catalog = self.catalog()?;
-            let end = if done.is_ok() { DdlOp::Finish(work) } else { DdlOp::TakeBack(work) };
-            self.store.load(end.apply(&catalog, &System, &mut ids, Timestamp::ZERO)?.writes);
+            let end = if done.is_ok() { Step::Finish(work) } else { Step::TakeBack(work) };
+            self.store.load(end.apply(&catalog, &System, Timestamp::ZERO)?.writes);
             done?;
         }
         Ok(command(op.tag()))

@@ -1,10 +1,8 @@
 //! Texts to statements.
 
 use proptest::prelude::*;
-use quorate_types::error::SqlState;
-
 use quorate_syntax::locking::{Clause, LockStrength, LockWait};
-use quorate_types::error::SqlError;
+use quorate_types::error::{Mention, SqlError, SqlState};
 use sqlparser::ast;
 
 use crate::parse::*;
@@ -220,23 +218,21 @@ fn syntax_errors_point_at_the_token() {
 
 #[test]
 fn errors_about_names_point_at_the_name() {
-    let statement = one("select 1, nope from err");
-    let error = SqlError::new(SqlState::UNDEFINED_COLUMN, "column \"nope\" does not exist");
-    assert_eq!(statement.located(error).position, Some(11));
-    let statement = one("select 1, err.nope, nope from err");
-    let error = SqlError::new(SqlState::UNDEFINED_COLUMN, "column err.nope does not exist");
-    assert_eq!(statement.located(error).position, Some(11));
-    let error = SqlError::new(SqlState::UNDEFINED_TABLE, "relation \"err\" does not exist");
-    assert_eq!(statement.located(error).position, Some(31));
-    let statement = one("select a + 'x' from t where f(b) = 'y'");
-    let error = SqlError::new(SqlState::UNDEFINED_FUNCTION, "function f(text) does not exist");
-    assert_eq!(statement.located(error).position, Some(29));
-    let error =
-        SqlError::new(SqlState::UNDEFINED_FUNCTION, "operator does not exist: date + boolean");
-    assert_eq!(statement.located(error).position, Some(10));
-    let message = "invalid input syntax for type integer: \"x\"";
-    let error = SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
-    assert_eq!(statement.located(error).position, Some(12));
+    let names = "select 1, err.nope, nope from err";
+    let calls = "select a + 'x' from t where f(b) = 'y'";
+    for (text, mention, culprit, position) in [
+        ("select 1, nope from err", Mention::Name, "nope", 11),
+        (names, Mention::QualifiedColumn, "err.nope", 11),
+        (names, Mention::Qualifier, "err", 11),
+        (names, Mention::Relation, "err", 31),
+        (calls, Mention::Function, "f", 29),
+        (calls, Mention::Operator, "+", 10),
+        (calls, Mention::Literal, "x", 12),
+    ] {
+        let error = SqlError::syntax("any words").about(mention, culprit);
+        assert_eq!(one(text).located(error).position, Some(position), "{culprit}");
+    }
+    let statement = one(calls);
     let error = SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero");
     assert_eq!(statement.located(error).position, None);
 }

@@ -4,7 +4,7 @@
 //! name among the tokens: a column where the name is no call or alias, a function before its
 //! bracket, a table after FROM, a literal at its text.
 
-use quorate_types::error::{SqlError, SqlState};
+use quorate_types::error::{Cause, Mention, SqlError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::tokens::{position, word};
@@ -17,7 +17,7 @@ struct Place<'a> {
     tokens: &'a [TokenWithSpan],
 }
 
-/// Adds a position to an error that has none, if its message names something in the tokens.
+/// Adds a position to an error that has none, if its cause names something in the tokens.
 pub fn located(error: SqlError, tokens: &[TokenWithSpan]) -> SqlError {
     if error.position.is_some() {
         return error;
@@ -31,50 +31,17 @@ pub fn located(error: SqlError, tokens: &[TokenWithSpan]) -> SqlError {
     }
 }
 
-/// The part of a message between the first pair of double quotes.
-fn quoted(message: &str) -> Option<&str> {
-    let (_, rest) = message.split_once('"')?;
-    rest.rsplit_once('"').map(|(name, _)| name)
-}
-
-fn first_quoted(message: &str) -> Option<&str> {
-    message.split('"').nth(1)
-}
-
 impl Place<'_> {
     fn of(&self, error: &SqlError) -> Option<usize> {
-        let message = error.message.as_str();
-        match error.sqlstate {
-            SqlState::UNDEFINED_COLUMN if message.contains("of relation") => {
-                self.name(first_quoted(message)?)
-            }
-            SqlState::UNDEFINED_COLUMN | SqlState::AMBIGUOUS_COLUMN => {
-                match first_quoted(message) {
-                    Some(name) => self.name(name),
-                    None => self.dotted(message.strip_prefix("column ")?.split(' ').next()?),
-                }
-            }
-            SqlState::UNDEFINED_TABLE if message.starts_with("missing FROM-clause") => {
-                self.qualifier(first_quoted(message)?)
-            }
-            SqlState::UNDEFINED_TABLE => self.table(first_quoted(message)?),
-            SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION => {
-                match message.strip_prefix("function ") {
-                    Some(rest) => self.call(rest.split(['(', ' ']).next()?),
-                    None => self.operator(message),
-                }
-            }
-            SqlState::GROUPING_ERROR => match message.strip_prefix("column \"") {
-                Some(rest) => self.dotted(rest.split('"').next()?),
-                None => None,
-            },
-            SqlState::INVALID_TEXT_REPRESENTATION
-            | SqlState::INVALID_DATETIME_FORMAT
-            | SqlState::DATETIME_FIELD_OVERFLOW
-            | SqlState::INVALID_TIME_ZONE_DISPLACEMENT
-            | SqlState::NUMERIC_VALUE_OUT_OF_RANGE => self.literal(quoted(message)?),
-            SqlState::UNDEFINED_OBJECT => self.name(first_quoted(message)?),
-            _ => None,
+        let Some(Cause::Mention(mention, text)) = &error.cause else { return None };
+        match mention {
+            Mention::Name => self.name(text),
+            Mention::QualifiedColumn => self.dotted(text),
+            Mention::Qualifier => self.qualifier(text),
+            Mention::Relation => self.table(text),
+            Mention::Function => self.call(text),
+            Mention::Operator => self.operator(text),
+            Mention::Literal => self.literal(text),
         }
     }
 
@@ -150,12 +117,7 @@ impl Place<'_> {
         self.find(|i| self.is(i, name) && self.token(Some(i + 1)) == Some(&Token::LParen))
     }
 
-    /// `operator does not exist: integer + boolean`
-    fn operator(&self, message: &str) -> Option<usize> {
-        let (_, call) = message.split_once(": ")?;
-        let symbol = call.split(' ').find(|part| {
-            !part.is_empty() && part.chars().all(|c| "+-*/<>=~!@#%^&|`?".contains(c))
-        })?;
+    fn operator(&self, symbol: &str) -> Option<usize> {
         // Two spellings of one operator.
         let same = |shown: &str| shown == symbol || (symbol == "<>" && shown == "!=");
         self.find(|i| self.token(Some(i)).is_some_and(|t| same(&t.to_string())))

@@ -198,6 +198,39 @@ impl fmt::Debug for SqlState {
     }
 }
 
+/// Why a statement has failed, for code that must know more than the SQLSTATE. It is not sent to
+/// clients or to other nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cause {
+    /// Another transaction has changed a row or a definition since the snapshot.
+    ConcurrentChange,
+    /// A write has met this key, in the form `(a, b)=(1, 2)`.
+    DuplicateKey(String),
+    /// Rows that exist already break a new unique index.
+    DuplicateRows,
+    /// Something that the statement mentions is at fault.
+    Mention(Mention, String),
+}
+
+/// What a text of a statement stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mention {
+    /// A column, a type or any other plain name.
+    Name,
+    /// A column with its table: `t.a`.
+    QualifiedColumn,
+    /// The name before the dot of a column.
+    Qualifier,
+    /// A table or a view, perhaps with its schema.
+    Relation,
+    /// A function that is called.
+    Function,
+    /// The symbol of an operator.
+    Operator,
+    /// A string literal.
+    Literal,
+}
+
 /// The fields of an error, as the wire protocol names them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErrorFields {
@@ -223,6 +256,8 @@ pub struct ErrorFields {
     pub constraint: Option<String>,
     /// What was done: a line of a file, for instance.
     pub context: Option<String>,
+    /// The cause, where code acts on it.
+    pub cause: Option<Cause>,
 }
 
 /// An error that is sent to the client. Its [`ErrorFields`] are reached as its own fields.
@@ -244,6 +279,7 @@ impl SqlError {
             data_type: None,
             constraint: None,
             context: None,
+            cause: None,
         }))
     }
 
@@ -265,6 +301,27 @@ impl SqlError {
     /// `42601`
     pub fn syntax(message: impl Into<String>) -> Self {
         Self::new(SqlState::SYNTAX_ERROR, message)
+    }
+
+    /// `42P01`. PostgreSQL names the schema only in this message.
+    pub fn undefined_relation(name: &str) -> Self {
+        let name = full_name::plain(&full_name::without_database(name));
+        let name = name.trim_start_matches('.');
+        Self::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+            .about(Mention::Relation, name)
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn caused_by(mut self, cause: Cause) -> Self {
+        self.cause = Some(cause);
+        self
+    }
+
+    /// Blames a text of the statement, from which the error gets its position.
+    #[must_use]
+    pub fn about(self, mention: Mention, text: &str) -> Self {
+        self.caused_by(Cause::Mention(mention, text.to_owned()))
     }
 
     /// Adds a DETAIL.

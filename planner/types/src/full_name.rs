@@ -99,7 +99,7 @@ pub fn plain(full: &str) -> String {
     full.replace([BETWEEN, IN_DATABASE], ".")
 }
 
-/// A message as clients see it: PostgreSQL names the schema only for objects that do not exist.
+/// A message as clients see it: without the schemas of objects.
 pub fn shown(message: String) -> String {
     if let Some((before, after)) = message.split_once(IN_DATABASE) {
         // A session belongs to one database, so messages never name the database.
@@ -111,9 +111,7 @@ pub fn shown(message: String) -> String {
     if !message.contains(BETWEEN) {
         return message;
     }
-    if message.starts_with("relation ") && message.contains("does not exist") {
-        return message.replace(BETWEEN, ".");
-    }
+
     let mut out = String::with_capacity(message.len());
     let mut texts = message.split(BETWEEN).peekable();
     let mut quoted = false;
@@ -151,7 +149,7 @@ mod tests {
         let (a, b) = (in_schema("app", "a"), in_schema("my app", "b"));
         let shown = |text: String| shown(text);
         assert_eq!(
-            shown(format!("relation \"{a}\" does not exist")),
+            crate::error::SqlError::undefined_relation(&a).message,
             "relation \"app.a\" does not exist"
         );
         assert_eq!(shown(format!("null in \"{a}\", then {a}")), "null in \"a\", then a");

@@ -8,7 +8,7 @@ use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, ObjectId, TableDef, Work};
 use quorate_planner::ddl::tables::work::finished;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::{Cause, SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
@@ -41,13 +41,13 @@ fn building(table: &TableDef, work: Work) -> impl Iterator<Item = &IndexDef> {
 
 /// Rewords a duplicate key error as `ALTER TABLE` reports it.
 pub(super) fn cannot_be_unique(mut error: SqlError) -> SqlError {
-    let (Some(index), SqlState::UNIQUE_VIOLATION) = (&error.constraint, error.sqlstate) else {
+    let (Some(index), Some(Cause::DuplicateKey(key))) = (&error.constraint, &error.cause) else {
         return error;
     };
     let message = format!("could not create unique index \"{index}\"");
-    let detail = error.detail.as_ref().map(|d| d.replace("already exists", "is duplicated"));
-    (error.message, error.detail) = (message, detail);
-    error
+    let detail = format!("Key {key} is duplicated.");
+    error.message = message;
+    error.with_detail(detail).caused_by(Cause::DuplicateRows)
 }
 
 pub(super) fn gone() -> SqlError {

@@ -14,23 +14,24 @@ use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, TableDef, catalog_span, version_key,
 };
 use quorate_planner::ddl::DdlOp;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::{Cause, SqlError, SqlState};
 use quorate_planner::full_name::without_database;
 use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};
 use quorate_txn::injected_bugs::Bug;
 
-use super::changer::{Inputs, SchemaChanger};
+use super::changer::SchemaChanger;
 use super::holds::Holds;
 use super::in_block::PendingSchema;
+use super::operation::{Inputs, Operation};
 use super::reading::{Committed, check_writes};
 use super::view::{CatalogView, Rows, with_rows};
 
 /// One change of a block, with all that is needed to compute it again.
 #[derive(Debug)]
-pub(super) struct Step {
-    op: DdlOp,
-    /// Whether it applies to the whole catalog rather than to the session's database.
-    is_of_all: bool,
+pub(super) struct Recorded {
+    operation: Operation,
+    /// Whether its role was in the catalog. An open cluster has sessions without one.
+    has_role: bool,
     inputs: Inputs,
     /// The rows that it writes, without the version.
     pub rows: Rows,
@@ -43,9 +44,16 @@ fn rows_of(change: &CatalogChange) -> Rows {
     writes.map(|write| (write.key.clone(), write.value.clone())).collect()
 }
 
-impl Step {
-    pub fn new(op: &DdlOp, is_of_all: bool, inputs: Inputs, change: &CatalogChange) -> Self {
-        Self { op: op.clone(), is_of_all, inputs, rows: rows_of(change) }
+impl Recorded {
+    /// Records an operation that has made a change of a catalog.
+    pub fn new(
+        operation: Operation,
+        catalog: &CatalogSnapshot,
+        inputs: Inputs,
+        change: &CatalogChange,
+    ) -> Self {
+        let has_role = catalog.access().role(operation.role()).is_some();
+        Self { operation, has_role, inputs, rows: rows_of(change) }
     }
 }
 
@@ -53,6 +61,7 @@ fn conflict(detail: String) -> SqlError {
     let message = "could not serialize access due to a concurrent schema change";
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
         .with_detail(detail)
+        .caused_by(Cause::ConcurrentChange)
         .with_hint("The transaction might succeed if retried.")
 }
 
@@ -74,18 +83,18 @@ fn replay(
     {
         return Err(changed(then.name_by_id(*id).unwrap_or("a schema")));
     }
-    for step in &pending.steps {
-        let Step { op, is_of_all, inputs: inputs @ Inputs { has_role, .. }, rows } = &**step;
-        let catalog =
-            if *is_of_all { whole.clone() } else { whole.of(pending.view.catalog.home()) };
-        if *has_role && catalog.access().role(inputs.role).is_none() {
-            return Err(conflict(format!("The role of {} was dropped.", op.tag())));
+    for recorded in &pending.changes {
+        let Recorded { operation, has_role, inputs, rows } = &**recorded;
+        let catalog = operation.scope(&whole);
+        let tag = operation.op().map_or("The work on existing rows", DdlOp::tag);
+        if *has_role && catalog.access().role(operation.role()).is_none() {
+            return Err(conflict(format!("The role of {tag} was dropped.")));
         }
-        match inputs.apply(op, &catalog) {
-            Ok(change) if rows_of(&change) == *rows => whole = with_rows(&whole, rows)?,
-            Ok(_) => return Err(conflict(format!("{} would now have another result.", op.tag()))),
+        match operation.apply(&catalog, *inputs) {
+            Ok((change, _)) if rows_of(&change) == *rows => whole = with_rows(&whole, rows)?,
+            Ok(_) => return Err(conflict(format!("{tag} would now have another result."))),
             Err(error) => {
-                return Err(conflict(format!("{} would now fail: {}.", op.tag(), error.message)));
+                return Err(conflict(format!("{tag} would now fail: {}.", error.message)));
             }
         }
     }

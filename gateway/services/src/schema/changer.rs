@@ -23,13 +23,13 @@ use std::time::Duration;
 use quorate_kvclient::table_locks::{LocalLocks, TableLocks};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::store::impact::LockSet;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, ObjectId, Work};
-use quorate_planner::ddl::DdlOp;
-use quorate_planner::ddl::apply::FIRST_UNUSED_ID;
-use quorate_planner::ddl::grants::change::settle;
+use quorate_planner::ddl::apply::{FIRST_UNUSED_ID, unused_ids};
 use quorate_planner::ddl::indexes::{IndexOp, NewIndex};
+use quorate_planner::ddl::locks::of_index_step;
+use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::infoschema::System;
@@ -42,6 +42,7 @@ use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
 use super::builds::Builds;
 use super::catalog::CatalogStore;
+use super::operation::{Inputs, Operation};
 use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
@@ -86,51 +87,6 @@ fn index_build(catalog: &CatalogSnapshot, work: Work, locker: &Locker) -> Option
         index: table.index_oid(index),
         ..IndexProgress::default()
     })
-}
-
-/// What a change depends on besides its statement and the catalog.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Inputs {
-    pub role: ObjectId,
-    /// Whether that role is in the catalog. An open cluster has sessions without one.
-    pub has_role: bool,
-    /// The first id for new objects.
-    first_id: u64,
-    now: Timestamp,
-}
-
-impl Inputs {
-    /// The effect of a statement on the catalog of its database, and the number of ids it takes.
-    fn compute(
-        self,
-        op: &DdlOp,
-        catalog: &CatalogSnapshot,
-    ) -> Result<(CatalogChange, u64), SqlError> {
-        let mut used = 0;
-        let mut ids = || {
-            used += 1;
-            self.first_id + used - 1
-        };
-        let change = op.apply(catalog, &System, &mut ids, self.now)?;
-        Ok((change, used))
-    }
-
-    /// Gives the new objects of a change their owner, and its writes their stored form.
-    fn settled(
-        self,
-        op: &DdlOp,
-        catalog: &CatalogSnapshot,
-        mut change: CatalogChange,
-    ) -> Result<CatalogChange, SqlError> {
-        settle(catalog, op.maker(catalog, self.role)?, &mut change)?;
-        change.writes = kept_in(catalog.home(), change.writes)?;
-        Ok(change)
-    }
-
-    /// The whole effect of a statement.
-    pub fn apply(self, op: &DdlOp, catalog: &CatalogSnapshot) -> Result<CatalogChange, SqlError> {
-        self.settled(op, catalog, self.compute(op, catalog)?.0)
-    }
 }
 
 /// Runs schema changes: commits them, announces them to all gateways, and completes or rolls back
@@ -218,14 +174,17 @@ impl SchemaChanger {
         let whole = self.catalog.current();
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
         let step = match is_online(&op) && op.check_rights(&catalog, role).is_ok() {
-            true => locker.lock_step(&op, &catalog).await?,
+            true => {
+                let tried = op.apply(&catalog, &System, &mut unused_ids(), Timestamp::ZERO);
+                locker.lock_step(of_index_step(&catalog, tried)).await?
+            }
             false => locker.guard(),
         };
+        let operation = Operation::statement(&op, home, role);
         if let DdlOp::Index(IndexOp::Drop { names, .. }) = &op {
-            self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
+            self.withdraw(&operation, names).await?;
         }
-        let (change, is_temporary) =
-            self.commit_change_of(&op, (home, role), Some(&locker.locks)).await?;
+        let (change, is_temporary) = self.commit_operation(&operation, Some(&locker.locks)).await?;
         self.sequences.invalidate_everywhere(&change.sequences).await;
         let mut notices = change.notices;
         if change.writes.is_empty() {
@@ -247,18 +206,24 @@ impl SchemaChanger {
     }
 
     /// Runs the first step of a `DROP INDEX`, if the statement will succeed (rule D1).
-    async fn withdraw(
-        &self,
-        op: &DdlOp,
-        step: DdlOp,
-        home: Option<&DatabaseName>,
-        role: ObjectId,
-    ) -> Result<(), SqlError> {
-        let whole = self.catalog.refresh().await?;
-        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
-        op.direct_change(&catalog, &mut || 0, self.kv.clock().now())?;
-        let (change, _) = self.commit_change_of(&step, (home, role), None).await?;
+    async fn withdraw(&self, drop: &Operation, names: &[String]) -> Result<(), SqlError> {
+        let catalog = drop.scope(&self.catalog.refresh().await?);
+        self.apply(drop, &catalog).await?;
+        let found = names.iter().filter_map(|name| catalog.index(name));
+        let indexes = found.map(|(table, index)| (table.id, index.id)).collect();
+        let change = self.commit_step(Step::Withdraw(indexes)).await?;
         self.announce_once(Some(change.version)).await
+    }
+
+    /// Takes a step that has no work on rows, announces it, and returns its notices.
+    pub(super) async fn take_step(self: &Arc<Self>, step: Step) -> Result<Vec<SqlError>, SqlError> {
+        let mut change = self.commit_step(step).await?;
+        if !change.writes.is_empty() {
+            let warning =
+                self.announce(Some(change.version), change.garbage, ANNOUNCE_TIMEOUT).await;
+            change.notices.extend(warning);
+        }
+        Ok(change.notices)
     }
 
     /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
@@ -311,31 +276,35 @@ impl SchemaChanger {
             self.backfiller.run(work, author).await?;
         }
         jobs::phase("publishing");
-        let (done, lock) = self.commit_step(&DdlOp::Finish(work), work, locker).await?;
+        let (done, lock) = self.commit_locked(Step::Finish(work), work, locker).await?;
         Ok(lock.during(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT)).await)
     }
 
     /// Takes an index to its next state, and waits until no writer has an earlier one.
     pub(super) async fn advance(&self, work: Work, locker: &Locker) -> Result<(), SqlError> {
         jobs::phase("waiting for writers");
-        let (step, lock) = self.commit_step(&DdlOp::Advance(work), work, locker).await?;
+        let (step, lock) = self.commit_locked(Step::Advance(work), work, locker).await?;
         lock.during(self.announce_once(Some(step.version))).await
     }
 
     /// Commits a later step of a change. Other work than on an index keeps its locks throughout.
-    async fn commit_step(
+    async fn commit_locked(
         &self,
-        step: &DdlOp,
+        step: Step,
         work: Work,
         locker: &Locker,
     ) -> Result<(CatalogChange, StepLock), SqlError> {
         let lock = match work {
-            Work::Index(table, _) => {
-                locker.lock_step(step, &self.catalog.current().around(table)).await?
-            }
+            Work::Index(table, _) => locker.lock_step(self.locks_of(&step, table)).await?,
             Work::Table(_) | Work::Held(_) => locker.guard(),
         };
-        Ok((self.commit_change(step).await?, lock))
+        Ok((self.commit_step(step).await?, lock))
+    }
+
+    /// The locks for a step of an index on a table.
+    fn locks_of(&self, step: &Step, table: ObjectId) -> LockSet {
+        let catalog = self.catalog.current().around(table);
+        of_index_step(&catalog, step.apply(&catalog, &System, Timestamp::ZERO))
     }
 
     /// The state of the index that this work builds.
@@ -349,32 +318,31 @@ impl SchemaChanger {
         locks.release_elsewhere(self.catalog.delta_of(version)?)
     }
 
-    /// Computes the effect of a role's statement on a catalog, with newly allocated ids.
+    /// Computes the effect of an operation on a catalog, with newly allocated ids.
     pub(super) async fn apply(
         &self,
-        op: &DdlOp,
+        operation: &Operation,
         catalog: &CatalogSnapshot,
-        role: ObjectId,
     ) -> Result<(CatalogChange, Inputs), SqlError> {
         // Since planning, a name may have come to refer to another object.
-        op.check_rights(catalog, role)?;
+        operation.op().map_or(Ok(()), |op| op.check_rights(catalog, operation.role()))?;
         // An allocation is a commit of its own, so a change first tries without ids. A password is
         // too costly to prepare twice.
-        let mut count = if matches!(op, DdlOp::Role(_)) { IDS_PER_CHANGE } else { 0 };
+        let mut count =
+            if matches!(operation.op(), Some(DdlOp::Role(_))) { IDS_PER_CHANGE } else { 0 };
         let (change, inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
                 _ => self.cluster.allocate_storage_ids(count).await?,
             };
-            let has_role = catalog.access().role(role).is_some();
-            let inputs = Inputs { role, has_role, first_id, now: self.kv.clock().now() };
-            let (change, used) = inputs.compute(op, catalog)?;
+            let inputs = Inputs { first_id, now: self.kv.clock().now() };
+            let (change, used) = operation.apply(catalog, inputs)?;
             if used <= count || change.writes.is_empty() {
                 break (change, inputs);
             }
             count = used.max(IDS_PER_CHANGE);
         };
-        let change = inputs.settled(op, catalog, change)?;
+
         // Every change of the catalog passes here, inside a block too.
         if !self.cluster.has_every_feature()
             && let Some(feature) = change.needs(catalog)?
@@ -440,16 +408,16 @@ impl SchemaChanger {
     }
 
     async fn roll_back_for(self: &Arc<Self>, work: Work, locker: &Locker) {
-        let (op, lock) = (DdlOp::TakeBack(work), locker.guard());
-        let catalog = self.catalog.current().around(work.table());
+        let step = Step::TakeBack(work);
+        let lock = locker.guard();
         // The change may have failed because of a long transaction, which must not delay this too.
         let _step = match work {
-            Work::Index(..) => {
-                runtime::within(STEP_LOCK_MAX, locker.lock_step(&op, &catalog)).await
+            Work::Index(table, _) => {
+                runtime::within(STEP_LOCK_MAX, locker.lock_step(self.locks_of(&step, table))).await
             }
             Work::Table(_) | Work::Held(_) => None,
         };
-        match self.commit_change(&op).await {
+        match self.commit_step(step).await {
             Ok(change) if change.writes.is_empty() => {}
             Ok(change) => {
                 if let Err(e) = lock.during(self.barrier.wait_for_all(change.version)).await {

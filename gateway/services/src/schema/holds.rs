@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::store::codec::put_table;
 use quorate_planner::catalog::{ObjectId, TableDef, Work, decode_table, table_key};
-use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::Step;
 use quorate_planner::error::SqlError;
 use tokio::sync::oneshot;
 
@@ -105,7 +105,7 @@ impl Holds {
     ) -> Result<u64, SqlError> {
         let _building = changer.builds.begin(id);
         pin.will_hold(id);
-        let change = changer.commit_change(&DdlOp::Hold(id)).await.inspect_err(|_| pin.revoke())?;
+        let change = changer.commit_step(Step::Hold(id)).await.inspect_err(|_| pin.revoke())?;
         let written = change.writes.iter().find(|write| write.key == table_key(id));
         let row = written.and_then(|write| write.value.as_ref());
         let table = decode_table(row.ok_or_else(|| SqlError::internal("a hold without a row"))?)?;

@@ -9,19 +9,19 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::store::change::after;
 use quorate_planner::catalog::store::impact::{is_of_session, is_written_alike, new_parents};
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId, Work, catalog_span};
-use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::locks::only_validates;
+use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, Span, TableMode};
 
 use super::backfill::Author;
-use super::block_commit::Step;
+use super::block_commit::Recorded;
 use super::changer::SchemaChanger;
 use super::holds::{Holds, Releases};
+use super::operation::Operation;
 use super::pins::Pin;
 use super::view::CatalogView;
 use crate::config::ANNOUNCE_TIMEOUT;
@@ -32,10 +32,10 @@ pub struct PendingSchema {
     /// The catalog that the transaction's statements use.
     pub view: CatalogView,
     /// The changes, in order.
-    pub(super) steps: Vec<Arc<Step>>,
+    pub(super) changes: Vec<Arc<Recorded>>,
     /// The objects that the new definitions refer to, each with the catalog that it was found in.
     pub(super) dependencies: BTreeMap<ObjectId, Arc<CatalogSnapshot>>,
-    /// Whether other changes were committed after the first step.
+    /// Whether other changes were committed after its first one.
     pub(super) is_rebased: bool,
     /// Whether other gateways must adopt the changes before they are acknowledged.
     needs_barrier: bool,
@@ -54,7 +54,7 @@ impl PendingSchema {
     pub fn new(view: CatalogView) -> Self {
         Self {
             view,
-            steps: Vec::new(),
+            changes: Vec::new(),
             dependencies: BTreeMap::new(),
             is_rebased: false,
             needs_barrier: false,
@@ -67,7 +67,7 @@ impl PendingSchema {
 
     /// Whether the transaction has changed the schema.
     pub fn has_changes(&self) -> bool {
-        !self.steps.is_empty()
+        !self.changes.is_empty()
     }
 
     /// Makes the commit depend on these objects.
@@ -106,15 +106,20 @@ impl PendingSchema {
     }
 
     /// Records a change. Its writes outside the catalog go to the transaction.
-    fn add(&mut self, txn: &Txn, step: Step, change: &CatalogChange) -> Result<(), SqlError> {
+    fn add(
+        &mut self,
+        txn: &Txn,
+        recorded: Recorded,
+        change: &CatalogChange,
+    ) -> Result<(), SqlError> {
         let span = catalog_span();
         for write in change.writes.iter().filter(|write| !span.contains(&write.key)) {
             txn.write(write.clone())?;
         }
         self.garbage.extend(change.garbage.iter().cloned());
         if !change.writes.is_empty() {
-            self.view.write(&step.rows)?;
-            self.steps.push(Arc::new(step));
+            self.view.write(&recorded.rows)?;
+            self.changes.push(Arc::new(recorded));
         }
         Ok(())
     }
@@ -160,19 +165,20 @@ impl SchemaChanger {
         op: &DdlOp,
         author: Author,
     ) -> Result<(Vec<SqlError>, bool), SqlError> {
-        let (catalog, change, step) = loop {
+        let (catalog, change, recorded) = loop {
             self.catalog.refresh().await?;
             block.pending.follow(block.txn, block.pin, block.holds)?;
             let catalog = block.pending.view.of_home();
-            let (change, inputs) = self.apply(op, &catalog, author.role).await?;
+            let operation = Operation::statement(op, Some(catalog.home()), author.role);
+            let (change, inputs) = self.apply(&operation, &catalog).await?;
             if !self.hold_for(&mut block, op, &catalog, &change).await? {
-                let step = Step::new(op, false, inputs, &change);
-                break (catalog, change, step);
+                let recorded = Recorded::new(operation, &catalog, inputs, &change);
+                break (catalog, change, recorded);
             }
         };
         let is_online =
             change.work.is_some_and(|it| block.pending.validates_online(op, it.table()));
-        block.pending.add(block.txn, step, &change)?;
+        block.pending.add(block.txn, recorded, &change)?;
         if let Some(work) = change.work {
             self.work_in_block(&mut block, work, author, is_online).await?;
         }
@@ -249,9 +255,9 @@ impl SchemaChanger {
             }
             done => done?,
         }
-        let finish = DdlOp::Finish(work);
-        let (done, inputs) = self.apply(&finish, &built, FIRST).await?;
-        pending.add(block.txn, Step::new(&finish, true, inputs, &done), &done)?;
+        let finish = Operation::Step(Step::Finish(work));
+        let (done, inputs) = self.apply(&finish, &built).await?;
+        pending.add(block.txn, Recorded::new(finish, &built, inputs, &done), &done)?;
         if pending.is_shared(id) {
             let indexes = built.table_by_id(id).into_iter().flat_map(|table| &table.indexes);
             let new = indexes.filter(|index| index.is_being_built());

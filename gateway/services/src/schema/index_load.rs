@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::{IndexState, TableDef, Work};
-use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::Step;
 use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::kv::{KvTxn as _, ScanRequest};
 use quorate_txn::injected_bugs::Bug;
@@ -35,7 +35,7 @@ impl SchemaChanger {
         if !loads {
             return Ok(work);
         }
-        let change = self.commit_change(&DdlOp::Load(work)).await?;
+        let change = self.commit_step(Step::Load(work)).await?;
         self.catalog.refresh().await?;
         self.collect(change.garbage);
         change.work.ok_or_else(|| SqlError::internal("a load without an index"))

@@ -5,7 +5,7 @@
 //! * `reading`: reads the catalog, or its changes since an earlier copy; `deltas`: commits a
 //!   change so that no gateway has to read it.
 //! * [`changer`]: runs a schema change; `step_locks`: the table locks of its steps;
-//!   `statement_commit`: the commit of each step.
+//!   `operation`: a statement or a step; `statement_commit`: the commit of each.
 //! * [`in_block`]: runs one inside a transaction block; [`holds`]: the tables that the block keeps
 //!   writers from; `block_commit`: checks and writes its changes.
 //! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
@@ -35,6 +35,7 @@ pub mod in_block;
 mod index_load;
 pub mod key_names;
 mod online_fill;
+mod operation;
 pub mod password;
 mod pin_table;
 pub mod pins;

@@ -9,7 +9,7 @@ use quorate_kvclient::changes::Past;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, TableDef};
-use quorate_planner::error::{SqlError, SqlResult, SqlState};
+use quorate_planner::error::{Cause, SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Unread, WriteOp};
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_planner::stored_rows::backfill::{Backfill, Page, violation};
@@ -42,11 +42,10 @@ pub(super) struct OnlineFill {
     backfill: Backfill,
 }
 
-/// Whether a retry may succeed. `could not create` reports duplicates among existing rows, which
-/// are permanent.
+/// Whether a retry may succeed. Duplicates among existing rows are permanent.
 fn is_retryable(error: &SqlError) -> bool {
     error.sqlstate == SqlState::SERIALIZATION_FAILURE
-        || error.sqlstate == SqlState::UNIQUE_VIOLATION && !error.message.starts_with("could not")
+        || error.sqlstate == SqlState::UNIQUE_VIOLATION && error.cause != Some(Cause::DuplicateRows)
 }
 
 async fn existing_rows(txn: &Txn, keys: &[Bytes]) -> SqlResult<Vec<(Bytes, Bytes)>> {

@@ -18,7 +18,7 @@ use quorate_kvclient::intent::Intent;
 use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::store::impact::{is_read, schema_changed};
 use quorate_planner::catalog::{Link, ObjectId, TableDef};
-use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::Step;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, TableMode};
 use quorate_proto::{NodeId, Timestamp};
@@ -59,7 +59,7 @@ impl SchemaChanger {
             return Ok(false);
         };
         if reference.is_frozen {
-            self.commit_change(&DdlOp::SetFrozen(table.id, false)).await?;
+            self.commit_step(Step::Thaw(table.id)).await?;
             self.catalog.refresh().await?;
             return Ok(true);
         }
@@ -171,7 +171,7 @@ impl SchemaChanger {
         let locker = Locker::in_background(&self.kv);
         let (_guard, lock) = (locker.guard(), [(table.id, TableMode::ShareUpdateExclusive)]);
         locker.locks.lock_without_waiting(&lock, &locker.info).await?;
-        self.commit_change(&DdlOp::SetFrozen(table.id, true)).await?;
+        self.commit_step(Step::Freeze(table.id)).await?;
         (watched.quiet_since, watched.rests_until) = (None, Duration::ZERO);
         self.catalog.refresh().await.map(drop)
     }

@@ -7,12 +7,10 @@ use std::sync::Arc;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{KvClient, runtime};
-use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::store::impact::LockSet;
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::indexes::IndexOp;
-use quorate_planner::ddl::locks::of_index_step;
 use quorate_planner::error::SqlError;
-use quorate_planner::infoschema::System;
 
 use crate::config::STEP_LOCK_MAX;
 
@@ -77,12 +75,8 @@ impl Locker {
     }
 
     /// Takes the locks for one step.
-    pub(super) async fn lock_step(
-        &self,
-        step: &DdlOp,
-        catalog: &CatalogSnapshot,
-    ) -> Result<StepLock, SqlError> {
-        let (guard, wanted) = (self.guard(), of_index_step(step, catalog, &System).to_vec());
-        Box::pin(self.locks.lock_politely(&wanted, &self.info)).await.map(|()| guard)
+    pub(super) async fn lock_step(&self, wanted: LockSet) -> Result<StepLock, SqlError> {
+        let guard = self.guard();
+        Box::pin(self.locks.lock_politely(&wanted.to_vec(), &self.info)).await.map(|()| guard)
     }
 }

@@ -12,9 +12,8 @@ use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::{FIRST, On, Rights};
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId};
-use quorate_planner::ddl::DdlOp;
-use quorate_planner::ddl::grants::AccessOp;
 use quorate_planner::ddl::indexes::{IndexOp, reindex};
+use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
 use quorate_proto::{Feature, OLDEST_FORMAT};
@@ -102,7 +101,7 @@ impl SchemaChanger {
         if self.catalog.current().has_defaults_of_roles()
             && self.cluster.has(Feature::DatabaseDefaults).await?
         {
-            self.change_as(DdlOp::Access(AccessOp::MoveDefaults), None, FIRST).await?;
+            self.take_step(Step::MoveDefaults).await?;
         }
         if !is_pending(&self.catalog.current(), &failed)
             || !self.cluster.has(Feature::ResolvedDefinitions).await?
@@ -114,7 +113,7 @@ impl SchemaChanger {
         for home in std::iter::once(None).chain(others).collect::<Vec<DatabaseName>>() {
             let known = warnings.len();
             if !whole.of(&home).is_resolved() {
-                warnings.extend(self.change_as(DdlOp::Convert, Some(&home), FIRST).await?);
+                warnings.extend(self.take_step(Step::Convert(home.clone())).await?);
             }
             warnings.extend(self.rebuild_stale(&home, &mut failed).await?);
             for warning in &warnings[known..] {

@@ -400,7 +400,7 @@ impl Access {
 }
 
 fn undefined(name: &str) -> SqlError {
-    SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+    SqlError::undefined_relation(&name)
 }
 
 fn not_a_sequence(name: &str) -> SqlError {

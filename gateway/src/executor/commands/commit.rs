@@ -2,7 +2,7 @@
 
 use quorate_kvclient::commit::Committed;
 use quorate_planner::catalog::tables::deferrals::constraints_named;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::{Cause, SqlError, SqlState};
 use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
@@ -151,8 +151,7 @@ impl Executor {
     /// Adds a hint to a conflict that PostgreSQL's default level would not have had.
     pub(crate) fn advised(&self, error: SqlError) -> SqlError {
         const DEFAULT: &str = "default_transaction_isolation";
-        let is_conflict = error.sqlstate == SqlState::SERIALIZATION_FAILURE
-            && error.message.contains("concurrent");
+        let is_conflict = error.cause == Some(Cause::ConcurrentChange);
         let is_default =
             |name| self.settings.get(name).is_ok_and(|level| level == "repeatable read");
         if !is_conflict || !is_default(DEFAULT) || !is_default("transaction_isolation") {

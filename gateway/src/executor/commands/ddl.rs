@@ -42,10 +42,10 @@ use crate::executor::settings::defs::ROLE;
 use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::transaction::{Open, State};
 
-/// Whether a statement with these steps runs as in a block: its steps must be atomic, or it
-/// validates constraints, which needs no separate first step.
-pub(super) fn needs_transaction(op: &DdlOp, steps: &[DdlOp]) -> bool {
-    steps.len() > 1 || op.has_later_work() || only_validates(op)
+/// Whether a statement with these parts runs as in a block: its parts must be atomic, or it
+/// validates constraints, which needs no separate first part.
+pub(super) fn needs_transaction(op: &DdlOp, parts: &[DdlOp]) -> bool {
+    parts.len() > 1 || op.has_later_work() || only_validates(op)
 }
 
 /// Fails if a transaction has dropped a table whose deferred triggers have not run.
@@ -84,14 +84,14 @@ impl Executor {
 
     /// Runs a schema change that has its locks, and releases them unless a transaction is open.
     async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        let done = Box::pin(self.run_steps(op)).await;
+        let done = Box::pin(self.run_parts(op)).await;
         if self.txn.is_idle() {
             self.txn.locks.back_to(0);
         }
         done
     }
 
-    async fn run_steps(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
+    async fn run_parts(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
         let is_new_format =
             matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
                 && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
@@ -111,20 +111,20 @@ impl Executor {
         let done = match op.fills() {
             Some(relation) => Box::pin(self.create_from_query(op, relation)).await?,
             None => {
-                let ops = op.steps(&self.txn.catalog())?;
+                let ops = op.parts(&self.txn.catalog())?;
                 if needs_transaction(op, &ops) && self.txn.is_idle() {
                     self.begin_implicit();
                 }
-                for step in &ops {
-                    let step = self.privileges().issued(&self.settings, step, is_new_format)?;
+                for part in &ops {
+                    let part = self.privileges().issued(&self.settings, part, is_new_format)?;
                     let (triggers, needs) = self.gateway.planner().truncate_triggers(
-                        &step,
+                        &part,
                         &self.txn.catalog(),
                         &self.planner_settings,
                     )?;
                     self.privileges().check_needs(&needs)?;
                     Box::pin(self.fire(&triggers, Timing::Before)).await?;
-                    self.change_schema(&step).await?;
+                    self.change_schema(&part).await?;
                     Box::pin(self.fire(&triggers, Timing::After)).await?;
                 }
                 tag(op.tag())

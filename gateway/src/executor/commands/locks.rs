@@ -52,7 +52,7 @@ impl Executor {
         trial.add_dependencies(&catalog, objects.iter().copied());
         let is_alone = self.txn.is_idle()
             && !self.situation.in_list
-            && op.steps(&catalog).is_ok_and(|steps| !needs_transaction(op, &steps));
+            && op.parts(&catalog).is_ok_and(|parts| !needs_transaction(op, &parts));
         if is_alone && is_online(op) {
             trial.locks.limit(TableMode::ShareUpdateExclusive);
         }
@@ -148,9 +148,7 @@ impl Executor {
     /// The locks for a relation of `LOCK TABLE`. A view stands for the relations that it reads.
     fn locks_of(&self, name: &str, mode: TableMode) -> Result<LockSet, SqlError> {
         let (catalog, privileges) = (self.txn.catalog(), self.privileges());
-        let id = catalog.id_of_relation(name).ok_or_else(|| {
-            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
-        })?;
+        let id = catalog.id_of_relation(name).ok_or_else(|| SqlError::undefined_relation(&name))?;
         if catalog.sequence_by_id(id).is_some() {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

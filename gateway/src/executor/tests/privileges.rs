@@ -115,10 +115,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::Schema(_) => 30, D::Database(_) => 31,
             D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Policy(_) => 36,
             D::Comment { .. } => GUARDED,
-            // Clients cannot issue these.
-            D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
-            D::Withdraw(_) | D::Index(IndexOp::Rebuild { .. }) | D::Convert => return None,
-            D::SetFrozen(..) => return None,
+            D::Index(IndexOp::Rebuild { .. }) => return None,
         },
         // `EXECUTE` runs as the statement that was prepared.
         K::Channel(_) | K::Empty | K::Begin(_) | K::Commit(_) | K::Rollback(_) | K::Savepoint(_)

@@ -5,7 +5,7 @@ use quorate_functions::aggregates;
 use quorate_functions::resolve::postgres;
 use quorate_syntax::lacking::refuse_present;
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::can_be_key;
 use quorate_types::order::Direction;
 use sqlparser::ast;
@@ -198,10 +198,11 @@ impl Binder<'_> {
                     );
                     error(SqlState::WRONG_OBJECT_TYPE, message)
                 }
-                _ => error(
+                _ => Err(SqlError::new(
                     SqlState::UNDEFINED_FUNCTION,
                     format!("function {name} does not exist with these arguments"),
-                ),
+                )
+                .about(Mention::Function, name)),
             };
         };
         // There are no arrays of arrays, so each array is collected as a row.

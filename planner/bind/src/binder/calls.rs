@@ -17,7 +17,7 @@ use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::VARIADIC;
 use quorate_types::array::{PgArray, array_of, element_of};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::full_name::PUBLIC;
 use quorate_types::keyenc::Datum;
 use quorate_types::{Moment, PgType};
@@ -643,7 +643,7 @@ fn in_order(
     }
     let undefined = || {
         let message = format!("function {function} does not exist with these arguments");
-        SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+        SqlError::new(SqlState::UNDEFINED_FUNCTION, message).about(Mention::Function, function)
     };
     let mut places: Vec<Option<Expr>> = positional.into_iter().map(Some).collect();
     places.resize(places.len().max(names.len()), None);

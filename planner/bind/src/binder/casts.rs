@@ -9,7 +9,7 @@ use quorate_functions::resolve::common::common_type;
 use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_NAME, RELATION_OID, TYPE_OID};
 use quorate_syntax::names::folded;
 use quorate_types::array::element_of;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::procedure;
 use quorate_types::text::from_text;
@@ -155,10 +155,7 @@ impl Binder<'_> {
                     oid(found)
                 }
                 None => {
-                    return error(
-                        SqlState::UNDEFINED_TABLE,
-                        format!("relation \"{text}\" does not exist"),
-                    );
+                    return Err(SqlError::undefined_relation(&text));
                 }
             },
             PgType::RegType => oid(type_oid(text, self.names())?),
@@ -169,7 +166,7 @@ impl Binder<'_> {
                 self.has_moments = true;
                 return Ok(cast(Expr::text(text), ty, true));
             }
-            _ => from_text(text, ty)?,
+            _ => from_text(text, ty).map_err(|error| error.about(Mention::Literal, text))?,
         };
         Ok(Expr::constant(value, ty))
     }

@@ -5,7 +5,7 @@ use quorate_syntax::keywords::VALUE_FUNCTIONS;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_types::array::{PgArray, element_of};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, RowType, watchdog};
 use sqlparser::ast::{self, AccessExpr, Subscript};
@@ -432,13 +432,15 @@ pub(super) fn field(row: Expr, name: &str) -> SqlResult<Expr> {
     };
     match ty.def().fields.iter().position(|(own, _)| own == name) {
         Some(place) => Ok(Expr::new(Kind::Field(place), ty.def().fields[place].1, vec![row])),
-        None if ty.is_anonymous() => error(
+        None if ty.is_anonymous() => Err(SqlError::new(
             SqlState::UNDEFINED_COLUMN,
             format!("could not identify column \"{name}\" in record data type"),
-        ),
-        None => error(
+        )
+        .about(Mention::Name, name)),
+        None => Err(SqlError::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" not found in data type {shown}"),
-        ),
+        )
+        .about(Mention::Name, name)),
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::expr::name_parts;
@@ -220,14 +220,16 @@ impl Binder<'_> {
                             "column \"{name}\" specified in USING clause does \
                             not exist in {word} table"
                         );
-                        return error(SqlState::UNDEFINED_COLUMN, message);
+                        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+                            .about(Mention::Name, name));
                     }
                     _ => {
                         let message = format!(
                             "common column name \"{name}\" appears more than \
                             once in {word} table"
                         );
-                        return error(SqlState::AMBIGUOUS_COLUMN, message);
+                        return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message)
+                            .about(Mention::Name, name));
                     }
                 });
             }

@@ -1,7 +1,7 @@
 //! `GROUP BY`: the keys and grouping sets, and the check that nothing else is read above them.
 
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
 use super::aggregates::check_key;
@@ -202,7 +202,8 @@ impl Binder<'_> {
                 "column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate \
                     function"
             );
-            return error(SqlState::GROUPING_ERROR, message);
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message)
+                .about(Mention::QualifiedColumn, name));
         }
         // A `WITH` query in a subquery lists the outer columns that it reads, which were checked.
         for cte in self.ctes[first_cte..].iter_mut().flatten() {

@@ -2,9 +2,9 @@
 //! are computed from counts of the rows that sort before it.
 
 use quorate_types::PgType;
-use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 
-use super::{Binder, error};
+use super::Binder;
 use crate::tree::{AggregateCall, CompareOp, Expr, SortKey};
 
 impl Binder<'_> {
@@ -16,10 +16,11 @@ impl Binder<'_> {
         filter: Option<Expr>,
     ) -> SqlResult<Expr> {
         if values.len() != order.len() {
-            return error(
+            return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {name} needs one direct argument for each ordering column"),
-            );
+            )
+            .about(Mention::Function, name));
         }
         // Peers count as rows before it only for the cumulative distribution.
         let mut precedes = Expr::boolean(name == "cume_dist");

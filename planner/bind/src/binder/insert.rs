@@ -10,7 +10,7 @@ use quorate_syntax::inference::Inference;
 use quorate_syntax::spelling::Overriding;
 use quorate_syntax::tree::expression;
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 use sqlparser::ast::{self, SetExpr};
 
@@ -519,9 +519,10 @@ fn constraint_columns<'t>(
 ) -> SqlResult<impl Iterator<Item = &'t ColumnDef> + use<'t>> {
     match unique_indexes(def).find(|index| index.constraint && local(&index.name) == name) {
         Some(index) => Ok(index.columns.iter().filter_map(|part| def.column(part.column))),
-        None => error(
+        None => Err(SqlError::new(
             SqlState::UNDEFINED_OBJECT,
             format!("constraint \"{name}\" for table \"{}\" does not exist", def.name),
-        ),
+        )
+        .about(Mention::Name, &name)),
     }
 }

@@ -3,7 +3,7 @@
 use quorate_catalog::{ColumnId, ObjectId};
 use quorate_syntax::names::folded;
 use quorate_types::RowType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
 use super::parts::Alias;
@@ -181,7 +181,8 @@ pub(super) fn ambiguous<T>(name: &str) -> SqlResult<T> {
     Err(SqlError::new(
         SqlState::AMBIGUOUS_COLUMN,
         format!("column reference \"{name}\" is ambiguous"),
-    ))
+    )
+    .about(Mention::Name, name))
 }
 
 /// Refuses two items of one name.

@@ -162,6 +162,8 @@ pub struct Binder<'a> {
     in_policies_of: Vec<ObjectId>,
     /// Whether the statement uses a table with row-level security.
     is_for_viewer: bool,
+    /// The next `WHERE` clause stands for the condition of a policy.
+    filter_is_policy: bool,
     reads: Reads,
     /// What the text refers to, if it is to be stored.
     notes: Option<Box<Notes>>,
@@ -213,6 +215,7 @@ impl<'a> Binder<'a> {
             secured_rows: BTreeMap::new(),
             in_policies_of: Vec::new(),
             is_for_viewer: false,
+            filter_is_policy: false,
             reads: Vec::new(),
             notes: None,
             ctes: Vec::new(),

@@ -10,7 +10,7 @@ use quorate_catalog::views::lookup::refuse_write;
 use quorate_catalog::{ColumnDef, TableDef};
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::CURRENT_OF;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast::{self, SetExpr, TableFactor};
@@ -61,7 +61,7 @@ pub(super) fn place_of(table: &TableDef, name: &ast::ObjectName) -> SqlResult<us
     let name = name_parts(name).into_iter().next().unwrap_or_default();
     table.columns.iter().position(|own| !own.hidden && own.name == name).ok_or_else(|| {
         let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message).about(Mention::Name, &name)
     })
 }
 

@@ -147,12 +147,7 @@ impl Binder<'_> {
         }
         let plain = symbol.strip_prefix('!').unwrap_or(symbol);
         if matches!(plain, "~~" | "~~*" | "~" | "~*") {
-            let found = self.pattern_match(plain, left, right).map_err(|mut error| {
-                error.message =
-                    error.message.replace(&format!(" {plain} "), &format!(" {symbol} "));
-                error
-            });
-            return Ok(negated_if(plain != symbol, found?));
+            return Ok(negated_if(plain != symbol, self.pattern_match(symbol, left, right)?));
         }
         if let Some(name) =
             trigrams::function_of(symbol).filter(|_| are_texts(symbol, [&left, &right]))
@@ -165,8 +160,9 @@ impl Binder<'_> {
         }
     }
 
-    /// `LIKE`, `ILIKE` and the operators of regular expressions.
-    fn pattern_match(&mut self, symbol: &str, value: Expr, pattern: Expr) -> SqlResult<Expr> {
+    /// `LIKE`, `ILIKE` and the operators of regular expressions, without their negation.
+    fn pattern_match(&mut self, written: &str, value: Expr, pattern: Expr) -> SqlResult<Expr> {
+        let symbol = written.trim_start_matches('!');
         let is_bytes = |own: &Expr| matches!(own.ty, PgType::Bytea | PgType::Unknown);
         if symbol == "~~"
             && is_bytes(&value)
@@ -181,7 +177,7 @@ impl Binder<'_> {
             return self.call("pg_match", vec![value, pattern]);
         }
         if !is_text(value.ty) || !is_text(pattern.ty) {
-            return Err(no_operator(symbol, &[value, pattern]));
+            return Err(no_operator(written, &[value, pattern]));
         }
         let mut both = [value, pattern];
         self.prefer_explicit(&mut both)?;

@@ -8,7 +8,7 @@ use quorate_functions::call::Arg;
 use quorate_functions::registry::Overload;
 use quorate_functions::resolve::common::{Choice, choose, common_type};
 use quorate_types::array::{array_of, element_of};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::{PgType, RowType};
 
@@ -197,7 +197,9 @@ pub(super) fn chosen(
             let message = format!("function {} is not unique", written.shown(name));
             let hint = "Could not choose a best candidate function. You might need to add explicit \
 type casts.";
-            Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(hint))
+            Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
+                .about(Mention::Function, name)
+                .with_hint(hint))
         }
     }
 }

@@ -41,6 +41,12 @@ fn restrict(rel: &mut Rel, key: Col, conditions: &mut Vec<Expr>) {
 }
 
 impl Binder<'_> {
+    /// Makes errors call the outermost `WHERE` clause a policy.
+    #[must_use]
+    pub fn for_policy(self) -> Self {
+        Self { filter_is_policy: true, ..self }
+    }
+
     /// A row of a table, if policies bind the statement's role there, or the owner of a view.
     pub(super) fn secured(
         &mut self,

@@ -157,7 +157,7 @@ impl<'a> Binder<'a> {
                 return error(SqlState::WRONG_OBJECT_TYPE, format!("\"{table}\" is an index"));
             }
         }
-        error(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.join(".")))
+        Err(SqlError::undefined_relation(&name.join(".")))
     }
 
     /// The oid of a relation of any kind. Knowing it needs no privilege.

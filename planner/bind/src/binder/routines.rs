@@ -7,7 +7,7 @@ use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::lookup::marked_overload;
 use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType};
 use quorate_functions::resolve::{self, postgres};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
@@ -85,10 +85,11 @@ impl Binder<'_> {
         let Some(found) = found.filter(|candidate| !is_hidden(&parts, written, candidate)) else {
             let is_built_in = matches!(parts.as_slice(), [name] if postgres::knows(name));
             if is_marked || !routines.is_empty() && !is_built_in && !written.named.is_empty() {
-                return error(
+                return Err(SqlError::new(
                     SqlState::UNDEFINED_FUNCTION,
                     format!("function {} does not exist", written.shown(&shown)),
-                );
+                )
+                .about(Mention::Function, &shown));
             }
             return Ok(None);
         };

@@ -1,6 +1,6 @@
 //! The names that are visible at a place in a query.
 
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
 
 use super::items::{Attribute, Item, Level, Place, ambiguous};
@@ -124,7 +124,7 @@ impl Binder<'_> {
                 true => format!("invalid reference to FROM-clause entry for table \"{table}\""),
                 false => format!("missing FROM-clause entry for table \"{table}\""),
             };
-            SqlError::new(SqlState::UNDEFINED_TABLE, message)
+            SqlError::new(SqlState::UNDEFINED_TABLE, message).about(Mention::Qualifier, table)
         })
     }
 
@@ -150,10 +150,11 @@ impl Binder<'_> {
         }
         if !qualifier.is_empty() {
             let table = &qualifier[qualifier.len() - 1];
-            return error(
+            return Err(SqlError::new(
                 SqlState::UNDEFINED_COLUMN,
                 format!("column {table}.{last} does not exist"),
-            );
+            )
+            .about(Mention::QualifiedColumn, &format!("{table}.{last}")));
         }
         match self.find_item(name)?.cloned() {
             Some(item) => self.whole_row(&item),
@@ -161,7 +162,11 @@ impl Binder<'_> {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "cannot use column reference in DEFAULT expression",
             ),
-            None => error(SqlState::UNDEFINED_COLUMN, format!("column \"{last}\" does not exist")),
+            None => Err(SqlError::new(
+                SqlState::UNDEFINED_COLUMN,
+                format!("column \"{last}\" does not exist"),
+            )
+            .about(Mention::Name, last)),
         }
     }
 

@@ -6,7 +6,7 @@ use quorate_syntax::locking::Clause;
 use quorate_syntax::names::{column_name, folded};
 use quorate_syntax::spelling::WITH_TIES;
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::order::Direction;
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind};
 
@@ -38,10 +38,11 @@ impl Listed<'_> {
                 let mut named = self.outputs.iter().enumerate().filter(|(_, own)| own.name == name);
                 let first = named.next();
                 if named.any(|(_, own)| first.is_some_and(|(_, first)| first.expr != own.expr)) {
-                    return error(
+                    return Err(SqlError::new(
                         SqlState::AMBIGUOUS_COLUMN,
                         format!("{clause} \"{name}\" is ambiguous"),
-                    );
+                    )
+                    .about(Mention::Name, &name));
                 }
                 first.map(|(place, _)| place)
             }
@@ -175,8 +176,12 @@ impl Binder<'_> {
         let select = Select::of(select)?;
         let mut rel = self.from(select.from)?;
         if let Some(condition) = select.selection {
-            let condition = self
-                .in_place(Place::plain("WHERE"), |binder| binder.condition(condition, "WHERE"))?;
+            let (place, clause) = match std::mem::take(&mut self.filter_is_policy) {
+                true => ("policy expressions", "POLICY"),
+                false => ("WHERE", "WHERE"),
+            };
+            let condition =
+                self.in_place(Place::plain(place), |binder| binder.condition(condition, clause))?;
             rel = rel.filter(condition.conjuncts());
         }
         let first_cte = self.ctes.len();
@@ -414,7 +419,8 @@ impl Binder<'_> {
             if let (Some(table), true) = (&table, items.is_empty()) {
                 let message =
                     format!("relation \"{table}\" in {word} clause not found in FROM clause");
-                return error(SqlState::UNDEFINED_TABLE, message);
+                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+                    .about(Mention::Relation, &table));
             }
             for row in items.iter().flat_map(|own| &own.rows) {
                 self.lock_access(row.access);

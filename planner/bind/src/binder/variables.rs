@@ -8,14 +8,14 @@ use quorate_catalog::routines::RoutineType;
 use quorate_catalog::{CatalogSnapshot, DomainUse};
 use quorate_functions::cast::Context;
 use quorate_syntax::offsets::byte_at;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
+use super::Binder;
 use super::casts::is_assignable;
 use super::items::{Item, Place, ambiguous};
 use super::query::{Output, Tail};
-use super::{Binder, error};
 use crate::tree::{Calls, Expr, Input, Kind};
 
 /// The variables that are visible at a place in a body.
@@ -182,10 +182,11 @@ impl<'a> Binder<'a> {
                 self.input(Input { variable, field: Some(place), ty }, fields[place].1)
             }
             (_, Some(_)) => {
-                return error(
+                return Err(SqlError::new(
                     SqlState::UNDEFINED_COLUMN,
                     format!("record \"{record}\" has no field \"{}\"", name[length]),
-                );
+                )
+                .about(Mention::Name, record));
             }
             (_, None) if ty == PgType::Unknown => return Err(Declared::not_assigned(record)),
             (_, None) => return Ok(None),

@@ -6,7 +6,7 @@ use quorate_functions::cast::{Context, allowed};
 use quorate_functions::resolve::{postgres, undefined_function};
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
-use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, WindowFrameBound, WindowSpec};
 
 use super::aggregates::{check_key, is_ordered_set};
@@ -59,7 +59,11 @@ impl Binder<'_> {
         let name = folded(name);
         match self.level().named_windows.iter().find(|(own, _)| *own == name) {
             Some((_, spec)) => Ok(spec.clone()),
-            None => error(SqlState::UNDEFINED_OBJECT, format!("window \"{name}\" does not exist")),
+            None => Err(SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("window \"{name}\" does not exist"),
+            )
+            .about(Mention::Name, &name)),
         }
     }
 

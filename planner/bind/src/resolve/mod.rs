@@ -28,7 +28,7 @@ use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::print::{ToSql, literal};
 use quorate_syntax::tree;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{FormatSettings, PgType, style};
 use rewrite::{Detail, Rewriter};
 use sqlparser::ast;
@@ -107,10 +107,7 @@ impl<'a> Resolver<'a> {
     /// Refuses a new query or body that would look a sequence up along its caller's path.
     fn check_sequences(&self, notes: &Notes) -> SqlResult<()> {
         match (&notes.missing_sequence, self.author, self.renamed) {
-            (Some(name), Some(_), None) => {
-                let message = format!("relation \"{name}\" does not exist");
-                Err(SqlError::new(SqlState::UNDEFINED_TABLE, message))
-            }
+            (Some(name), Some(_), None) => Err(SqlError::undefined_relation(&name)),
             _ => Ok(()),
         }
     }

@@ -85,7 +85,7 @@ impl CatalogSnapshot {
                     _ => sequence(),
                 };
                 found.map_or_else(
-                    || missing(SqlState::UNDEFINED_TABLE, "relation"),
+                    || Err(SqlError::undefined_relation(name)),
                     |id| Ok(On::Object(id)),
                 )
             }

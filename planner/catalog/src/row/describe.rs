@@ -1,7 +1,7 @@
 //! A key in words: `Key (a, b)=(1, 2)`, for the DETAIL of unique violations and conflicts.
 
 use quorate_txn::keys;
-use quorate_types::error::{SqlError, SqlState};
+use quorate_types::error::{Cause, SqlError, SqlState};
 use quorate_types::{full_name, keyenc, text};
 
 use super::{Written, written_text};
@@ -56,6 +56,7 @@ impl KeyDescription {
         .with_detail(format!("Key {} already exists.", self.key()))
         .on_table(self.table.clone())
         .on_constraint(self.index.clone())
+        .caused_by(Cause::DuplicateKey(self.key()))
     }
 
     /// `40001` for a row that another transaction changed.
@@ -66,6 +67,7 @@ impl KeyDescription {
         )
         .with_detail(format!("Key {} of table \"{}\".", self.key(), self.table))
         .with_hint("Run the transaction again.")
+        .caused_by(Cause::ConcurrentChange)
         .on_table(self.table.clone())
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_types::RowType;
 use quorate_types::enums::name_domain;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::full_name::without_database;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -422,9 +422,7 @@ impl CatalogSnapshot {
 
     /// A table by name, or `42P01`.
     pub fn expect_table(&self, name: &str) -> SqlResult<&Arc<TableDef>> {
-        self.table(name).ok_or_else(|| {
-            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
-        })
+        self.table(name).ok_or_else(|| SqlError::undefined_relation(&name))
     }
 
     /// A table by id.

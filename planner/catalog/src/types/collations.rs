@@ -4,7 +4,7 @@
 use quorate_syntax::deparse::unnested;
 use quorate_syntax::names::folded;
 use quorate_types::collation::{BYTEWISE, Collated, Collation, VERSION};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{local, parts};
 use quorate_types::{Element, PgType};
 use sqlparser::ast::Expr;
@@ -35,7 +35,7 @@ pub fn unmarked(name: &str) -> &str {
 /// `42704`
 pub fn missing(name: &str) -> SqlError {
     let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", local(name));
-    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message).about(Mention::Name, local(name))
 }
 
 /// A type with a collation; `None` is the order of bytes.

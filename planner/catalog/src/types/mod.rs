@@ -8,7 +8,7 @@ pub(crate) mod written;
 
 use quorate_types::array::element_of;
 use quorate_types::enums::EnumDef;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::simple::composite::{RowDef, RowType};
 use quorate_types::{EnumType, PgType, full_name};
 use serde::{Deserialize, Serialize};
@@ -177,4 +177,5 @@ pub fn cast_target(name: &str, names: Names<'_>) -> Option<PgType> {
 /// `42704`
 pub fn undefined_type(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
+        .about(Mention::Name, full_name::local(name))
 }

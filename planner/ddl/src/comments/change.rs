@@ -39,8 +39,7 @@ pub(crate) fn comment(
         }
         Commented::Index(name) => {
             let Some((table, index)) = catalog.index(name) else {
-                let message = format!("relation \"{name}\" does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
+                return Err(SqlError::undefined_relation(&name));
             };
             let (mut table, id) = (TableDef::clone(table), index.id);
             for index in table.indexes.iter_mut().filter(|index| index.id == id) {

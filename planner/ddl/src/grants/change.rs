@@ -61,7 +61,6 @@ impl AccessOp {
                 let all = std::iter::once(on).chain(sequences);
                 all.into_iter().try_for_each(|on| give(access, on, owner, change))
             }
-            Self::MoveDefaults => defaults::move_to_databases(catalog, change),
             Self::Reassign { from, to } => {
                 let to = access.expect_role(to)?.id;
                 for from in from {

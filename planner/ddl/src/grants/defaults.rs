@@ -99,7 +99,7 @@ impl Alteration {
 }
 
 /// Gives each database of the whole catalog the default privileges that have applied to it.
-pub(super) fn move_to_databases(
+pub(crate) fn move_to_databases(
     whole: &CatalogSnapshot,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {

@@ -1,7 +1,7 @@
 //! Privileges and owners: `GRANT`, `REVOKE`, `OWNER TO` and `REASSIGN OWNED`.
 
 pub mod change;
-mod defaults;
+pub(crate) mod defaults;
 mod rights;
 pub mod syntax;
 
@@ -99,18 +99,13 @@ pub enum AccessOp {
         /// The new owner.
         to: String,
     },
-    /// The upgrade to format 24, on the whole catalog: default privileges go from roles to
-    /// databases.
-    MoveDefaults,
 }
 
 impl AccessOp {
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {
-            Self::Grant { on: Objects::Later { .. }, .. } | Self::MoveDefaults => {
-                "ALTER DEFAULT PRIVILEGES"
-            }
+            Self::Grant { on: Objects::Later { .. }, .. } => "ALTER DEFAULT PRIVILEGES",
             Self::Grant { revoke: true, .. } => "REVOKE",
             Self::Grant { .. } => "GRANT",
             Self::Owner { tag, .. } => tag,
@@ -129,7 +124,6 @@ impl AccessOp {
             }
             Self::Owner { to, .. } => vec![to],
             Self::Reassign { from, to } => from.iter_mut().chain([to]).collect(),
-            Self::MoveDefaults => Vec::new(),
         }
     }
 

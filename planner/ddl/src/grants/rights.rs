@@ -33,7 +33,7 @@ impl Checked<'_> {
                 let mut found = names.iter().filter_map(|name| name.find(self.catalog).ok());
                 found.try_for_each(|def| self.names(Sort::Routine, &def.name))
             }
-            AccessOp::Grant { .. } | AccessOp::MoveDefaults => Ok(()),
+            AccessOp::Grant { .. } => Ok(()),
             AccessOp::Owner { sort, name, routine, to, .. } => {
                 self.owns(*sort, name)?;
                 routine.iter().try_for_each(|name| self.owns_named(name))?;

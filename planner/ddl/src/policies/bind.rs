@@ -25,14 +25,10 @@ impl PolicyOp {
         let table = build.catalog.table(&self.table);
         let Some((table, clauses)) = table.zip(self.clauses_mut()) else { return Ok(()) };
         for sql in clauses.using.iter_mut().chain(&mut clauses.check) {
-            let in_policy = |mut error: SqlError| {
-                error.message = error.message.replace("argument of WHERE", "argument of POLICY");
-                error.message =
-                    error.message.replace("allowed in WHERE", "allowed in policy expressions");
-                error
-            };
-            views::bind::bound(&policy_query(sql, table), &Reads::new(), build)
-                .map_err(in_policy)?;
+            views::bind::bound_by(
+                build.plain().within_view(&Reads::new()).for_policy(),
+                &policy_query(sql, table),
+            )?;
             *sql = build.resolver().policy(sql, table)?.0;
         }
         Ok(())

@@ -7,6 +7,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
 use super::{Clauses, PolicyAction, PolicyOp};
+use crate::messages;
 
 impl Clauses {
     fn apply(&self, catalog: &CatalogSnapshot, policy: &mut PolicyDef) -> SqlResult<()> {
@@ -45,7 +46,12 @@ impl PolicyOp {
             Ok(None) => Ok(()),
             Ok(Some(table)) => changed(table, change),
             Err(error) if self.if_exists && is_missing(&error) => {
-                let message = error.message.replace(" for table ", " for relation ") + ", skipping";
+                let message = match &self.action {
+                    PolicyAction::Drop(name) if error.sqlstate == SqlState::UNDEFINED_OBJECT => {
+                        messages::not_on_relation("policy", name, &self.table)
+                    }
+                    _ => format!("{}, skipping", error.message),
+                };
                 change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
                 Ok(())
             }

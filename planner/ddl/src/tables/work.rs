@@ -13,7 +13,7 @@ use super::change::table_of;
 use crate::indexes;
 use crate::indexes::rebuilds;
 use crate::messages::under_way;
-use crate::statement::DdlOp;
+use crate::steps::Step;
 
 /// The catalog as it will be when pending work is complete.
 ///
@@ -24,7 +24,7 @@ pub fn finished(
     work: Work,
     now: Timestamp,
 ) -> SqlResult<CatalogSnapshot> {
-    let change = DdlOp::Finish(work).direct_change(catalog, &mut || 0, now)?;
+    let change = Step::Finish(work).direct_change(catalog, now)?;
     after(catalog, &change)
 }
 
@@ -179,20 +179,21 @@ pub(crate) fn take_back(
 /// Readers stop using indexes before writers stop keeping them (rule D1).
 pub(crate) fn withdraw(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    indexes: &[(ObjectId, IndexId)],
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let goes = |index: &IndexDef| {
-        let is_read = index.state == IndexState::Public && index.noted.is_none();
-        is_read && !index.constraint && names.contains(&index.name)
-    };
-    let tables = names.iter().filter_map(|name| catalog.index(name));
-    let tables = std::collections::BTreeMap::from_iter(tables.map(|(table, _)| (table.id, table)));
-    for table in tables.into_values().filter(|table| table.indexes.iter().any(goes)) {
-        let mut table = TableDef::clone(table);
-        let going = table.indexes.iter_mut().filter(|index| goes(index));
-        going.for_each(|index| index.state = IndexState::Withdrawn);
-        changed(table, change)?;
+    let tables = std::collections::BTreeSet::from_iter(indexes.iter().map(|(table, _)| *table));
+    for table in tables.into_iter().filter_map(|id| catalog.table_by_id(id)) {
+        let mut withdrawn = TableDef::clone(table);
+        for index in &mut withdrawn.indexes {
+            let is_read = index.state == IndexState::Public && index.noted.is_none();
+            if is_read && !index.constraint && indexes.contains(&(table.id, index.id)) {
+                index.state = IndexState::Withdrawn;
+            }
+        }
+        if withdrawn != **table {
+            changed(withdrawn, change)?;
+        }
     }
     Ok(())
 }
@@ -200,7 +201,8 @@ pub(crate) fn withdraw(
 /// Freezes or thaws a table, unless it is in that state.
 pub(crate) fn set_frozen(
     catalog: &CatalogSnapshot,
-    (id, is_frozen): (ObjectId, bool),
+    id: ObjectId,
+    is_frozen: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let mut table = table_of(catalog, id)?;

@@ -159,7 +159,6 @@ impl TriggerOp {
         catalog: &CatalogSnapshot,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
-        let is_drop = matches!(self.action, TriggerAction::Drop(_));
         let changed = match &self.action {
             TriggerAction::Enable(switched, enabled) => {
                 switches::apply(self, (switched, *enabled), catalog, change).map(|()| None)
@@ -177,15 +176,15 @@ impl TriggerOp {
                 Ok(())
             }
             Ok(Some(table)) => store::change::changed(table, change),
-            Err(error)
-                if self.if_exists
-                    && (error.sqlstate == SqlState::UNDEFINED_TABLE
-                        || is_drop && error.sqlstate == SqlState::UNDEFINED_OBJECT) =>
-            {
-                change.notices.push(SqlError::new(
-                    SqlState::SUCCESSFUL_COMPLETION,
-                    format!("{}, skipping", error.message.replace(" for table ", " for relation ")),
-                ));
+            Err(error) if self.if_exists => {
+                let message = match (&self.action, error.sqlstate) {
+                    (_, SqlState::UNDEFINED_TABLE) => format!("{}, skipping", error.message),
+                    (TriggerAction::Drop(name), SqlState::UNDEFINED_OBJECT) => {
+                        messages::not_on_relation("trigger", name, &self.table)
+                    }
+                    _ => return Err(error),
+                };
+                change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
                 Ok(())
             }
             Err(error) => Err(error),

@@ -20,10 +20,11 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 use sqlparser::tokenizer::Token;
 
-use super::{FieldChange, TypeAlteration, TypeOp};
+use super::{TypeAlteration, TypeOp};
 use crate::partitions;
 use crate::statement::DdlOp;
 use crate::tables::{Alteration, TableOp};
+use crate::types::FieldChange;
 
 /// The columns that store rows of a composite type or of a table.
 fn columns_of_rows(
@@ -93,7 +94,7 @@ fn check_texts(
 
 /// What a statement does to the fields of a composite type or to the columns of a table.
 #[derive(Default)]
-struct Reshaping<'a> {
+pub(crate) struct Reshaping<'a> {
     added: Vec<&'a str>,
     dropped: Vec<&'a str>,
     renamed: Vec<&'a str>,
@@ -186,77 +187,88 @@ impl DdlOp {
         tables.dedup_by_key(|table| table.id);
         Ok(tables)
     }
+}
 
-    /// Adds to a change the definitions that hold a copy of a composite type which it alters.
-    ///
-    /// # Errors
-    /// `42P16` if a type would contain itself; `0A000` if a `CASCADE` drops one of its fields.
-    pub(crate) fn follow_row_types(
-        &self,
-        before: &CatalogSnapshot,
-        change: &mut CatalogChange,
-    ) -> SqlResult<()> {
-        let (mut is_altered, mut is_renaming) = (false, true);
-        for write in &change.writes {
-            let (id, old, new) = match codec::definition_in(write)? {
-                Some(Definition::Table(new)) if let Some(old) = before.table_by_id(new.id) => {
-                    let is_used = |ty| named_rows(ty).contains(&new.id);
-                    if new.columns.iter().any(|column| is_used(column.ty)) {
-                        return Err(contains_itself(&new.name));
-                    }
-                    // The views of a refitted table were bound while it had the old definition.
-                    is_altered |= old.is_copied()
-                        && new.columns.iter().any(|it| !named_rows(it.ty).is_empty());
-                    if old.name == new.name && old.columns == new.columns && !old.is_copied()
-                        || !before.stored_types().any(is_used)
-                    {
-                        continue;
-                    }
-                    (new.id, old.row_type(), new.row_type())
-                }
-                Some(Definition::Type(TypeDef { id, kind: TypeKind::Composite(new), .. }))
-                    if let Self::Type(TypeOp::Alter { .. }) = self
-                        && let Some(old) =
-                            before.type_by_id(id).and_then(|it| RowType::in_type(it.ty())) =>
-                {
-                    (id, old, new)
-                }
-                _ => continue,
-            };
-            let has_steps = matches!(
-                self,
-                Self::Table(TableOp::Alter { .. })
-                    | Self::Type(TypeOp::Alter { .. })
-                    | Self::Finish(_)
-                    | Self::TakeBack(_)
-            );
-            if !has_steps && old.types().len() != new.types().len() {
-                let what = before.described(id);
-                return Err(SqlError::unsupported(format_args!(
-                    "CASCADE to the row type of {what}"
-                )));
+/// What a change may do to the fields of composite types.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FieldEffect {
+    /// It alters a table or a type, and leaves every field where it is.
+    KeepsFields,
+    /// It may add or drop fields. Later parts of the statement convert the stored values.
+    MovesFields,
+    /// It reaches the fields only as dependents, and converts no values.
+    Cascades,
+}
+
+impl DdlOp {
+    pub(crate) fn field_effect(&self) -> FieldEffect {
+        let adds = |alteration: &Alteration| matches!(alteration, Alteration::AddColumn { .. });
+        match self {
+            Self::Type(TypeOp::Alter { alteration: TypeAlteration::Fields(_), .. }) => {
+                FieldEffect::MovesFields
             }
-            is_altered |= old != new;
-            is_renaming &= old.types().eq(new.types());
-        }
-        if is_altered {
-            write_copies(&after(before, change)?, is_renaming && self.only_renames(), change)
-        } else {
-            Ok(())
+            Self::Table(TableOp::Alter { alterations, .. }) if alterations.iter().any(adds) => {
+                FieldEffect::MovesFields
+            }
+            Self::Type(TypeOp::Alter { .. }) | Self::Table(TableOp::Alter { .. }) => {
+                FieldEffect::KeepsFields
+            }
+            _ => FieldEffect::Cascades,
         }
     }
+}
 
-    /// Whether the statement leaves every field where it is.
-    fn only_renames(&self) -> bool {
-        match self {
-            Self::Type(TypeOp::Alter { alteration, .. }) => {
-                !matches!(alteration, TypeAlteration::Fields(_))
+/// Adds to a change the definitions that hold a copy of a composite type which it alters.
+///
+/// # Errors
+/// `42P16` if a type would contain itself; `0A000` if a `CASCADE` drops one of its fields.
+pub(crate) fn follow_row_types(
+    fields: FieldEffect,
+    before: &CatalogSnapshot,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let (mut is_altered, mut is_renaming) = (false, true);
+    for write in &change.writes {
+        let (id, old, new) = match codec::definition_in(write)? {
+            Some(Definition::Table(new)) if let Some(old) = before.table_by_id(new.id) => {
+                let is_used = |ty| named_rows(ty).contains(&new.id);
+                if new.columns.iter().any(|column| is_used(column.ty)) {
+                    return Err(contains_itself(&new.name));
+                }
+                // The views of a refitted table were bound while it had the old definition.
+                is_altered |=
+                    old.is_copied() && new.columns.iter().any(|it| !named_rows(it.ty).is_empty());
+                if old.name == new.name && old.columns == new.columns && !old.is_copied()
+                    || !before.stored_types().any(is_used)
+                {
+                    continue;
+                }
+                (new.id, old.row_type(), new.row_type())
             }
-            Self::Table(TableOp::Alter { alterations, .. }) => {
-                !alterations.iter().any(|it| matches!(it, Alteration::AddColumn { .. }))
+            Some(Definition::Type(TypeDef { id, kind: TypeKind::Composite(new), .. }))
+                if fields != FieldEffect::Cascades
+                    && let Some(old) =
+                        before.type_by_id(id).and_then(|it| RowType::in_type(it.ty())) =>
+            {
+                (id, old, new)
             }
-            _ => !matches!(self, Self::Finish(_) | Self::TakeBack(_)),
+            _ => continue,
+        };
+        if fields == FieldEffect::Cascades && old.types().len() != new.types().len() {
+            let what = before.described(id);
+            return Err(SqlError::unsupported(format_args!("CASCADE to the row type of {what}")));
         }
+        is_altered |= old != new;
+        is_renaming &= old.types().eq(new.types());
+    }
+    if is_altered {
+        write_copies(
+            &after(before, change)?,
+            is_renaming && fields != FieldEffect::MovesFields,
+            change,
+        )
+    } else {
+        Ok(())
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_bind::ViewBase;
 use quorate_bind::tree::{Body, Bound};
+use quorate_bind::{Binder, ViewBase};
 use quorate_catalog::names::public_alone;
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::object_in;
@@ -17,7 +17,7 @@ use sqlparser::ast::Statement;
 use super::options::ViewOptions;
 use super::{NewRelation, RelationKind, ViewOp};
 use crate::bind::Build;
-use crate::statement::DdlOp;
+use crate::steps::Step;
 
 impl ViewOp {
     pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
@@ -33,8 +33,12 @@ impl ViewOp {
 
 /// Binds a query that the catalog keeps. It sees the relations as `known` describes them.
 pub(crate) fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
-    let query = Statement::Query(quorate_syntax::tree::query(sql)?);
-    let bound = build.plain().within_view(known).statement(&query)?;
+    bound_by(build.plain().within_view(known), sql)
+}
+
+/// Binds a query, and refuses it if the catalog cannot keep it.
+pub(crate) fn bound_by(binder: Binder<'_>, sql: &str) -> SqlResult<Bound> {
+    let bound = binder.statement(&Statement::Query(quorate_syntax::tree::query(sql)?))?;
     if !bound.params.is_empty() {
         return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
     }
@@ -109,10 +113,7 @@ pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<
     };
     let mut newer = after(build.catalog, change)?;
     if let Some(work) = change.work {
-        newer = after(
-            &newer,
-            &DdlOp::Finish(work).apply(&newer, build.system, &mut || 0, Timestamp::ZERO)?,
-        )?;
+        newer = after(&newer, &Step::Finish(work).apply(&newer, build.system, Timestamp::ZERO)?)?;
     }
     let newer = Arc::new(newer);
     let broken = readers.iter().filter_map(|(id, _)| {

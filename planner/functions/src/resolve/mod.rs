@@ -3,7 +3,7 @@
 pub mod common;
 pub mod postgres;
 
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::{PgType, Simple};
 
@@ -74,6 +74,7 @@ pub fn undefined_operator(op: &str, args: &[Arg]) -> SqlError {
         both => both.join(&format!(" {op} ")),
     };
     SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {call}"))
+        .about(Mention::Operator, op)
         .with_hint(
             "No operator matches the given name and argument types. You might need to add \
              explicit type casts.",
@@ -92,7 +93,11 @@ pub(crate) fn not_unique(name: &str, args: &[Arg]) -> SqlError {
         "function" => format!("function {call} is not unique"),
         _ => format!("operator is not unique: {call}"),
     };
-    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(format!(
+    let (mention, text) = match names::operator_symbol(name) {
+        "" => (Mention::Function, name),
+        symbol => (Mention::Operator, symbol),
+    };
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).about(mention, text).with_hint(format!(
         "Could not choose a best candidate {kind}. You might need to add explicit type casts."
     ))
 }
@@ -104,6 +109,7 @@ pub fn undefined_function(name: &str, args: &[Arg]) -> SqlError {
         SqlState::UNDEFINED_FUNCTION,
         format!("function {name}({}) does not exist", types.join(", ")),
     )
+    .about(Mention::Function, name)
     .with_hint(
         "No function matches the given name and argument types. You might need to add explicit \
          type casts.",

@@ -14,7 +14,7 @@ use quorate_catalog::{
 use quorate_ddl::tables::TableOp;
 use quorate_ddl::tables::options::TableOptions;
 use quorate_ddl::types::{DropMode, TypeOp};
-use quorate_ddl::{DdlOp, syntax};
+use quorate_ddl::{DdlOp, Step, syntax};
 use quorate_proto::{Feature, Timestamp};
 use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
@@ -164,7 +164,7 @@ fn an_index_is_building_until_it_is_finished() {
     let catalog = store.catalog();
     let (_, def) = catalog.index("t_a_idx").expect("the index");
     assert_eq!(def.state, IndexState::Building);
-    let change = DdlOp::Finish(work).direct_change(&catalog, &mut || 0, NOW).expect("finished");
+    let change = Step::Finish(work).direct_change(&catalog, NOW).expect("finished");
     let def = quorate_catalog::decode_table(change.writes[0].value.as_ref().expect("a table"));
     assert_eq!(def.expect("own row").indexes[1].state, IndexState::Public);
 }
@@ -174,26 +174,24 @@ fn only_an_index_that_is_building_is_taken_back() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let work = store.run("create index on t (a)").expect("created").work.expect("new");
-    let take_back = DdlOp::TakeBack(work);
-    let change = take_back.direct_change(&store.catalog(), &mut || 0, NOW).expect("taken back");
+    let take_back = Step::TakeBack(work);
+    let change = take_back.direct_change(&store.catalog(), NOW).expect("taken back");
     let def = quorate_catalog::decode_table(change.writes[0].value.as_ref().expect("a table"));
     assert_eq!(def.expect("own row").indexes.len(), 1);
     assert_eq!(change.garbage.len(), 1);
-    let finish = DdlOp::Finish(work).direct_change(&store.catalog(), &mut || 0, NOW);
+    let finish = Step::Finish(work).direct_change(&store.catalog(), NOW);
     for write in finish.expect("finished").writes {
         store.rows.insert(write.key, write.value.expect("a put"));
     }
-    let change = take_back.direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing to do");
+    let change = take_back.direct_change(&store.catalog(), NOW).expect("nothing to do");
     assert!(change.writes.is_empty(), "it is complete");
-    let gone = DdlOp::TakeBack(Work::Index(work.table(), IndexId(99)));
-    assert!(
-        gone.direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing").writes.is_empty()
-    );
+    let gone = Step::TakeBack(Work::Index(work.table(), IndexId(99)));
+    assert!(gone.direct_change(&store.catalog(), NOW).expect("nothing").writes.is_empty());
 }
 
 /// The table as it stands after an operation.
-fn applied(store: &mut Store, op: &DdlOp) -> TableDef {
-    let change = op.direct_change(&store.catalog(), &mut || 0, NOW).expect("applied");
+fn applied(store: &mut Store, op: &Step) -> TableDef {
+    let change = op.direct_change(&store.catalog(), NOW).expect("applied");
     for write in change.writes {
         store.rows.insert(write.key, write.value.expect("a put"));
     }
@@ -214,14 +212,13 @@ fn an_alteration_that_fails_leaves_the_table_as_it_was() {
     {
         assert_eq!(store.state(other), "55006", "{other}");
     }
-    let mut after = applied(&mut store, &DdlOp::TakeBack(work));
+    let mut after = applied(&mut store, &Step::TakeBack(work));
     assert!(after.next_column_id > before.next_column_id, "its entries may still be there");
     after.version = before.version;
     after.next_column_id = before.next_column_id;
     after.next_index_id = before.next_index_id;
     assert_eq!(after, before);
-    let none =
-        DdlOp::TakeBack(work).direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing");
+    let none = Step::TakeBack(work).direct_change(&store.catalog(), NOW).expect("nothing");
     assert!(none.writes.is_empty());
 }
 
@@ -234,9 +231,9 @@ fn an_alteration_holds_when_its_rows_were_looked_at() {
     let catalog = store.catalog();
     let table = catalog.table("t").expect("the table");
     assert!(table.column_named("a").expect("it is there").nullable, "rows may still have NULL");
-    let change = DdlOp::Finish(work).direct_change(&catalog, &mut || 0, NOW).expect("finished");
+    let change = Step::Finish(work).direct_change(&catalog, NOW).expect("finished");
     assert_eq!(change.garbage.len(), 1, "the index that was dropped");
-    let table = applied(&mut store, &DdlOp::Finish(work));
+    let table = applied(&mut store, &Step::Finish(work));
     assert!(!table.column_named("a").expect("it is there").nullable);
     assert!(table.before.is_none());
 }
@@ -252,16 +249,16 @@ fn readers_go_by_the_definition_before_until_the_rows_are_copied() {
     let table = catalog.table("t").expect("the table");
     assert!(table.is_copied() && table.storage_id != before.storage_id);
     assert_eq!(TableDef::readable(table), before);
-    let change = DdlOp::Finish(work).direct_change(&catalog, &mut || 0, NOW).expect("finished");
+    let change = Step::Finish(work).direct_change(&catalog, NOW).expect("finished");
     assert_eq!(change.garbage, [Span::new(before.prefix(), prefix_end(&before.prefix()))]);
-    let table = applied(&mut store, &DdlOp::Finish(work));
+    let table = applied(&mut store, &Step::Finish(work));
     assert!(table.before.is_none() && !table.has_hidden_key() && table.fills.is_empty());
     assert_eq!(table.storage_since, NOW, "earlier moments are not found there");
     assert_eq!(table.primary().name, "t_pkey");
     assert_eq!(store.state("alter table t alter a drop not null"), "42P16");
     // The other way round, and back.
     let work = store.run("alter table t drop constraint t_pkey").expect("begun").work;
-    let back = applied(&mut store, &DdlOp::TakeBack(work.expect("rows must be copied")));
+    let back = applied(&mut store, &Step::TakeBack(work.expect("rows must be copied")));
     assert_eq!((back.storage_id, back.primary().name.as_str()), (table.storage_id, "t_pkey"));
 }
 
@@ -270,19 +267,19 @@ fn a_table_that_is_held_is_altered_by_nobody_else() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let id = store.catalog().table("t").expect("the table").id;
-    let hold = DdlOp::Hold(id).direct_change(&store.catalog(), &mut || 0, NOW).expect("held");
+    let hold = Step::Hold(id).direct_change(&store.catalog(), NOW).expect("held");
     let needed = hold.needs(&store.catalog());
     assert_eq!(needed, Ok(Some(Feature::Rewrites)), "older nodes would write on");
-    let held = applied(&mut store, &DdlOp::Hold(id));
+    let held = applied(&mut store, &Step::Hold(id));
     assert!(held.held);
     for other in ["alter table t add b int", "create index on t (a)", "drop table t"] {
         assert_eq!(store.state(other), "55006", "{other}");
     }
-    let again = DdlOp::Hold(id).direct_change(&store.catalog(), &mut || 0, NOW).expect_err("held");
+    let again = Step::Hold(id).direct_change(&store.catalog(), NOW).expect_err("held");
     assert_eq!(again.sqlstate.code(), "55006");
-    let free = DdlOp::TakeBack(Work::Held(id));
+    let free = Step::TakeBack(Work::Held(id));
     assert!(!applied(&mut store, &free).held);
-    let none = free.direct_change(&store.catalog(), &mut || 0, NOW).expect("nothing");
+    let none = free.direct_change(&store.catalog(), NOW).expect("nothing");
     assert!(none.writes.is_empty(), "after a commit there is nothing to take back");
 }
 

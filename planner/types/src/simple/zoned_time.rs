@@ -3,7 +3,7 @@
 use super::{Simple, damaged, wrong};
 use crate::clock_time::{parse_time, write_time};
 use crate::datetime::{DAY, SECOND};
-use crate::error::{SqlError, SqlResult};
+use crate::error::{SqlError, SqlResult, SqlState};
 use crate::zone;
 
 /// A time of day, and how many seconds west of UTC it is meant.
@@ -66,7 +66,7 @@ pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
         None => (trimmed, west_of_session()?),
     };
     let micros = parse_time(time).map_err(|mut error| {
-        if error.message.contains("invalid input") {
+        if error.sqlstate == SqlState::INVALID_DATETIME_FORMAT {
             error.message = wrong(Simple::TimeTz, text).message.clone();
         }
         error
