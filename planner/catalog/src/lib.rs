@@ -8,6 +8,7 @@
 //! * [`store`]: the rows of the catalog, its snapshots and its changes.
 //! * [`names`]: name resolution along the search path, and generated names.
 //! * [`expressions`]: the SQL texts that definitions contain.
+//! * [`references`]: what each definition needs of others.
 //! * [`features`]: what a change or a value needs of the cluster's format.
 //! * [`row`]: rows as keys and values; [`sharding`]: their buckets; [`kv`]: transactions.
 
@@ -20,6 +21,7 @@ pub mod kv;
 pub mod names;
 pub mod partitions;
 pub mod policies;
+pub mod references;
 pub mod roles;
 pub mod routines;
 pub mod row;
@@ -35,6 +37,7 @@ pub mod views;
 pub use ids::{ColumnId, IndexId, ObjectId};
 pub use indexes::{IndexColumn, IndexDef, IndexState};
 pub use names::syntax::{object_name, object_named};
+pub use references::Referrer;
 pub use row::describe::{KeyDescription, describe_bound, describe_key};
 pub use sequences::{SequenceDef, SequenceState};
 pub use store::change::{CatalogChange, Work};

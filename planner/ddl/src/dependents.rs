@@ -1,4 +1,4 @@
-//! The definitions whose texts name a dropped object. They prevent the drop, or go with it.
+//! The definitions that refer to a dropped object. They prevent the drop, or go with it.
 //!
 //! A resolved text names every type and relation that the binder found in it with its schema, so
 //! finding them again needs no binder.
@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use quorate_catalog::expressions::may_contain;
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::{self, codec};
-use quorate_catalog::triggers::{TriggerDef, TriggerFunction};
 use quorate_catalog::types::collations::unmarked;
-use quorate_catalog::views::{Reads, Uses};
+use quorate_catalog::views::ViewDef;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, CheckDef, DefaultExpr, DomainUse, Link, ObjectId, TableDef,
-    TypeDef, TypeKind, types,
+    CatalogChange, CatalogSnapshot, Link, ObjectId, TableDef, TypeDef, TypeKind, types,
 };
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
@@ -39,60 +39,66 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn dropped_in(&self, sql: &str) -> Option<ObjectId> {
+    /// A quick test before a text is parsed.
+    fn dropped_name_in(&self, sql: &str) -> Option<&str> {
         let name = |id: &ObjectId| self.before.name_by_id(*id).map(local).map(unmarked);
-        self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))?;
+        self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))
+    }
+
+    fn dropped_in(&self, sql: &str) -> Option<ObjectId> {
+        self.dropped_name_in(sql)?;
         self.before.named_in(sql).intersection(&self.gone).next().copied()
     }
 
-    fn dropped_function(&self, trigger: &TriggerDef) -> Option<ObjectId> {
-        let TriggerFunction::Routine(id) = trigger.function else { return None };
-        self.gone.get(&id).copied()
+    /// The dropped table whose rows the values of a type contain.
+    fn dropped_rows_in(&self, ty: PgType) -> Option<ObjectId> {
+        let mut tables = types::rows::named_rows(ty).into_iter();
+        tables.find(|id| self.gone.contains(id) && self.before.table_by_id(*id).is_some())
     }
 
-    /// Whether a text names a dropped object. If so, `what` is noted as its dependent.
-    fn depends(&mut self, sql: &str, what: impl FnOnce() -> String) -> bool {
-        self.dropped_in(sql).map(|id| self.found.push((what(), id))).is_some()
-    }
-
-    /// A dropped object that a query needs. A type takes its columns with it.
-    fn needed_by(&self, sql: &str, reads: &Reads, uses: Option<&Uses>) -> Option<ObjectId> {
-        let of_column = || {
-            let columns = uses?.columns.iter();
-            let mut columns =
-                columns.filter_map(|(of, id)| self.before.table_by_id(*of)?.column(*id));
-            let types = || self.gone.iter().filter_map(|id| self.before.type_by_id(*id));
-            columns.find_map(|column| {
-                let defined = types().find(|def| def.is_of(column)).map(|def| def.id);
+    /// The dropped object that a reference points at. A statement that drops a type has itself
+    /// dealt with the columns and types that are made of it.
+    fn dropped_target(&self, part: Part, target: &Target<'_>) -> Option<ObjectId> {
+        match (part, target) {
+            // A type takes its columns with it, and thus their readers.
+            (Part::QueryColumn(column), Target::Object(table)) => {
+                let column = self.before.table_by_id(**table)?.column(column)?;
+                let mut types = self.gone.iter().filter_map(|id| self.before.type_by_id(*id));
+                let defined = types.find(|def| def.is_of(column)).map(|def| def.id);
                 defined.or_else(|| self.dropped_rows_in(column.ty))
-            })
-        };
-        let read = reads.iter().map(|(id, _)| *id).find(|id| self.gone.contains(id));
-        read.or_else(|| self.dropped_in(sql)).or_else(of_column)
+            }
+            (_, Target::Object(id)) => self.gone.get(id).copied(),
+            (_, Target::Type(ty, _)) => self.dropped_rows_in(**ty),
+            (_, Target::Text(sql, text)) => {
+                self.dropped_name_in(sql)?;
+                text.binding_pieces(sql).into_iter().find_map(|sql| self.dropped_in(sql))
+            }
+            (_, Target::Role(_)) => None,
+        }
     }
 
-    /// The views, materialized views and routines that depend on dropped objects, at any depth.
+    /// The first dropped object without which a view or a routine cannot exist.
+    fn needed_by(&self, id: ObjectId, def: &impl Referrer) -> Option<(ObjectId, ObjectId)> {
+        let mut needed = None;
+        def.inspect(|part, target| {
+            if matches!(part, Part::Whole | Part::Query | Part::QueryColumn(_)) {
+                needed = needed.or_else(|| self.dropped_target(part, target));
+            }
+        });
+        needed.filter(|_| !self.gone.contains(&id)).map(|needed| (id, needed))
+    }
+
+    /// Drops the views, materialized views and routines that depend on dropped objects, at any
+    /// depth.
     fn queries(&mut self, change: &mut CatalogChange) {
         let before = self.before;
         loop {
-            let views = before.views().map(|v| (v.id, &v.sql, &v.reads, &v.uses));
-            let stored = before.linked_tables(Link::Materialized);
-            let stored = stored.filter_map(|t| Some((t.id, t.materialized.as_ref()?)));
-            let all =
-                views.chain(stored.map(|(id, query)| (id, &query.sql, &query.reads, &query.uses)));
-            let needing = all.filter(|(id, ..)| !self.gone.contains(id)).filter_map(
-                |(id, sql, reads, uses)| Some((id, self.needed_by(sql, reads, uses.as_ref())?)),
-            );
-            let routines = before.routines().filter(|def| !self.gone.contains(&def.id));
-            let routines = routines.filter_map(|def| {
-                let mut parts = def.defined_types().chain(def.support_functions());
-                let of_type = parts.find(|id| self.gone.contains(id));
-                Some((
-                    def.id,
-                    of_type.or_else(|| def.texts().find_map(|sql| self.dropped_in(sql)))?,
-                ))
-            });
-            let needing: Vec<_> = needing.chain(routines).collect();
+            let views = before.views().filter_map(|def| self.needed_by(def.id, &**def));
+            let stored = before
+                .linked_tables(Link::Materialized)
+                .filter_map(|def| self.needed_by(def.id, &**def));
+            let routines = before.routines().filter_map(|def| self.needed_by(def.id, &**def));
+            let needing = Vec::from_iter(views.chain(stored).chain(routines));
             if needing.is_empty() {
                 return;
             }
@@ -110,75 +116,73 @@ impl Search<'_> {
         }
     }
 
-    fn drop_checks(&mut self, checks: &mut Vec<CheckDef>, of: &str) {
-        checks.retain(|check| {
-            !self.depends(&check.sql, || format!("constraint {} on {of}", check.name))
+    /// Removes the parts of a definition that `may_go` and refer to a dropped object. Returns each
+    /// with that object.
+    fn remove_parts(
+        &self,
+        def: &mut impl Referrer,
+        may_go: impl Fn(Part) -> bool,
+    ) -> Vec<(Part, ObjectId)> {
+        let mut removed = Vec::new();
+        def.references(&mut |part, target| {
+            let dropped = may_go(part).then(|| self.dropped_target(part, &target)).flatten();
+            removed.extend(dropped.map(|id| (part, id)));
+            dropped.is_none()
         });
-    }
-
-    /// Drops the copies of the constraints that a domain has lost.
-    fn forget_checks(&self, domain: &mut DomainUse) {
-        for (checks, _) in domain.checks_mut(quorate_types::PgType::Unknown) {
-            checks.retain(|check| self.dropped_in(&check.sql).is_none());
-        }
-    }
-
-    /// The dropped table whose rows the values of a type contain.
-    fn dropped_rows_in(&self, ty: quorate_types::PgType) -> Option<ObjectId> {
-        let mut tables = types::rows::named_rows(ty).into_iter();
-        tables.find(|id| self.gone.contains(id) && self.before.table_by_id(*id).is_some())
-    }
-
-    fn drop_default(&mut self, default: &mut Option<DefaultExpr>, of: &str) {
-        default.take_if(|default| self.depends(&default.sql, || format!("default value for {of}")));
+        removed
     }
 
     fn table(&mut self, table: &TableDef, change: &mut CatalogChange) -> SqlResult<()> {
-        let (mut left, of) = (table.clone(), self.before.described(table.id));
-        if table
-            .partitioning
-            .iter()
-            .flat_map(|by| &by.keys)
-            .any(|key| self.dropped_in(key).is_some())
-        {
-            let message = format!("cannot drop an object that the partition key of {of} uses");
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
-        }
-        // The next steps of an alteration drop the same column from the partitions.
+        // The next parts of an alteration drop the same column from the partitions.
         let follows =
             table.partition_of.is_some() && matches!(self.op, DdlOp::Table(TableOp::Alter { .. }));
-        for column in left.columns.iter_mut().filter(|_| !follows) {
-            self.drop_default(&mut column.default, &format!("column {} of {of}", column.name));
-            column.domain.iter_mut().for_each(|domain| self.forget_checks(domain));
-        }
-        self.drop_checks(&mut left.checks, &of);
-        left.rules.triggers.retain(|trigger| {
-            let what = || format!("trigger {} on {of}", trigger.name);
-            let function = self.dropped_function(trigger).map(|id| self.found.push((what(), id)));
-            function.is_none()
-                && !trigger.condition.as_ref().is_some_and(|sql| self.depends(sql, what))
-        });
-        left.rules.policies.retain(|policy| {
-            !policy
-                .texts()
-                .any(|sql| self.depends(sql, || format!("policy {} on {of}", policy.name)))
-        });
-        left.indexes.retain(|index| {
-            let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
-            let mut texts =
-                table.computed.iter().filter(|part| parts.clone().any(|id| id == part.id));
-            !texts.any(|part| self.depends(&part.name, || format!("index {}", local(&index.name))))
-        });
-        left.forget_unused_parts();
-        for column in &table.columns {
-            let what = || format!("column {} of {of}", column.name);
-            let table = self.dropped_rows_in(column.ty).map(|id| self.found.push((what(), id)));
-            if table.is_some()
-                || column.generated.as_ref().is_some_and(|sql| self.depends(sql, what))
-            {
-                drop_dependent_column(self.before, &mut left, column, change)?;
+        let may_go = |part| match part {
+            Part::Default(_) | Part::DomainCopy => !follows,
+            // The statement has dealt with the tables that it drops.
+            Part::ForeignKey(_) | Part::Parent | Part::TriggerState => false,
+            _ => true,
+        };
+        let mut left = table.clone();
+        let of = self.before.described(table.id);
+        for (part, needed) in self.remove_parts(&mut left, may_go) {
+            let column = |place: usize| format!("column {}", table.columns[place].name);
+            let names = match part {
+                Part::PartitionKey => {
+                    let message =
+                        format!("cannot drop an object that the partition key of {of} uses");
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+                }
+                Part::Column(place) | Part::Generated(place)
+                    if left.column(table.columns[place].id).is_some() =>
+                {
+                    drop_dependent_column(self.before, &mut left, &table.columns[place], change)?;
+                    vec![format!("{} of {of}", column(place))]
+                }
+                Part::Default(place) => {
+                    vec![format!("default value for {} of {of}", column(place))]
+                }
+                Part::Check(place) => {
+                    vec![format!("constraint {} on {of}", table.checks[place].name)]
+                }
+                Part::Trigger(place) => {
+                    vec![format!("trigger {} on {of}", table.rules.triggers[place].name)]
+                }
+                Part::Policy(place) => {
+                    vec![format!("policy {} on {of}", table.rules.policies[place].name)]
+                }
+                Part::IndexExpression(id) => {
+                    let indexes = table.indexes.iter().filter(|index| index.uses_part(id));
+                    indexes.map(|index| format!("index {}", local(&index.name))).collect()
+                }
+                _ => Vec::new(),
+            };
+            for name in names {
+                if self.found.iter().all(|(known, _)| *known != name) {
+                    self.found.push((name, needed));
+                }
             }
         }
+        left.forget_unused_parts();
         if left == *table {
             return Ok(());
         }
@@ -186,52 +190,61 @@ impl Search<'_> {
         store::change::changed(left, change)
     }
 
-    /// Drops the triggers of views whose functions are dropped.
-    fn view_triggers(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
-        let before = self.before;
-        for view in before.views().filter(|view| !view.rules.triggers.is_empty()) {
-            let (mut left, of) = ((**view).clone(), before.described(view.id));
-            let stays = !self.gone.contains(&view.id);
-            left.rules.triggers.retain(|trigger| {
-                let function = self.dropped_function(trigger).filter(|_| stays);
-                self.found
-                    .extend(function.map(|id| (format!("trigger {} on {of}", trigger.name), id)));
-                function.is_none()
-            });
-            change.writes.extend((left != **view).then(|| codec::put_view(&left)).transpose()?);
+    fn view(&mut self, view: &ViewDef, change: &mut CatalogChange) -> SqlResult<()> {
+        let mut left = view.clone();
+        for (part, needed) in self.remove_parts(&mut left, |part| matches!(part, Part::Trigger(_)))
+        {
+            let Part::Trigger(place) = part else { continue };
+            let (trigger, of) = (&view.rules.triggers[place].name, self.before.described(view.id));
+            self.found.push((format!("trigger {trigger} on {of}"), needed));
         }
+        change.writes.extend((left != *view).then(|| codec::put_view(&left)).transpose()?);
         Ok(())
     }
 
-    fn expressions(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
-        self.view_triggers(change)?;
+    fn user_type(&mut self, def: &TypeDef, change: &mut CatalogChange) -> SqlResult<()> {
+        let mut left = def.clone();
+        let of = self.before.described(def.id);
+        for (part, needed) in self.remove_parts(&mut left, |_| true) {
+            let name = match (part, &def.kind) {
+                (Part::Whole, _) => {
+                    let table = self.before.described(needed);
+                    let message = format!("cannot drop {table} because {of} depends on it");
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+                }
+                (Part::Default(_), _) => format!("default value for {of}"),
+                (Part::Check(place), TypeKind::Domain(domain)) => {
+                    format!("constraint {} on {of}", domain.checks[place].name)
+                }
+                _ => continue,
+            };
+            self.found.push((name, needed));
+        }
+        change.writes.extend((left != *def).then(|| codec::put_type(&left)).transpose()?);
+        Ok(())
+    }
+
+    /// Drops the dependent parts of the views, types and tables that stay.
+    fn parts(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
+        let before = self.before;
+        for view in before.views().filter(|view| !view.rules.triggers.is_empty()) {
+            if !self.gone.contains(&view.id) {
+                self.view(view, change)?;
+            }
+        }
         let is_left = |id: &ObjectId| !self.gone.contains(id);
-        let names = self.gone.iter().filter_map(|id| self.before.name_by_id(*id));
-        let tables = names.flat_map(|name| self.before.tables_naming(unmarked(local(name))));
+        let names = self.gone.iter().filter_map(|id| before.name_by_id(*id));
+        let tables = names.flat_map(|name| before.tables_naming(unmarked(local(name))));
         let of_tables = tables.filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
-        let of_types =
-            self.before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
-        if !of_tables.chain(of_types).any(|sql| self.dropped_in(sql).is_some())
-            && self.before.stored_types().all(|ty| self.dropped_rows_in(ty).is_none())
-            && self.gone.iter().all(|id| self.before.linked(Link::Calls(*id)).next().is_none())
+        let of_types = before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
+        if !of_tables.chain(of_types).any(|sql| self.dropped_in(&sql).is_some())
+            && before.stored_types().all(|ty| self.dropped_rows_in(ty).is_none())
+            && self.gone.iter().all(|id| before.linked(Link::Calls(*id)).next().is_none())
         {
             return Ok(());
         }
-        let left = after(self.before, change)?;
-        for def in left.types() {
-            let (mut new, of) = (TypeDef::clone(def), left.described(def.id));
-            if let Some(table) = self.dropped_rows_in(def.ty()).map(|id| self.before.described(id))
-            {
-                let message = format!("cannot drop {table} because {of} depends on it");
-                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
-            }
-            if let TypeKind::Domain(domain) = &mut new.kind {
-                self.drop_default(&mut domain.default, &of);
-                self.drop_checks(&mut domain.checks, &of);
-                domain.base.iter_mut().for_each(|base| self.forget_checks(base));
-            }
-            change.writes.extend((new != **def).then(|| codec::put_type(&new)).transpose()?);
-        }
+        let left = after(before, change)?;
+        left.types().try_for_each(|def| self.user_type(def, change))?;
         left.tables().try_for_each(|table| self.table(table, change))
     }
 }
@@ -272,7 +285,7 @@ impl DdlOp {
         let Some(cascades) = self.cascades().filter(|_| !gone.is_empty()) else { return Ok(()) };
         let mut search = Search { before, op: self, gone, found: Vec::new() };
         search.queries(change);
-        search.expressions(change)?;
+        search.parts(change)?;
         let lines = |line: &dyn Fn(&str, String) -> String| {
             let all = search.found.iter().map(|(what, on)| line(what, before.described(*on)));
             all.collect::<Vec<_>>().join("\n")

@@ -10,6 +10,7 @@ use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{loosened, may_contain};
 use quorate_catalog::names::public_alone;
 use quorate_catalog::partitions::{Bound, Edge};
+use quorate_catalog::references::{Referrer, Text};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec::{self, Definition};
@@ -190,7 +191,9 @@ impl Following<'_> {
         }
         for def in self.renamed.routines() {
             let mut new = RoutineDef::clone(def);
-            new.rewrite(&self.renamed, &mut |sql, role| Ok(self.expression(sql, None, role)))?;
+            new.rewrite_defaults(&self.renamed, &mut |sql, role| {
+                Ok(self.expression(sql, None, role))
+            })?;
             change.writes.extend((new != **def).then(|| codec::put_routine(&new)).transpose()?);
         }
         for table in self.renamed.tables().filter(|_| !self.affected.words.is_empty()) {
@@ -241,17 +244,18 @@ impl Following<'_> {
         let names = Vec::from_iter(relations.iter().filter_map(|id| before.name_by_id(*id)));
         for table in self.renamed.linked_tables(Link::Policies) {
             let Some(old) = before.table_by_id(table.id) else { continue };
-            let is_affected = |sql: &&mut String| {
+            let is_affected = |sql: &str| {
                 relations.contains(&table.id)
                     || self.affected.may_be_named_in(sql)
                     || names.iter().any(|name| may_contain(sql, local(name)))
             };
             let mut new = TableDef::clone(table);
-            for sql in
-                new.rules.policies.iter_mut().flat_map(|it| it.texts_mut()).filter(is_affected)
-            {
-                self.resolver().policy(sql, old).into_iter().for_each(|(new, _)| *sql = new);
-            }
+            new.rewrite_texts(|sql, text| match text {
+                Text::Policy if is_affected(sql) => {
+                    Ok(self.resolver().policy(sql, old).ok().map(|(sql, _)| sql))
+                }
+                _ => Ok(None),
+            })?;
             self.write(new, table, change)?;
         }
         Ok(())

@@ -3,7 +3,9 @@
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{loosened, parse, with_settings_parts};
 use quorate_catalog::store::codec::{Definition, definition_in};
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, ObjectId, TableDef};
+use quorate_catalog::{
+    CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, ObjectId, Referrer, TableDef,
+};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -87,10 +89,10 @@ pub(crate) fn settings_notices(texts: &[String]) -> Vec<SqlError> {
     texts.iter().filter_map(notice).collect()
 }
 
-fn texts_of(catalog: &CatalogSnapshot, id: ObjectId) -> Vec<&str> {
+fn texts_of(catalog: &CatalogSnapshot, id: ObjectId) -> Vec<String> {
     let of_table = catalog.table_by_id(id).into_iter().flat_map(|table| table.texts());
     let of_type = catalog.type_by_id(id).into_iter().flat_map(|def| def.texts());
-    of_table.chain(of_type).chain(catalog.view_by_id(id).map(|view| &*view.sql)).collect()
+    of_table.chain(of_type).chain(catalog.view_by_id(id).map(|view| view.sql.clone())).collect()
 }
 
 /// Whether the statement itself has texts to store. A rename only prints stored ones again.
@@ -119,14 +121,14 @@ pub(crate) fn new_texts(
     }
     for definition in change.writes.iter().filter_map(|write| definition_in(write).ok()?) {
         let (id, texts) = match &definition {
-            Definition::Table(table) => (table.id, table.texts().collect()),
+            Definition::Table(table) => (table.id, table.texts()),
             Definition::Type(def) => (def.id, def.texts()),
-            Definition::View(view) => (view.id, vec![&*view.sql]),
-            Definition::Routine(def) => (def.id, def.texts().collect()),
+            Definition::View(view) => (view.id, vec![view.sql.clone()]),
+            Definition::Routine(def) => (def.id, def.texts()),
             Definition::Sequence(_) | Definition::Schema(_) => continue,
         };
         let known = texts_of(before, id);
-        all.extend(texts.into_iter().filter(|sql| !known.contains(sql)).map(String::from));
+        all.extend(texts.into_iter().filter(|sql| !known.contains(sql)));
     }
     all
 }

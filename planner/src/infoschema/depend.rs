@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use quorate_catalog::expressions::{columns_of, may_contain, mentions};
 use quorate_catalog::names::public_alone;
+use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::tables::foreign_keys::key_index;
-use quorate_catalog::triggers::TriggerFunction;
-use quorate_catalog::views::{Reads, Uses};
-use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef};
 use quorate_ddl::bind::Build;
 use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text};
 
@@ -27,19 +26,10 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     }
 }
 
-/// The text of a query, its relations, and what it needs of them.
-type Query<'a> = (&'a str, &'a Reads, &'a Option<Uses>);
-
-/// Views with their queries, plain and materialized ones.
-fn views<'a>(about: &About<'a>) -> impl Iterator<Item = (ObjectId, Query<'a>)> {
-    let plain = about.views().map(|view| (view.id, (&*view.sql, &view.reads, &view.uses)));
-    let stored = about.tables().filter_map(|table| {
-        table
-            .materialized
-            .as_ref()
-            .map(|query| (table.id, (&*query.sql, &query.reads, &query.uses)))
-    });
-    plain.chain(stored)
+/// The views, plain and materialized ones.
+fn views(about: &About<'_>) -> impl Iterator<Item = ObjectId> {
+    let stored = about.tables().filter(|table| table.materialized.is_some());
+    about.views().map(|view| view.id).chain(stored.map(|table| table.id))
 }
 
 /// The oid of the rule that a view is.
@@ -58,7 +48,7 @@ fn rules(about: &About<'_>) -> Relation {
         ("ev_qual", Text),
         ("ev_action", Text),
     ]);
-    for (view, _) in views(about) {
+    for view in views(about) {
         out.push(vec![
             oid(rule_oid(view)),
             text("_RETURN"),
@@ -86,6 +76,36 @@ fn object(class: &str, oid: u32) -> Object {
     (oid_of(class).unwrap_or_default(), oid)
 }
 
+/// The object that an index is part of: its constraint, or itself.
+fn index_object(table: &TableDef, index: &IndexDef) -> Object {
+    match index.constraint {
+        true => object("pg_constraint", constraint_oid(table, index)),
+        false => object("pg_class", table.index_oid(index)),
+    }
+}
+
+/// The objects that stand for a part of a table, or of a view in the form of a table.
+fn objects_of_part(table: &TableDef, part: Part) -> Vec<Object> {
+    let (class, oid) = match part {
+        Part::Column(_) if !table.is_view() => ("pg_class", table.id.oid()),
+        Part::Default(place) | Part::Generated(place)
+            if table.columns[place].identity.is_none() =>
+        {
+            ("pg_attrdef", default_oid(table, place))
+        }
+        Part::Check(place) => ("pg_constraint", check_oid(table, place)),
+        Part::Trigger(place) => ("pg_trigger", super::triggers::trigger_oid(table, place)),
+        Part::Policy(place) => ("pg_policy", table.rules.policies[place].id.oid()),
+        Part::Query | Part::QueryColumn(_) | Part::QueryKey => ("pg_rewrite", rule_oid(table.id)),
+        Part::IndexExpression(id) => {
+            let indexes = shown_indexes(table).filter(|index| index.uses_part(id));
+            return indexes.map(|index| index_object(table, index)).collect();
+        }
+        _ => return Vec::new(),
+    };
+    vec![object(class, oid)]
+}
+
 impl Dependencies<'_> {
     /// Adds a dependency on an object, or on its column with this number.
     fn add(&mut self, (class, id): Object, (on, other): Object, column: i16, how: &str) {
@@ -104,11 +124,6 @@ impl Dependencies<'_> {
         }
     }
 
-    /// Adds the dependencies on the types and relations that a text names.
-    fn add_named(&mut self, dependent: Object, sql: &str) {
-        self.add_on(dependent, self.catalog.named_in(sql));
-    }
-
     /// Adds the dependencies of a part of a table on the columns that it is made of.
     fn add_columns(&mut self, dependent: Object, table: &TableDef, names: &[String]) {
         for column in names.iter().filter_map(|name| table.column_named(name)) {
@@ -117,22 +132,82 @@ impl Dependencies<'_> {
         }
     }
 
-    fn query(&mut self, view: ObjectId, (sql, reads, uses): Query<'_>) {
-        let rule = object("pg_rewrite", rule_oid(view));
-        self.add(rule, object("pg_class", view.oid()), 0, "i");
-        let mut others = self.catalog.named_in(sql);
-        others.extend(reads.iter().map(|(id, _)| *id));
-        for (id, column) in uses.iter().flat_map(|uses| &uses.columns) {
-            let mut columns = (1..).zip(self.catalog.columns_by_id(*id));
-            let number = columns.find(|(_, def)| def.id == *column).map_or(0, |(number, _)| number);
-            self.add(rule, object("pg_class", id.oid()), number, "n");
-            others.remove(id);
+    /// Adds the references of a definition. `dependents` gives the objects that stand for a part.
+    fn add_references(&mut self, def: &impl Referrer, dependents: impl Fn(Part) -> Vec<Object>) {
+        let catalog = self.catalog;
+        let mut whole = BTreeSet::new();
+        let mut by_column = BTreeSet::new();
+        def.inspect(|part, target| {
+            for dependent in dependents(part) {
+                match (part, target) {
+                    (Part::QueryColumn(column), Target::Object(id)) => {
+                        let mut columns = (1..).zip(catalog.columns_by_id(**id));
+                        let number = columns
+                            .find(|(_, def)| def.id == column)
+                            .map_or(0, |(number, _)| number);
+                        self.add(dependent, object("pg_class", id.oid()), number, "n");
+                        by_column.insert((dependent, **id));
+                    }
+                    (Part::QueryKey, Target::Object(id)) => self.add_primary_key(dependent, **id),
+                    // An index depends on what its expressions name, not on their results.
+                    (Part::IndexExpression(_), Target::Type(..)) => {}
+                    _ => whole
+                        .extend(catalog.objects_of(target).into_iter().map(|id| (dependent, id))),
+                }
+            }
+        });
+        for (dependent, id) in whole.difference(&by_column) {
+            // A routine may call itself.
+            self.add_on(
+                *dependent,
+                Some(*id).filter(|id| object("pg_proc", id.oid()) != *dependent),
+            );
         }
-        self.add_on(rule, others);
-        let keys = uses.iter().flat_map(|uses| &uses.keys);
-        for table in keys.filter_map(|id| self.catalog.table_by_id(*id)) {
-            for key in table.indexes.iter().filter(|index| table.is_primary_key(index)) {
-                self.add(rule, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+    }
+
+    fn add_primary_key(&mut self, dependent: Object, table: ObjectId) {
+        let Some(table) = self.catalog.table_by_id(table) else { return };
+        for key in table.indexes.iter().filter(|index| table.is_primary_key(index)) {
+            self.add(dependent, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+        }
+    }
+
+    /// Adds the dependencies of the parts of a table on the table and its columns.
+    fn table(&mut self, table: &TableDef) {
+        let relation = object("pg_class", table.id.oid());
+        for (place, column) in table.visible_columns().enumerate() {
+            if (column.default.is_some() || column.generated.is_some()) && column.identity.is_none()
+            {
+                let default = object("pg_attrdef", default_oid(table, place));
+                self.add(default, relation, table.column_number(column), "a");
+            }
+        }
+        for (place, check) in table.checks.iter().enumerate() {
+            let constraint = object("pg_constraint", check_oid(table, place));
+            self.add_columns(constraint, table, &columns_of(&check.sql));
+        }
+        for index in shown_indexes(table) {
+            let dependent = index_object(table, index);
+            if index.constraint {
+                self.add(object("pg_class", table.index_oid(index)), dependent, 0, "i");
+            }
+            let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+            let mut names = BTreeSet::new();
+            for part in parts.chain(index.include.iter().copied()).filter_map(|id| table.part(id)) {
+                names.extend(if part.hidden {
+                    columns_of(&part.name)
+                } else {
+                    vec![part.name.clone()]
+                });
+            }
+            self.add_columns(dependent, table, &Vec::from_iter(names));
+        }
+        for (place, key) in table.foreign_keys.iter().enumerate() {
+            let Some(parent) = self.catalog.table_by_id(key.parent) else { continue };
+            let constraint = object("pg_constraint", foreign_oid(table, place));
+            self.add(constraint, relation, 0, "a");
+            if let Some(index) = key_index(parent, &key.parent_columns) {
+                self.add(constraint, object("pg_class", parent.index_oid(index)), 0, "n");
             }
         }
     }
@@ -157,58 +232,6 @@ impl Dependencies<'_> {
             }
         }
     }
-
-    fn table(&mut self, table: &TableDef) {
-        let relation = object("pg_class", table.id.oid());
-        for (place, column) in table.visible_columns().enumerate() {
-            self.add_on(
-                relation,
-                self.catalog.types().filter(|def| def.is_of(column)).map(|def| def.id),
-            );
-            self.add_on(relation, self.catalog.tables_in(column.ty));
-            let default = column.default.as_ref().map(|default| &default.sql);
-            if let Some(sql) =
-                default.or(column.generated.as_ref()).filter(|_| column.identity.is_none())
-            {
-                let default = object("pg_attrdef", default_oid(table, place));
-                self.add(default, relation, table.column_number(column), "a");
-                self.add_named(default, sql);
-            }
-        }
-        for (place, check) in table.checks.iter().enumerate() {
-            let constraint = object("pg_constraint", check_oid(table, place));
-            self.add_columns(constraint, table, &columns_of(&check.sql));
-            self.add_named(constraint, &check.sql);
-        }
-        for index in shown_indexes(table) {
-            let mut dependent = object("pg_class", table.index_oid(index));
-            if index.constraint {
-                let constraint = object("pg_constraint", constraint_oid(table, index));
-                self.add(std::mem::replace(&mut dependent, constraint), constraint, 0, "i");
-            }
-            let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
-            let mut names = BTreeSet::new();
-            for part in parts.chain(index.include.iter().copied()).filter_map(|id| table.part(id)) {
-                if part.hidden {
-                    self.add_named(dependent, &part.name);
-                }
-                names.extend(if part.hidden {
-                    columns_of(&part.name)
-                } else {
-                    vec![part.name.clone()]
-                });
-            }
-            self.add_columns(dependent, table, &Vec::from_iter(names));
-        }
-        for (place, key) in table.foreign_keys.iter().enumerate() {
-            let Some(parent) = self.catalog.table_by_id(key.parent) else { continue };
-            let constraint = object("pg_constraint", foreign_oid(table, place));
-            self.add(constraint, relation, 0, "a");
-            if let Some(index) = key_index(parent, &key.parent_columns) {
-                self.add(constraint, object("pg_class", parent.index_oid(index)), 0, "n");
-            }
-        }
-    }
 }
 
 fn dependencies(about: &About<'_>) -> Relation {
@@ -230,36 +253,30 @@ fn dependencies(about: &About<'_>) -> Relation {
         let how = if column.identity.is_some() { "i" } else { "a" };
         all.add(sequence, owner, table.column_number(column), how);
     }
-    views(about).for_each(|(view, query)| all.query(view, query));
-    catalog.tables().for_each(|table| all.table(table));
+    for view in views(about) {
+        all.add(object("pg_rewrite", rule_oid(view)), object("pg_class", view.oid()), 0, "i");
+    }
+    for view in about.views() {
+        let as_table = view.as_table();
+        all.add_references(&**view, |part| objects_of_part(&as_table, part));
+    }
+    for table in catalog.tables() {
+        all.table(table);
+        all.add_references(&**table, |part| objects_of_part(table, part));
+    }
     for def in catalog.types() {
         let ty = object("pg_type", def.id.oid());
-        let parts = catalog.types().filter(|part| part.is_part_of(def));
-        all.add_on(ty, parts.map(|part| part.id).chain(catalog.tables_in(def.ty())));
-        def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
+        all.add_references(&**def, |part| Vec::from_iter((part != Part::DomainCopy).then_some(ty)));
     }
     let views = catalog.views_with_triggers();
-    for (id, table, def) in super::triggers::all(catalog.tables().chain(&views)) {
-        let trigger = object("pg_trigger", id);
-        all.add(trigger, object("pg_class", table.id.oid()), 0, "a");
-        if let TriggerFunction::Routine(function) = def.function {
-            all.add_on(trigger, [function]);
-        }
-        def.condition.iter().for_each(|sql| all.add_named(trigger, sql));
+    for (id, table, _) in super::triggers::all(catalog.tables().chain(&views)) {
+        all.add(object("pg_trigger", id), object("pg_class", table.id.oid()), 0, "a");
     }
-    for (id, table, def) in super::policies::all(catalog.tables()) {
-        let policy = object("pg_policy", id);
-        all.add(policy, object("pg_class", table.id.oid()), 0, "a");
-        def.texts().for_each(|sql| all.add_named(policy, sql));
+    for (id, table, _) in super::policies::all(catalog.tables()) {
+        all.add(object("pg_policy", id), object("pg_class", table.id.oid()), 0, "a");
     }
     for def in catalog.routines() {
-        let routine = object("pg_proc", def.id.oid());
-        all.add_on(
-            routine,
-            BTreeSet::from_iter(def.defined_types().chain(def.support_functions())),
-        );
-        let named = BTreeSet::from_iter(def.texts().flat_map(|sql| catalog.named_in(sql)));
-        all.add_on(routine, named.into_iter().filter(|id| *id != def.id));
+        all.add_references(&**def, |_| vec![object("pg_proc", def.id.oid())]);
         if def.has_standard_body() {
             all.keys_of_body(def);
         }

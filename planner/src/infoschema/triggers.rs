@@ -19,11 +19,14 @@ pub(crate) fn all<'a>(
     tables: impl Iterator<Item = &'a Arc<TableDef>>,
 ) -> impl Iterator<Item = (u32, &'a TableDef, &'a TriggerDef)> {
     tables.flat_map(|table| {
-        let first = 1 << 30 | table.id.oid().wrapping_mul(64);
-        (0..)
-            .zip(&table.rules.triggers)
-            .map(move |(place, def)| (first.wrapping_add(place), &**table, def))
+        let triggers = table.rules.triggers.iter().enumerate();
+        triggers.map(move |(place, def)| (trigger_oid(table, place), &**table, def))
     })
+}
+
+/// The oid of a trigger, by its place among those of its table.
+pub(super) fn trigger_oid(table: &TableDef, place: usize) -> u32 {
+    (1 << 30 | table.id.oid().wrapping_mul(64)).wrapping_add(u32::try_from(place).unwrap_or(0))
 }
 
 impl About<'_> {

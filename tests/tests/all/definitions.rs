@@ -3,11 +3,10 @@
 
 use std::ops::Range;
 
-use quorate_tests::bank;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::definitions::{AUTHOR, Case, case};
-use quorate_tests::permit;
 use quorate_tests::postgres::{Postgres, program};
+use quorate_tests::{bank, permit};
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::dumps::{dump, restore};
@@ -79,7 +78,7 @@ async fn check(url: &str, case: &Case, wanted: &[Vec<String>]) {
     }
 }
 
-fn assert_same_dump(second: &str, first: &str, name: &str) {
+pub fn assert_same_dump(second: &str, first: &str, name: &str) {
     for (second, first) in second.lines().zip(first.lines()) {
         assert_eq!(second, first, "{name}");
     }

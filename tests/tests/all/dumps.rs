@@ -4,10 +4,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use quorate_tests::bank;
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
+use quorate_tests::cluster::{Cluster, Demo};
 use quorate_tests::postgres::{Postgres, program};
+use quorate_tests::{bank, permit};
+
+use crate::definitions::assert_same_dump;
 
 /// A little of everything that a dump has to order and to name.
 const SHOP: &str = "
@@ -71,6 +72,39 @@ const SHOP: &str = "
     SELECT nextval('orders');
     ";
 
+/// With [`SHOP`], every kind of object and of reference between objects.
+const GUARDED_SHOP: &str = "
+    CREATE ROLE clerk;
+    CREATE ROLE keeper IN ROLE clerk;
+    CREATE COLLATION app.loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+    CREATE TYPE app.label AS (name text COLLATE app.loose, m mood, at app.place);
+    CREATE DOMAIN app.calm AS mood DEFAULT 'ok' CHECK (app.half(4) = 2);
+    CREATE TABLE app.stock (id int PRIMARY KEY, name text COLLATE app.loose, l app.label,
+        c app.calm, n bigint DEFAULT nextval('orders') CHECK (app.half(n) > 0), during int4range,
+        EXCLUDE USING gist (during WITH &&)) WITH (shard_key = id, shard_group = 'shop');
+    CREATE FUNCTION app.is_sad(m mood DEFAULT 'sad') RETURNS bool IMMUTABLE RETURN m = 'sad';
+    CREATE INDEX ON author (app.is_sad(m)) WHERE m = 'ok';
+    CREATE FUNCTION app.names() RETURNS SETOF text BEGIN ATOMIC SELECT name FROM author; END;
+    CREATE VIEW by_author AS SELECT id, name, m FROM author GROUP BY id;
+    CREATE TRIGGER instead INSTEAD OF INSERT ON by_author FOR EACH ROW EXECUTE FUNCTION shout();
+    CREATE TRIGGER marked AFTER INSERT ON visits FOR EACH ROW EXECUTE FUNCTION shout();
+    ALTER TABLE visits_1 DISABLE TRIGGER marked;
+    ALTER TABLE book ENABLE ROW LEVEL SECURITY;
+    CREATE POLICY known ON book TO clerk, keeper USING (author_id IN (SELECT id FROM author));
+    ALTER TABLE app.stock OWNER TO keeper;
+    ALTER TYPE mood OWNER TO keeper;
+    ALTER COLLATION app.loose OWNER TO keeper;
+    GRANT SELECT (title), INSERT ON book TO clerk WITH GRANT OPTION;
+    GRANT USAGE ON SCHEMA app TO clerk;
+    GRANT CREATE ON SCHEMA public TO keeper;
+    GRANT USAGE ON SEQUENCE orders TO clerk;
+    GRANT EXECUTE ON PROCEDURE cheer TO clerk;
+    ALTER DEFAULT PRIVILEGES FOR ROLE keeper IN SCHEMA app GRANT SELECT ON TABLES TO clerk;
+    ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+    COMMENT ON SCHEMA app IS 'the rest';
+    INSERT INTO app.stock VALUES (1, 'Tea', ('x', 'sad', (1, 2)), DEFAULT, DEFAULT, '[1,3)');
+    ";
+
 /// A dump, without the lines that differ in each run.
 pub fn dump(pg_dump: &Path, url: &str) -> String {
     let done = Command::new(pg_dump).arg(url).output().expect("pg_dump starts");
@@ -94,7 +128,7 @@ pub fn restore(psql: &Path, url: &str, dump: &str) {
 async fn a_dump_keeps_the_state_of_an_inherited_trigger() {
     let _permit = permit::busy().await;
     let Some(pg_dump) = program("pg_dump") else { return };
-    let demo = quorate_tests::cluster::Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("it answers");
     let schema = include_str!("../../compat/format-24-switches/make.sql");
     client.batch_execute(schema).await.expect("made");
@@ -157,4 +191,45 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
     assert_eq!((row.get::<_, i32>(0), row.get(1), row.get::<_, i64>(2)), (3, "ok", 7));
     let refused = client.execute("INSERT INTO author (name, p) VALUES ('D', -1)", &[]).await;
     assert_eq!(bank::sqlstate(&refused.expect_err("the domain came along")), "23514");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_kind_of_object_has_the_same_dump_after_a_copy_and_a_restore() {
+    let _permit = permit::busy().await;
+    let Some(pg_dump) = program("pg_dump") else {
+        assert!(std::env::var_os("CI").is_none(), "pg_dump is missing");
+        return;
+    };
+    let [source, target] = [(); 2].map(|()| Demo::start(&["--nodes", "1"]).expect("it starts"));
+    let dump_of = |demo: &Demo, database: &str| {
+        let (node, _) = demo.url().rsplit_once('/').expect("a URL");
+        dump(&pg_dump, &format!("{node}/{database}"))
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let url = format!("'file://{}'", folder.path().display());
+    let client = bank::connect(source.url()).await.expect("it answers");
+    for script in [
+        SHOP,
+        GUARDED_SHOP,
+        "CREATE DATABASE copied TEMPLATE quorate",
+        &format!("BACKUP INTO {url}"),
+        &format!("RESTORE DATABASE quorate AS renamed FROM {url}"),
+        &format!("RESTORE DATABASE copied AS again FROM {url}"),
+    ] {
+        client.batch_execute(script).await.expect(script);
+    }
+    // The target has other ids for its roles and objects.
+    let client = bank::connect(target.url()).await.expect("it answers");
+    client.batch_execute("CREATE ROLE other; CREATE ROLE keeper").await.expect("made");
+    client.batch_execute(&format!("RESTORE FROM {url}")).await.expect("restored");
+
+    let original = dump_of(&source, "quorate");
+    for kind in ["COLLATION", "POLICY", "AGGREGATE", "MATERIALIZED VIEW", "DEFAULT ACL"] {
+        assert!(original.contains(&format!("Type: {kind};")), "{kind}");
+    }
+    let of_source = ["copied", "renamed", "again"].map(|database| (&source, database));
+    for (demo, database) in of_source.into_iter().chain([(&target, "quorate"), (&target, "copied")])
+    {
+        assert_same_dump(&dump_of(demo, database), &original, database);
+    }
 }

@@ -12,7 +12,7 @@ use quorate_kvclient::errors::{check_own_clock, too_old};
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn, runtime, tokens};
 use quorate_planner::catalog::TableDef;
-use quorate_planner::catalog::databases::copies::with_partitions;
+use quorate_planner::catalog::databases::selection::with_partitions;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_planner::catalog::databases::MAIN;
-use quorate_planner::catalog::databases::copies::{moved_to, with_partitions};
+use quorate_planner::catalog::databases::selection::{moved_to, with_partitions};
 use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::ddl::sequences::change::rename_in;

@@ -8,15 +8,16 @@ use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::databases::{DatabaseName, MAIN, missing};
 use quorate_planner::catalog::names::is_temporary;
-use quorate_planner::catalog::roles::{AccessDef, On, Sort};
-use quorate_planner::catalog::schemas::SchemaDef;
+use quorate_planner::catalog::references::renumbering::Renumbering;
+use quorate_planner::catalog::roles::On;
+use quorate_planner::catalog::roles::defaults::id_of;
 use quorate_planner::catalog::store::change::after;
 use quorate_planner::catalog::store::codec;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, sharding,
 };
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::{PUBLIC, parts};
+use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
 use quorate_txn::injected_bugs::Bug;
 
@@ -31,29 +32,6 @@ fn copied(table: &TableDef) -> Result<TableDef, SqlError> {
         true => table.clone(),
         false => table.clone().without_unfinished_work(),
     })
-}
-
-/// The privileges on the schema `public` and the default privileges of a template, for its copy.
-fn copied_rights(
-    template: &CatalogSnapshot,
-    copy: &CatalogSnapshot,
-    schemas: &[SchemaDef],
-) -> Result<Vec<WriteOp>, SqlError> {
-    let mut rows = Vec::new();
-    let public = template.access().of(template.object(Sort::Schema, PUBLIC)?);
-    if let (Some(public), On::Database(id)) = (public, copy.database()) {
-        rows.push(AccessDef { on: On::Public(id), ..AccessDef::clone(public) });
-    }
-    let schema = |id| {
-        let name = &template.schema_by_id(id)?.name;
-        schemas.iter().find(|def| def.name == *name).map(|def| def.id)
-    };
-    let defaults = template.access().row_of(template.database()).defaults;
-    let defaults = Vec::from_iter(defaults.iter().filter_map(|entry| entry.copied(schema, Some)));
-    if !defaults.is_empty() {
-        rows.push(AccessDef { defaults, ..copy.access().row_of(copy.database()) });
-    }
-    rows.iter().map(codec::put_access).collect()
 }
 
 impl SchemaChanger {
@@ -77,7 +55,10 @@ impl SchemaChanger {
         let tables = catalog.tables().filter(|table| kept(&table.name));
         let before = tables.map(|table| copied(table)).collect::<Result<Vec<_>, _>>()?;
         let mut others = read_definitions(txn, &catalog).await?;
-        others.access.retain(|def| matches!(def.on, On::Object(_)));
+        let template_id = id_of(catalog.database());
+        others.access.retain(|def| matches!(def.on, On::Object(_)) || id_of(def.on) == template_id);
+        // As in PostgreSQL, the copy does not get the settings of its template.
+        others.access.iter_mut().for_each(|def| def.settings.clear());
         let count = before.len() as u64;
         let storage = self.cluster.allocate_storage_ids(count + others.ids(&before) + 1).await?;
         let first = ObjectId(storage).unmarked().0;
@@ -89,13 +70,15 @@ impl SchemaChanger {
             TableDef { id: id.unmarked(), storage_id: id, storage_since, ..table.clone() }
         };
         let mut tables: Vec<TableDef> = before.iter().map(new).collect();
-        let old_ids: Vec<ObjectId> = before.iter().map(|table| table.id).collect();
-        let empty = CatalogSnapshot::default().with_access(whole.access().clone());
-        let others = others.settle(&empty, first + count, &old_ids, &mut tables)?;
+        let created = Arc::new(after(whole, creation)?).of(&Some(to.into()));
+        let mut renumbering = Renumbering::default();
+        renumbering.objects.extend(before.iter().zip(&tables).map(|(old, new)| (old.id, new.id)));
+        renumbering.objects.insert(template_id, id_of(created.database()));
+        let empty = CatalogSnapshot::default().with_access(created.access().clone());
+        let others = others.copied_into(&empty, first + count, renumbering, &mut tables)?;
         sharding::rejoin(&Arc::new(empty), &mut tables)?;
         let mut definitions = others.writes()?;
-        let created = Arc::new(after(whole, creation)?).of(&Some(to.into()));
-        definitions.extend(copied_rights(&catalog, &created, &others.schemas)?);
+
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }

@@ -1,7 +1,9 @@
 //! Databases. The first one always exists. Another one exists as long as its schema `public` does.
 
 pub mod copies;
+mod counterparts;
 pub mod scopes;
+pub mod selection;
 
 use quorate_types::error::{SqlError, SqlState};
 

@@ -10,15 +10,13 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::{self, in_schema};
 
-use super::parse;
-use crate::expressions::quoted;
 use crate::ids::{ColumnId, ObjectId};
-use crate::partitions::key_sql;
+use crate::references::{Referrer, Text};
 use crate::routines::RoutineDef;
 use crate::store::objects::Link;
 use crate::store::snapshot::{self, CatalogSnapshot};
 use crate::tables::TableDef;
-use crate::tables::columns::{ColumnDef, DomainUse};
+use crate::tables::columns::ColumnDef;
 use crate::types::collations::unmarked;
 use crate::types::{TypeDef, TypeKind};
 
@@ -73,10 +71,6 @@ impl Role {
 
 /// Gives the new text of an expression; `None` to keep it.
 pub type Rewrite<'f> = &'f mut dyn FnMut(&str, &Role) -> SqlResult<Option<String>>;
-
-fn replace(sql: &mut String, role: &Role, new: Rewrite<'_>) -> SqlResult<()> {
-    new(sql, role).map(|text| text.into_iter().for_each(|text| *sql = text))
-}
 
 impl CatalogSnapshot {
     /// Whether all definitions have their stored form.
@@ -168,95 +162,10 @@ impl CatalogSnapshot {
     }
 }
 
-impl TableDef {
-    /// Replaces the table's expressions.
-    ///
-    /// # Errors
-    /// Those of `new`.
-    pub fn rewrite(&mut self, new: Rewrite<'_>) -> SqlResult<()> {
-        let plain: Vec<String> = self.columns.iter().map(|column| quoted(&column.name)).collect();
-        for column in &mut self.columns {
-            let target = ColumnDef::of(column.id, column.name.clone(), column.ty);
-            if let Some(default) = &mut column.default {
-                replace(&mut default.sql, &Role::Default(target.clone()), new)?;
-            }
-            if let Some(sql) = &mut column.generated {
-                replace(sql, &Role::Generated(target), new)?;
-            }
-            column.domain.iter_mut().try_for_each(|domain| domain.rewrite(column.ty, new))?;
-        }
-        for check in &mut self.checks {
-            replace(&mut check.sql, &Role::Check, new)?;
-        }
-        for sql in self.rules.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
-            replace(sql, &Role::Trigger, new)?;
-        }
-        for part in &mut self.computed {
-            replace(&mut part.name, &Role::IndexPart, new)?;
-            part.generated = Some(part.name.clone());
-        }
-        for key in self.partitioning.iter_mut().flat_map(|by| &mut by.keys) {
-            if !plain.contains(key)
-                && let Some(sql) = new(key, &Role::PartitionKey)?
-            {
-                *key = key_sql(&parse(&sql)?);
-            }
-        }
-        Ok(())
-    }
-
-    /// The table's expressions, and the query of a materialized view.
-    pub fn texts(&self) -> impl Iterator<Item = &str> {
-        let columns = self.columns.iter().chain(&self.computed);
-        let values = columns.flat_map(|column| {
-            column.default.iter().map(|default| &default.sql).chain(&column.generated)
-        });
-        let checks = self.checks.iter().map(|check| &check.sql);
-        let keys = self.partitioning.iter().flat_map(|by| &by.keys);
-        let query = self.materialized.iter().map(|query| &query.sql);
-        let conditions = self.rules.triggers.iter().flat_map(|trigger| &trigger.condition);
-        let conditions = conditions.chain(self.rules.policies.iter().flat_map(|it| it.texts()));
-        values.chain(checks).chain(keys).chain(conditions).chain(query).map(String::as_str)
-    }
-}
-
-impl DomainUse {
-    fn rewrite(&mut self, ty: PgType, new: Rewrite<'_>) -> SqlResult<()> {
-        for (checks, ty) in self.checks_mut(ty) {
-            checks
-                .iter_mut()
-                .try_for_each(|it| replace(&mut it.sql, &Role::DomainCheck(ty), new))?;
-        }
-        Ok(())
-    }
-}
-
 impl TypeDef {
     /// Whether the type's expressions, if it has any, have their stored form.
     pub fn is_resolved(&self) -> bool {
         !matches!(&self.kind, TypeKind::Domain(domain) if !domain.resolved)
-    }
-
-    /// Replaces the expressions of a domain.
-    ///
-    /// # Errors
-    /// Those of `new`.
-    pub fn rewrite(&mut self, new: Rewrite<'_>) -> SqlResult<()> {
-        let TypeKind::Domain(domain) = &mut self.kind else { return Ok(()) };
-        if let Some(default) = &mut domain.default {
-            let value = ColumnDef::of(ColumnId(0), String::from("value"), domain.ty);
-            replace(&mut default.sql, &Role::Default(value), new)?;
-        }
-        domain.base.iter_mut().try_for_each(|base| base.rewrite(domain.ty, new))?;
-        let role = Role::DomainCheck(domain.ty);
-        domain.checks.iter_mut().try_for_each(|check| replace(&mut check.sql, &role, new))
-    }
-
-    /// The default and the conditions of a domain.
-    pub fn texts(&self) -> Vec<&str> {
-        let TypeKind::Domain(domain) = &self.kind else { return Vec::new() };
-        let default = domain.default.iter().map(|default| default.sql.as_str());
-        default.chain(domain.checks.iter().map(|check| check.sql.as_str())).collect()
     }
 }
 
@@ -265,13 +174,16 @@ impl RoutineDef {
     ///
     /// # Errors
     /// Those of `new`.
-    pub fn rewrite(&mut self, catalog: &CatalogSnapshot, new: Rewrite<'_>) -> SqlResult<()> {
-        for argument in &mut self.arguments {
-            if let (Some(sql), Some(ty)) = (&mut argument.default, argument.ty.values(catalog)?) {
-                let name = argument.name.clone().unwrap_or_default();
-                replace(sql, &Role::Default(ColumnDef::of(ColumnId(0), name, ty)), new)?;
+    pub fn rewrite_defaults(
+        &mut self,
+        catalog: &CatalogSnapshot,
+        new: Rewrite<'_>,
+    ) -> SqlResult<()> {
+        self.rewrite_texts(|sql, text| match text {
+            Text::Argument(name, ty) if let Some(ty) = ty.values(catalog)? => {
+                new(sql, &Role::Default(ColumnDef::of(ColumnId(0), name.clone(), ty)))
             }
-        }
-        Ok(())
+            _ => Ok(None),
+        })
     }
 }

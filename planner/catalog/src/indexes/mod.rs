@@ -137,6 +137,11 @@ pub struct IndexDef {
 pub(crate) const INDEX_OIDS: u32 = 64;
 
 impl IndexDef {
+    /// Whether a column or an expression of the table is among the keys, or is the predicate.
+    pub fn uses_part(&self, id: ColumnId) -> bool {
+        self.predicate == Some(id) || self.columns.iter().any(|part| part.column == id)
+    }
+
     /// Whether the index is in the middle of being built or dropped.
     pub fn is_being_built(&self) -> bool {
         !matches!(self.state, IndexState::Public | IndexState::Unread)

@@ -25,11 +25,6 @@ impl PolicyDef {
         self.using.iter().chain(&self.check)
     }
 
-    /// The conditions, to change them.
-    pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
-        self.using.iter_mut().chain(&mut self.check)
-    }
-
     /// The full names of the users' relations that the conditions read.
     fn relations(&self) -> Vec<String> {
         let mut names = Vec::new();
@@ -51,7 +46,7 @@ impl PolicyDef {
     /// Moves the policy to a copy of its table. Only the table itself has its name in the
     /// subqueries of a stored condition.
     pub fn rename_table(&mut self, from: &str, to: &str) {
-        for sql in self.texts_mut() {
+        for sql in self.using.iter_mut().chain(&mut self.check) {
             let Ok(mut expr) = parse(sql) else { continue };
             let _ = walk::expressions_mut(&mut expr, |part| {
                 if let Expr::CompoundIdentifier(parts) = part

@@ -106,24 +106,3 @@ impl CatalogSnapshot {
         Some(grants)
     }
 }
-
-impl DefaultPrivileges {
-    /// The entry for a copy of its database; `None` if the copy lacks its schema or its role.
-    pub fn copied(
-        &self,
-        schema: impl Fn(ObjectId) -> Option<ObjectId>,
-        role: impl Fn(ObjectId) -> Option<ObjectId>,
-    ) -> Option<Self> {
-        let maker = role(self.maker)?;
-        let scope = match self.scope {
-            Scope::Schema(id) => Scope::Schema(schema(id)?),
-            scope => scope,
-        };
-        let grant = |grant: &Grant| {
-            let to = grant.to.map_or(Some(None), |to| role(to).map(Some))?;
-            Some(Grant { to, by: maker, ..grant.clone() })
-        };
-        let grants = self.grants.iter().filter_map(grant).collect();
-        Some(Self { maker, scope, sort: self.sort, grants })
-    }
-}

@@ -126,12 +126,4 @@ impl AggregateDef {
         let declared = finish.map(|def| def.result);
         declared.filter(|ty| !ty.is_polymorphic()).unwrap_or(self.state)
     }
-
-    /// The users' functions, to give them other ids.
-    pub fn functions_mut(&mut self) -> impl Iterator<Item = &mut ObjectId> {
-        self.finish.iter_mut().chain([&mut self.step]).filter_map(|function| match function {
-            SupportFunction::Routine(id) => Some(id),
-            SupportFunction::BuiltIn(_) => None,
-        })
-    }
 }

@@ -231,15 +231,6 @@ impl RoutineDef {
         self.inputs().map(|argument| argument.ty).collect()
     }
 
-    /// The types and relations that the arguments and the result are made of.
-    pub fn defined_types(&self) -> impl Iterator<Item = ObjectId> {
-        let types = self.arguments.iter().map(|argument| argument.ty).chain([self.result]);
-        types.chain(self.aggregate.as_ref().map(|it| it.state)).filter_map(|ty| match ty {
-            RoutineType::Defined { id, .. } => Some(id),
-            RoutineType::BuiltIn(_) | RoutineType::Pseudo(_) => None,
-        })
-    }
-
     /// The users' functions that an aggregate is made of.
     pub fn support_functions(&self) -> impl Iterator<Item = ObjectId> {
         let all = self.aggregate.iter().flat_map(|it| it.finish.iter().chain([&it.step]));
@@ -254,15 +245,9 @@ impl RoutineDef {
         self.arguments.iter().filter_map(|argument| argument.default.as_deref())
     }
 
-    /// The texts through which the routine depends on other objects.
-    pub fn texts(&self) -> impl Iterator<Item = &str> {
-        self.defaults().chain(if self.has_standard_body() { self.statements() } else { Vec::new() })
-    }
-
     /// The statements of a body in SQL.
     pub fn statements(&self) -> Vec<&str> {
-        let all = split(tokenize(&self.body).unwrap_or_default());
-        all.iter().map(|tokens| text_of(&self.body, tokens)).collect()
+        statements_of(&self.body)
     }
 
     /// Whether the body was written after `RETURN` or `BEGIN ATOMIC`.
@@ -314,4 +299,10 @@ impl RoutineDef {
     pub fn is_anonymous(&self) -> bool {
         self.id == ANONYMOUS
     }
+}
+
+/// The statements of a body in SQL.
+pub(crate) fn statements_of(body: &str) -> Vec<&str> {
+    let statements = split(tokenize(body).unwrap_or_default());
+    statements.iter().map(|tokens| text_of(body, tokens)).collect()
 }

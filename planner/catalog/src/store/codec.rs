@@ -16,6 +16,7 @@ use super::objects::Object;
 use super::snapshot::CatalogSnapshot;
 use crate::ids::ObjectId;
 use crate::kv::{Span, WriteOp};
+use crate::references::Referrer;
 use crate::roles::{AccessDef, FIRST, On, RoleDef, SystemSettings};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -364,7 +365,7 @@ fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
     }
     // There is nothing to convert in such a table of an earlier release.
     let has_domain = table.columns.iter().any(|column| column.domain.is_some());
-    table.resolved |= !has_domain && table.texts().next().is_none();
+    table.resolved |= !has_domain && table.partitioning.is_none() && table.texts().is_empty();
     table.check().map_err(|why| {
         SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
     })?;

@@ -7,6 +7,7 @@ use quorate_types::RowType;
 use quorate_types::array::element_of;
 
 use crate::ids::ObjectId;
+use crate::references::Referrer;
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
 use crate::sequences::SequenceDef;
@@ -144,6 +145,7 @@ pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
         TriggerFunction::Routine(id) => Some(Link::Calls(id)),
         TriggerFunction::BuiltIn(_) => None,
     });
-    let words = table.texts().flat_map(Link::of_words);
+    let texts = table.texts();
+    let words = texts.iter().flat_map(|sql| Link::of_words(sql));
     keys.chain(calls).chain(words).chain(single.into_iter().flatten()).collect()
 }

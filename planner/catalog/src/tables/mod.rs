@@ -214,15 +214,7 @@ impl TableDef {
 
     /// Removes computed parts that no index uses any more.
     pub fn forget_unused_parts(&mut self) {
-        let used = |id: ColumnId| {
-            let of = |index: &IndexDef| {
-                index.predicate == Some(id) || index.columns.iter().any(|part| part.column == id)
-            };
-            self.indexes.iter().any(of)
-        };
-        let used: Vec<ColumnId> =
-            self.computed.iter().map(|part| part.id).filter(|id| used(*id)).collect();
-        self.computed.retain(|part| used.contains(&part.id));
+        self.computed.retain(|part| self.indexes.iter().any(|index| index.uses_part(part.id)));
     }
 
     /// The primary key.

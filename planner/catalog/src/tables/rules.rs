@@ -2,9 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::ObjectId;
 use crate::policies::PolicyDef;
-use crate::triggers::{TriggerDef, TriggerFunction};
+use crate::triggers::TriggerDef;
 
 /// The triggers and policies of a table or view.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -27,17 +26,6 @@ impl Rules {
     /// Whether there is nothing to store.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Points the triggers at the copies of their functions, and drops those without one.
-    pub fn renumber(&mut self, ids: &std::collections::BTreeMap<ObjectId, ObjectId>) {
-        self.triggers.retain_mut(|trigger| match &mut trigger.function {
-            TriggerFunction::Routine(id) => ids.get(id).map(|new| *id = *new).is_some(),
-            TriggerFunction::BuiltIn(_) => true,
-        });
-        for trigger in &mut self.triggers {
-            trigger.exceptions.retain_mut(|(id, _)| ids.get(id).map(|new| *id = *new).is_some());
-        }
     }
 
     /// What decides which rows a role may use.

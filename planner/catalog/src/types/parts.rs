@@ -1,6 +1,4 @@
-//! Which columns and types are made of a type, and their counterparts in another catalog.
-
-use std::collections::BTreeMap;
+//! Which columns and types are made of a type.
 
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
@@ -8,7 +6,6 @@ use quorate_types::collation::Collated;
 use quorate_types::simple::composite::{RowDef, RowType};
 
 use super::{DomainDef, TypeDef, TypeKind};
-use crate::ids::ObjectId;
 use crate::tables::TableDef;
 use crate::tables::columns::{ColumnDef, DomainUse};
 
@@ -45,13 +42,17 @@ impl ColumnDef {
 impl TypeDef {
     /// Whether a column has this type.
     pub fn is_of(&self, column: &ColumnDef) -> bool {
-        match self.kind {
-            TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Collation(_) => {
-                column.domain.is_none() && self.is_in(column.ty)
+        self.is_used_by(column.ty, column.domain.as_ref())
+    }
+
+    /// Whether values of a type, or of a domain over it, are directly made of this one.
+    pub fn is_used_by(&self, ty: PgType, domain: Option<&DomainUse>) -> bool {
+        match (&self.kind, domain) {
+            (TypeKind::Domain(_), Some(domain)) => {
+                domain.levels().any(|level| level.oid == self.id.oid())
             }
-            TypeKind::Domain(_) => {
-                column.domain.iter().flat_map(DomainUse::levels).any(|it| it.oid == self.id.oid())
-            }
+            (TypeKind::Domain(_), None) | (_, Some(_)) => false,
+            (_, None) => self.is_in(ty),
         }
     }
 
@@ -86,57 +87,6 @@ impl TypeDef {
         let is_collated =
             matches!(self.kind, TypeKind::Collation(_)) && collation(ty) == collation(self.ty());
         is_collated || ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
-    }
-}
-
-/// The counterparts of user-defined types in another catalog, by their oids in the first; and
-/// those of the tables whose rows may be values.
-#[derive(Debug, Default)]
-pub struct Counterparts(pub BTreeMap<u32, TypeDef>, pub BTreeMap<ObjectId, ObjectId>);
-
-impl Counterparts {
-    /// The counterpart of a type. All parts are replaced at once, because a new oid may equal the
-    /// old one of another type.
-    pub fn of(&self, ty: PgType) -> PgType {
-        match (element_of(ty), RowType::in_type(ty)) {
-            // `int2vector` is not the array type of its elements.
-            (Some(element), _) if self.of(element) == element => ty,
-            (Some(element), _) => array_of(self.of(element)).unwrap_or(ty),
-            _ if let Some(def) = self.0.get(&ty.oid()) => def.ty(),
-            (_, Some(row)) => {
-                let mut def = RowDef::clone(&row.def());
-                def.fields.iter_mut().for_each(|(_, field)| *field = self.of(*field));
-                if let Some(table) = ObjectId::of_oid(ty.oid()).and_then(|id| self.1.get(&id)) {
-                    def.oids = table.row_type_oids();
-                }
-                RowType::of(def).ty()
-            }
-            _ => ty,
-        }
-    }
-
-    /// A definition over the counterparts of the types that it is made of.
-    pub fn definition(&self, def: &TypeDef) -> TypeDef {
-        let mut def = def.clone();
-        match &mut def.kind {
-            TypeKind::Domain(domain) => {
-                domain.ty = self.of(domain.ty);
-                domain.base.iter_mut().for_each(|base| self.apply_to_domain(base));
-            }
-            TypeKind::Composite(row) => *row = RowType::in_type(self.of(row.ty())).unwrap_or(*row),
-            TypeKind::Enum(_) | TypeKind::Collation(_) => {}
-        }
-        def
-    }
-
-    /// Gives a column the counterparts of its type and its domain.
-    pub fn apply(&self, column: &mut ColumnDef) {
-        column.ty = self.of(column.ty);
-        column.domain.iter_mut().for_each(|domain| self.apply_to_domain(domain));
-    }
-
-    fn apply_to_domain(&self, domain: &mut DomainUse) {
-        self.0.get(&domain.oid).into_iter().for_each(|def| domain.replace(domain.oid, def));
     }
 }
 

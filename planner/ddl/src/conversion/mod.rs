@@ -15,7 +15,7 @@ use quorate_catalog::store::change::after;
 use quorate_catalog::store::{self, codec};
 use quorate_catalog::views::{Reads, Uses, ViewDef};
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnDef, ObjectId, TableDef, TypeDef, TypeKind,
+    CatalogChange, CatalogSnapshot, ColumnDef, ObjectId, Referrer, TableDef, TypeDef, TypeKind,
 };
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::names::folded;

@@ -12,7 +12,7 @@ use quorate_catalog::expressions::may_contain;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::store::codec;
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, PUBLIC, local, parts};
 
@@ -30,8 +30,8 @@ fn may_be_standard(def: &RoutineDef) -> bool {
 fn relied_on(catalog: &CatalogSnapshot) -> BTreeSet<ObjectId> {
     let of_tables = catalog.tables().flat_map(|table| table.texts());
     let texts = of_tables.chain(catalog.types().flat_map(|def| def.texts()));
-    let texts = texts.chain(catalog.views().map(|view| view.sql.as_str()));
-    let named: BTreeSet<_> = texts.flat_map(|sql| catalog.named_in(sql)).collect();
+    let texts = texts.chain(catalog.views().map(|view| view.sql.clone()));
+    let named: BTreeSet<_> = texts.flat_map(|sql| catalog.named_in(&sql)).collect();
     let (mut callers, mut others): (Vec<_>, Vec<_>) = catalog.routines().partition(|def| {
         def.properties.is_security_definer
             || def.properties.volatility == Volatility::Immutable

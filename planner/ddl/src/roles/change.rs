@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::references::{Part, Referrer};
 use quorate_catalog::roles::hba::HBA;
 use quorate_catalog::roles::{
     Access, Attributes, DatabaseSetting, FIRST, Membership, RoleDef, predefined,
@@ -232,8 +233,7 @@ fn drop_role(
     }
     let mut uses = Vec::new();
     for def in access.objects() {
-        let grants = def.grants.iter().flatten().chain(def.columns.iter().flat_map(|(_, g)| g));
-        let named = grants.into_iter().any(|grant| grant.to == Some(role.id));
+        let named = def.named_roles().contains(&(Part::Grant, role.id));
         let what = catalog.object_in_words(def.on);
         let defaults = def.defaults.iter().filter(|it| it.roles().any(|named| named == role.id));
         let makers = defaults.map(|it| access.name_of(it.maker));

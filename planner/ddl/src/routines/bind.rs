@@ -32,7 +32,7 @@ pub(crate) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
     if def.aggregate.is_some() {
         return settle_aggregate(new, &Arc::new(def), build);
     }
-    def.rewrite(build.catalog, &mut |sql, role| {
+    def.rewrite_defaults(build.catalog, &mut |sql, role| {
         let mut sql = sql.to_owned();
         build.resolve(&mut sql, None, role).map(|()| Some(sql))
     })?;

@@ -17,7 +17,7 @@ use quorate_catalog::tables::empty::add_hidden_key;
 use quorate_catalog::tables::key_types::check_type;
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, DomainUse, IndexDef, IndexId, IndexState,
-    NewType, ObjectId, TableDef, Work,
+    NewType, ObjectId, Referrer, TableDef, Work,
 };
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{beside, local};

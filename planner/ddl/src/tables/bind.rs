@@ -12,7 +12,7 @@ use quorate_catalog::routines::Volatility;
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnDef, DefaultExpr, ObjectId, TableDef, Work,
+    CatalogChange, CatalogSnapshot, ColumnDef, DefaultExpr, ObjectId, Referrer, TableDef, Work,
 };
 use quorate_functions::REGISTRY;
 use quorate_proto::Timestamp;
@@ -92,7 +92,7 @@ fn resolve_expressions(op: &mut DdlOp, table: &TableDef, build: &Build<'_>) -> S
         _ => {}
     }
     // `IF NOT EXISTS` may have skipped a column with its constraints.
-    let is_stored = |sql: &str| table.texts().any(|text| text == sql);
+    let is_stored = |sql: &str| table.texts().iter().any(|text| text == sql);
     for column in columns {
         if let Some((sql, def)) = column.generated.as_mut().zip(table.column_named(&column.name))
             && is_stored(sql)

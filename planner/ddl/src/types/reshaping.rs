@@ -13,7 +13,8 @@ use quorate_catalog::tables::foreign_keys::referring;
 use quorate_catalog::types::rows::named_rows;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnDef, Link, ObjectId, TableDef, TypeDef, TypeKind, store,
+    CatalogChange, CatalogSnapshot, ColumnDef, Link, ObjectId, Referrer, TableDef, TypeDef,
+    TypeKind, store,
 };
 use quorate_types::RowType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -45,8 +46,9 @@ fn check_texts(
     lost: &[&str],
     is_resized: bool,
 ) -> SqlResult<()> {
-    let of_tables = catalog.tables().flat_map(|it| it.texts().map(|sql| (it.id, sql)));
-    let of_views = catalog.views().map(|view| (view.id, view.sql.as_str()));
+    let of_tables =
+        catalog.tables().flat_map(|def| def.texts().into_iter().map(|sql| (def.id, sql)));
+    let of_views = catalog.views().map(|view| (view.id, view.sql.clone()));
     let of_types = catalog.types().flat_map(|it| it.texts().into_iter().map(|sql| (it.id, sql)));
     let name = local(catalog.name_by_id(id).unwrap_or_default());
     let is_affected = |sql: &str| {

@@ -1,0 +1,269 @@
+//! Finds or creates the counterparts of definitions in the catalog that they are copied into.
+
+use std::ops::RangeFrom;
+
+use quorate_types::error::{SqlError, SqlState};
+
+use super::copies::Definitions;
+use crate::ids::ObjectId;
+use crate::references::renumbering::Renumbering;
+use crate::roles::predefined::ROLES;
+use crate::roles::{AccessDef, FIRST, On, RoleDef};
+use crate::routines::RoutineDef;
+use crate::schemas::SchemaDef;
+use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::TableDef;
+use crate::types::rows::named_rows;
+use crate::types::{TypeDef, TypeKind};
+
+/// Whether the target has the type of a backup. An enum may have more labels.
+/// The texts of a domain from an earlier release
+/// cannot be compared with resolved ones, so only the names of its checks count.
+fn is_same_type(there: &TypeDef, wanted: &TypeDef) -> bool {
+    let without_texts = |def: &TypeDef| {
+        let TypeKind::Domain(domain) = &def.kind else { return None };
+        let checks: Vec<String> = domain.checks.iter().map(|check| check.name.clone()).collect();
+        Some((domain.ty, domain.nullable, domain.default.is_some(), checks))
+    };
+    if let (TypeKind::Enum(there), TypeKind::Enum(wanted)) = (&there.kind, &wanted.kind) {
+        return wanted.def().labels.iter().all(|label| there.def().labels.contains(label));
+    }
+    there == wanted || !wanted.is_resolved() && without_texts(there) == without_texts(wanted)
+}
+
+/// The routine of a catalog beside which another one cannot exist.
+fn rival<'c>(catalog: &'c CatalogSnapshot, def: &RoutineDef) -> Option<&'c RoutineDef> {
+    let mut named = catalog.routines_named(&def.name).map(AsRef::as_ref);
+    named.find(|there| there.overload == def.overload || there.input_types() == def.input_types())
+}
+
+fn routine_exists(catalog: &CatalogSnapshot, def: &RoutineDef) -> SqlError {
+    let message = format!("{} already exists", def.described(catalog));
+    SqlError::new(SqlState::DUPLICATE_FUNCTION, message)
+}
+
+/// A copy in progress.
+struct Copier<'c> {
+    target: &'c CatalogSnapshot,
+    ids: RangeFrom<u64>,
+    renumbering: Renumbering,
+    /// The definitions that the target lacks.
+    new: Definitions,
+}
+
+impl Copier<'_> {
+    fn next_id(&mut self) -> ObjectId {
+        ObjectId(self.ids.next().unwrap_or(u64::MAX))
+    }
+
+    /// Gives an object a new id.
+    fn renumber(&mut self, id: &mut ObjectId) {
+        let new = self.next_id();
+        self.renumbering.objects.insert(std::mem::replace(id, new), new);
+    }
+
+    /// Matches schemas by name.
+    fn schemas(&mut self, schemas: &[SchemaDef]) {
+        for def in schemas {
+            if let Some(there) = self.target.schema(&def.name) {
+                self.renumbering.objects.insert(def.id, there.id);
+                continue;
+            }
+            let mut copy = def.clone();
+            self.renumber(&mut copy.id);
+            self.new.schemas.push(copy);
+        }
+    }
+
+    /// Matches roles by name.
+    fn roles(&mut self, roles: &[RoleDef]) {
+        let built_in = ROLES.iter().map(|role| role.id).chain([FIRST]);
+        self.renumbering.roles.extend(built_in.map(|id| (id, id)));
+        for role in roles {
+            let there = self.target.access().role_named(&role.name).map(|there| there.id);
+            let id = there.unwrap_or_else(|| self.next_id());
+            self.renumbering.roles.insert(role.id, id);
+            if there.is_none() {
+                // Default privileges of earlier formats name no database.
+                self.new.roles.push(RoleDef { id, defaults: Vec::new(), ..role.clone() });
+            }
+        }
+    }
+
+    /// Matches types by name. One of the same name must be equal.
+    fn types(&mut self, types: &[TypeDef]) -> Result<(), SqlError> {
+        // A type comes after those that it is made of, so it has more parts than each of them.
+        let mut ordered = Vec::from_iter(types);
+        ordered.sort_by_cached_key(|def| types.iter().filter(|part| part.is_part_of(def)).count());
+        for def in ordered {
+            let mut wanted = def.clone();
+            self.renumbering.apply(&mut wanted);
+            let counterpart = match self.target.user_type(&def.name) {
+                Some(there) if is_same_type(there, &wanted.with_id(there.id)) => {
+                    TypeDef::clone(there)
+                }
+                Some(_) => {
+                    let message = format!("type \"{}\" already exists", def.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+                        .with_detail("It is not the one of the backup."));
+                }
+                None => {
+                    let copy = wanted.with_id(self.next_id());
+                    // The next id is that of its arrays.
+                    self.next_id();
+                    self.new.types.push(copy.clone());
+                    copy
+                }
+            };
+            self.renumbering.objects.insert(def.id, counterpart.id);
+            self.renumbering.types.insert(def.id.oid(), counterpart);
+        }
+        Ok(())
+    }
+
+    /// Matches routines by name and signature. An existing routine keeps its body.
+    fn routines(&mut self, routines: &[RoutineDef]) -> Result<(), SqlError> {
+        let signature =
+            |def: &RoutineDef| (def.overload, def.input_types(), def.result, def.returns_set);
+        let mut ordered = routines.to_vec();
+        ordered.sort_by_key(|def| def.aggregate.is_some());
+        for mut copy in ordered {
+            if !self.renumbering.apply(&mut copy) {
+                continue;
+            }
+            match rival(self.target, &copy) {
+                Some(there) if signature(there) == signature(&copy) => {
+                    self.renumbering.objects.insert(copy.id, there.id);
+                }
+                Some(there) => {
+                    let error = routine_exists(self.target, there);
+                    return Err(error.with_detail("It is not the one of the backup."));
+                }
+                None => {
+                    self.renumber(&mut copy.id);
+                    self.new.routines.push(copy);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the owner and the privileges of an object, unless the target has its own. A database
+    /// only gains the settings and default privileges that it lacks.
+    fn access(&mut self, def: &AccessDef) {
+        let mut copy = def.clone();
+        if !self.renumbering.apply(&mut copy) {
+            return;
+        }
+        let access = self.target.access();
+        if !matches!(copy.on, On::Database(_)) {
+            self.new.access.extend(access.of(copy.on).is_none().then_some(copy));
+            return;
+        }
+        let known = access.row_of(copy.on);
+        copy.settings.retain(|new| {
+            known.settings.iter().all(|old| (old.role, &old.name) != (new.role, &new.name))
+        });
+        copy.defaults.retain(|new| !known.defaults.iter().any(|old| old.is_for_same(new)));
+        let mut merged = known.clone();
+        merged.settings.extend(copy.settings);
+        merged.defaults.extend(copy.defaults);
+        self.new.access.extend((merged != known).then_some(merged));
+    }
+}
+
+impl Definitions {
+    /// Refuses to copy values that are rows of a table without that table.
+    fn check_row_types(
+        &self,
+        tables: &[TableDef],
+        renumbering: &Renumbering,
+    ) -> Result<(), SqlError> {
+        let columns = tables.iter().flat_map(|table| &table.columns).map(|column| column.ty);
+        let is_copied = |id: &ObjectId| {
+            renumbering.objects.contains_key(id) || self.types.iter().any(|it| it.id == *id)
+        };
+        let mut types = columns.chain(self.types.iter().map(TypeDef::ty));
+        let Some(ty) = types.find(|ty| !named_rows(*ty).iter().all(is_copied)) else {
+            return Ok(());
+        };
+        let message = format!("type {} needs a table that is not restored with it", ty.sql_name());
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+    }
+
+    /// Fails if a name has been taken in the meantime.
+    ///
+    /// # Errors
+    /// `42710`, `42P07`, `42723`
+    pub fn check_names(&self, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+        if let Some(there) = self.routines.iter().find_map(|def| rival(catalog, def)) {
+            return Err(routine_exists(catalog, there));
+        }
+        if let Some(def) = self.types.iter().find(|def| catalog.user_type(&def.name).is_some()) {
+            let message = format!("type \"{}\" already exists", def.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        let sequences = self.sequences.iter().map(|sequence| &sequence.definition.name);
+        let mut names = sequences.chain(self.views.iter().map(|view| &view.name));
+        match names.find(|name| catalog.is_taken(name)) {
+            Some(name) => {
+                let message = format!("relation \"{name}\" already exists");
+                Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The number of ids that a restore needs for these definitions and the tables' policies.
+    pub fn ids<'t>(&self, tables: impl IntoIterator<Item = &'t TableDef>) -> u64 {
+        let policies: usize = tables.into_iter().map(|table| table.rules.policies.len()).sum();
+        let others = self.sequences.len() + self.views.len() + self.schemas.len();
+        let others = others + self.roles.len() + self.routines.len() + policies;
+        (self.types.len() * 2 + others) as u64
+    }
+
+    /// The definitions that a catalog needs for a copy, with new ids from `first` on. `renumbering` has
+    /// the new ids of the `tables`, whose references are updated.
+    ///
+    /// # Errors
+    /// `42710` for another type of the same name, `42P07` for a sequence whose name is taken.
+    pub fn copied_into(
+        &self,
+        target: &CatalogSnapshot,
+        first: u64,
+        mut renumbering: Renumbering,
+        tables: &mut [TableDef],
+    ) -> Result<Self, SqlError> {
+        self.check_row_types(tables, &renumbering)?;
+        // The first database has the same id everywhere.
+        renumbering.objects.entry(ObjectId(0)).or_insert(ObjectId(0));
+        let mut copier = Copier { target, ids: first.., renumbering, new: Self::default() };
+        copier.schemas(&self.schemas);
+        copier.roles(&self.roles);
+        copier.types(&self.types)?;
+        let mut sequences = self.sequences.clone();
+        sequences.iter_mut().for_each(|sequence| copier.renumber(&mut sequence.definition.id));
+        let mut views = self.views.clone();
+        views.iter_mut().for_each(|view| copier.renumber(&mut view.id));
+        copier.routines(&self.routines)?;
+        self.access.iter().for_each(|def| copier.access(def));
+        for policy in tables.iter_mut().flat_map(|table| &mut table.rules.policies) {
+            policy.id = copier.next_id();
+        }
+
+        let Copier { renumbering, new, .. } = copier;
+        let mut new = Self { sequences, views, ..new };
+        new.sequences.retain_mut(|sequence| renumbering.apply(&mut sequence.definition));
+        new.views.retain_mut(|view| renumbering.apply(view));
+        new.roles.retain_mut(|role| renumbering.apply(role));
+        for table in tables {
+            renumbering.apply(table);
+        }
+        if !self.system.is_empty() {
+            // The target cluster's own settings take precedence.
+            new.system = self.system.clone();
+            new.system.0.extend(target.access().system.0.clone());
+        }
+        new.check_names(target).map(|()| new)
+    }
+}

@@ -1,0 +1,254 @@
+//! Chooses the definitions that some tables or one database need.
+
+use std::collections::BTreeSet;
+
+use quorate_types::full_name::{
+    PUBLIC, database_of, in_database, in_schema, local, parts, schema_in_database, without_database,
+};
+
+use super::copies::{Definitions, SequenceBackup};
+use crate::expressions::{may_contain, mentions};
+use crate::ids::ObjectId;
+use crate::references::{Part, Referrer, Target};
+use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
+use crate::schemas::SchemaDef;
+use crate::tables::TableDef;
+use crate::types::collations::unmarked;
+use crate::views::ViewDef;
+
+/// Returns these table names and those of their partitions at any depth.
+pub fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String> {
+    let mut names = names.to_vec();
+    let mut next: Vec<_> = all.iter().filter(|table| names.contains(&table.name)).collect();
+    while let Some(parent) = next.pop() {
+        for table in all {
+            let is_part = table.partition_of.as_ref().is_some_and(|of| of.parent == parent.id);
+            if is_part && !names.contains(&table.name) {
+                names.push(table.name.clone());
+                next.push(table);
+            }
+        }
+    }
+    names
+}
+
+/// Changes the database in the full name of an object. Returns `false` if the object is not in the
+/// first of the two.
+pub fn moved_to(name: &mut String, (from, to): (Option<&str>, Option<&str>)) -> bool {
+    if database_of(parts(name).0) != from {
+        return false;
+    }
+    let bare = without_database(name);
+    *name = to.map_or_else(|| bare.clone(), |database| in_database(database, &bare));
+    true
+}
+
+impl Definitions {
+    /// Keeps only the definitions that these tables need.
+    pub fn only_for(&mut self, tables: &[&TableDef]) {
+        self.keep_databases_of(tables);
+        // Keep the views that depend only on these tables and on such views.
+        let mut there: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
+        loop {
+            let reads_only = |view: &&ViewDef| view.reads.iter().all(|(id, _)| there.contains(id));
+            let new = self.views.iter().filter(|view| !there.contains(&view.id));
+            let new: Vec<ObjectId> = new.filter(reads_only).map(|view| view.id).collect();
+            if new.is_empty() {
+                break;
+            }
+            there.extend(new);
+        }
+        self.views.retain(|view| there.contains(&view.id));
+        self.keep_connected_views(tables);
+        there.retain(|id| {
+            tables.iter().any(|it| it.id == *id) || self.views.iter().any(|it| it.id == *id)
+        });
+        self.keep_needed_by(tables, &there);
+        let types = self.types.iter().map(|def| &def.name);
+        let sequences = self.sequences.iter().map(|own| &own.definition.name);
+        let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
+        let others = others.chain(self.routines.iter().map(|def| &def.name));
+        let names: Vec<&String> = tables.iter().map(|table| &table.name).chain(others).collect();
+        self.schemas.retain(|def| names.iter().any(|name| parts(name).0 == def.name));
+        let types = self.types.iter().map(|def| def.id);
+        let sequences = self.sequences.iter().map(|own| own.definition.id);
+        let schemas = self.schemas.iter().map(|def| def.id);
+        let routines = self.routines.iter().map(|def| def.id);
+        there.extend(types.chain(sequences).chain(schemas).chain(routines));
+        self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
+        self.keep_named_roles(tables);
+    }
+
+    /// Keeps only the objects of one database, which has these tables, and moves them to another.
+    /// `None` is the first database.
+    pub fn move_database(&mut self, homes: (Option<&str>, Option<&str>), tables: &[&TableDef]) {
+        let mut kept = Vec::from_iter(tables.iter().map(|table| table.id));
+        let [from, to] =
+            [homes.0, homes.1].map(|it| it.map(|name| schema_in_database(name, PUBLIC)));
+        let public = self.schemas.iter().find(|def| Some(&def.name) == from.as_ref()).cloned();
+        self.schemas.retain(|def| Some(&def.name) != from.as_ref());
+        let mut keep =
+            |id, name: &mut String| moved_to(name, homes).then(|| kept.push(id)).is_some();
+        self.types.retain_mut(|def| keep(def.id, &mut def.name));
+        self.sequences.retain_mut(|it| keep(it.definition.id, &mut it.definition.name));
+        self.views.retain_mut(|def| keep(def.id, &mut def.name));
+        self.routines.retain_mut(|def| keep(def.id, &mut def.name));
+        self.schemas.retain_mut(|def| {
+            let mut member = in_schema(&def.name, "member");
+            let is_kept = keep(def.id, &mut member);
+            def.name = parts(&member).0.to_owned();
+            is_kept
+        });
+        // A database other than the first exists by its schema `public`, whose id it has.
+        let id = public.as_ref().map_or(ObjectId(0), |def| def.id);
+        let moved_id = if homes.1.is_some() { id } else { ObjectId(0) };
+        let has_settings = homes.0.is_some() == homes.1.is_some();
+        let comment = public.and_then(|def| def.comment);
+        self.schemas.extend(to.map(|name| SchemaDef { id, name, comment }));
+        self.access.retain_mut(|def| match def.on {
+            On::Object(object) => kept.contains(&object),
+            On::Database(database) | On::Public(database) if has_settings => database == id,
+            On::Public(database) if database == id => {
+                def.on = On::Public(moved_id);
+                true
+            }
+            On::Database(database) if database == id && !def.defaults.is_empty() => {
+                def.on = On::Database(moved_id);
+                (def.owner, def.grants, def.settings) = (FIRST, None, Vec::new());
+                true
+            }
+            On::Database(_) | On::Public(_) => false,
+        });
+        self.keep_named_roles(tables);
+    }
+
+    /// Keeps only the roles that own an object or have a privilege or a policy, and no settings of
+    /// the cluster.
+    fn keep_named_roles(&mut self, tables: &[&TableDef]) {
+        let of_rights = self.access.iter().flat_map(AccessDef::named_roles);
+        let of_policies = tables.iter().flat_map(|table| table.rules.named_roles());
+        let named = BTreeSet::from_iter(
+            of_rights
+                .chain(of_policies)
+                .filter(|(part, _)| *part != Part::Membership)
+                .map(|(_, role)| role),
+        );
+        self.roles.retain(|role| named.contains(&role.id));
+        self.disarm_roles();
+        self.system = SystemSettings::default();
+    }
+
+    /// Drops the objects of other databases, which may have the same names.
+    fn keep_databases_of(&mut self, tables: &[&TableDef]) {
+        let is_there = |name: &str| {
+            tables.iter().any(|it| database_of(parts(&it.name).0) == database_of(parts(name).0))
+        };
+        self.types.retain(|def| is_there(&def.name));
+        self.sequences.retain(|sequence| is_there(&sequence.definition.name));
+        self.routines.retain(|def| is_there(&def.name));
+    }
+
+    /// Drops the views that read none of these tables, unless a view that does reads them.
+    fn keep_connected_views(&mut self, tables: &[&TableDef]) {
+        let mut kept: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
+        let reads =
+            |view: &ViewDef, ids: &[ObjectId]| view.reads.iter().any(|it| ids.contains(&it.0));
+        while let Some(view) =
+            self.views.iter().find(|it| !kept.contains(&it.id) && reads(it, &kept))
+        {
+            kept.push(view.id);
+        }
+        let is_read = |id, kept: &[ObjectId]| {
+            self.views.iter().any(|view| kept.contains(&view.id) && reads(view, &[id]))
+        };
+        while let Some(view) =
+            self.views.iter().find(|it| !kept.contains(&it.id) && is_read(it.id, &kept))
+        {
+            kept.push(view.id);
+        }
+        self.views.retain(|view| kept.contains(&view.id));
+    }
+
+    /// Roles created by a restore of single tables own those tables and have no other rights.
+    fn disarm_roles(&mut self) {
+        for role in &mut self.roles {
+            role.can = Attributes { inherit: true, ..Attributes::default() };
+            (role.password, role.sessions_max) = (None, None);
+            role.member_of.clear();
+            role.settings.clear();
+        }
+    }
+
+    /// Keeps only the types, sequences and routines that the tables and the views may need, at any
+    /// depth. A routine that takes or returns rows of other relations than `there` cannot be kept.
+    fn keep_needed_by(&mut self, tables: &[&TableDef], there: &[ObjectId]) {
+        let is_relation_elsewhere = |id: &ObjectId| {
+            !there.contains(id)
+                && self.types.iter().all(|def| def.id != *id)
+                && self.routines.iter().all(|def| def.id != *id)
+        };
+        let mut impossible = BTreeSet::new();
+        for def in &self.routines {
+            def.inspect(|_, target| {
+                if matches!(target, Target::Object(id) if is_relation_elsewhere(id)) {
+                    impossible.insert(def.id);
+                }
+            });
+        }
+        self.routines.retain(|def| !impossible.contains(&def.id));
+        let mut open = Vec::new();
+        tables.iter().for_each(|table| open.extend(self.needed_by(*table)));
+        self.views.iter().for_each(|view| open.extend(self.needed_by(view)));
+        let mut needed = BTreeSet::new();
+        while let Some(id) = open.pop() {
+            if needed.insert(id) {
+                open.extend(
+                    self.types
+                        .iter()
+                        .filter(|def| def.id == id)
+                        .flat_map(|def| self.needed_by(def)),
+                );
+                open.extend(
+                    self.routines
+                        .iter()
+                        .filter(|def| def.id == id)
+                        .flat_map(|def| self.needed_by(def)),
+                );
+            }
+        }
+        self.types.retain(|def| needed.contains(&def.id));
+        self.routines.retain(|def| needed.contains(&def.id));
+        self.sequences.retain(|SequenceBackup { definition, .. }| {
+            let owns = |table: &&TableDef| definition.owner.is_some_and(|(of, _)| of == table.id);
+            needed.contains(&definition.id) || tables.iter().any(owns)
+        });
+    }
+
+    /// The objects that a definition may need. There is no catalog to resolve the names in its texts,
+    /// so any object with such a name counts.
+    fn needed_by(&self, def: &impl Referrer) -> Vec<ObjectId> {
+        let mut needed = Vec::new();
+        def.inspect(|_, target| match target {
+            Target::Object(id) => needed.push(**id),
+            Target::Role(_) => {}
+            Target::Type(ty, domain) => {
+                let types = self.types.iter().filter(|def| def.is_used_by(**ty, domain.as_deref()));
+                needed.extend(types.map(|def| def.id));
+            }
+            Target::Text(sql, text) => {
+                // A body that is looked up at each call needs its functions too.
+                let routines =
+                    self.routines.iter().filter(|def| may_contain(sql, local(&def.name)));
+                needed.extend(routines.map(|def| def.id));
+                for sql in text.binding_pieces(sql) {
+                    let types = self.types.iter().filter(|def| mentions(sql, unmarked(&def.name)));
+                    needed.extend(types.map(|def| def.id));
+                    let sequences = self.sequences.iter().map(|sequence| &sequence.definition);
+                    needed
+                        .extend(sequences.filter(|def| mentions(sql, &def.name)).map(|def| def.id));
+                }
+            }
+        });
+        needed
+    }
+}
