@@ -8,8 +8,8 @@ use quorate_kvclient::internal::write_all;
 use quorate_maintenance::backup::recovery_key;
 use quorate_planner::catalog::{CatalogSnapshot, SequenceDef, catalog_span};
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::{database_of, parts, sql, sql_with_schema, without_database};
 use quorate_planner::kv::{Span, WriteOp};
+use quorate_planner::names::identifier_sql;
 
 use crate::Gateway;
 use crate::session::local::LocalSession;
@@ -30,6 +30,7 @@ impl Gateway {
             let others = (catalog.sequences().map(|it| it.id))
                 .chain(catalog.views().map(|it| it.id))
                 .chain(catalog.types().map(|it| it.id))
+                .chain(catalog.collations().map(|def| def.id))
                 .chain(catalog.routines().map(|it| it.id));
             let is_recovered = |keys: &Span| {
                 let meets = |span: &Span| span.end.is_empty() || keys.start < span.end;
@@ -68,9 +69,10 @@ impl Gateway {
         }) else {
             return Ok(None);
         };
-        let database = database_of(parts(&table.name).0).unwrap_or(self.database());
+        let database = table.name.database().unwrap_or(self.database());
         let function = if sequence.increment > 0 { "max" } else { "min" };
-        let (column, table) = (sql(&column.name), sql_with_schema(&without_database(&table.name)));
+        let (column, table) =
+            (identifier_sql(&column.name), table.name.without_database().sql_with_schema());
         let (min, max) = (sequence.min, sequence.max);
         let query = format!(
             "SELECT pg_catalog.{function}({column}) FROM {table} \

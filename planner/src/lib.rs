@@ -42,7 +42,7 @@ pub use quorate_functions as functions;
 pub use quorate_rows as rows;
 pub use quorate_syntax::{self as syntax, print};
 pub use quorate_types::{
-    self as types, allocator, encodings, error, full_name, fulltext, keyenc, memory, watchdog,
+    self as types, allocator, encodings, error, fulltext, keyenc, memory, names, watchdog,
 };
 
 #[cfg(test)]

@@ -199,7 +199,7 @@ pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -
     let detail = format!("{} is held or queued for{waited} by {blockers}.", kv.name(&busy.key));
     let error = SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message).with_detail(detail);
     match names {
-        Some(names) => error.on_table(names.table),
+        Some(names) => error.on_table(&names.table),
         None => error,
     }
 }
@@ -215,7 +215,7 @@ pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
         }
     };
     match kv.describe(&wait.key) {
-        Some(names) => error.on_table(names.table),
+        Some(names) => error.on_table(&names.table),
         None => error,
     }
 }

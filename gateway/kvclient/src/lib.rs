@@ -85,10 +85,9 @@ use quorate_proto::{Timestamp, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys;
 use quorate_types::error::SqlError;
-use tokio_util::task::TaskTracker;
-
+use quorate_types::names::QualifiedName;
 use sender::{Failure, Sender};
-
+use tokio_util::task::TaskTracker;
 pub use txn::Txn;
 
 /// The services that this layer needs from SQL: naming keys and running scan programs.
@@ -124,7 +123,7 @@ pub trait SqlSide: Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
     /// The name of the table.
-    pub table: String,
+    pub table: QualifiedName,
     /// How long old versions stay readable.
     pub window: Duration,
     /// The storage id, with which the table's keys begin.

@@ -9,7 +9,6 @@ use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::ddl::messages;
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::parts;
 use quorate_planner::kv::KvTxn;
 use quorate_planner::rows::Demands;
 use quorate_planner::session::nested::Admit;
@@ -44,7 +43,7 @@ impl Admission {
 
     /// As in PostgreSQL, a read-only transaction may write to temporary tables.
     fn check_read_only(&self, demands: &Demands) -> Result<(), SqlError> {
-        let is_permanent = |table: &Arc<TableDef>| !is_temporary(parts(&table.name).0);
+        let is_permanent = |table: &Arc<TableDef>| !is_temporary(table.name.schema());
         if !self.restrictions.read_only {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::in_database;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::{ClusterCommand, Statement, StatementKind, reports};
 use quorate_planner::session::node::Addresses;
 use quorate_planner::syntax::fingerprint::without_values_or_comments;
@@ -178,11 +178,7 @@ impl Client {
     }
 
     /// Qualifies table names with the session's database, as the cluster-wide catalog stores them.
-    pub(super) fn qualify(&self, names: &[String]) -> Vec<String> {
-        let name = |name: &String| match &self.home {
-            Some(database) => in_database(database, name),
-            None => name.clone(),
-        };
-        names.iter().map(name).collect()
+    pub(super) fn qualify(&self, names: &[QualifiedName]) -> Vec<QualifiedName> {
+        names.iter().map(|name| name.with_database(self.home.as_deref())).collect()
     }
 }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::local;
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{Direction, Fetch};
 use quorate_planner::plan::OutColumn;
@@ -127,7 +126,7 @@ impl Cursors {
             return Err(wrong("is held from a previous transaction"));
         }
         if cursor.keyed_by != Some(table.id) {
-            let table = local(&table.name);
+            let table = table.name.local();
             return Err(wrong(&format!("is not a simply updatable scan of table \"{table}\"")));
         }
         cursor

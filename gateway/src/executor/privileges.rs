@@ -14,7 +14,7 @@ use quorate_planner::ddl::grants::Issuer;
 use quorate_planner::ddl::roles::{NewPassword, RoleOp};
 use quorate_planner::ddl::routines::Property;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::parts;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::{Copy, Of};
 use quorate_planner::plan::Prepared;
 
@@ -197,7 +197,7 @@ impl Privileges {
     }
 
     /// Checks that the current role may use the schema of a name.
-    pub(super) fn check_schema_of(&self, name: &str) -> Result<(), SqlError> {
+    pub(super) fn check_schema_of(&self, name: &QualifiedName) -> Result<(), SqlError> {
         self.check(|catalog, role| privileges::check_schema(catalog, role, name))
     }
 
@@ -213,7 +213,7 @@ impl Privileges {
         }
         // An error that names no table may quote rows of any; one about a foreign key, of both.
         let is_meant = |table: &&Arc<TableDef>| {
-            error.table.as_deref().is_none_or(|name| parts(name).1 == parts(&table.name).1)
+            error.table.as_deref().is_none_or(|name| name == table.name.local())
         };
         let mut meant = catalog.tables().filter(is_meant).flat_map(|table| {
             let keys = table.foreign_keys.iter();
@@ -235,7 +235,11 @@ impl Privileges {
     ///
     /// # Errors
     /// `42501`
-    pub(super) fn check_owner_may(&self, view: &str, plan: &Prepared) -> Result<(), SqlError> {
+    pub(super) fn check_owner_may(
+        &self,
+        view: &QualifiedName,
+        plan: &Prepared,
+    ) -> Result<(), SqlError> {
         let catalog = &self.catalog;
         let on = catalog.object(Sort::Table, view)?;
         check_needs(catalog, catalog.access().owner(on), &plan.demands.needs)
@@ -281,10 +285,8 @@ impl Privileges {
             // The newest catalog lacks a table that the transaction has made.
             match catalog.name_by_id(id).filter(|_| !may) {
                 None => Ok(()),
-                Some(name) if catalog.view_by_id(id).is_some() => {
-                    Err(denied("view", parts(name).1))
-                }
-                Some(name) => Err(denied("table", parts(name).1)),
+                Some(name) if catalog.view_by_id(id).is_some() => Err(denied("view", name.local())),
+                Some(name) => Err(denied("table", name.local())),
             }
         })
     }

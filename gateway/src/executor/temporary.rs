@@ -11,6 +11,7 @@ use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::tables::options::OnCommit;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::builds::{BuildGuard, Builds};
@@ -31,7 +32,7 @@ pub(crate) struct Temporary {
     /// Shows other gateways that the schema is in use.
     pub(super) in_use: Option<BuildGuard>,
     /// The `ON COMMIT` action of each table.
-    pub(super) on_commit: Vec<(String, OnCommit)>,
+    pub(super) on_commit: Vec<(QualifiedName, OnCommit)>,
 }
 
 impl Temporary {

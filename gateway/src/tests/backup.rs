@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_backup_store as store;
-use quorate_kvclient::Txn;
-use quorate_kvclient::runtime;
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
+use quorate_kvclient::{Txn, runtime};
 use quorate_maintenance::backup::Scheduler;
 use quorate_maintenance::backup::markers::{DeadRestores, RestoreMarker};
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{Timestamp, pb};
 use quorate_services::schema::key_names::CatalogNames;
@@ -145,7 +145,15 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
     from.ok("CREATE TABLE \"No Key\" (a int); INSERT INTO \"No Key\" VALUES (1), (1), (NULL)")
         .await;
     from.ok("CREATE INDEX down ON types (d DESC, id); CREATE TABLE empty (a int)").await;
-    let split = from.gateway.catalog().refresh().await.unwrap().table("types").unwrap().prefix();
+    let split = from
+        .gateway
+        .catalog()
+        .refresh()
+        .await
+        .unwrap()
+        .table(&QualifiedName::public("types"))
+        .unwrap()
+        .prefix();
     from.node.split(&[&split[..], b"\0\0\0\x01\x81"].concat());
     let done = from.ok(&format!("BACKUP INTO {url}")).await;
     assert!(done.len() == 1 && done[0].starts_with("3|7|"), "{done:?}");
@@ -171,7 +179,7 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
         assert_eq!(to.ok(query).await, from.ok(query).await, "{query}");
     }
     let mut tables = to.tables().await;
-    tables.retain(|table| table.name != "other");
+    tables.retain(|table| table.name.local() != "other");
     assert_eq!(tables, from.tables().await);
     let twice = to.refused("INSERT INTO types (id, t, i4) VALUES (9, 'x', 3)").await;
     assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
@@ -185,7 +193,16 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
     from.ok("CREATE TABLE dropped (a int PRIMARY KEY); INSERT INTO dropped VALUES (1)").await;
     from.ok("CREATE TABLE truncated (a int PRIMARY KEY); INSERT INTO truncated VALUES (2)").await;
     from.ok("CREATE TABLE kept (a int PRIMARY KEY, b int); INSERT INTO kept VALUES (3, 4)").await;
-    let dropped = from.gateway.catalog().refresh().await.unwrap().table("dropped").unwrap().id.0;
+    let dropped = from
+        .gateway
+        .catalog()
+        .refresh()
+        .await
+        .unwrap()
+        .table(&QualifiedName::public("dropped"))
+        .unwrap()
+        .id
+        .0;
     let timestamp = from.gateway.backups.begin_snapshot().await.unwrap();
     from.ok("DROP TABLE dropped; TRUNCATE truncated").await;
     from.ok("UPDATE kept SET b = 5; INSERT INTO kept VALUES (6, 6); CREATE INDEX ON kept (b)")
@@ -363,7 +380,7 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
 /// Advances the safe points to the present, so that deletions are garbage-collected.
 async fn forget_deletes(cluster: &Cluster) {
     let catalog = cluster.gateway.catalog().refresh().await.unwrap();
-    let rows = catalog.table("t").unwrap().prefix();
+    let rows = catalog.table(&QualifiedName::public("t")).unwrap().prefix();
     cluster.node.split(&rows);
     let safe_point = cluster.gateway.kv().clock().now().0;
     let raise = pb::RaiseSafePointRequest { safe_point, txn_floor: 0 };
@@ -397,7 +414,15 @@ async fn a_backup_whose_versions_are_gone_fails() {
     let (from, (folder, url)) = (cluster(), place());
     from.ok("CREATE TABLE t (a int); INSERT INTO t VALUES (1)").await;
     let timestamp = from.gateway.backups.begin_snapshot().await.unwrap();
-    let rows = from.gateway.catalog().refresh().await.unwrap().table("t").unwrap().prefix();
+    let rows = from
+        .gateway
+        .catalog()
+        .refresh()
+        .await
+        .unwrap()
+        .table(&QualifiedName::public("t"))
+        .unwrap()
+        .prefix();
     // The catalog is in another range.
     from.node.split(&rows);
     let safe_point = from.gateway.kv().clock().now().0;

@@ -16,6 +16,7 @@ use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanProgram, TableMode, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::StatementKind;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_request::Body;
@@ -125,7 +126,8 @@ impl Cluster {
     /// The pin of a transaction that writes a table.
     fn writer_of(&self, table: &str) -> Pin {
         let store = self.gateway.catalog();
-        let (pin, id) = (store.pin(), store.current().table(table).unwrap().id);
+        let (pin, id) =
+            (store.pin(), store.current().table(&QualifiedName::public(table)).unwrap().id);
         assert!(pin.right().add_uses(&store.committed(), &[(id, TableMode::RowExclusive)]));
         pin
     }
@@ -237,7 +239,7 @@ async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
         tokio::task::yield_now().await;
     }
     assert_eq!(cluster.building(), 0);
-    assert!(gateway.catalog().current().index("i").is_some());
+    assert!(gateway.catalog().current().index(&QualifiedName::public("i")).is_some());
 }
 
 /// A table's earlier storage can be determined for as long as its rows are kept.
@@ -273,8 +275,11 @@ async fn only_the_changes_of_the_catalog_are_read() {
     assert!(Arc::ptr_eq(&before, &store.refresh().await.unwrap()));
     cluster.change_and_die(&ddl("drop table dropped")).await;
     let after = store.refresh().await.unwrap();
-    assert!(after.table("dropped").is_none());
-    assert!(Arc::ptr_eq(before.table("kept").unwrap(), after.table("kept").unwrap()));
+    assert!(after.table(&QualifiedName::public("dropped")).is_none());
+    assert!(Arc::ptr_eq(
+        before.table(&QualifiedName::public("kept")).unwrap(),
+        after.table(&QualifiedName::public("kept")).unwrap()
+    ));
 }
 
 /// D9
@@ -292,7 +297,10 @@ async fn a_change_reaches_every_gateway_without_a_read() {
     other.catalog().adopt_delta(&last_delta());
     // The scan lists the gateways that are fenced off.
     assert_eq!(*leader.log.lock(), ["commit", "scan"]);
-    assert_eq!(other.catalog().current().table("t").unwrap().columns.len(), 3);
+    assert_eq!(
+        other.catalog().current().table(&QualifiedName::public("t")).unwrap().columns.len(),
+        3
+    );
 
     // A comment does not raise the version, so only the timestamps show that a copy lacks it.
     let version = other.catalog().current().version();
@@ -316,7 +324,7 @@ async fn columns_added_by_two_gateways() -> usize {
     // An outdated copy does not decide an error either.
     cluster.gateway.schema.change(ddl("alter table t rename c to d")).await.unwrap();
     let stored = read(&Txn::begin(other.kv().clone(), true)).await.unwrap();
-    stored.table("t").unwrap().columns.len() - 1
+    stored.table(&QualifiedName::public("t")).unwrap().columns.len() - 1
 }
 
 /// D9
@@ -335,7 +343,7 @@ async fn a_delta_gives_no_lease() {
     store.refresh().await.unwrap();
     cluster.physical.advance(CATALOG_LEASE * 2 / 3);
     changer.change(ddl("create table t (a int)")).await.unwrap();
-    assert!(store.is_fresh() && store.current().table("t").is_some());
+    assert!(store.is_fresh() && store.current().table(&QualifiedName::public("t")).is_some());
     cluster.physical.advance(CATALOG_LEASE * 2 / 3);
     assert!(!store.is_fresh());
 }
@@ -447,7 +455,7 @@ async fn an_index_that_nobody_builds_is_taken_back() {
     let cluster = cluster(2, &[1, 2]);
     let gateway = &cluster.gateway;
     gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
-    let table = gateway.catalog().current().table("t").unwrap().id;
+    let table = gateway.catalog().current().table(&QualifiedName::public("t")).unwrap().id;
     cluster.change_and_die(&ddl("create index on t (a)")).await;
     gateway.catalog().refresh().await.unwrap();
     let mut orphans = Orphans::new();
@@ -486,14 +494,24 @@ async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
     gateway.schema.change(ddl("drop index i")).await.unwrap();
     assert_eq!(barriers.lock().len(), 2);
     let catalog = gateway.catalog().refresh().await.unwrap();
-    let (table, index) = catalog.index("j").unwrap();
+    let (table, index) = catalog.index(&QualifiedName::public("j")).unwrap();
     let withdrawal =
         Step::Withdraw(vec![(table.id, index.id)]).direct_change(&catalog, Timestamp(1));
     cluster.commit(Txn::begin(gateway.kv().clone(), true), withdrawal.unwrap()).await;
-    assert!(!gateway.catalog().refresh().await.unwrap().index("j").unwrap().1.is_complete());
+    assert!(
+        !gateway
+            .catalog()
+            .refresh()
+            .await
+            .unwrap()
+            .index(&QualifiedName::public("j"))
+            .unwrap()
+            .1
+            .is_complete()
+    );
     let mut orphans = Orphans::new();
     gateway.schema.check_abandoned(&mut orphans).await;
     cluster.physical.advance(Duration::from_secs(60));
     gateway.schema.check_abandoned(&mut orphans).await;
-    assert!(gateway.catalog().current().index("j").is_none());
+    assert!(gateway.catalog().current().index(&QualifiedName::public("j")).is_none());
 }

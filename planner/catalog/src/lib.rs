@@ -2,8 +2,8 @@
 //! keyspace. The statements that change them are in `quorate-ddl`.
 //!
 //! Each kind of object has a module: [`tables`], [`indexes`], [`partitions`], [`views`],
-//! [`sequences`], [`types`], [`routines`], [`triggers`], [`policies`], [`schemas`], [`databases`]
-//! and [`roles`]. Its `mod.rs` has the stored definition. The other modules serve all kinds:
+//! [`sequences`], [`types`], [`collations`], [`routines`], [`triggers`], [`policies`],
+//! [`schemas`], [`databases`] and [`roles`]. The other modules serve all kinds:
 //!
 //! * [`store`]: the rows of the catalog, its snapshots and its changes.
 //! * [`names`]: name resolution along the search path, and generated names.
@@ -12,6 +12,7 @@
 //! * [`features`]: what a change or a value needs of the cluster's format.
 //! * [`row`]: rows as keys and values; [`sharding`]: their buckets; [`kv`]: transactions.
 
+pub mod collations;
 pub mod databases;
 pub mod expressions;
 pub mod features;

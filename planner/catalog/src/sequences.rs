@@ -6,6 +6,7 @@ use quorate_proto::pb;
 pub use quorate_txn::sequence::{Run, SequenceState};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ColumnId, ObjectId};
@@ -16,7 +17,7 @@ pub struct SequenceDef {
     /// The sequence's id, of the same kind as a table's.
     pub id: ObjectId,
     /// The sequence's name, distinct from those of tables and indexes.
-    pub name: String,
+    pub name: QualifiedName,
     /// The type of its values.
     pub ty: PgType,
     /// The first value.

@@ -5,6 +5,7 @@ use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_syntax::table_modes::TableMode;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use crate::kind::StatementKind;
@@ -133,7 +134,7 @@ fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LockTable {
     /// The tables.
-    pub tables: Vec<String>,
+    pub tables: Vec<QualifiedName>,
     /// The mode.
     pub mode: TableMode,
     /// `NOWAIT`

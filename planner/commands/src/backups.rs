@@ -3,6 +3,7 @@
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_syntax::asof::AsOf;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 /// What a `RESTORE` takes from a backup. The second of two names is the one after `AS`.
@@ -11,7 +12,7 @@ pub enum Restored {
     /// Everything.
     All,
     /// `TABLE a [AS b], …`
-    Tables(Vec<(String, Option<String>)>),
+    Tables(Vec<(QualifiedName, Option<String>)>),
     /// `DATABASE a [AS b]`
     Database(String, Option<String>),
 }
@@ -22,7 +23,7 @@ pub enum BackupCommand {
     /// `BACKUP [TABLE a, b] INTO [LATEST IN] 'url' [WITH revision_history]`
     Backup {
         /// The tables; without any, all.
-        tables: Vec<String>,
+        tables: Vec<QualifiedName>,
         /// The folder of backups.
         url: String,
         /// `INTO LATEST IN 'url'`: only what was changed since the newest one there.
@@ -100,7 +101,7 @@ pub(crate) fn show(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
 }
 
 /// The names after `TABLE`; none if it is not there.
-pub(crate) fn tables(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+pub(crate) fn tables(r: &mut Reader<'_>) -> SqlResult<Vec<QualifiedName>> {
     let mut names = Vec::new();
     if !r.take("table") {
         return Ok(names);

@@ -3,6 +3,7 @@
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use crate::split;
@@ -27,7 +28,7 @@ pub enum Checked {
     /// `REPLICAS`
     Replicas,
     /// `TABLE t`
-    Table(String),
+    Table(QualifiedName),
 }
 
 /// A command about the cluster.
@@ -40,13 +41,13 @@ pub enum ClusterCommand {
     /// `SHOW HOT RANGES`
     ShowHotRanges,
     /// `SHOW LEADER FROM TABLE t FOR VALUES (…)`
-    ShowLeader(String, Vec<Option<String>>),
+    ShowLeader(QualifiedName, Vec<Option<String>>),
     /// `ALTER TABLE t SPLIT INTO n`
-    SplitInto(String, u64),
+    SplitInto(QualifiedName, u64),
     /// `ALTER TABLE t ISOLATE VALUES (…) [TO NODE n]`
     Isolate {
         /// A table of the group.
-        table: String,
+        table: QualifiedName,
         /// The value of the shard key.
         values: Vec<Option<String>>,
         /// The node that should lead it.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_ddl::DdlOp;
 use quorate_ddl::indexes::reindex::Reindex;
 use quorate_types::error::SqlError;
+use quorate_types::names::QualifiedName;
 
 use crate::absent::LockTable;
 use crate::backups::BackupCommand;
@@ -119,8 +120,8 @@ pub enum StatementKind {
     Reindex(Reindex),
     /// A command that only sends a notice: the tag to return, and the notice.
     Noted(String, Box<SqlError>),
-    /// `CREATE STATISTICS`, which keeps nothing: a full name in the schema of the new object.
-    CreateStatistics(String),
+    /// `CREATE STATISTICS`, which keeps nothing: a name in the schema of the new object.
+    CreateStatistics(QualifiedName),
     /// `LOCK TABLE`
     LockTable(LockTable),
 }

@@ -2,6 +2,7 @@
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 /// An `ANALYZE` or `VACUUM` command. Old versions are garbage-collected automatically.
@@ -12,7 +13,7 @@ pub struct Maintenance {
     /// Statistics are to be gathered.
     pub analyzes: bool,
     /// The tables; if empty, all.
-    pub tables: Vec<String>,
+    pub tables: Vec<QualifiedName>,
 }
 
 /// What follows the first word. All columns are analyzed, whichever are named.

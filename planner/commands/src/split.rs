@@ -7,6 +7,7 @@ use quorate_catalog::sharding::{Bucket, ShardGroup};
 use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum};
+use quorate_types::names::QualifiedName;
 use quorate_types::text;
 use sqlparser::tokenizer::Token;
 
@@ -17,9 +18,9 @@ use crate::kind::StatementKind;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SplitTarget {
     /// The rows of a table.
-    Table(String),
+    Table(QualifiedName),
     /// The entries of an index.
-    Index(String),
+    Index(QualifiedName),
 }
 
 /// The statement after `ALTER`; `None` if it is another one.
@@ -117,7 +118,10 @@ pub fn key_span(catalog: &CatalogSnapshot, target: &SplitTarget) -> SqlResult<Sp
 ///
 /// # Errors
 /// `42809` if it has none.
-pub fn group_of<'c>(catalog: &'c CatalogSnapshot, table: &str) -> SqlResult<&'c ShardGroup> {
+pub fn group_of<'c>(
+    catalog: &'c CatalogSnapshot,
+    table: &QualifiedName,
+) -> SqlResult<&'c ShardGroup> {
     catalog.expect_table(table)?.group().ok_or_else(|| {
         let message = format!("table \"{table}\" has no shard key");
         SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
@@ -130,7 +134,7 @@ pub fn group_of<'c>(catalog: &'c CatalogSnapshot, table: &str) -> SqlResult<&'c 
 /// `42809` without a shard key, `22023` unless there is one value, or an error of its type.
 pub fn bucket_of(
     catalog: &CatalogSnapshot,
-    table: &str,
+    table: &QualifiedName,
     values: &[Option<String>],
 ) -> SqlResult<Bucket> {
     let group = group_of(catalog, table)?;

@@ -11,6 +11,7 @@ use quorate_syntax::fingerprint::{self, Literal};
 use quorate_syntax::{chains, locate, tokens};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::kind::StatementKind;
@@ -164,7 +165,7 @@ impl Statement {
                 | StatementKind::UnsplitAt(..)
         );
         // A user's type may be older than the built-in one of its name.
-        let is_older = |name: &&str| catalog.user_type(name).is_some();
+        let is_older = |name: &&str| catalog.user_type(&QualifiedName::public(name)).is_some();
         let hides = ["hstore", "lquery", "ltree", "tid", "vector"].iter().any(is_older);
         let plain = *path == public_alone() && !self.text.contains('.') && !hides;
         // Roles are in no schema, and their passwords not in the text.

@@ -11,8 +11,8 @@ use crate::types::reshaping::follow_row_types;
 use crate::{comments, messages, policies, renames, schemas, texts};
 
 impl DdlOp {
-    /// Computes the whole effect of the statement on a catalog: its direct change, and the texts that
-    /// name what it renames. `ids` returns fresh ids; `now` is a reading of the clock.
+    /// Computes the whole effect of the statement on a catalog: its direct change, and the texts
+    /// that name what it renames. `ids` returns fresh ids; `now` is a reading of the clock.
     pub fn apply(
         &self,
         catalog: &CatalogSnapshot,
@@ -44,6 +44,7 @@ impl DdlOp {
             Self::View(op) => op.apply(catalog, ids, now, &mut change),
             Self::Sequence(op) => op.apply(catalog, ids, &mut change),
             Self::Type(op) => op.apply(catalog, ids, &mut change),
+            Self::Collation(op) => op.apply(catalog, ids, &mut change),
             Self::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Trigger(op) => op.apply(catalog, &mut change),

@@ -10,15 +10,15 @@ use quorate_catalog::kv::WriteOp;
 use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::{self, codec};
-use quorate_catalog::types::collations::unmarked;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, Link, ObjectId, TableDef, TypeDef, TypeKind, types,
 };
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 
+use crate::collations::CollationOp;
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
@@ -27,6 +27,7 @@ use crate::tables;
 use crate::tables::alter::{drop_dependent_column, gone_indexes};
 use crate::tables::{Alteration, TableOp};
 use crate::types::TypeOp;
+use crate::types::change::ColumnBasis;
 use crate::views::ViewOp;
 
 /// The search for the dependents of some dropped objects.
@@ -41,7 +42,7 @@ struct Search<'a> {
 impl Search<'_> {
     /// A quick test before a text is parsed.
     fn dropped_name_in(&self, sql: &str) -> Option<&str> {
-        let name = |id: &ObjectId| self.before.name_by_id(*id).map(local).map(unmarked);
+        let name = |id: &ObjectId| self.before.name_by_id(*id).map(QualifiedName::local);
         self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))
     }
 
@@ -60,11 +61,12 @@ impl Search<'_> {
     /// dealt with the columns and types that are made of it.
     fn dropped_target(&self, part: Part, target: &Target<'_>) -> Option<ObjectId> {
         match (part, target) {
-            // A type takes its columns with it, and thus their readers.
+            // A type or a collation takes its columns with it, and thus their readers.
             (Part::QueryColumn(column), Target::Object(table)) => {
                 let column = self.before.table_by_id(**table)?.column(column)?;
-                let mut types = self.gone.iter().filter_map(|id| self.before.type_by_id(*id));
-                let defined = types.find(|def| def.is_of(column)).map(|def| def.id);
+                let mut bases =
+                    self.gone.iter().filter_map(|id| ColumnBasis::by_id(self.before, *id));
+                let defined = bases.find(|basis| basis.is_of(column)).map(ColumnBasis::id);
                 defined.or_else(|| self.dropped_rows_in(column.ty))
             }
             (_, Target::Object(id)) => self.gone.get(id).copied(),
@@ -172,7 +174,7 @@ impl Search<'_> {
                 }
                 Part::IndexExpression(id) => {
                     let indexes = table.indexes.iter().filter(|index| index.uses_part(id));
-                    indexes.map(|index| format!("index {}", local(&index.name))).collect()
+                    indexes.map(|index| format!("index {}", index.name.local())).collect()
                 }
                 _ => Vec::new(),
             };
@@ -234,7 +236,7 @@ impl Search<'_> {
         }
         let is_left = |id: &ObjectId| !self.gone.contains(id);
         let names = self.gone.iter().filter_map(|id| before.name_by_id(*id));
-        let tables = names.flat_map(|name| before.tables_naming(unmarked(local(name))));
+        let tables = names.flat_map(|name| before.tables_naming(name.local()));
         let of_tables = tables.filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let of_types = before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         if !of_tables.chain(of_types).any(|sql| self.dropped_in(&sql).is_some())
@@ -258,6 +260,7 @@ impl DdlOp {
             | Self::View(ViewOp::Drop { cascade, .. })
             | Self::Sequence(SequenceOp::Drop { cascade, .. })
             | Self::Routine(RoutineOp::Drop { cascade, .. })
+            | Self::Collation(CollationOp::Drop { cascade, .. })
             | Self::Schema(SchemaOp::Drop { cascade, .. }) => Some(*cascade),
             Self::Type(TypeOp::Drop { mode, .. }) => Some(mode.cascade),
             // A column takes its sequence with it.

@@ -10,6 +10,7 @@ use quorate_catalog::store::lookups::Dependencies;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 use crate::apply::{FIRST_UNUSED_ID, unused_ids};
 use crate::indexes::IndexOp;
@@ -32,7 +33,8 @@ pub struct Trial {
 /// Whether a change only validates constraints, which writers already obey.
 pub fn only_validates(op: &DdlOp) -> bool {
     let validates = |it: &Alteration| matches!(it, Alteration::Validate(_) | Alteration::Only);
-    matches!(op, DdlOp::Table(TableOp::Alter{ alterations, .. }) if alterations.iter().all(validates))
+    let DdlOp::Table(TableOp::Alter { alterations, .. }) = op else { return false };
+    alterations.iter().all(validates)
 }
 
 /// The tables that a statement names as its subject.
@@ -51,7 +53,7 @@ fn subjects(op: &DdlOp, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
         | DdlOp::Table(TableOp::Truncate { names, .. }) => names,
         _ => &[],
     };
-    let table = |name: &String| catalog.table(name).or_else(|| Some(catalog.index(name)?.0));
+    let table = |name: &QualifiedName| catalog.table(name).or_else(|| Some(catalog.index(name)?.0));
     names.iter().filter_map(table).map(|table| table.id).collect()
 }
 
@@ -86,7 +88,7 @@ impl Trial {
         trial
     }
 
-    /// Keeps the types, routines and schemas among these objects from being dropped.
+    /// Keeps the types, collations, routines and schemas among these objects from being dropped.
     pub fn add_dependencies(
         &mut self,
         catalog: &CatalogSnapshot,

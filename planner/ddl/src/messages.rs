@@ -2,15 +2,24 @@
 
 use quorate_catalog::CatalogChange;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name;
+use quorate_types::names::QualifiedName;
 use quorate_types::text::cut_name;
 
 /// A name cut to the length names may have.
 pub(crate) fn short_name(name: &str) -> String {
-    full_name::map_local(name, |name| cut_name(name).to_owned())
+    cut_name(name).to_owned()
 }
 
-pub(crate) fn exists(name: &str, allowed: bool, change: &mut CatalogChange) -> SqlResult<()> {
+/// The name of an object, with its local part cut likewise.
+pub(crate) fn shortened(name: &QualifiedName) -> QualifiedName {
+    name.with_local(cut_name(name.local()))
+}
+
+pub(crate) fn exists(
+    name: &QualifiedName,
+    allowed: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
     let error = |message| SqlError::new(SqlState::DUPLICATE_TABLE, message);
     if !allowed {
         return Err(error(format!("relation \"{name}\" already exists")));
@@ -21,7 +30,7 @@ pub(crate) fn exists(name: &str, allowed: bool, change: &mut CatalogChange) -> S
 
 pub(crate) fn missing(
     kind: &str,
-    name: &str,
+    name: &QualifiedName,
     allowed: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -43,7 +52,7 @@ pub(crate) fn missing(
 }
 
 /// `55006` for a table that another statement alters.
-pub fn under_way(table: &str) -> SqlError {
+pub fn under_way(table: &QualifiedName) -> SqlError {
     let message = format!("table \"{table}\" is being altered");
     SqlError::new(SqlState::OBJECT_IN_USE, message)
         .with_hint("Try again when that is complete.")
@@ -51,6 +60,6 @@ pub fn under_way(table: &str) -> SqlError {
 }
 
 /// The notice of `DROP … IF EXISTS` for a trigger or a policy that a relation lacks.
-pub(crate) fn not_on_relation(kind: &str, name: &str, relation: &str) -> String {
+pub(crate) fn not_on_relation(kind: &str, name: &str, relation: &QualifiedName) -> String {
     format!("{kind} \"{name}\" for relation \"{relation}\" does not exist, skipping")
 }

@@ -10,8 +10,9 @@ use quorate_catalog::partitions::keys::copy_in;
 use quorate_catalog::tables::foreign_keys::{key_index, referring};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, TableDef, TypeDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, local};
+use quorate_types::names::QualifiedName;
 
+use crate::collations::CollationOp;
 use crate::constraints::{NewCheck, NewKey};
 use crate::indexes::IndexOp;
 use crate::messages;
@@ -20,6 +21,7 @@ use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
 use crate::statement::DdlOp;
 use crate::tables::{Alteration, TableOp};
+use crate::types::change::ColumnBasis;
 use crate::types::{TypeAlteration, TypeOp, reshaping};
 use crate::views::ViewOp;
 
@@ -48,14 +50,14 @@ fn trials(
                 TypeAlteration::SetNullable(false) | TypeAlteration::AddCheck(_)
                     if level.is_some_and(|level| level.is_array) =>
                 {
-                    return Err(reshaping::in_use(&domain.name, table, column));
+                    return Err(reshaping::in_use(domain.name.local(), table, column));
                 }
                 TypeAlteration::SetNullable(false) if column.nullable => {
                     let set = |to| Alteration::SetNullable(column.name.clone(), to);
                     ops.extend([false, true].map(|to| alter_only(table, set(to))));
                 }
                 TypeAlteration::AddCheck(check) => {
-                    let name = messages::short_name(&format!("domain {}", local(&domain.name)));
+                    let name = messages::short_name(&format!("domain {}", domain.name.local()));
                     let sql = with_column_renamed(&check.sql, "value", &column.name)?;
                     let check = NewCheck { name: Some(name.clone()), sql, columns: vec![] };
                     ops.push(alter_only(table, Alteration::AddCheck(check, false)));
@@ -69,12 +71,12 @@ fn trials(
 }
 
 /// The drops of the indexes that partitions have for these indexes of their parents.
-fn drops_of_copies(catalog: &CatalogSnapshot, names: &[String]) -> Vec<DdlOp> {
+fn drops_of_copies(catalog: &CatalogSnapshot, names: &[QualifiedName]) -> Vec<DdlOp> {
     let mut drops = Vec::new();
     for (parent, index) in names.iter().filter_map(|name| catalog.index(name)) {
         for partition in catalog.with_partitions(parent).iter().skip(1) {
             drops.extend(copy_in(partition, (parent, index)).map(|copy| match copy.constraint {
-                true => drop_constraint(partition, local(&copy.name).to_owned()),
+                true => drop_constraint(partition, copy.name.local().to_owned()),
                 false => {
                     let names = vec![copy.name.clone()];
                     DdlOp::Index(IndexOp::Drop { names, if_exists: true, cascade: false })
@@ -86,7 +88,7 @@ fn drops_of_copies(catalog: &CatalogSnapshot, names: &[String]) -> Vec<DdlOp> {
 }
 
 /// The drops of the foreign keys that need one of these indexes.
-fn drops_of_foreign_keys(catalog: &CatalogSnapshot, names: &[String]) -> Vec<DdlOp> {
+fn drops_of_foreign_keys(catalog: &CatalogSnapshot, names: &[QualifiedName]) -> Vec<DdlOp> {
     let mut drops = Vec::new();
     for (table, _) in names.iter().filter_map(|name| catalog.index(name)) {
         let mut left = TableDef::clone(table);
@@ -116,7 +118,7 @@ impl Alteration {
                 // The key of a partition has a name of its own.
                 let name = match parent.index_named(name).filter(|key| key.constraint) {
                     Some(key) if !has_name(parent, name) => {
-                        local(&copy_in(partition, (parent, key)).filter(|it| it.constraint)?.name)
+                        copy_in(partition, (parent, key)).filter(|it| it.constraint)?.name.local()
                     }
                     _ => Some(name).filter(|name| has_name(partition, name))?,
                 };
@@ -145,7 +147,7 @@ impl Alteration {
 
 impl DdlOp {
     /// The table that the statement attaches as a partition.
-    pub fn attached(&self) -> Option<&str> {
+    pub fn attached(&self) -> Option<&QualifiedName> {
         let Self::Table(TableOp::Alter { table, alterations, .. }) = self else { return None };
         matches!(alterations.last(), Some(Alteration::Attach(..))).then_some(table)
     }
@@ -171,7 +173,7 @@ impl DdlOp {
             Self::Trigger(op) => &op.table,
             _ => return Ok(()),
         };
-        match full_name::parts(name).0 {
+        match name.schema() {
             written if written == schema => Ok(()),
             written if is_temporary(written) => {
                 let message = "cannot create temporary relation in non-temporary schema";
@@ -203,7 +205,7 @@ impl DdlOp {
         parts.extend(self.after_detach(catalog));
         if let Self::Table(TableOp::Create { name, exclusions, .. }) = self
             && !exclusions.is_empty()
-            && !catalog.is_taken(&messages::short_name(name))
+            && !catalog.is_taken(&messages::shortened(name))
         {
             let added = exclusions.iter().cloned().map(Box::new).map(Alteration::AddExclusion);
             let (table, alterations) = (name.clone(), added.collect());
@@ -222,13 +224,22 @@ impl DdlOp {
         Ok(parts)
     }
 
-    /// `DROP TYPE … CASCADE` drops a column of a primary key by an alteration, which copies the
-    /// rows.
+    /// `DROP TYPE … CASCADE` and `DROP COLLATION … CASCADE` drop a column of a primary key by an
+    /// alteration, which copies the rows.
     fn dropped_key_columns(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
-        let Self::Type(TypeOp::Drop { names, mode }) = self else { return Vec::new() };
-        let types = names.iter().filter(|_| mode.cascade).filter_map(|it| catalog.user_type(it));
+        let dropped: Vec<ColumnBasis<'_>> = match self {
+            Self::Type(TypeOp::Drop { names, mode }) if mode.cascade => {
+                let defs = names.iter().filter_map(|name| catalog.user_type(name));
+                defs.map(|def| ColumnBasis::Type(def)).collect()
+            }
+            Self::Collation(CollationOp::Drop { names, cascade: true, .. }) => {
+                let defs = names.iter().filter_map(|name| catalog.collation_named(name));
+                defs.map(|def| ColumnBasis::Collation(def)).collect()
+            }
+            _ => return Vec::new(),
+        };
         let is_dropped =
-            |column: &&ColumnDef| types.clone().any(|it| it.is_of(column) || it.is_in(column.ty));
+            |column: &&ColumnDef| dropped.iter().any(|basis| basis.is_needed_by(column));
         let mut parts = Vec::new();
         for table in catalog.tables().filter(|table| table.partition_of.is_none()) {
             let key = table.primary().columns.iter().filter_map(|part| table.column(part.column));
@@ -281,7 +292,7 @@ impl DdlOp {
                 }
                 Alteration::DropConstraint { name, cascade: true, .. } => {
                     let index = key_index(table, &key.parent_columns);
-                    index.is_some_and(|index| index.constraint && local(&index.name) == name)
+                    index.is_some_and(|index| index.constraint && index.name.local() == name)
                 }
                 _ => false,
             });
@@ -292,12 +303,12 @@ impl DdlOp {
 
     /// The change, and what follows from it for the partitions of its tables.
     fn with_partitions(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
-        let inner = |name: &String| -> Vec<String> {
+        let inner = |name: &QualifiedName| -> Vec<QualifiedName> {
             let table = catalog.table(name).filter(|table| table.partitioning.is_some());
             let all = table.map(|table| catalog.with_partitions(table)).unwrap_or_default();
             all.iter().skip(1).map(|table| table.name.clone()).collect()
         };
-        let all = |names: &[String]| {
+        let all = |names: &[QualifiedName]| {
             let mut all = names.to_vec();
             for name in names.iter().flat_map(inner) {
                 if !all.contains(&name) {
@@ -307,7 +318,7 @@ impl DdlOp {
             all
         };
         // The default partition must hold no rows that now belong to another partition.
-        let default = |parent: &String, table: &String| {
+        let default = |parent: &QualifiedName, table: &QualifiedName| {
             let parent = catalog.table(parent)?;
             let is_default = |other: &&Arc<TableDef>| {
                 other.partition_of.as_ref().is_some_and(|of| of.bound == Bound::Default)
@@ -364,7 +375,7 @@ impl DdlOp {
 /// What the alterations of a table mean for its partitions.
 fn alterations_of_partitions(
     catalog: &CatalogSnapshot,
-    table: &str,
+    table: &QualifiedName,
     alterations: &[Alteration],
 ) -> Vec<DdlOp> {
     let all = catalog.table(table).map(|parent| catalog.with_partitions(parent));

@@ -3,15 +3,14 @@
 use std::ops::ControlFlow;
 
 use quorate_catalog::schemas::PG_CATALOG;
-use quorate_catalog::types::collations::MARK;
 use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, names};
 use quorate_functions::REGISTRY;
 use quorate_functions::resolve::postgres;
 use quorate_syntax::deparse::{self, Brackets, name};
 use quorate_syntax::objects::{self, Kind};
 use quorate_syntax::{tree, walk};
-use quorate_types::full_name::{self, PUBLIC, in_schema};
 use quorate_types::keywords::is_quoted;
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::text::{from_text, to_text};
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast::{DataType, Expr, TimezoneInfo, Value, VisitMut};
@@ -41,17 +40,24 @@ impl Shown<'_> {
         self.path.iter().any(|schema| schema == PUBLIC)
     }
 
+    /// The first schema of the path that has a collation of this name.
+    fn schema_of_collation(&self, local: &str) -> Option<&String> {
+        self.path.iter().find(|schema| {
+            self.catalog.collation_named(&QualifiedName::new(schema, local)).is_some()
+        })
+    }
+
     /// Adds or removes the schema of a name. Extensions have their objects in `public`.
     fn qualify(&self, kind: Kind, parts: &mut Vec<String>) {
         let exists = |schema: &str, local: &str| {
-            let full = in_schema(schema, local);
+            let full = QualifiedName::new(schema, local);
             self.catalog.is_taken(&full) || self.catalog.user_type(&full).is_some()
         };
         let is_built_in = |local: &str| kind == Kind::Type && PgType::by_name(local).is_some();
         let first = |local: &str| self.path.iter().find(|schema| exists(schema, local));
         if kind == Kind::Function && self.catalog.stored_routine(parts).is_some() {
             let has_name = |schema: &&String| {
-                self.catalog.routines_named(&in_schema(schema, &parts[2])).next().is_some()
+                self.catalog.routines_named(&QualifiedName::new(schema, &parts[2])).next().is_some()
             };
             let is_visible =
                 self.path.iter().find(has_name) == Some(&parts[1]) && !postgres::knows(&parts[2]);
@@ -59,7 +65,7 @@ impl Shown<'_> {
         }
         let needs_public = match (kind, parts.as_slice()) {
             (Kind::Collation, [schema, local])
-                if first(&format!("{local}{}", MARK)) == Some(schema) =>
+                if self.schema_of_collation(local) == Some(schema) =>
             {
                 return drop(parts.remove(0));
             }
@@ -143,8 +149,8 @@ impl Shown<'_> {
         deparse::query(&query, self.brackets) + ";"
     }
 
-    pub(crate) fn relation(&self, full: &str, is_qualified: bool) -> String {
-        let mut parts = <[&str; 2]>::from(full_name::parts(full)).map(String::from).to_vec();
+    pub(crate) fn relation(&self, name: &QualifiedName, is_qualified: bool) -> String {
+        let mut parts = vec![name.schema().to_owned(), name.local().to_owned()];
         if !is_qualified || names::is_temporary(&parts[0]) {
             self.qualify(Kind::Relation, &mut parts);
         }

@@ -20,7 +20,7 @@ use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, Link, ObjectId, TableDef, TypeDef, TypeKind, store,
 };
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 use quorate_types::{FormatSettings, style};
 
 use crate::bind::Build;
@@ -54,16 +54,16 @@ impl Affected {
                     affected.note_type(&def, before);
                     continue;
                 }
-                Some(Definition::Schema(_)) | None => continue,
+                Some(Definition::Schema(_) | Definition::Collation(_)) | None => continue,
             };
             let Some(known) = before.name_by_id(id) else { continue };
             let names = |all: &[ColumnDef]| -> Vec<_> {
                 all.iter().map(|column| (column.id, column.name.clone())).collect()
             };
             let (old, new) = (names(&before.columns_by_id(id)), names(&columns));
-            affected.words.extend((known != name).then(|| local(known).to_owned()));
-            affected.relations.extend((known != name || old != new).then_some(id));
-            affected.only_adds &= known == name && new.starts_with(&old);
+            affected.words.extend((*known != name).then(|| known.local().to_owned()));
+            affected.relations.extend((*known != name || old != new).then_some(id));
+            affected.only_adds &= *known == name && new.starts_with(&old);
         }
         Ok(affected)
     }
@@ -72,7 +72,7 @@ impl Affected {
         let Some(old) = before.type_by_id(def.id) else { return };
         if old.name != def.name || old.ty() != def.ty() {
             self.only_adds = false;
-            self.words.push(local(&old.name).to_owned());
+            self.words.push(old.name.local().to_owned());
             // A text that has not been resolved yet has labels without their type.
             if let TypeKind::Enum(labels) = &old.kind {
                 self.words.extend(labels.def().labels.iter().map(|(_, label)| label.clone()));
@@ -247,7 +247,7 @@ impl Following<'_> {
             let is_affected = |sql: &str| {
                 relations.contains(&table.id)
                     || self.affected.may_be_named_in(sql)
-                    || names.iter().any(|name| may_contain(sql, local(name)))
+                    || names.iter().any(|name| may_contain(sql, name.local()))
             };
             let mut new = TableDef::clone(table);
             new.rewrite_texts(|sql, text| match text {
@@ -264,7 +264,7 @@ impl Following<'_> {
     fn bodies(&self, change: &mut CatalogChange) -> SqlResult<()> {
         let before = self.build.catalog;
         let relations = self.affected.relations.iter().filter_map(|id| before.name_by_id(*id));
-        let names = Vec::from_iter(relations.map(local));
+        let names = Vec::from_iter(relations.map(QualifiedName::local));
         for def in self.renamed.routines().filter(|def| def.has_resolved_body()) {
             let is_affected = self.affected.may_be_named_in(&def.body)
                 || names.iter().any(|name| may_contain(&def.body, name));

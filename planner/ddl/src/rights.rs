@@ -5,7 +5,7 @@ use quorate_catalog::roles::privileges::{Need, check_needs, check_schema, lacks,
 use quorate_catalog::roles::{Access, On, Rights, Sort, denied, not_owner};
 use quorate_catalog::{CatalogSnapshot, NewType, ObjectId};
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{local, parts, sql};
+use quorate_types::names::QualifiedName;
 
 use crate::statement::DdlOp;
 
@@ -13,7 +13,11 @@ use crate::statement::DdlOp;
 ///
 /// # Errors
 /// `42501`
-pub fn check_owner(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
+pub fn check_owner(
+    catalog: &CatalogSnapshot,
+    who: ObjectId,
+    name: &QualifiedName,
+) -> SqlResult<()> {
     Checked { catalog, access: catalog.access(), who }.owns(Sort::Table, name)
 }
 
@@ -21,7 +25,11 @@ pub fn check_owner(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlR
 ///
 /// # Errors
 /// `42501`
-pub fn check_creates(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
+pub fn check_creates(
+    catalog: &CatalogSnapshot,
+    who: ObjectId,
+    name: &QualifiedName,
+) -> SqlResult<()> {
     let access = catalog.access();
     if access.is_superuser(who) { Ok(()) } else { Checked { catalog, access, who }.creates(name) }
 }
@@ -35,8 +43,8 @@ pub(crate) struct Checked<'a> {
 
 impl Checked<'_> {
     /// Checks that the role may create an object of this name.
-    pub(crate) fn creates(&self, name: &str) -> SqlResult<()> {
-        let schema = parts(name).0;
+    pub(crate) fn creates(&self, name: &QualifiedName) -> SqlResult<()> {
+        let schema = name.schema();
         if is_temporary(schema) {
             let rights = self.access.rights(self.who, self.catalog.database(), Sort::Database);
             return match rights.has(Rights::TEMPORARY) {
@@ -45,7 +53,7 @@ impl Checked<'_> {
             };
         }
         // A missing schema is reported when the object is created.
-        let Ok(on) = self.catalog.object(Sort::Schema, schema) else { return Ok(()) };
+        let Ok(on) = self.catalog.schema_object(schema) else { return Ok(()) };
         match self.access.rights(self.who, on, Sort::Schema).has(Rights::CREATE) {
             true => Ok(()),
             false => Err(denied("schema", schema)),
@@ -53,7 +61,7 @@ impl Checked<'_> {
     }
 
     /// Checks that the role owns the object, or a table that the object is a partition of.
-    pub(crate) fn owns(&self, sort: Sort, name: &str) -> SqlResult<()> {
+    pub(crate) fn owns(&self, sort: Sort, name: &QualifiedName) -> SqlResult<()> {
         let Ok(on) = self.catalog.object(sort, name) else { return Ok(()) };
         self.names(sort, name)?;
         let own = |on: &On| self.access.has_rights_of(self.who, self.access.owner(*on));
@@ -64,11 +72,11 @@ impl Checked<'_> {
             On::Object(id) => relation(self.catalog, id).map_or(sort.word(), |(_, word, _)| word),
             _ => sort.word(),
         };
-        Err(not_owner(word, local(name)))
+        Err(not_owner(word, name.local()))
     }
 
     /// Checks that the role may use the schema of an object, if it is in one.
-    pub(crate) fn names(&self, sort: Sort, name: &str) -> SqlResult<()> {
+    pub(crate) fn names(&self, sort: Sort, name: &QualifiedName) -> SqlResult<()> {
         match sort {
             Sort::Schema | Sort::Database => Ok(()),
             _ => check_schema(self.catalog, self.who, name),
@@ -86,9 +94,9 @@ impl Checked<'_> {
     }
 
     /// Checks that the role may drop the objects: it owns them or their schema.
-    pub(crate) fn drops(&self, sort: Sort, names: &[String]) -> SqlResult<()> {
-        let drops = |name: &String| {
-            let schema = self.catalog.object(Sort::Schema, parts(name).0).ok();
+    pub(crate) fn drops(&self, sort: Sort, names: &[QualifiedName]) -> SqlResult<()> {
+        let drops = |name: &QualifiedName| {
+            let schema = self.catalog.schema_object(name.schema()).ok();
             let owner = schema.map(|on| self.access.owner(on));
             match owner.is_some_and(|owner| self.access.has_rights_of(self.who, owner)) {
                 true => Ok(()),
@@ -98,26 +106,27 @@ impl Checked<'_> {
         names.iter().try_for_each(drops)
     }
 
-    pub(crate) fn own_all(&self, sort: Sort, names: &[String]) -> SqlResult<()> {
-        names.iter().try_for_each(|name| self.owns(sort, name))
+    /// Checks that the role owns a schema or a database.
+    pub(crate) fn owns_unqualified(&self, sort: Sort, name: &str) -> SqlResult<()> {
+        self.owns(sort, &QualifiedName::unqualified(name))
     }
 
-    pub(crate) fn owns_index(&self, name: &str) -> SqlResult<()> {
+    pub(crate) fn owns_index(&self, name: &QualifiedName) -> SqlResult<()> {
         match self.catalog.index(name) {
             Some((table, _)) => {
                 let table = table.name.clone();
-                self.owns(Sort::Table, &table).map_err(|_| not_owner("index", local(name)))
+                self.owns(Sort::Table, &table).map_err(|_| not_owner("index", name.local()))
             }
             None => Ok(()),
         }
     }
 
-    pub(crate) fn may(&self, name: &str, rights: Rights) -> SqlResult<()> {
+    pub(crate) fn may(&self, name: &QualifiedName, rights: Rights) -> SqlResult<()> {
         let Ok(on) = self.catalog.object(Sort::Table, name) else { return Ok(()) };
         check_schema(self.catalog, self.who, name)?;
         match self.access.rights(self.who, on, Sort::Table).has(rights) {
             true => Ok(()),
-            false => Err(denied("table", local(name))),
+            false => Err(denied("table", name.local())),
         }
     }
 
@@ -131,7 +140,7 @@ impl Checked<'_> {
         check_schema(self.catalog, self.who, name)?;
         match self.access.rights(self.who, on, Sort::Type).has(Rights::USAGE) {
             true => Ok(()),
-            false => Err(denied("type", &sql(name))),
+            false => Err(denied("type", &name.sql())),
         }
     }
 
@@ -169,6 +178,7 @@ impl DdlOp {
             Self::View(op) => checked.view(op),
             Self::Sequence(op) => checked.sequence(op),
             Self::Type(op) => checked.user_type(op),
+            Self::Collation(op) => checked.collation(op),
             Self::Schema(op) => checked.schema(op),
             Self::Routine(op) => checked.routine(op),
             Self::Trigger(op) => checked.trigger(op),

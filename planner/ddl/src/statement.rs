@@ -3,8 +3,9 @@
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::parts;
+use quorate_types::names::QualifiedName;
 
+use crate::collations::CollationOp;
 use crate::comments::Commented;
 use crate::databases::DatabaseOp;
 use crate::grants::AccessOp;
@@ -33,6 +34,8 @@ pub enum DdlOp {
     Sequence(SequenceOp),
     /// A statement on types.
     Type(TypeOp),
+    /// A statement on collations.
+    Collation(CollationOp),
     /// `CREATE SCHEMA` and related statements
     Schema(SchemaOp),
     /// `CREATE FUNCTION` and related statements
@@ -58,16 +61,17 @@ pub enum DdlOp {
 
 impl DdlOp {
     /// The temporary object that the statement creates, and its `ON COMMIT` action.
-    pub fn temporary(&self) -> Option<(&str, Option<OnCommit>)> {
+    pub fn temporary(&self) -> Option<(&QualifiedName, Option<OnCommit>)> {
         let (name, on_commit) = match self {
             Self::Table(TableOp::Create { name, options, .. }) => (name, options.on_commit),
             Self::View(ViewOp::Create(new)) => (&new.name, new.on_commit),
             Self::Sequence(SequenceOp::Create { name, .. })
-            | Self::Type(TypeOp::Create { name, .. }) => (name, None),
+            | Self::Type(TypeOp::Create { name, .. })
+            | Self::Collation(CollationOp::Create { name, .. }) => (name, None),
             Self::Routine(RoutineOp::Create(new)) => (&new.name, None),
             _ => return None,
         };
-        is_temporary(parts(name).0).then_some((name, on_commit))
+        is_temporary(name.schema()).then_some((name, on_commit))
     }
 
     /// The command tag: `CREATE TABLE`, ….
@@ -78,6 +82,7 @@ impl DdlOp {
             DdlOp::View(op) => op.tag(),
             DdlOp::Sequence(op) => op.tag(),
             DdlOp::Type(op) => op.tag(),
+            DdlOp::Collation(op) => op.tag(),
             DdlOp::Schema(op) => op.tag(),
             DdlOp::Routine(op) => op.tag(),
             DdlOp::Trigger(op) => op.tag(),
@@ -145,7 +150,7 @@ impl DdlOp {
     }
 
     /// The relation that the statement creates or refreshes and then fills from its query.
-    pub fn fills(&self) -> Option<&str> {
+    pub fn fills(&self) -> Option<&QualifiedName> {
         match self {
             Self::View(ViewOp::Create(new)) if new.kind != RelationKind::View && new.with_data => {
                 Some(&new.name)

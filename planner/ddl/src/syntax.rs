@@ -8,6 +8,7 @@ use quorate_syntax::tokens::word;
 use quorate_syntax::tree::tree;
 use quorate_syntax::{ddl_spelling, spelling};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{ObjectName, ObjectType, Statement};
 use sqlparser::tokenizer::TokenWithSpan;
 
@@ -25,10 +26,14 @@ use crate::{
 
 /// The names of objects to drop. With `IF EXISTS` a missing schema is no error: nothing is found in
 /// it.
-fn dropped(objects: &[ObjectName], if_exists: bool, names: Names<'_>) -> SqlResult<Vec<String>> {
+fn dropped(
+    objects: &[ObjectName],
+    if_exists: bool,
+    names: Names<'_>,
+) -> SqlResult<Vec<QualifiedName>> {
     let name = |name: &ObjectName| match object_name(name, names) {
         Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => {
-            Ok(name.to_sql())
+            Ok(QualifiedName::public(&name.to_sql()))
         }
         other => other,
     };

@@ -9,7 +9,7 @@ use quorate_catalog::{
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{PgType, RowType, full_name};
+use quorate_types::{PgType, RowType};
 use sqlparser::ast::Expr;
 
 use crate::bind::Build;
@@ -52,7 +52,7 @@ impl Build<'_> {
         let (element, brackets) = element_of(ty).map_or((ty, ""), |element| (element, "[]"));
         Some(match ObjectId::of_oid(element.oid()) {
             Some(id) => {
-                format!("({sql})::{}{brackets}", full_name::sql(self.catalog.name_by_id(id)?))
+                format!("({sql})::{}{brackets}", self.catalog.name_by_id(id)?.sql())
             }
             None => format!("({sql})::{}", ty.without_modifier()),
         })
@@ -125,7 +125,7 @@ pub(crate) fn new_texts(
             Definition::Type(def) => (def.id, def.texts()),
             Definition::View(view) => (view.id, vec![view.sql.clone()]),
             Definition::Routine(def) => (def.id, def.texts()),
-            Definition::Sequence(_) | Definition::Schema(_) => continue,
+            Definition::Collation(_) | Definition::Sequence(_) | Definition::Schema(_) => continue,
         };
         let known = texts_of(before, id);
         all.extend(texts.into_iter().filter(|sql| !known.contains(sql)));

@@ -2,6 +2,7 @@
 
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
+use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, RowType, hash};
 
 use crate::call::{Arg, Call, Resolved};
@@ -112,7 +113,7 @@ fn in_domain(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if v[1] != Datum::Bool(false) {
         return Ok(owned(v[0].clone()));
     }
-    Err(match (string(&v[2])?, string(&v[3])?) {
+    Err(match (QualifiedName::from_stored(string(&v[2])?), string(&v[3])?) {
         (domain, "") => SqlError::new(
             SqlState::NOT_NULL_VIOLATION,
             format!("domain {domain} does not allow null values"),

@@ -12,7 +12,6 @@ use quorate_rows::{Firing, Nesting, Returned, RowBuffer, Run};
 use quorate_types::PgType;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 
 use crate::Host;
@@ -139,7 +138,8 @@ pub fn call(
 
 /// The values of `TG_NAME` and the variables after it.
 fn about_trigger(Firing { trigger, event, .. }: &Firing) -> SqlResult<[Datum<'static>; 10]> {
-    let (def, (schema, table)) = (&trigger.def, parts(&trigger.table.name));
+    let (def, schema, table) =
+        (&trigger.def, trigger.table.name.schema(), trigger.table.name.local());
     let text = |text: &str| Datum::from(text.to_owned());
     let count = i32::try_from(def.arguments.len()).unwrap_or(i32::MAX);
     let arguments = PgArray {

@@ -10,7 +10,6 @@ use quorate_commands::StatementKind;
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use quorate_types::{PgType, RowType};
 
 use crate::plans::{Plan, Plans, Visible};
@@ -66,7 +65,7 @@ fn type_of(
             {
                 Some(ty) => ty.into(),
                 // A system table has no row type, so its variable is a record.
-                None if context.system.oid(local(&name)).is_some() => PgType::Unknown.into(),
+                None if context.system.oid(name.local()).is_some() => PgType::Unknown.into(),
                 None => {
                     return Err(SqlError::undefined_relation(&name));
                 }
@@ -160,7 +159,7 @@ impl Compiled {
                 Err(error) if error.sqlstate != SqlState::FEATURE_NOT_SUPPORTED => {
                     return Err(with_context(
                         error,
-                        &format!("SQL function \"{}\"", local(&self.def.name)),
+                        &format!("SQL function \"{}\"", self.def.name.local()),
                     ));
                 }
                 _ => {}

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use quorate_catalog::routines::Language;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use quorate_types::keyenc::Datum;
 use quorate_types::notice::Notice;
 
@@ -22,9 +21,9 @@ impl Activation {
         let (def, context) = (&self.compiled.def, self.host.context());
         let name = match def.language {
             Language::Sql => {
-                return format!("SQL function \"{}\" statement {line}", local(&def.name));
+                return format!("SQL function \"{}\" statement {line}", def.name.local());
             }
-            Language::PlPgSql if def.is_anonymous() => def.name.clone(),
+            Language::PlPgSql if def.is_anonymous() => def.name.to_string(),
             Language::PlPgSql => def.signature(context.catalog, context.path),
         };
         match *what {

@@ -14,6 +14,7 @@ use quorate_rows::plan::{Variants, simplify};
 use quorate_rows::statistics::Basis;
 use quorate_rows::{Demands, Scalar};
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
 
@@ -161,7 +162,9 @@ pub(crate) fn parsed(text: &str) -> SqlResult<Statement> {
 
 /// Whether a command may name a transition table. The session would look for a stored relation.
 fn reads_transition_table(statement: &Statement, variables: &dyn Variables) -> bool {
-    let is_named = |name: &str| quorate_catalog::expressions::mentions(&statement.text, name);
+    let is_named = |name: &str| {
+        quorate_catalog::expressions::mentions(&statement.text, &QualifiedName::public(name))
+    };
     variables.transition_tables().iter().any(|table| is_named(&table.name))
 }
 

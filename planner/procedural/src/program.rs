@@ -4,7 +4,6 @@ use quorate_bind::Precedence;
 use quorate_catalog::routines::RoutineDef;
 use quorate_types::PgType;
 use quorate_types::error::SqlState;
-use quorate_types::full_name::local;
 
 /// What an instruction is part of that gives a variable its first value.
 pub(crate) const INITIALIZATION: &str = "statement block local variable initialization";
@@ -236,7 +235,7 @@ impl Program {
     /// A program without code, and the scope in which its arguments are visible.
     pub fn of_arguments(def: &RoutineDef, are_outputs_visible: bool) -> (Self, Scope) {
         let mut program = Self::default();
-        let (mut scope, mut number) = (program.add_name(None, local(&def.name), None), 0);
+        let (mut scope, mut number) = (program.add_name(None, def.name.local(), None), 0);
         for (place, argument) in def.arguments.iter().enumerate() {
             program.add_variable(
                 argument.name.as_deref().unwrap_or_default(),

@@ -6,7 +6,6 @@ use quorate_bind::tree::OutColumn;
 use quorate_catalog::routines::RoutineType;
 use quorate_functions::cast::{Context, allowed};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-
 use quorate_types::pseudo::Pseudo;
 use quorate_types::{PgType, RowType};
 
@@ -25,8 +24,7 @@ pub(crate) fn check_columns(
     let mismatch = |detail: String| {
         let message = format!(
             "return type mismatch in function declared to return {}",
-            RowType::in_type(wanted)
-                .map_or(wanted.sql_name(), |_| quorate_types::full_name::local(wanted.typname()))
+            RowType::in_type(wanted).map_or(wanted.sql_name(), |_| wanted.typname())
         );
         Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail))
     };

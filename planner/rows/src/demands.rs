@@ -7,7 +7,7 @@ use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::tables::foreign_keys::referring_to_rows;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 
 use crate::relations::relations_of;
 
@@ -62,7 +62,8 @@ impl Demands {
                 continue;
             }
             if before.table_by_id(id) != after.table_by_id(id) {
-                let name = before.name_by_id(id).or(after.name_by_id(id)).unwrap_or_default();
+                let name =
+                    before.name_by_id(id).or(after.name_by_id(id)).map_or("", QualifiedName::local);
                 let message = format!(
                     "cannot change \"{name}\" because it is being used by active queries in this \
 session"
@@ -88,7 +89,7 @@ session"
         let mut used = self.needs.iter().filter(|need| need.rights.any());
         let view = used.find_map(|need| catalog.view_by_id(need.relation));
         let Some(view) = view.filter(|_| is_restricted()) else { return Ok(()) };
-        let message = format!("access to non-system view \"{}\" is restricted", local(&view.name));
+        let message = format!("access to non-system view \"{}\" is restricted", view.name.local());
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 

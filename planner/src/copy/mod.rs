@@ -1,6 +1,5 @@
 //! `COPY`: conversion between files and rows.
 //!
-//! * [`options`]: the file format that a statement specifies.
 //! * [`records`]: bytes to records of fields, in text and CSV.
 //! * [`binary`]: bytes to records in the binary format.
 //! * [`write`](mod@write): rows to bytes.

@@ -14,7 +14,7 @@ use quorate_rows::guard::guarded;
 use quorate_rows::write::Events;
 use quorate_rows::{Demands, Executable, RowBuffer, Run};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{FormatSettings, PgType, full_name, style};
+use quorate_types::{FormatSettings, PgType, style};
 
 use super::rows::RowMaker;
 use crate::plan::{Planner, Settings};
@@ -45,7 +45,7 @@ pub fn query_of(copy: &Copy, catalog: &CatalogSnapshot) -> SqlResult<String> {
         [] => own.map(|column| quoted(&column.name)).collect(),
         names => names.iter().map(|name| quoted(name)).collect(),
     };
-    Ok(format!("SELECT {} FROM {}", columns.join(", "), full_name::sql_with_schema(name)))
+    Ok(format!("SELECT {} FROM {}", columns.join(", "), name.sql_with_schema()))
 }
 
 /// A planned `COPY FROM`.
@@ -135,7 +135,7 @@ impl CopyIn {
     /// # Errors
     /// A column that cannot be read.
     pub fn rows(&self, style: FormatSettings) -> SqlResult<RowMaker> {
-        RowMaker::new(&self.table.name, self.columns.clone(), &self.options, style)
+        RowMaker::new(self.table.name.local(), self.columns.clone(), &self.options, style)
     }
 
     /// The rows of a query with these columns, in the types that [`Self::write`] takes.

@@ -5,8 +5,8 @@ use quorate_catalog::tables::Action;
 use quorate_catalog::tables::foreign_keys::key_index;
 use quorate_catalog::{ColumnId, TableDef};
 use quorate_types::PgType::{Int4, Text};
-use quorate_types::full_name::{beside, local};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 
 use super::{About, Relation, int, text, yes};
 
@@ -24,8 +24,8 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
 /// A constraint as these tables show it.
 struct Constraint<'a> {
     table: &'a TableDef,
-    /// The constraint's full name.
-    name: String,
+    /// The constraint's name, in the schema of its table.
+    name: QualifiedName,
     kind: &'static str,
     /// The constrained columns.
     columns: Vec<&'a str>,
@@ -52,7 +52,7 @@ fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
             let parents = names(parent, key.parent_columns.iter().copied());
             out.push(Constraint {
                 table,
-                name: beside(&table.name, &key.name),
+                name: table.name.with_local(&key.name),
                 kind: "FOREIGN KEY",
                 columns: names(table, key.columns.iter().copied()),
                 refers: Some((parent, parents)),
@@ -63,7 +63,7 @@ fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
             let columns = table.visible_columns().map(|column| column.name.as_str());
             out.push(Constraint {
                 table,
-                name: beside(&table.name, &check.name),
+                name: table.name.with_local(&check.name),
                 kind: "CHECK",
                 columns: columns.filter(|name| used.iter().any(|used| used == name)).collect(),
                 refers: None,
@@ -71,11 +71,6 @@ fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
         }
     }
     out
-}
-
-/// `…_catalog`, `…_schema`, `…_name`
-fn named(about: &About<'_>, name: &str) -> [Datum<'static>; 3] {
-    [text(about.database), text("public"), text(name)]
 }
 
 fn all(about: &About<'_>) -> Relation {
@@ -92,9 +87,9 @@ fn all(about: &About<'_>) -> Relation {
         ("enforced", Text),
     ]);
     for own in constraints(about) {
-        let mut row = named(about, &own.name).to_vec();
-        row.extend(named(about, &own.table.name));
-        let key = own.table.foreign_keys.iter().find(|key| key.name == local(&own.name));
+        let mut row = about.named(&own.name).to_vec();
+        row.extend(about.named(&own.table.name));
+        let key = own.table.foreign_keys.iter().find(|key| key.name == own.name.local());
         let key = key.filter(|_| own.kind == "FOREIGN KEY");
         let (deferrable, deferred) = key.map_or((false, false), |k| (k.deferrable, k.deferred));
         row.extend([text(own.kind), yes(deferrable), yes(deferred), yes(true)]);
@@ -112,7 +107,7 @@ fn checks(about: &About<'_>) -> Relation {
     ]);
     for table in about.tables() {
         for check in &table.checks {
-            let mut row = named(about, &beside(&table.name, &check.name)).to_vec();
+            let mut row = about.named(&table.name.with_local(&check.name)).to_vec();
             row.push(text(format!("({})", about.shown().expression(&check.sql))));
             out.push(row);
         }
@@ -144,8 +139,8 @@ fn key_columns(about: &About<'_>) -> Relation {
                 let index = key_index(parent, &ids.collect::<Vec<_>>())?;
                 index.columns.iter().position(|part| part.column == id)
             });
-            let mut row = named(about, &own.name).to_vec();
-            row.extend(named(about, &own.table.name));
+            let mut row = about.named(&own.name).to_vec();
+            row.extend(about.named(&own.table.name));
             row.extend([text(*column), place(i), in_key.map_or(Datum::Null, place)]);
             out.push(row);
         }
@@ -177,9 +172,9 @@ fn references(about: &About<'_>) -> Relation {
     for table in about.tables() {
         for key in &table.foreign_keys {
             let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
-            let mut row = named(about, &beside(&table.name, &key.name)).to_vec();
+            let mut row = about.named(&table.name.with_local(&key.name)).to_vec();
             match key_index(parent, &key.parent_columns) {
-                Some(index) => row.extend(named(about, &index.name)),
+                Some(index) => row.extend(about.named(&index.name)),
                 None => row.extend([Datum::Null, Datum::Null, Datum::Null]),
             }
             let full = text(if key.full { "FULL" } else { "NONE" });
@@ -204,9 +199,9 @@ fn used_columns(about: &About<'_>) -> Relation {
     for own in constraints(about) {
         let (table, columns) = own.refers.unwrap_or((own.table, own.columns));
         for column in columns {
-            let mut row = named(about, &table.name).to_vec();
+            let mut row = about.named(&table.name).to_vec();
             row.push(text(column));
-            row.extend(named(about, &own.name));
+            row.extend(about.named(&own.name));
             out.push(row);
         }
     }

@@ -1,6 +1,5 @@
 //! The names and definitions of relations by oid.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use quorate_catalog::names::Path;
@@ -9,8 +8,8 @@ use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef};
 use quorate_ddl::print::Shown;
 use quorate_functions::cast::string;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, PUBLIC, in_schema};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::{PUBLIC, QualifiedName, identifier_sql};
 use quorate_types::relations::Names;
 
 use super::keys::owners;
@@ -22,8 +21,8 @@ use super::{About, layout, parts, user_types};
 pub struct Definitions<'a>(pub &'a Arc<CatalogSnapshot>);
 
 /// Whether a relation is found without its schema.
-pub fn is_visible(full: &str, path: &[String]) -> bool {
-    let (schema, _) = full_name::parts(full);
+pub fn is_visible(name: &QualifiedName, path: &[String]) -> bool {
+    let schema = name.schema();
     schema == PG_CATALOG || path.iter().any(|own| own == schema)
 }
 
@@ -59,35 +58,35 @@ impl<'a> Definitions<'a> {
         })
     }
 
-    /// The full name of a table, a view, a sequence or an index.
-    pub fn full_name(self, oid: u32) -> Option<Cow<'a, str>> {
+    /// The name of a table, a view, a sequence or an index.
+    pub fn qualified_name(self, oid: u32) -> Option<QualifiedName> {
         let Some(id) = ObjectId::of_oid(oid) else {
             let (name, _) = layout::all().find(|(_, known)| *known == oid)?;
-            return Some(in_schema(PG_CATALOG, name).into());
+            return Some(QualifiedName::new(PG_CATALOG, name));
         };
         let name = self.0.name_by_id(id).filter(|name| self.0.id_of_relation(name) == Some(id));
-        name.or_else(|| Some(&self.index(oid)?.1.name)).map(Cow::from)
+        name.or_else(|| Some(&self.index(oid)?.1.name)).cloned()
     }
 
-    /// The oid of a table, a view, a sequence or an index, by its full name.
-    pub fn oid_of_relation(self, name: &str) -> Option<u32> {
-        if let (PG_CATALOG, table) = full_name::parts(name) {
-            return layout::oid_of(table);
+    /// The oid of a table, a view, a sequence or an index.
+    pub fn oid_of_relation(self, name: &QualifiedName) -> Option<u32> {
+        if name.schema() == PG_CATALOG {
+            return layout::oid_of(name.local());
         }
         self.0.id_of_relation(name).map(ObjectId::oid).or_else(|| {
             let (table, _) = self.0.index(name)?;
-            shown_indexes(table).find(|index| index.name == name).map(|it| table.index_oid(it))
+            shown_indexes(table).find(|index| index.name == *name).map(|it| table.index_oid(it))
         })
     }
 
     /// The name of a relation or a routine as SQL has it, with the schema where it is needed.
     pub fn relation(self, oid: u32, path: &[String]) -> String {
-        let routine = || Some(Cow::from(&self.0.routine_by_id(ObjectId::of_oid(oid)?)?.name));
-        match self.full_name(oid).or_else(routine).as_deref() {
+        let routine = || Some(self.0.routine_by_id(ObjectId::of_oid(oid)?)?.name.clone());
+        match self.qualified_name(oid).or_else(routine) {
             None if oid == 0 => String::from("-"),
             None => oid.to_string(),
-            Some(full) if is_visible(full, path) => full_name::sql(full_name::local(full)),
-            Some(full) => full_name::sql_with_schema(full),
+            Some(name) if is_visible(&name, path) => identifier_sql(name.local()),
+            Some(name) => name.sql_with_schema(),
         }
     }
 
@@ -116,7 +115,7 @@ impl<'a> Definitions<'a> {
             (PUBLIC_OID, PUBLIC),
             (INFORMATION_SCHEMA_OID, layout::INFORMATION_SCHEMA),
         ];
-        fixed.into_iter().chain(self.0.schemas().map(|def| (def.id.oid(), def.name.as_str())))
+        fixed.into_iter().chain(self.0.schemas().map(|def| (def.id.oid(), def.name.local.as_str())))
     }
 
     fn roles(self) -> impl Iterator<Item = (u32, &'a str)> {
@@ -131,7 +130,7 @@ impl<'a> Definitions<'a> {
             _ => None,
         };
         match found {
-            Some((_, name)) => full_name::sql(name),
+            Some((_, name)) => identifier_sql(name),
             None if oid == 0 => String::from("-"),
             None => oid.to_string(),
         }

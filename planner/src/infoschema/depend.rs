@@ -115,12 +115,13 @@ impl Dependencies<'_> {
 
     fn add_on(&mut self, dependent: Object, ids: impl IntoIterator<Item = ObjectId>) {
         for id in ids {
-            let class = match (self.catalog.type_by_id(id), self.catalog.routine_by_id(id)) {
-                (Some(_), _) => "pg_type",
-                (_, Some(_)) => "pg_proc",
-                _ => "pg_class",
+            let on = match self.catalog.collation_by_id(id) {
+                Some(def) => object("pg_collation", def.collation().oid()),
+                None if self.catalog.type_by_id(id).is_some() => object("pg_type", id.oid()),
+                None if self.catalog.routine_by_id(id).is_some() => object("pg_proc", id.oid()),
+                None => object("pg_class", id.oid()),
             };
-            self.add(dependent, object(class, id.oid()), 0, "n");
+            self.add(dependent, on, 0, "n");
         }
     }
 

@@ -43,9 +43,8 @@ fn tables(about: &About<'_>) -> Relation {
         (&view.name, "VIEW", super::views::writable_columns(about, view).contains(&true))
     });
     for (name, kind, is_insertable) in tables.chain(views) {
-        let insertable = yes(is_insertable);
-        let (database, schema) = (text(about.database), text("public"));
-        out.push(vec![database, schema, text(name), text(kind), insertable]);
+        let [database, schema, name] = about.named(name);
+        out.push(vec![database, schema, name, text(kind), yes(is_insertable)]);
     }
     out
 }
@@ -153,8 +152,8 @@ fn columns(about: &About<'_>) -> Relation {
             let [.., domain_schema, domain] = names_of(column);
             let mut row = vec![
                 text(about.database),
-                text("public"),
-                text(table),
+                text(table.schema()),
+                text(table.local()),
                 text(&column.name),
                 int(position),
                 default.map_or(Datum::Null, |default| shown(&default.sql)),
@@ -210,7 +209,7 @@ fn domains(about: &About<'_>) -> Relation {
     for def in about.types() {
         let Some(domain) = base_of(def) else { continue };
         let default = domain.default.as_ref().map(|default| about.shown().expression(&default.sql));
-        let mut row = vec![text(about.database), text("public"), text(&def.name)];
+        let mut row = about.named(&def.name).to_vec();
         row.push(default.map_or(Datum::Null, text));
         row.extend(type_values(about, &ColumnDef::of(ColumnId(1), String::new(), domain.ty)));
         out.push(row);
@@ -239,7 +238,7 @@ fn attributes(about: &About<'_>) -> Relation {
     ]);
     for (def, fields) in composites(about) {
         for (position, field) in (1..).zip(&fields) {
-            let mut row = vec![text(about.database), text("public"), text(&def.name)];
+            let mut row = about.named(&def.name).to_vec();
             row.extend([text(&field.name), int(position), yes(true)]);
             row.extend(type_values(about, field));
             out.push(row);
@@ -251,7 +250,7 @@ fn attributes(about: &About<'_>) -> Relation {
 fn schemata(about: &About<'_>) -> Relation {
     let mut out =
         Relation::new(&[("catalog_name", Text), ("schema_name", Text), ("schema_owner", Text)]);
-    let own = about.catalog.schemas().map(|def| def.name.as_str());
+    let own = about.catalog.schemas().map(|def| def.name.local.as_str());
     let built_in = ["public", "pg_catalog", "information_schema"].into_iter();
     for schema in built_in.filter(|name| about.catalog.has_schema(name)).chain(own) {
         out.push(vec![text(about.database), text(schema), text("quorate")]);
@@ -274,8 +273,8 @@ fn sequences(about: &About<'_>) -> Relation {
     for def in about.sequences() {
         out.push(vec![
             text(about.database),
-            text("public"),
-            text(&def.name),
+            text(def.name.schema()),
+            text(def.name.local()),
             text(def.ty.sql_name()),
             text(def.start.to_string()),
             text(def.min.to_string()),

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use quorate_bind::tree::{KeyedRows, Rows, SystemRows, SystemTable};
 use quorate_catalog::{CatalogSnapshot, Link, ObjectId};
 use quorate_functions::cast::string;
-use quorate_types::full_name::{PUBLIC, in_schema};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::layout::INFORMATION_SCHEMA;
 use super::{About, built};
@@ -69,8 +69,8 @@ fn sorted(mut ids: Vec<ObjectId>) -> Vec<ObjectId> {
 }
 
 fn named(catalog: &CatalogSnapshot, name: &str) -> Vec<ObjectId> {
-    let schemas = catalog.schemas().map(|def| def.name.as_str()).chain([PUBLIC]);
-    let found = schemas.map(|schema| in_schema(schema, name)).flat_map(|name| {
+    let schemas = catalog.schemas().map(|def| def.name.local.as_str()).chain([PUBLIC]);
+    let found = schemas.map(|schema| QualifiedName::new(schema, name)).flat_map(|name| {
         let of_index = catalog.index(&name).map(|(table, _)| table.id);
         [catalog.id_of_relation(&name), of_index, catalog.user_type(&name).map(|def| def.id)]
     });

@@ -33,17 +33,15 @@ use quorate_bind::{Context, SystemTables};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::store::lookups;
 use quorate_catalog::views::ViewDef;
-use quorate_catalog::{
-    CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef, TypeKind,
-};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_commands::reports;
 use quorate_ddl::print::Shown;
 use quorate_functions::cast::string;
 use quorate_syntax::deparse::Brackets;
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{self, BETWEEN};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::{Element, PgType};
 pub use roles::DATABASE_OWNER_OID;
 
@@ -69,6 +67,16 @@ pub(crate) struct About<'a> {
 impl<'a> About<'a> {
     fn shown(&self) -> Shown<'a> {
         Shown { catalog: self.catalog, path: self.path, brackets: Brackets::All }
+    }
+
+    /// `…_catalog`, `…_schema` and `…_name` of an object.
+    fn named(&self, name: &QualifiedName) -> [Datum<'static>; 3] {
+        [self.database, name.schema(), name.local()].map(text)
+    }
+
+    /// The oid of the schema of an object.
+    fn namespace(&self, name: &QualifiedName) -> Datum<'static> {
+        oid(self.catalog.schema(name.schema()).map_or(PUBLIC_OID, |def| def.id.oid()))
     }
 
     /// The wanted objects among all of one kind.
@@ -98,8 +106,7 @@ impl<'a> About<'a> {
 
     fn types(&self) -> impl Iterator<Item = &'a Arc<TypeDef>> + use<'a> {
         let catalog = self.catalog;
-        let all = self.wanted(catalog.types(), |id| catalog.type_by_id(id));
-        all.filter(|def| !matches!(def.kind, TypeKind::Collation(_)))
+        self.wanted(catalog.types(), |id| catalog.type_by_id(id))
     }
 
     fn routines(&self) -> impl Iterator<Item = &'a Arc<RoutineDef>> + use<'a> {
@@ -131,51 +138,26 @@ impl Relation {
         self.rows.push(row);
     }
 
-    /// Splits full names into the plain name and the schema column beside it.
-    fn settle_names(&mut self, about: &About<'_>) {
-        let is_full = |value: &Datum<'_>| {
-            string(value).ok().filter(|name| name.contains(BETWEEN)).map(str::to_owned)
-        };
-        let schema_of =
-            |value: Option<&Datum<'_>>| Some(full_name::parts(&is_full(value?)?).0.to_owned());
-        for row in &mut self.rows {
-            for at in 0..row.len() {
-                let column = self.columns[at].0;
-                if column.ends_with("_schema") || column == "schemaname" {
-                    if let Some(schema) = schema_of(row.get(at + 1)) {
-                        row[at] = text(schema);
-                    }
-                } else if column.ends_with("namespace") {
-                    let schema = schema_of(at.checked_sub(1).and_then(|at| row.get(at)));
-                    let schema = schema.and_then(|schema| about.catalog.schema(&schema));
-                    if let Some(schema) = schema {
-                        row[at] = oid(schema.id.oid());
-                    }
-                }
-            }
-            for (value, (_, ty)) in row.iter_mut().zip(self.columns) {
-                if let Some(name) = is_full(value).filter(|_| ty.is_string()) {
-                    *value = text(full_name::local(&name));
-                }
-            }
-        }
-    }
-
-    /// Like [`Self::finish`], with a last column for the relation that each row is about.
+    /// Like [`Self::finish`], with a last column for the relation that each row is about. The
+    /// column of its schema precedes that of its name.
     fn guarded(self, name: &str, about: &About<'_>) -> SystemTable {
         let Some(place) = self.columns.iter().position(|(column, _)| {
             ["table_name", "sequence_name", "specific_name"].contains(column)
         }) else {
-            return self.finish(INFORMATION_SCHEMA, name, about);
+            return self.finish(INFORMATION_SCHEMA, name);
         };
         let known = definitions::Definitions(about.catalog);
-        let oid_of = |name: &str| match self.columns[place].0 {
-            "specific_name" => name.rsplit('_').next()?.parse().ok(),
-            _ => known.oid_of_relation(name),
+        let oid_of = |row: &Vec<Datum<'_>>| {
+            let name = string(&row[place]).ok()?;
+            match self.columns[place].0 {
+                "specific_name" => name.rsplit('_').next()?.parse().ok(),
+                _ => {
+                    known.oid_of_relation(&QualifiedName::new(string(&row[place - 1]).ok()?, name))
+                }
+            }
         };
-        let oids: Vec<_> =
-            self.rows.iter().map(|row| string(&row[place]).ok().and_then(oid_of)).collect();
-        let mut table = self.finish(INFORMATION_SCHEMA, name, about);
+        let oids: Vec<_> = self.rows.iter().map(oid_of).collect();
+        let mut table = self.finish(INFORMATION_SCHEMA, name);
         table.columns.push((SystemTable::GUARD.to_owned(), PgType::Oid));
         if let SystemRows::Fixed(rows) = &mut table.rows {
             Arc::make_mut(rows)
@@ -186,10 +168,7 @@ impl Relation {
         table
     }
 
-    fn finish(mut self, schema: &str, name: &str, about: &About<'_>) -> SystemTable {
-        if about.catalog.schemas().next().is_some() {
-            self.settle_names(about);
-        }
+    fn finish(self, schema: &str, name: &str) -> SystemTable {
         // In PostgreSQL's order, and with defaults for the columns that were not filled.
         let layout = layout::columns(schema, name);
         let missing = |name, ty| match schema {
@@ -332,7 +311,7 @@ fn built(schema: &str, name: &str, about: &About<'_>) -> Option<SystemTable> {
     match schema {
         "pg_catalog" => {
             let relation = made(name, about).or_else(|| empty::relation(name))?;
-            Some(relation.finish(schema, name, about))
+            Some(relation.finish(schema, name))
         }
         INFORMATION_SCHEMA => Some(information::relation(name, about)?.guarded(name, about)),
         _ => None,

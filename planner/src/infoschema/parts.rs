@@ -4,15 +4,13 @@ use quorate_catalog::expressions::columns_of;
 use quorate_catalog::partitions::lookup::acts_alike;
 use quorate_catalog::tables::Action;
 use quorate_catalog::tables::foreign_keys::key_index;
-use quorate_catalog::types::collations::MARK;
 use quorate_catalog::{ColumnId, IndexDef, TableDef, TypeDef};
 use quorate_types::PgType::{Bool, Byte, Int2, Name, Oid, Text};
 use quorate_types::array::element_of;
 use quorate_types::collation::{Collated, Collation};
-use quorate_types::full_name;
 use quorate_types::keyenc::Datum;
 
-use super::pg::{PUBLIC_OID, key_places, parent_index, shown_indexes};
+use super::pg::{key_places, parent_index, shown_indexes};
 use super::user_types::base_of;
 use super::{About, INT2S, OIDS, Relation, boolean, numbers, oid, small, text};
 
@@ -84,8 +82,8 @@ fn constraints(about: &About<'_>) -> Relation {
         let inherited = parent_index(about, table, index).map(|(of, key)| constraint_oid(of, key));
         out.push(vec![
             oid(constraint_oid(table, index)),
-            text(&index.name),
-            oid(PUBLIC_OID),
+            text(index.name.local()),
+            about.namespace(&index.name),
             text(if table.is_primary_key(index) {
                 "p"
             } else if index.exclusion.is_some() {
@@ -134,8 +132,8 @@ fn of_domains(about: &About<'_>, out: &mut Relation) {
         for (i, check) in base_of(def).iter().flat_map(|domain| &domain.checks).enumerate() {
             let mut row = vec![
                 oid(domain_check_oid(def, i)),
-                text(full_name::beside(&def.name, &check.name)),
-                oid(PUBLIC_OID),
+                text(&check.name),
+                about.namespace(&def.name),
                 text("c"),
                 boolean(false),
                 boolean(false),
@@ -193,8 +191,8 @@ fn foreign_keys(about: &About<'_>, out: &mut Relation) {
             };
             let mut row = vec![
                 oid(foreign_oid(table, i)),
-                text(full_name::beside(&table.name, &key.name)),
-                oid(PUBLIC_OID),
+                text(&key.name),
+                about.namespace(&table.name),
                 text("f"),
                 boolean(key.deferrable),
                 boolean(key.deferred),
@@ -229,8 +227,8 @@ fn check_constraints(about: &About<'_>, out: &mut Relation) {
             let mut of_parent = partitioned(about, table).into_iter().flat_map(|of| &of.checks);
             let mut row = vec![
                 oid(check_oid(table, i)),
-                text(full_name::beside(&table.name, &check.name)),
-                oid(PUBLIC_OID),
+                text(&check.name),
+                about.namespace(&table.name),
                 text("c"),
                 boolean(false),
                 boolean(false),
@@ -329,10 +327,10 @@ fn collations(about: &About<'_>) -> Relation {
     for collation in names.into_iter().filter_map(Collation::of_icu) {
         add(collation.oid(), &collation.name, of_system(), Some(&collation));
     }
-    for (def, collation) in about.catalog.collations() {
+    for def in about.catalog.collations() {
         let owner = super::roles::owner(about, quorate_catalog::roles::On::Object(def.id));
-        let name = def.name.strip_suffix(MARK).unwrap_or(&def.name);
-        add(collation.oid(), name, [oid(PUBLIC_OID), owner], Some(collation));
+        let (collation, schema) = (def.collation(), about.namespace(&def.name));
+        add(collation.oid(), def.name.local(), [schema, owner], Some(collation));
     }
     out
 }

@@ -15,8 +15,8 @@ use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Int4, Name, Oid, Text};
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
-use quorate_types::full_name::parts;
 use quorate_types::keyenc::{Datum, can_be_key};
+use quorate_types::names::QualifiedName;
 
 use super::layout::OWNER_OID;
 use super::parts::DEFAULT_COLLATION;
@@ -76,8 +76,8 @@ fn pg_tables(about: &About<'_>) -> Relation {
     ]);
     for table in about.tables().filter(|table| table.materialized.is_none()) {
         out.push(vec![
-            text("public"),
-            text(&table.name),
+            text(table.name.schema()),
+            text(table.name.local()),
             roles::owner_name(about, On::Object(table.id)),
             Datum::Null,
             boolean(true),
@@ -119,9 +119,9 @@ fn pg_indexes(about: &About<'_>) -> Relation {
     for table in about.tables() {
         for index in shown_indexes(table) {
             out.push(vec![
-                text("public"),
-                text(&table.name),
-                text(&index.name),
+                text(table.name.schema()),
+                text(table.name.local()),
+                text(index.name.local()),
                 Datum::Null,
                 text(about.shown().index(table, index)),
             ]);
@@ -289,7 +289,7 @@ fn pg_namespace(about: &About<'_>) -> Relation {
         if !about.catalog.has_schema(name) {
             continue;
         }
-        let (owner, rights) = match about.catalog.object(Sort::Schema, name) {
+        let (owner, rights) = match about.catalog.schema_object(name) {
             Ok(on) => (roles::owner(about, on), roles::rights(about, on)),
             Err(_) => (oid(OWNER_OID), Datum::Null),
         };
@@ -298,7 +298,7 @@ fn pg_namespace(about: &About<'_>) -> Relation {
     for def in about.catalog.schemas() {
         let on = On::Object(def.id);
         let (owner, rights) = (roles::owner(about, on), roles::rights(about, on));
-        out.push(vec![oid(def.id.oid()), text(&def.name), owner, rights]);
+        out.push(vec![oid(def.id.oid()), text(&def.name.local), owner, rights]);
     }
     out
 }
@@ -341,49 +341,50 @@ const CLASS_COLUMNS: &[(&str, PgType)] = &[
 
 fn pg_class(about: &About<'_>) -> Relation {
     let mut out = Relation::new(CLASS_COLUMNS);
-    let mut add = |id: u32, name: &str, kind: &str, counts: (usize, usize, bool), options| {
-        let (columns, checks, refers) = counts;
-        let on = about.catalog.object(Sort::Table, name).ok();
-        let owner = on.map_or_else(|| oid(OWNER_OID), |on| roles::owner(about, on));
-        let named = || about.catalog.table(name).and_then(|table| table.materialized.as_ref());
-        let of = about.catalog.table(name).filter(|_| matches!(kind, "r" | "p"));
-        let (rules, of) =
-            (of.map(|table| &table.rules), of.and_then(|it| it.partition_of.as_ref()));
-        let is_attached =
-            |(table, index): (&Arc<TableDef>, _)| parent_index(about, table, index).is_some();
-        let unfilled = kind == "m" && named().is_some_and(|own| !own.populated);
-        out.push(vec![
-            oid(id),
-            text(name),
-            oid(PUBLIC_OID),
-            owner,
-            text(kind),
-            count(columns),
-            boolean(matches!(kind, "r" | "m" | "p")),
-            boolean(of.is_some() || about.catalog.index(name).is_some_and(is_attached)),
-            text(if is_temporary(parts(name).0) { "t" } else { "p" }),
-            oid(about.catalog.index(name).map_or(HEAP_OID, |(_, index)| method_oid(index))),
-            oid(if kind == "c" { id } else { 0 }),
-            oid(0),
-            oid(id),
-            oid(0),
-            int(0),
-            float(-1.0),
-            oid(0),
-            boolean(false),
-            count(checks),
-            boolean(kind == "v"),
-            boolean(refers),
-            boolean(false),
-            boolean(rules.is_some_and(|it| it.has_row_security)),
-            boolean(rules.is_some_and(|it| it.forces_row_security)),
-            boolean(!unfilled),
-            text(if matches!(kind, "i" | "I") { "n" } else { "d" }),
-            on.map_or(Datum::Null, |on| roles::rights(about, on)),
-            options,
-            of.map_or(Datum::Null, |of| text(of.bound.sql())),
-        ]);
-    };
+    let mut add =
+        |id: u32, name: &QualifiedName, kind: &str, counts: (usize, usize, bool), options| {
+            let (columns, checks, refers) = counts;
+            let on = about.catalog.object(Sort::Table, name).ok();
+            let owner = on.map_or_else(|| oid(OWNER_OID), |on| roles::owner(about, on));
+            let named = || about.catalog.table(name).and_then(|table| table.materialized.as_ref());
+            let of = about.catalog.table(name).filter(|_| matches!(kind, "r" | "p"));
+            let (rules, of) =
+                (of.map(|table| &table.rules), of.and_then(|it| it.partition_of.as_ref()));
+            let is_attached =
+                |(table, index): (&Arc<TableDef>, _)| parent_index(about, table, index).is_some();
+            let unfilled = kind == "m" && named().is_some_and(|own| !own.populated);
+            out.push(vec![
+                oid(id),
+                text(name.local()),
+                about.namespace(name),
+                owner,
+                text(kind),
+                count(columns),
+                boolean(matches!(kind, "r" | "m" | "p")),
+                boolean(of.is_some() || about.catalog.index(name).is_some_and(is_attached)),
+                text(if is_temporary(name.schema()) { "t" } else { "p" }),
+                oid(about.catalog.index(name).map_or(HEAP_OID, |(_, index)| method_oid(index))),
+                oid(if kind == "c" { id } else { 0 }),
+                oid(0),
+                oid(id),
+                oid(0),
+                int(0),
+                float(-1.0),
+                oid(0),
+                boolean(false),
+                count(checks),
+                boolean(kind == "v"),
+                boolean(refers),
+                boolean(false),
+                boolean(rules.is_some_and(|it| it.has_row_security)),
+                boolean(rules.is_some_and(|it| it.forces_row_security)),
+                boolean(!unfilled),
+                text(if matches!(kind, "i" | "I") { "n" } else { "d" }),
+                on.map_or(Datum::Null, |on| roles::rights(about, on)),
+                options,
+                of.map_or(Datum::Null, |of| text(of.bound.sql())),
+            ]);
+        };
     for table in about.tables() {
         let refers = has_triggers(about, table);
 

@@ -10,7 +10,6 @@ use quorate_syntax::deparse::Brackets;
 use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Name, Oid, Text};
 use quorate_types::array::PgArray;
-use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 
 use super::{About, Relation, boolean, oid, text, texts};
@@ -79,8 +78,8 @@ fn pg_policies(about: &About<'_>) -> Relation {
         roles.sort_unstable();
         roles.dedup();
         out.push(vec![
-            text(parts(&table.name).0),
-            text(&table.name),
+            text(table.name.schema()),
+            text(table.name.local()),
             text(&def.name),
             text(if def.is_restrictive { "RESTRICTIVE" } else { "PERMISSIVE" }),
             texts(roles.into_iter().map(str::to_owned)),

@@ -46,7 +46,7 @@ fn pg_default_acl(about: &About<'_>) -> Relation {
             Sort::Table => "r",
             Sort::Sequence => "S",
             Sort::Routine => "f",
-            Sort::Type => "T",
+            Sort::Type | Sort::Collation => "T",
             Sort::Schema | Sort::Database => "n",
         };
         let grants = texts(entry.grants.iter().map(|grant| grant_shown(access, grant)));

@@ -11,11 +11,10 @@ use quorate_ddl::print::Shown;
 use quorate_syntax::deparse::Brackets;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Name, Oid, Text};
 use quorate_types::array::{PgArray, element_of};
-use quorate_types::full_name::local;
 use quorate_types::keyenc::Datum;
+use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::layout::OWNER_OID;
-use super::pg::PUBLIC_OID;
 use super::{
     About, OID_VECTOR, OIDS, Relation, TEXTS, array, boolean, float, oid, text, texts, vector, yes,
 };
@@ -54,7 +53,7 @@ fn pg_language() -> Relation {
     out
 }
 
-/// Functions are shown by their full names, which pg_dump copies into `CREATE AGGREGATE`.
+/// Functions are shown by their names, which pg_dump copies into `CREATE AGGREGATE`.
 fn pg_aggregate(about: &About<'_>) -> Relation {
     const COLUMNS: &[(&str, PgType)] = &[
         ("aggfnoid", Oid),
@@ -76,9 +75,9 @@ fn pg_aggregate(about: &About<'_>) -> Relation {
     let (mut out, catalog) = (Relation::new(COLUMNS), about.catalog);
     let function = |function: Option<&SupportFunction>| match function {
         Some(SupportFunction::BuiltIn(name)) => text(name),
-        Some(SupportFunction::Routine(id)) => {
-            text(visible_name(catalog.name_by_id(*id).unwrap_or_default(), about.shown().path))
-        }
+        Some(SupportFunction::Routine(id)) => text(
+            catalog.name_by_id(*id).map(|name| visible_name(name, about.path)).unwrap_or_default(),
+        ),
         None => text("-"),
     };
     for (id, def) in catalog.routines().filter_map(|it| Some((it.id, it.aggregate.as_ref()?))) {
@@ -146,8 +145,8 @@ fn pg_proc(about: &About<'_>) -> Relation {
         let settings = properties.settings.iter().map(|(name, value)| format!("{name}={value}"));
         out.push(vec![
             oid(def.id.oid()),
-            text(&def.name),
-            oid(PUBLIC_OID),
+            text(def.name.local()),
+            about.namespace(&def.name),
             super::roles::owner(about, on),
             oid(language.map_or(0, |(_, id)| *id)),
             number(&properties.cost, 100.0),
@@ -178,8 +177,8 @@ fn pg_proc(about: &About<'_>) -> Relation {
 }
 
 /// `information_schema.routines.specific_name`, with the schema.
-fn specific_name(def: &RoutineDef) -> String {
-    format!("{}_{}", def.name, def.id.oid())
+fn specific_name(def: &RoutineDef) -> QualifiedName {
+    def.name.with_local(&format!("{}_{}", def.name, def.id.oid()))
 }
 
 /// `data_type`, `udt_schema` and `udt_name` of a type.
@@ -190,11 +189,12 @@ fn type_names(about: &About<'_>, ty: RoutineType) -> [Datum<'static>; 3] {
             (element_of(ty).map_or(ty.sql_name(), |_| "ARRAY"), ty.typname().to_owned())
         }
         RoutineType::Defined { id, is_array } => {
-            let name = about.catalog.name_by_id(id).unwrap_or_default();
-            let of_array = quorate_types::full_name::map_local(name, |name| format!("_{name}"));
-            let (shown, name) =
-                if is_array { ("ARRAY", &*of_array) } else { ("USER-DEFINED", name) };
-            return [text(shown), text("public"), text(name)];
+            let name = about.catalog.name_by_id(id);
+            let (schema, name) = name.map_or((PUBLIC, ""), |name| (name.schema(), name.local()));
+            return match is_array {
+                true => [text("ARRAY"), text(schema), text(format!("_{name}"))],
+                false => ["USER-DEFINED", schema, name].map(text),
+            };
         }
     };
     [text(shown), text("pg_catalog"), text(name)]
@@ -225,7 +225,7 @@ pub(super) fn parameters(about: &About<'_>) -> Relation {
                 Mode::InOut => "INOUT",
             };
             let default = argument.default.as_ref().map(|sql| about.shown().expression(sql));
-            let mut row = vec![text(about.database), text("public"), text(specific_name(def))];
+            let mut row = about.named(&specific_name(def)).to_vec();
             row.extend([infoschema::int(position), text(mode), yes(false), yes(false)]);
             row.extend([argument.name.clone(), default].map(|it| it.map_or(Datum::Null, text)));
             row.push(text(about.database));
@@ -260,11 +260,11 @@ pub(super) fn information(about: &About<'_>) -> Relation {
         ("security_type", Text),
     ]);
     for def in about.routines() {
-        let (properties, database) = (&def.properties, about.database);
+        let properties = &def.properties;
         let of_function =
             |value| if def.kind != RoutineKind::Procedure { value } else { Datum::Null };
-        let mut row = vec![text(database), text("public"), text(specific_name(def))];
-        row.extend([text(database), text("public"), text(&def.name)]);
+        let mut row = about.named(&specific_name(def)).to_vec();
+        row.extend(about.named(&def.name));
         let word = def.aggregate.is_none().then(|| def.kind.word().to_uppercase());
         row.push(word.map_or(Datum::Null, text));
         row.extend(type_names(about, def.result).map(of_function));
@@ -287,6 +287,6 @@ pub(super) fn information(about: &About<'_>) -> Relation {
 /// Whether a call without a schema finds a routine.
 pub(crate) fn is_visible(def: &RoutineDef, shown: Shown<'_>) -> bool {
     let names = Names::new(shown.catalog, shown.path);
-    let candidates = names.of_routine(&[local(&def.name).to_owned()]).unwrap_or_default();
+    let candidates = names.of_routine(&[def.name.local().to_owned()]).unwrap_or_default();
     shown.catalog.visible_routines(&candidates).iter().any(|found| found.id == def.id)
 }

@@ -8,7 +8,6 @@ use quorate_ddl::print::Shown;
 use quorate_ddl::triggers::print::level;
 use quorate_syntax::deparse::Brackets;
 use quorate_types::PgType::{Bool, Byte, Bytea, Int2, Int4, Name, Oid, Text};
-use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::procedure;
 
@@ -139,7 +138,7 @@ pub(super) fn information(about: &About<'_>) -> Relation {
     let shown = Shown { catalog: about.catalog, path: about.path, brackets: Brackets::All };
     let relations = about.with_triggers();
     for (_, table, def) in all(relations.iter()) {
-        let (schema, name) = parts(&table.name);
+        let (schema, name) = (table.name.schema(), table.name.local());
         for event in def.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
             let is_earlier = |other: &&TriggerDef| {
                 other.name <= def.name

@@ -4,9 +4,11 @@ use quorate_catalog::roles::On;
 use quorate_catalog::types::DomainDef;
 use quorate_catalog::{ColumnDef, TypeDef, TypeKind};
 use quorate_types::PgType::{self, Bool, Float4, Int4, Int8, Name, Oid, Text};
+use quorate_types::array::element_of;
 use quorate_types::keyenc::Datum;
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::simple::range::Subtype;
-use quorate_types::{Element, Simple};
+use quorate_types::{Element, RowType, Simple};
 
 use super::parts::{check_oid, constraint_oid, foreign_oid};
 use super::pg::{PG_CATALOG_OID, PUBLIC_OID, collation_of, storage_of};
@@ -137,6 +139,14 @@ pub(super) fn type_oid(column: &ColumnDef) -> u32 {
     column.domain.as_ref().map_or_else(|| column.ty.oid(), |domain| domain.type_oid())
 }
 
+/// The name of an enumerated or composite type, or of that of an array's elements.
+fn defined_name(ty: PgType) -> Option<QualifiedName> {
+    match element_of(ty).unwrap_or(ty) {
+        PgType::Enum(labels) => Some(labels.def().name.clone()),
+        ty => Some(RowType::in_type(ty)?.def().name.clone()),
+    }
+}
+
 /// `data_type`, `udt_schema`, `udt_name`, `domain_schema`, `domain_name` of a column.
 pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
     let shown = match column.ty {
@@ -145,9 +155,14 @@ pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
         ty if quorate_functions::extensions::has_type(ty) => "USER-DEFINED",
         ty => ty.sql_name(),
     };
-    let schema = if column.ty.is_of_a_user() { "public" } else { "pg_catalog" };
+    let defined = defined_name(column.ty);
+    let schema = match defined.as_ref().map(QualifiedName::schema) {
+        Some(schema) if schema != PUBLIC => schema,
+        _ if column.ty.is_of_a_user() => PUBLIC,
+        _ => "pg_catalog",
+    };
     let (of, domain) = match column.domain.as_ref().filter(|domain| !domain.is_array) {
-        Some(domain) => (text("public"), text(&domain.name)),
+        Some(domain) => (text(domain.name.schema()), text(domain.name.local())),
         None => (Datum::Null, Datum::Null),
     };
     [text(shown), text(schema), text(column.ty.typname()), of, domain]
@@ -199,46 +214,46 @@ pub(super) fn add_types(about: &About<'_>, out: &mut Relation) {
     for def in about.types().map(AsRef::as_ref).chain(&tables) {
         let (ty, domain) = (def.ty(), base_of(def));
         let array = Element::of(ty);
-        let mut add = |ty: PgType, id: u32, name: String, kind: &str, element: u32, array: u32| {
-            let domain = domain.filter(|_| kind == "d");
-            let inner = domain.and_then(|domain| domain.base.as_ref());
-            let plain = domain.filter(|_| inner.is_none()).map(|domain| domain.ty);
-            let base = inner.map(|it| it.type_oid()).or(plain.map(|ty| ty.oid())).unwrap_or(0);
-            let default = domain.and_then(|domain| domain.default.as_ref());
-            let functions = io_functions::names(
-                quorate_types::full_name::local(&name),
-                kind,
-                domain.map_or("", |d| d.ty.typname()),
-            );
-            let mut row = vec![
-                oid(id),
-                text(name),
-                oid(PUBLIC_OID),
-                roles::owner(about, On::Object(def.id)),
-                small(ty.typlen()),
-                text(kind),
-                oid(if kind == "c" { id } else { 0 }),
-                oid(element),
-                oid(array),
-                oid(base),
-                text(","),
-                oid(collation_of(ty)),
-                boolean(domain.is_some_and(|domain| !domain.nullable)),
-                int(plain.map_or(-1, |ty| ty.typmod())),
-                boolean(true),
-                default.map_or(Datum::Null, |default| text(about.shown().expression(&default.sql))),
-                text(storage_of(ty)),
-            ];
-            row.extend(super::type_traits::of(ty));
-            row.extend(functions);
-            row.push(default.map_or(Datum::Null, |default| text(&default.sql)));
-            out.push(row);
-        };
+        let mut add =
+            |ty: PgType, id: u32, name: QualifiedName, kind: &str, element: u32, array: u32| {
+                let domain = domain.filter(|_| kind == "d");
+                let inner = domain.and_then(|domain| domain.base.as_ref());
+                let plain = domain.filter(|_| inner.is_none()).map(|domain| domain.ty);
+                let base = inner.map(|it| it.type_oid()).or(plain.map(|ty| ty.oid())).unwrap_or(0);
+                let default = domain.and_then(|domain| domain.default.as_ref());
+                let functions =
+                    io_functions::names(name.local(), kind, domain.map_or("", |d| d.ty.typname()));
+                let mut row = vec![
+                    oid(id),
+                    text(name.local()),
+                    about.namespace(&name),
+                    roles::owner(about, On::Object(def.id)),
+                    small(ty.typlen()),
+                    text(kind),
+                    oid(if kind == "c" { id } else { 0 }),
+                    oid(element),
+                    oid(array),
+                    oid(base),
+                    text(","),
+                    oid(collation_of(ty)),
+                    boolean(domain.is_some_and(|domain| !domain.nullable)),
+                    int(plain.map_or(-1, |ty| ty.typmod())),
+                    boolean(true),
+                    default.map_or(Datum::Null, |default| {
+                        text(about.shown().expression(&default.sql))
+                    }),
+                    text(storage_of(ty)),
+                ];
+                row.extend(super::type_traits::of(ty));
+                row.extend(functions);
+                row.push(default.map_or(Datum::Null, |default| text(&default.sql)));
+                out.push(row);
+            };
         let kind = if domain.is_some() { "d" } else { kind_of(ty) };
         let of_array = array.map_or(0, |it| domain.map_or(it.array_oid(), |_| def.id.oid() + 1));
         add(ty, def.id.oid(), def.name.clone(), kind, 0, of_array);
         if let Some(array) = array {
-            let name = quorate_types::full_name::map_local(&def.name, |name| format!("_{name}"));
+            let name = def.name.with_local(&format!("_{}", def.name.local()));
             add(PgType::Array(array), of_array, name, "b", def.id.oid(), 0);
         }
     }

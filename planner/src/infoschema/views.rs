@@ -124,8 +124,8 @@ fn plain(about: &About<'_>) -> Relation {
     ]);
     for view in about.views() {
         out.push(vec![
-            text("public"),
-            text(&view.name),
+            text(view.name.schema()),
+            text(view.name.local()),
             owner_name(about, On::Object(view.id)),
             text(about.shown().query(&view.sql)),
         ]);
@@ -146,8 +146,8 @@ fn materialized(about: &About<'_>) -> Relation {
     for table in about.tables() {
         let Some(own) = &table.materialized else { continue };
         out.push(vec![
-            text("public"),
-            text(&table.name),
+            text(table.name.schema()),
+            text(table.name.local()),
             owner_name(about, On::Object(table.id)),
             Datum::Null,
             boolean(table.indexes.len() > 1),
@@ -201,7 +201,8 @@ const BLOCK_COUNTS: &[(&str, PgType)] = &[
 fn uncounted(about: &About<'_>, columns: &'static [(&'static str, PgType)]) -> Relation {
     let mut out = Relation::new(columns);
     for table in about.tables() {
-        let mut row = vec![oid(table.id.oid()), text("public"), text(&table.name)];
+        let mut row =
+            vec![oid(table.id.oid()), text(table.name.schema()), text(table.name.local())];
         row.resize(columns.len(), Datum::Null);
         out.push(row);
     }
@@ -231,8 +232,8 @@ pub(super) fn information(about: &About<'_>) -> Relation {
     for view in about.views() {
         let mut row = vec![
             text(about.database),
-            text("public"),
-            text(&view.name),
+            text(view.name.schema()),
+            text(view.name.local()),
             text(about.shown().query(&view.sql)),
             text(view.check_option.map_or("none", |it| it.word()).to_uppercase()),
         ];

@@ -5,7 +5,6 @@ use quorate_catalog::names::is_temporary;
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::registry::REGISTRY;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name;
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::procedure;
 
@@ -123,7 +122,9 @@ pub(super) fn is_publishable(
 ) -> SqlResult<Datum<'static>> {
     let (catalog, _) = session.names();
     let table = oid_of(relation).and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
-    Ok(Datum::Bool(table.is_some_and(|table| {
-        table.materialized.is_none() && !is_temporary(full_name::parts(&table.name).0)
-    })))
+    Ok(Datum::Bool(
+        table.is_some_and(|table| {
+            table.materialized.is_none() && !is_temporary(table.name.schema())
+        }),
+    ))
 }

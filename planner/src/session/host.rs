@@ -20,8 +20,8 @@ use quorate_procedural::{Compiled, Host, Request, Response, Undo};
 use quorate_rows::plan::Planning;
 use quorate_rows::{Demands, Engine, Nesting, Placement};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, local, parts};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::PUBLIC;
 use quorate_types::text::from_text;
 use quorate_types::{FormatSettings, PgType, style};
 
@@ -280,7 +280,7 @@ impl Host for SessionValues {
         let (compiled, dependencies) = Dependencies::record(catalog, || {
             // A command in the caller's statement may have changed the routine.
             let def = catalog.routine_by_id(call.def.id).cloned().ok_or_else(|| {
-                let message = format!("function {} does not exist", local(&call.def.name));
+                let message = format!("function {} does not exist", call.def.name.local());
                 SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
             })?;
             style::with(self.style, || Compiled::new(&RoutineCall { def, ..call.clone() }, self))
@@ -292,7 +292,7 @@ impl Host for SessionValues {
 
     fn within(self: Arc<Self>, def: &RoutineDef) -> SqlResult<Arc<dyn Host>> {
         let (routines, catalog, _) = self.hosting();
-        let (properties, schema) = (&def.properties, parts(&def.name).0);
+        let (properties, schema) = (&def.properties, def.name.schema());
         if !properties.is_security_definer
             && properties.settings.is_empty()
             && (!routines.is_background || schema == PUBLIC)

@@ -16,8 +16,8 @@ use quorate_functions::text::strings::format_type;
 use quorate_syntax::deparse::Brackets;
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, in_schema};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::simple::procedure;
 use quorate_types::text::to_text;
 use quorate_types::{PgType, Simple};
@@ -36,7 +36,7 @@ impl Asked<'_> {
     /// The name of a type, schema-qualified if it is user-defined.
     fn ty(&self, oid: u32, typmod: Option<i32>) -> SqlResult<String> {
         for def in self.catalog.types() {
-            let name = || full_name::sql_with_schema(&def.name);
+            let name = || def.name.sql_with_schema();
             if def.id.oid() == oid {
                 return Ok(name());
             } else if def.id.oid() + 1 == oid {
@@ -46,7 +46,7 @@ impl Asked<'_> {
         if let Some((id, is_array)) = ObjectId::of_row_type_oid(oid)
             && let Some(table) = self.catalog.table_by_id(id)
         {
-            return Ok(full_name::sql_with_schema(&table.name) + if is_array { "[]" } else { "" });
+            return Ok(table.name.sql_with_schema() + if is_array { "[]" } else { "" });
         }
         let name = format_type(oid, typmod.map(i64::from));
         // An extension has its types in `public`.
@@ -67,7 +67,9 @@ impl Asked<'_> {
             return Ok(text.parse().ok());
         }
         let parts = parts_of_name(text)?;
-        let found = |schema: &str, name: &str| self.known.oid_of_relation(&in_schema(schema, name));
+        let found = |schema: &str, name: &str| {
+            self.known.oid_of_relation(&QualifiedName::new(schema, name))
+        };
         Ok(match parts.as_slice() {
             [name] => {
                 let path = self.path.iter().map(String::as_str);
@@ -80,18 +82,18 @@ impl Asked<'_> {
 
     /// The sequence that goes with a column.
     fn sequence(&self, table: &str, column: &str) -> SqlResult<Option<String>> {
-        let undefined = || SqlError::undefined_relation(&table);
+        let undefined = || SqlError::undefined_written_relation(table);
         let oid = self.oid(table)?.ok_or_else(undefined)?;
         let found = ObjectId::of_oid(oid).and_then(|id| self.catalog.table_by_id(id));
         let found = found.ok_or_else(undefined)?;
         let Some(column) = found.column_named(column) else {
-            let of = full_name::local(&found.name);
+            let of = found.name.local();
             let message = format!("column \"{column}\" of relation \"{of}\" does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
         let owner = Some((found.id, column.id));
         let def = self.catalog.sequences_of(found.id).find(|def| def.owner == owner);
-        Ok(def.map(|def| full_name::sql_with_schema(&def.name)))
+        Ok(def.map(|def| def.name.sql_with_schema()))
     }
 }
 
@@ -120,8 +122,8 @@ pub(super) fn call(
             array.datum(PgType::Text)?
         }
         IS_VISIBLE => first
-            .and_then(|oid| asked.known.full_name(oid))
-            .map_or(Datum::Null, |full| Datum::Bool(is_visible(&full, path))),
+            .and_then(|oid| asked.known.qualified_name(oid))
+            .map_or(Datum::Null, |name| Datum::Bool(is_visible(&name, path))),
         OBJECT_OID => oid(Some(asked.known.oid(text, text_of(&args[1]))?)),
         TO_REGCLASS => oid(asked.oid(text)?),
         ANCESTORS => {
@@ -136,7 +138,7 @@ pub(super) fn call(
             oids.to_bytes(PgType::RegClass)?.into()
         }
         RELATION_OID => {
-            let missing = || SqlError::undefined_relation(&text);
+            let missing = || SqlError::undefined_written_relation(text);
             oid(Some(asked.oid(text)?.ok_or_else(missing)?))
         }
         _ => description(&asked, name, args)?.map_or(Datum::Null, Datum::from),
@@ -150,13 +152,13 @@ pub(super) fn of_path(
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
     let ((catalog, path), wanted) = (session.names(), args.first().and_then(oid_of));
-    let temporary = || catalog.schemas().filter(|def| names::is_temporary(&def.name));
+    let temporary = || catalog.schemas().filter(|def| names::is_temporary(&def.name.local));
     Ok(match name {
         TEMPORARY_SCHEMA => oid(Some(
-            temporary().find(|def| path.contains(&def.name)).map_or(0, |def| def.id.oid()),
+            temporary().find(|def| path.contains(&def.name.local)).map_or(0, |def| def.id.oid()),
         )),
         IS_OTHER_TEMPORARY => Datum::Bool(
-            temporary().any(|def| Some(def.id.oid()) == wanted && !path.contains(&def.name)),
+            temporary().any(|def| Some(def.id.oid()) == wanted && !path.contains(&def.name.local)),
         ),
         _ => {
             // The oid after that of a type is that of its arrays.

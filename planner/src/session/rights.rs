@@ -8,8 +8,8 @@ use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::in_schema;
 use quorate_types::keyenc::Datum;
+use quorate_types::names::{QualifiedName, identifier_sql};
 
 use super::built_in::Named;
 use super::{SessionValues, built_in, oid_of, text, text_of};
@@ -52,7 +52,9 @@ impl Asked<'_> {
         let database = self.catalog.database();
         let (On::Object(home) | On::Database(home) | On::Public(home)) = database;
         let found = match (sort, named) {
-            (Sort::Database, Named::Text(name)) => Some(self.catalog.object(sort, name)?),
+            (Sort::Database, Named::Text(name)) => {
+                Some(self.catalog.object(sort, &QualifiedName::unqualified(name))?)
+            }
             (Sort::Database, Named::Oid(oid)) => {
                 let mut all = self
                     .catalog
@@ -66,13 +68,15 @@ impl Asked<'_> {
             (Sort::Schema, Named::Oid(PG_CATALOG_OID)) => None,
             (Sort::Schema, Named::Text(name)) if name.starts_with("pg_") => None,
             (Sort::Schema, Named::Text("information_schema")) => None,
-            (Sort::Schema, Named::Text(name)) => Some(self.catalog.object(sort, name)?),
+            (Sort::Schema, Named::Text(name)) => {
+                Some(self.catalog.object(sort, &QualifiedName::unqualified(name))?)
+            }
             (_, Named::Oid(oid)) => ObjectId::of_oid(*oid).map(On::Object),
             (_, Named::Text(text)) => {
                 let parts = parts_of_name(text)?;
                 let is_system = |name: &str| layout::oid_of(name).is_some();
                 let find = |schema: &str, name: &str| {
-                    self.catalog.object(sort, &in_schema(schema, name)).ok()
+                    self.catalog.object(sort, &QualifiedName::new(schema, name)).ok()
                 };
                 match parts.as_slice() {
                     [name] => {
@@ -149,7 +153,7 @@ impl Asked<'_> {
 }
 
 fn missing(name: &str) -> SqlError {
-    SqlError::undefined_relation(&name)
+    SqlError::undefined_written_relation(name)
 }
 
 /// `acldefault`
@@ -177,7 +181,7 @@ pub(super) fn of_new_object(
         }
     };
     let owner = call(session, USER_BY_ID, &args[1..])?;
-    let owner = quorate_types::full_name::sql(text_of(&owner));
+    let owner = identifier_sql(text_of(&owner));
     let items = [("", of_everybody), (&owner, of_owner)]
         .into_iter()
         .filter(|(_, rights)| !rights.is_empty());

@@ -8,8 +8,8 @@ use quorate_rows::statistics::{ColumnStatistics, Value};
 use quorate_types::PgType;
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{local, parts};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 
 use super::{Rows, SessionValues, oid, oid_of, rows, text};
 use crate::infoschema::texts;
@@ -39,8 +39,8 @@ pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlRes
     Ok(rows(&Vec::from_iter(tables), view, |(table, usage), column| {
         let figure = match column {
             "relid" => return oid(Some(table.id.oid())),
-            "schemaname" => return text(parts(&table.name).0),
-            "relname" => return text(local(&table.name)),
+            "schemaname" => return text(table.name.schema()),
+            "relname" => return text(table.name.local()),
             // No row is updated in place, and nothing needs a vacuum.
             "n_tup_hot_upd" | "vacuum_count" | "autovacuum_count" => return Datum::Int(0),
             "seq_scan" => Figure::SeqScans,
@@ -65,12 +65,12 @@ pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlRes
 }
 
 /// A column, or an expression of an index, with the name of its relation.
-fn subjects(table: &TableDef) -> impl Iterator<Item = (&str, &ColumnDef)> {
+fn subjects(table: &TableDef) -> impl Iterator<Item = (&QualifiedName, &ColumnDef)> {
     let expressions = table.indexes.iter().flat_map(|index| {
         let parts = index.columns.iter().filter(|part| table.column(part.column).is_none());
-        parts.filter_map(|part| Some((index.name.as_str(), table.part(part.column)?)))
+        parts.filter_map(|part| Some((&index.name, table.part(part.column)?)))
     });
-    table.visible_columns().map(|own| (table.name.as_str(), own)).chain(expressions)
+    table.visible_columns().map(|own| (&table.name, own)).chain(expressions)
 }
 
 /// Statistics show values, so a role sees only those of columns that it may read.
@@ -98,8 +98,8 @@ pub(super) fn all(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows
             &Vec::from_iter(shown),
             view,
             |(name, column, own), wanted| match wanted {
-                "schemaname" => text(parts(name).0),
-                "tablename" => text(local(name)),
+                "schemaname" => text(name.schema()),
+                "tablename" => text(name.local()),
                 "attname" => text(&column.name),
                 _ => value(own, known.rows, wanted),
             },

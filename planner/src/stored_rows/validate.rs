@@ -10,7 +10,8 @@ use quorate_catalog::tables::ForeignKeyDef;
 use quorate_catalog::tables::foreign_keys::referring;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{FormatSettings, full_name, text};
+use quorate_types::names::identifier_sql;
+use quorate_types::{FormatSettings, text};
 
 use crate::plan::{ExecContext, Execution, Planner};
 use crate::session::SessionValues;
@@ -60,7 +61,7 @@ impl Planner {
         if columns.is_empty() {
             return Ok(Vec::from_iter(rows.next().await?.then_some(None)));
         }
-        let names = Vec::from_iter(columns.iter().map(|column| full_name::sql(&column.name)));
+        let names = Vec::from_iter(columns.iter().map(|column| identifier_sql(&column.name)));
         let mut keys = Vec::new();
         while rows.next().await? {
             let mut values = Vec::new();
@@ -167,7 +168,7 @@ fn not_null_violation(table: &TableDef, column: &str) -> SqlError {
 }
 
 fn bound_violation(table: &TableDef) -> SqlError {
-    let (name, of) = (full_name::local(&table.name), table.partition_of.as_ref());
+    let (name, of) = (table.name.local(), table.partition_of.as_ref());
     let message = match of {
         Some(PartitionOf { bound: Bound::Default, .. }) => format!(
             "updated partition constraint for default partition \"{name}\" would be violated by \
@@ -175,7 +176,7 @@ fn bound_violation(table: &TableDef) -> SqlError {
         ),
         _ => format!("partition constraint of relation \"{name}\" is violated by some row"),
     };
-    SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(name)
+    SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(&table.name)
 }
 
 fn check_violation(table: &TableDef, check: &str) -> SqlError {

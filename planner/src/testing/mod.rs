@@ -20,6 +20,7 @@ use quorate_proto::Timestamp;
 use quorate_rows::{Placement, Rows};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::relations::{self, Names};
 use quorate_types::text::{from_text, to_text};
 use quorate_types::{FormatSettings, PgType};
@@ -169,7 +170,7 @@ impl MemDb {
     }
 
     /// Gathers the statistics of all tables.
-    async fn analyze(&self, named: &[String]) -> SqlResult<Answer> {
+    async fn analyze(&self, named: &[QualifiedName]) -> SqlResult<Answer> {
         let catalog = self.catalog()?;
         named.iter().try_for_each(|name| catalog.expect_table(name).map(drop))?;
         for table in catalog.tables() {

@@ -11,6 +11,7 @@ use quorate_commands::{StatementKind, parse};
 use quorate_ddl::DdlOp;
 use quorate_ddl::databases::DatabaseOp;
 use quorate_ddl::syntax::ddl_op;
+use quorate_types::names::QualifiedName;
 
 fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
     let mut ids = 100 * (whole.version() + 1)..;
@@ -43,12 +44,18 @@ fn databases_have_tables_of_one_name() {
         DatabaseOp::Create { name: name.clone(), template: None, owner: None, warnings: vec![] };
     whole = change(&whole, &None, &DdlOp::Database(op));
     assert_eq!(whole.databases().collect::<Vec<_>>(), ["shop"]);
-    assert!(whole.of(&shop).table("t").is_none());
+    assert!(whole.of(&shop).table(&QualifiedName::public("t")).is_none());
     whole = change(&whole, &shop, &ddl(create));
     whole = change(&whole, &shop, &ddl("CREATE SCHEMA app"));
     let (first, second) = (whole.of(&None), whole.of(&shop));
-    assert_ne!(first.table("t").expect("there").id, second.table("t").expect("there").id);
-    assert_eq!(second.index("t_pkey").expect("there").1.name, "t_pkey");
+    assert_ne!(
+        first.table(&QualifiedName::public("t")).expect("there").id,
+        second.table(&QualifiedName::public("t")).expect("there").id
+    );
+    assert_eq!(
+        second.index(&QualifiedName::public("t_pkey")).expect("there").1.name,
+        QualifiedName::public("t_pkey")
+    );
     assert!(second.has_schema("app") && !first.has_schema("app"));
     assert_ne!(first.stamp(), second.stamp());
     whole = change(&whole, &None, &DdlOp::Database(DatabaseOp::Drop { name, if_exists: false }));
@@ -63,11 +70,12 @@ fn a_change_is_applied_to_the_databases_and_shares_the_other_definitions() {
         DatabaseOp::Create { name: "shop".into(), template: None, owner: None, warnings: vec![] };
     let mut whole = change(&Arc::default(), &None, &DdlOp::Database(op));
     whole = change(&whole, &shop, &ddl("CREATE TABLE kept (id int PRIMARY KEY)"));
-    let kept = whole.of(&shop).table("kept").expect("there").clone();
+    let kept = whole.of(&shop).table(&QualifiedName::public("kept")).expect("there").clone();
     let shown = |catalog: &CatalogSnapshot| {
         let (tables, sequences) =
             (Vec::from_iter(catalog.tables()), Vec::from_iter(catalog.sequences()));
-        let names = ["a", "b", "a_pkey", "a_id_seq"].map(|name| catalog.is_taken(name));
+        let names = ["a", "b", "a_pkey", "a_id_seq"]
+            .map(|name| catalog.is_taken(&QualifiedName::public(name)));
         let children = Vec::from_iter(catalog.linked(Link::RefersTo(kept.id)));
         format!("{tables:?} {sequences:?} {names:?} {children:?} {:?}", catalog.stamp())
     };
@@ -81,6 +89,12 @@ fn a_change_is_applied_to_the_databases_and_shares_the_other_definitions() {
         let anew = Arc::new(whole.as_version(whole.version())).of(&shop);
         assert_eq!(shown(&whole.of(&shop)), shown(&anew), "{sql}");
         assert_eq!(anew.linked(Link::RefersTo(kept.id)).count(), children, "{sql}");
-        assert!(Arc::ptr_eq(whole.of(&shop).table("kept").expect("there"), &kept), "{sql}");
+        assert!(
+            Arc::ptr_eq(
+                whole.of(&shop).table(&QualifiedName::public("kept")).expect("there"),
+                &kept
+            ),
+            "{sql}"
+        );
     }
 }

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use quorate_syntax::locking::{Clause, LockStrength, LockWait};
 use quorate_types::error::{Mention, SqlError, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast;
 
 use crate::parse::*;
@@ -77,14 +78,14 @@ fn splits_are_read() {
     else {
         panic!("no split");
     };
-    assert_eq!(target, SplitTarget::Table("t".into()));
+    assert_eq!(target, SplitTarget::Table(QualifiedName::public("t")));
     let text = |s: &str| Some(s.to_owned());
     assert_eq!(rows, [vec![text("1"), text("a")], vec![text("-2"), None]]);
     assert!(matches!(
         kind("ALTER INDEX i SPLIT AT VALUES (1)"),
         StatementKind::SplitAt(SplitTarget::Index(_), _)
     ));
-    let table = || SplitTarget::Table("t".into());
+    let table = || SplitTarget::Table(QualifiedName::public("t"));
     assert_eq!(kind("alter table t unsplit all"), StatementKind::UnsplitAt(table(), None));
     let rows = Some(vec![vec![text("1")]]);
     assert_eq!(

@@ -10,6 +10,7 @@ use std::fmt::{self, Write as _};
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
+use quorate_types::names::identifier_sql;
 use sqlparser::tokenizer::Token;
 
 /// A string literal with this value.
@@ -22,7 +23,7 @@ pub fn identifier(name: &str) -> String {
     let is_keyword = sqlparser::keywords::ALL_KEYWORDS
         .binary_search(&name.to_ascii_uppercase().as_str())
         .is_ok();
-    let plain = quorate_types::full_name::sql(name);
+    let plain = identifier_sql(name);
     if is_keyword && !COMMON_NAMES.contains(&name) { quoted(name) } else { plain }
 }
 

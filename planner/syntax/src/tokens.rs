@@ -1,5 +1,8 @@
 //! Tokens of a text, their places, and errors that point at them.
 
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::RESERVED_CHARACTERS;
+use quorate_types::text::cut_name;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace};
@@ -7,9 +10,6 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace};
 use crate::locking::LockStrength;
 pub use crate::offsets::position;
 use crate::offsets::{Offsets, byte_at};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{BETWEEN, IN_DATABASE};
-use quorate_types::text::cut_name;
 
 /// The tokens of a text without white space and comments.
 pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
@@ -35,7 +35,7 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     for token in &mut tokens {
         token.span = Span::new(offsets.at(token.span.start), offsets.at(token.span.end));
     }
-    refuse_full_names(text, &tokens)?;
+    refuse_reserved_characters(text, &tokens)?;
     // Placeholders with names are our own, within plans.
     let number = |p: &str| p.len() > 1 && p[1..].bytes().all(|b| b.is_ascii_digit());
     let mut slices = Slices::default();
@@ -59,14 +59,14 @@ fn is_hexadecimal_number(token: &TokenWithSpan) -> bool {
         if start.line == end.line && end.column == start.column + digits.len() as u64 + 2)
 }
 
-/// Refuses identifiers that contain the separator characters of full names.
-fn refuse_full_names(text: &str, tokens: &[TokenWithSpan]) -> SqlResult<()> {
-    if !text.contains([BETWEEN, IN_DATABASE]) {
+/// Refuses identifiers that contain the separator characters of stored names.
+fn refuse_reserved_characters(text: &str, tokens: &[TokenWithSpan]) -> SqlResult<()> {
+    if !text.contains(RESERVED_CHARACTERS) {
         return Ok(());
     }
     let is_one = |t: &&TokenWithSpan| {
         matches!(&t.token, Token::Word(w)
-            if w.value.contains([BETWEEN, IN_DATABASE]))
+            if w.value.contains(RESERVED_CHARACTERS))
     };
     match tokens.iter().find(is_one) {
         Some(token) => {

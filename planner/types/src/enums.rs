@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::{self, NAME_BYTES_MAX};
+use crate::names::{NAME_BYTES_MAX, QualifiedName};
 
 /// The gap between the positions of consecutive labels.
 const STEP: i64 = 1 << 32;
@@ -25,7 +25,7 @@ pub struct EnumDef {
     /// The oid of the array type.
     pub array_oid: u32,
     /// The type's name.
-    pub name: String,
+    pub name: QualifiedName,
     /// Place and text of each label, by place.
     pub labels: Vec<(i64, String)>,
 }
@@ -56,7 +56,7 @@ static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
 
 /// A placeholder for an enumerated type that is specified elsewhere, like PostgreSQL's `anyenum`.
 static ANY: LazyLock<EnumType> = LazyLock::new(|| {
-    let (oid, array_oid, name) = (3500, 0, String::from("anyenum"));
+    let (oid, array_oid, name) = (3500, 0, QualifiedName::public("anyenum"));
     EnumType::of(EnumDef { oid, array_oid, name, labels: vec![] })
 });
 
@@ -74,7 +74,11 @@ impl EnumDef {
     ///
     /// # Errors
     /// `42602` for a label that is too long, `23505` for a duplicate.
-    pub fn new((oid, array_oid): (u32, u32), name: String, labels: &[String]) -> SqlResult<Self> {
+    pub fn new(
+        (oid, array_oid): (u32, u32),
+        name: QualifiedName,
+        labels: &[String],
+    ) -> SqlResult<Self> {
         let mut new = Self { oid, array_oid, name, labels: Vec::with_capacity(labels.len()) };
         for label in labels {
             if label.len() > NAME_BYTES_MAX {
@@ -181,9 +185,9 @@ impl EnumType {
         if let Some(known) = KNOWN.read().by_tag.get(&tag).filter(|known| known.0.def == def) {
             return *known;
         }
-        let sql_name = full_name::sql(&def.name);
+        let sql_name = def.name.sql();
         let shown = Shown {
-            array_typname: full_name::map_local(&def.name, |name| format!("_{name}")),
+            array_typname: format!("_{}", def.name),
             array_sql_name: format!("{sql_name}[]"),
             sql_name,
             def,
@@ -258,9 +262,9 @@ impl EnumType {
 }
 
 /// Remembers what a domain is called.
-pub fn name_domain(oid: u32, name: &str) {
-    if KNOWN.read().domains.get(&oid).is_none_or(|known| known != name) {
-        let name = full_name::sql(name);
+pub fn name_domain(oid: u32, name: &QualifiedName) {
+    let name = name.sql();
+    if KNOWN.read().domains.get(&oid) != Some(&name) {
         // The next oid is that of its arrays.
         KNOWN.write().domains.extend([(oid.saturating_add(1), format!("{name}[]")), (oid, name)]);
     }
@@ -306,7 +310,7 @@ mod tests {
 
     fn mood(labels: &[&str]) -> EnumDef {
         let labels: Vec<String> = labels.iter().map(|label| (*label).to_owned()).collect();
-        EnumDef::new((70_000, 70_001), "mood".into(), &labels).expect("labels")
+        EnumDef::new((70_000, 70_001), QualifiedName::public("mood"), &labels).expect("labels")
     }
 
     fn texts(def: &EnumDef) -> Vec<&str> {

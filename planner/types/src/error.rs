@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 
 use arrow::error::ArrowError;
 
-use crate::full_name;
+use crate::names::QualifiedName;
 
 /// A result whose error is sent to the client.
 pub type SqlResult<T> = Result<T, SqlError>;
@@ -269,7 +269,7 @@ impl SqlError {
     pub fn new(sqlstate: SqlState, message: impl Into<String>) -> Self {
         Self(Box::new(ErrorFields {
             sqlstate,
-            message: full_name::shown(message.into()),
+            message: message.into(),
             detail: None,
             hint: None,
             position: None,
@@ -304,9 +304,12 @@ impl SqlError {
     }
 
     /// `42P01`. PostgreSQL names the schema only in this message.
-    pub fn undefined_relation(name: &str) -> Self {
-        let name = full_name::plain(&full_name::without_database(name));
-        let name = name.trim_start_matches('.');
+    pub fn undefined_relation(name: &QualifiedName) -> Self {
+        Self::undefined_written_relation(&name.without_database().dotted())
+    }
+
+    /// `42P01` for a name as a statement has it.
+    pub fn undefined_written_relation(name: &str) -> Self {
         Self::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
             .about(Mention::Relation, name)
     }
@@ -327,14 +330,14 @@ impl SqlError {
     /// Adds a DETAIL.
     #[must_use]
     pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
-        self.detail = Some(full_name::shown(detail.into()));
+        self.detail = Some(detail.into());
         self
     }
 
     /// Adds a HINT.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
-        self.hint = Some(full_name::shown(hint.into()));
+        self.hint = Some(hint.into());
         self
     }
 
@@ -352,13 +355,11 @@ impl SqlError {
         self
     }
 
-    /// Sets the table at fault, by its full name.
+    /// Sets the table at fault.
     #[must_use]
-    pub fn on_table(mut self, table: impl Into<String>) -> Self {
-        let table = table.into();
-        let (schema, name) = full_name::parts(&table);
-        self.schema = Some(schema.to_owned());
-        self.table = Some(name.to_owned());
+    pub fn on_table(mut self, table: &QualifiedName) -> Self {
+        self.schema = Some(table.schema().to_owned());
+        self.table = Some(table.local().to_owned());
         self
     }
 
@@ -377,8 +378,8 @@ impl SqlError {
 
     /// Sets the constraint that was violated.
     #[must_use]
-    pub fn on_constraint(mut self, constraint: impl Into<String>) -> Self {
-        self.constraint = Some(full_name::local(&constraint.into()).to_owned());
+    pub fn on_constraint(mut self, constraint: impl fmt::Display) -> Self {
+        self.constraint = Some(constraint.to_string());
         self
     }
 }

@@ -45,7 +45,6 @@ pub mod encodings;
 pub mod enums;
 pub mod error;
 mod fields;
-pub mod full_name;
 pub mod fulltext;
 pub mod hash;
 pub mod intervals;
@@ -55,6 +54,7 @@ pub mod keyenc;
 pub mod keywords;
 pub mod letters;
 pub mod memory;
+pub mod names;
 pub mod notice;
 pub mod numeric;
 pub mod order;
@@ -77,9 +77,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
-
-use crate::error::{SqlError, SqlResult, SqlState};
-
 pub use cell::{Format, encode_cell, parse_value};
 pub use element::Element;
 pub use enums::EnumType;
@@ -87,6 +84,8 @@ pub use simple::Simple;
 pub use simple::composite::RowType;
 pub use style::FormatSettings;
 pub use zone::Zone;
+
+use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Metadata key of an Arrow field under which the PostgreSQL type of a column is kept.
 pub const TYPE_KEY: &str = "quorate.type";
@@ -404,7 +403,7 @@ impl PgType {
             PgType::Jsonb => "jsonb",
             PgType::Time => "time",
             PgType::Array(element) => element.array_typname(),
-            PgType::Enum(own) => &own.def().name,
+            PgType::Enum(own) => own.def().name.local(),
             PgType::Simple(own) => own.record().name,
             PgType::Rounded(moment, _) => moment.ty().typname(),
         }

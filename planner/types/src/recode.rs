@@ -73,6 +73,7 @@ mod tests {
     use super::*;
     use crate::Element;
     use crate::binary::to_binary;
+    use crate::names::QualifiedName;
     use crate::simple::composite::{RowDef, RowType};
     use crate::text::from_text;
 
@@ -80,7 +81,8 @@ mod tests {
 
     fn pair() -> PgType {
         let fields = vec![("n".into(), PgType::Int4), ("all".into(), TEXTS)];
-        RowType::of(RowDef { oids: (80_010, 80_011), name: "both".into(), fields }).ty()
+        RowType::of(RowDef { oids: (80_010, 80_011), name: QualifiedName::public("both"), fields })
+            .ty()
     }
 
     fn without_accents(text: &[u8]) -> SqlResult<Vec<u8>> {

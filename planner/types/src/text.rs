@@ -2,10 +2,9 @@
 
 use std::str::FromStr;
 
-use crate::keyenc::Datum;
-
 use crate::error::{SqlError, SqlResult, SqlState};
-pub use crate::full_name::NAME_BYTES_MAX;
+use crate::keyenc::Datum;
+pub use crate::names::NAME_BYTES_MAX;
 use crate::numeric::{self, Numeric};
 use crate::{PgType, cell, datetime, digits, style};
 

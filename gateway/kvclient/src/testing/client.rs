@@ -9,6 +9,7 @@ use quorate_proto::Timestamp;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 use quorate_types::error::SqlError;
+use quorate_types::names::QualifiedName;
 
 use super::{FakeNode, OneNode, TestClock};
 use crate::sender::Sender;
@@ -21,8 +22,8 @@ impl SqlSide for Names {
     fn describe(&self, key: &[u8]) -> Option<KeyDescription> {
         Some(KeyDescription {
             excludes: false,
-            table: String::from("t"),
-            index: String::from("t_pkey"),
+            table: QualifiedName::public("t"),
+            index: QualifiedName::public("t_pkey"),
             columns: vec![String::from("k")],
             values: vec![String::from_utf8_lossy(key).into_owned()],
         })

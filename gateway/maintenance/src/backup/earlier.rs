@@ -16,8 +16,8 @@ use quorate_planner::catalog::{
     CatalogSnapshot, SequenceState, TableDef, catalog_span, decode_catalog,
 };
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::parts;
 use quorate_planner::kv::{Span, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::Timestamp;
 use quorate_txn::keys::next_key;
 
@@ -45,7 +45,7 @@ impl CatalogHistory {
     pub async fn read(
         txn: &Txn,
         after: Timestamp,
-        (names, tables): (&[String], &[TableDef]),
+        (names, tables): (&[QualifiedName], &[TableDef]),
     ) -> Result<Self, SqlError> {
         let mut history = Self { since: after, first: after, versions: Vec::new() };
         history.add(txn, catalog_span(), after).await?;
@@ -84,7 +84,11 @@ impl CatalogHistory {
     }
 
     /// The versions of a catalog that has, at each moment, what a backup of some tables would hold.
-    fn needed_by(&self, names: &[String], tables: &[TableDef]) -> Result<Vec<Event>, SqlError> {
+    fn needed_by(
+        &self,
+        names: &[QualifiedName],
+        tables: &[TableDef],
+    ) -> Result<Vec<Event>, SqlError> {
         let mut moments = BTreeMap::<_, BTreeMap<_, _>>::new();
         for Event { key, ts, value } in &self.versions {
             let moment = if *ts <= self.since { Timestamp::ZERO } else { *ts };
@@ -130,7 +134,7 @@ impl CatalogHistory {
         let mut former = BTreeMap::new();
         for definition in self.definitions() {
             if let Definition::Table(table) = definition?
-                && !is_temporary(parts(&table.name).0)
+                && !is_temporary(table.name.schema())
             {
                 let table = table.without_unfinished_work();
                 former.insert(table.storage_id, table);

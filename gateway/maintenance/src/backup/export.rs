@@ -14,8 +14,8 @@ use quorate_kvclient::{KvClient, Txn, runtime, tokens};
 use quorate_planner::catalog::TableDef;
 use quorate_planner::catalog::databases::selection::with_partitions;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
@@ -156,7 +156,7 @@ impl Backups {
     /// backup finished, or an error from writing to the URL.
     pub async fn backup(
         &self,
-        tables: &[String],
+        tables: &[QualifiedName],
         url: &str,
         wanted: Wanted,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
@@ -172,7 +172,7 @@ impl Backups {
     pub async fn backup_into(
         &self,
         store: Arc<dyn Store>,
-        tables: &[String],
+        tables: &[QualifiedName],
         wanted: Wanted,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
@@ -189,7 +189,7 @@ impl Backups {
             base = None;
         }
         for (table, _) in self.catalog.current().damaged().filter(|_| tables.is_empty()) {
-            let why = format!("\"{}\" is damaged, and is left out", plain(&table.name));
+            let why = format!("\"{}\" is damaged, and is left out", table.name.dotted());
             warnings.push(super::manifest::warning(why));
         }
         let export = self.export(txn, tables, store, base, wanted.history);
@@ -205,7 +205,7 @@ impl Backups {
     pub async fn export(
         &self,
         txn: Txn,
-        tables: &[String],
+        tables: &[QualifiedName],
         store: Arc<dyn Store>,
         base: Option<Base>,
         history: bool,

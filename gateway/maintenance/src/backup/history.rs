@@ -9,7 +9,6 @@ use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::store::codec::{self, Definition};
 use quorate_planner::catalog::{catalog_span, version_key};
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::parts;
 use quorate_planner::kv::WriteOp;
 use quorate_proto::Timestamp;
 
@@ -90,11 +89,11 @@ pub(super) async fn unchanged_since(
 /// Whether a write defines a temporary object.
 fn is_of_session(write: WriteOp) -> Result<bool, SqlError> {
     Ok(match codec::definition_in(&write)? {
-        Some(Definition::Table(def)) => is_temporary(parts(&def.name).0),
-        Some(Definition::Sequence(def)) => is_temporary(parts(&def.name).0),
-        Some(Definition::View(def)) => is_temporary(parts(&def.name).0),
-        Some(Definition::Routine(def)) => is_temporary(parts(&def.name).0),
-        Some(Definition::Schema(def)) => is_temporary(&def.name),
-        Some(Definition::Type(_)) | None => false,
+        Some(Definition::Table(def)) => is_temporary(def.name.schema()),
+        Some(Definition::Sequence(def)) => is_temporary(def.name.schema()),
+        Some(Definition::View(def)) => is_temporary(def.name.schema()),
+        Some(Definition::Routine(def)) => is_temporary(def.name.schema()),
+        Some(Definition::Schema(def)) => is_temporary(&def.name.local),
+        Some(Definition::Type(_) | Definition::Collation(_)) | None => false,
     })
 }

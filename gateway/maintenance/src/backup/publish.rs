@@ -8,6 +8,7 @@ use quorate_planner::catalog::store::codec;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
+use quorate_planner::names::QualifiedName;
 use quorate_services::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
 use quorate_services::schema::reading::{check_writes, read};
 
@@ -22,7 +23,7 @@ use super::markers::RestoreMarker;
 pub fn check_names(catalog: &CatalogSnapshot, tables: &[TableDef]) -> Result<(), SqlError> {
     let indexes = |table: &TableDef| table.indexes.iter().map(|index| index.name.clone()).collect();
     for table in tables {
-        let names: Vec<String> = indexes(table);
+        let names: Vec<QualifiedName> = indexes(table);
         let taken = std::iter::once(&table.name).chain(&names).find(|name| catalog.is_taken(name));
         if let Some(name) = taken {
             let message = format!("relation \"{name}\" already exists");

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::sql;
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::Timestamp;
 use quorate_services::cluster::Cluster;
 use quorate_txn::keys::{self, SystemClass};
@@ -35,7 +35,7 @@ pub struct Schedule {
     /// The id under which a gateway reports the backup as in progress.
     pub id: u64,
     /// The tables to back up; all if empty.
-    pub tables: Vec<String>,
+    pub tables: Vec<QualifiedName>,
     /// The destination.
     pub url: String,
     /// Every backup is a full one.
@@ -79,7 +79,7 @@ pub fn missing(name: &str) -> SqlError {
 impl Schedule {
     /// The `BACKUP` statement that the schedule runs.
     pub fn statement(&self) -> String {
-        let tables: Vec<String> = self.tables.iter().map(|name| sql(name)).collect();
+        let tables: Vec<String> = self.tables.iter().map(QualifiedName::sql).collect();
         let tables = match &tables[..] {
             [] => String::new(),
             tables => format!("TABLE {} ", tables.join(", ")),

@@ -8,7 +8,7 @@ use quorate_planner::catalog::names::is_temporary;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::ddl::sequences::change::rename_in;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::{database_of, local, map_local, parts, plain, without_database};
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::Restored;
 
 use super::manifest::Manifest;
@@ -20,9 +20,9 @@ const NAME_BYTES_MAX: usize = 63;
 /// is refused if it is named, and otherwise left out.
 pub(super) fn chosen(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    names: &[QualifiedName],
 ) -> Result<Vec<TableDef>, SqlError> {
-    let is_kept = |table: &TableDef| !is_temporary(parts(&table.name).0) && table.damage.is_none();
+    let is_kept = |table: &TableDef| !is_temporary(table.name.schema()) && table.damage.is_none();
     let found = match names {
         [] => catalog.tables().filter(|table| is_kept(table)).collect(),
         _ => names.iter().map(|name| catalog.expect_table(name)).collect::<Result<Vec<_>, _>>()?,
@@ -58,7 +58,7 @@ fn definitions(manifest: &Manifest) -> Vec<&TableDef> {
 
 fn select_tables(
     manifest: &mut Manifest,
-    wanted: &[(String, Option<String>)],
+    wanted: &[(QualifiedName, Option<String>)],
     target: &CatalogSnapshot,
 ) -> Result<(), SqlError> {
     let (all, names) =
@@ -68,7 +68,7 @@ fn select_tables(
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
     let renamed = wanted.iter().filter_map(|(name, to)| {
-        Some((local(name), to.as_deref()?, with_partitions(&all, std::slice::from_ref(name))))
+        Some((name.local(), to.as_deref()?, with_partitions(&all, std::slice::from_ref(name))))
     });
     let (renamed, names) = (Vec::from_iter(renamed), with_partitions(&all, &names));
     manifest.tables.retain(|table| names.contains(&table.definition.name));
@@ -98,17 +98,18 @@ fn select_tables(
         let Some((from, to, _)) = renamed.iter().find(|it| it.2.contains(&table.name)) else {
             continue;
         };
-        let rename = |name: &mut String| *name = map_local(name, |it| derived(it, (from, to)));
-        let old_name = local(&table.name).to_owned();
+        let rename =
+            |name: &mut QualifiedName| *name = name.with_local(&derived(name.local(), (from, to)));
+        let old_name = table.name.local().to_owned();
         rename(&mut table.name);
         let policies = table.rules.policies.iter_mut();
-        policies.for_each(|policy| policy.rename_table(&old_name, local(&table.name)));
+        policies.for_each(|policy| policy.rename_table(&old_name, table.name.local()));
         table.indexes.iter_mut().for_each(|index| rename(&mut index.name));
         let all = others.sequences.iter_mut().map(|sequence| &mut sequence.definition);
         for sequence in all.filter(|it| it.owner.is_some_and(|(of, _)| of == table.id)) {
-            let before = without_database(&sequence.name);
+            let before = sequence.name.without_database();
             rename(&mut sequence.name);
-            sequences.push((before, without_database(&sequence.name)));
+            sequences.push((before, sequence.name.without_database()));
         }
     }
     for table in tables.iter_mut() {
@@ -133,7 +134,7 @@ fn check_distinct(manifest: &Manifest) -> Result<(), SqlError> {
     let sequences = manifest.definitions.sequences.iter().map(|it| &it.definition.name);
     let mut names = tables.iter().map(|table| &table.name).chain(indexes).chain(sequences);
     let Some(name) = names.find(|name| !seen.insert(*name)) else { return Ok(()) };
-    let message = format!("two restored relations would be named \"{}\"", plain(name));
+    let message = format!("two restored relations would be named \"{}\"", name.dotted());
     Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
 }
 
@@ -146,7 +147,8 @@ fn select_database(
         Some(name).filter(|name| ![MAIN, "postgres"].contains(name))
     }
     let mut schemas = manifest.definitions.schemas.iter();
-    if home(from).is_some() && !schemas.any(|schema| database_of(&schema.name) == Some(from)) {
+    if home(from).is_some() && !schemas.any(|schema| schema.name.database.as_deref() == Some(from))
+    {
         let message = format!("database \"{from}\" does not exist in the backup");
         return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
     }

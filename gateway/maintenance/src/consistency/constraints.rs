@@ -6,7 +6,6 @@ use quorate_kvclient::Txn;
 use quorate_planner::catalog::tables::ForeignKeyDef;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, partitions};
 use quorate_planner::error::{SqlResult, SqlState};
-use quorate_planner::full_name::{local, plain};
 use quorate_planner::plan::Planner;
 use quorate_planner::stored_rows::validate::Violation;
 use quorate_services::jobs;
@@ -28,15 +27,16 @@ impl ConstraintCheck<'_> {
         let (table, mut findings) = (self.table, Vec::new());
         for key in &self.foreign_keys(checked) {
             let Some(referenced) = self.catalog.table_by_id(key.parent) else { continue };
-            let problem = format!("table \"{}\" has no such key", plain(&referenced.name));
+            let problem = format!("table \"{}\" has no such key", referenced.name.dotted());
             findings.extend(self.seek(Violation::Orphan(key), &key.name, &problem).await?);
         }
         for parent in self.catalog.ancestors(table).take(1) {
-            let problem = format!("the partition lacks this key of \"{}\"", plain(&parent.name));
+            let problem = format!("the partition lacks this key of \"{}\"", parent.name.dotted());
             let missing = partitions::keys::missing(table, parent).into_iter();
             let missing = missing.filter(|key| !key.is_being_built());
-            findings
-                .extend(missing.map(|key| Finding::difference(None, &problem).in_part(&key.name)));
+            findings.extend(
+                missing.map(|key| Finding::difference(None, &problem).in_part(&key.name.dotted())),
+            );
         }
         // Each partition has the remaining constraints itself.
         if table.partitioning.is_some() {
@@ -54,11 +54,11 @@ impl ConstraintCheck<'_> {
                 }
                 None => continue,
             };
-            findings.extend(self.seek(sought, &index.name, problem).await?);
+            findings.extend(self.seek(sought, &index.name.dotted(), problem).await?);
         }
         if table.partition_of.is_some() {
             let problem = "the row does not belong into this partition";
-            findings.extend(self.seek(Violation::Bound, local(&table.name), problem).await?);
+            findings.extend(self.seek(Violation::Bound, table.name.local(), problem).await?);
         }
         Ok(findings)
     }

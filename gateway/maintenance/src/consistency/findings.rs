@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::TableDef;
 use quorate_planner::error::SqlResult;
-use quorate_planner::full_name::plain;
 use quorate_services::jobs;
 use quorate_txn::clock::NodeClock;
 
@@ -45,11 +44,11 @@ impl Finding {
     }
 
     pub(super) fn in_table(self, table: &TableDef) -> Self {
-        Self { table: Some(plain(&table.name)), ..self }
+        Self { table: Some(table.name.dotted()), ..self }
     }
 
     pub(super) fn in_part(self, name: &str) -> Self {
-        Self { part: Some(plain(name)), ..self }
+        Self { part: Some(name.to_owned()), ..self }
     }
 
     pub(super) fn in_replica(self, range: u64, node: Option<u64>) -> Self {

@@ -121,7 +121,7 @@ impl<'a> IndexCheck<'a> {
             let key = describe(key).unwrap_or_else(|| Pretty(key).to_string());
             tally
                 .findings
-                .push(Finding::difference(Some(key), &problem).in_part(&tally.index.name));
+                .push(Finding::difference(Some(key), &problem).in_part(&tally.index.name.dotted()));
         }
     }
 

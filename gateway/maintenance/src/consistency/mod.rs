@@ -13,9 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlResult, SqlState};
-use quorate_planner::full_name::plain;
 use quorate_planner::kv::Span;
 use quorate_planner::plan::Planner;
+use quorate_services::cluster::Cluster;
+use quorate_services::jobs;
+use quorate_services::schema::catalog::CatalogStore;
+use quorate_services::schema::reading::Committed;
 
 use self::constraints::ConstraintCheck;
 pub use self::findings::Finding;
@@ -23,10 +26,6 @@ use self::findings::Pace;
 use self::indexes::IndexCheck;
 use self::replicas::ReplicaCheck;
 pub use self::schedule::Schedule;
-use quorate_services::cluster::Cluster;
-use quorate_services::jobs;
-use quorate_services::schema::catalog::CatalogStore;
-use quorate_services::schema::reading::Committed;
 
 /// What is checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,7 +95,7 @@ impl Checker {
             else {
                 continue;
             };
-            jobs::phase(&format!("checking {}", plain(&named.name)));
+            jobs::phase(&format!("checking {}", named.name.dotted()));
             match self.check_table((table, &catalog), &tables, &txn, pace).await {
                 Ok(found) => findings.extend(found.into_iter().map(|it| it.in_table(named))),
                 Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),

@@ -10,7 +10,6 @@ use quorate_kvclient::KvClient;
 use quorate_kvclient::sender::Outgoing;
 use quorate_planner::catalog::{CatalogSnapshot, describe_key};
 use quorate_planner::error::SqlResult;
-use quorate_planner::full_name::plain;
 use quorate_planner::kv::Span;
 use quorate_proto::NodeId;
 use quorate_proto::pb::{self, node_request, node_response, range_request, range_response};
@@ -158,8 +157,8 @@ impl<'a> ReplicaCheck<'a> {
         let Some(found) = describe_key(self.catalog, key) else {
             return Finding { key: Some(Pretty(key).to_string()), ..finding };
         };
-        let (table, key) = (Some(plain(&found.table)), Some(found.key()));
-        Finding { table, key, ..finding }.in_part(&found.index)
+        let (table, key) = (Some(found.table.dotted()), Some(found.key()));
+        Finding { table, key, ..finding }.in_part(&found.index.dotted())
     }
 
     /// Has the first pieces of a span summed, and collects the results.

@@ -100,7 +100,7 @@ fn constraints_warning(report: &pb::ReportResponse, table: &TableDef) -> Option<
         _ if meeting >= replicas => return None,
         _ => format!("only {meeting} of the {replicas} nodes that are needed meet"),
     };
-    let name = quorate_planner::full_name::plain(&table.name);
+    let name = table.name.dotted();
     Some(format!(
         "{nodes} the constraints \"{within}\" of table \"{name}\"; replicas are placed on other \
          nodes until enough do"

@@ -85,15 +85,16 @@ impl SchemaChanger {
     /// schema has been seen without its session.
     pub async fn check_dead_sessions(self: &Arc<Self>, seen: &mut BTreeMap<ObjectId, Duration>) {
         let catalog = self.catalog.current();
-        let schemas: Vec<_> = catalog.schemas().filter(|def| is_temporary(&def.name)).collect();
+        let of_first = catalog.schemas().filter(|def| def.name.database.is_none());
+        let schemas: Vec<_> = of_first.filter(|def| is_temporary(&def.name.local)).collect();
         seen.retain(|id, _| schemas.iter().any(|def| def.id == *id));
         let now = self.kv.clock().monotonic();
         for schema in schemas {
             let since = seen.entry(schema.id).or_insert(now);
             if self.builds.is_abandoned(schema.id, since).await
-                && let Err(error) = self.change(drop_schema(&schema.name)).await
+                && let Err(error) = self.change(drop_schema(&schema.name.local)).await
             {
-                tracing::debug!(%error, schema = schema.name, "it is dropped later");
+                tracing::debug!(%error, schema = schema.name.local, "it is dropped later");
             }
         }
     }

@@ -15,8 +15,8 @@ use quorate_planner::catalog::{
 };
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::{Cause, SqlError, SqlState};
-use quorate_planner::full_name::without_database;
 use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -75,13 +75,13 @@ fn replay(
     if let Some(table) =
         holds.tables().find(|it| newest.table_by_id(it.id).map(Arc::as_ref) != Some(it))
     {
-        return Err(changed(&table.name));
+        return Err(changed(table.name.local()));
     }
     let mut whole = with_rows(newest, &holds.unheld)?;
     if let Some((id, then)) =
         pending.dependencies.iter().find(|(id, then)| is_reshaped(then, &whole, **id))
     {
-        return Err(changed(then.name_by_id(*id).unwrap_or("a schema")));
+        return Err(changed(then.name_by_id(*id).map_or("a schema", QualifiedName::local)));
     }
     for recorded in &pending.changes {
         let Recorded { operation, has_role, inputs, rows } = &**recorded;
@@ -127,7 +127,7 @@ pub fn keep_reads_of_destroyed(
             if !txn.takes_snapshot()
                 && line.any(|it| it.partition_of.is_some() && !was_attached(it))
             {
-                let name = without_database(&table.name);
+                let name = table.name.without_database();
                 return Err(conflict(format!("Partition \"{name}\" is newer than the snapshot.")));
             }
             txn.keep_reads_in(table.spans(), locks.excludes_writers_since(table.id))?;

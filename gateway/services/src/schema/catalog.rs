@@ -14,13 +14,11 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use quorate_kvclient::copies::TableCopy;
 use quorate_kvclient::errors::check_own_clock;
-use quorate_kvclient::runtime;
-use quorate_kvclient::{KvClient, Txn};
+use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::{
     CatalogSnapshot, Link, TableDef, catalog_span, decode_version, version_key,
 };
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{Locality, NodeId, pb};
 use quorate_txn::injected_bugs::Bug;
@@ -147,7 +145,7 @@ impl CatalogStore {
             let known = std::mem::replace(&mut *self.current.write(), copy.clone()).catalog;
             for (table, damage) in copy.catalog.damaged() {
                 if known.table_by_id(table.id).is_none_or(|it| it.damage != table.damage) {
-                    let (table, reason) = (plain(&table.name), &damage.reason);
+                    let (table, reason) = (table.name.dotted(), &damage.reason);
                     tracing::error!(table, reason, "a table is damaged, and cannot be used");
                 }
             }

@@ -31,9 +31,9 @@ use quorate_planner::ddl::indexes::{IndexOp, NewIndex};
 use quorate_planner::ddl::locks::of_index_step;
 use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::parts;
 use quorate_planner::infoschema::System;
 use quorate_planner::kv::Span;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
 use quorate_proto::Timestamp;
@@ -66,12 +66,12 @@ impl Drop for Unfinished {
 /// The description of a change in `SHOW JOBS`.
 fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
     let Some(table) = catalog.table_by_id(work.table()) else { return String::new() };
-    let name = |name: &str| parts(name).1.to_owned();
+
     match work {
         Work::Index(_, id) if let Some(index) = table.index(id) => {
-            format!("CREATE INDEX {} ON {}", name(&index.name), name(&table.name))
+            format!("CREATE INDEX {} ON {}", index.name, table.name)
         }
-        _ => format!("ALTER TABLE {}", name(&table.name)),
+        _ => format!("ALTER TABLE {}", table.name),
     }
 }
 
@@ -206,7 +206,7 @@ impl SchemaChanger {
     }
 
     /// Runs the first step of a `DROP INDEX`, if the statement will succeed (rule D1).
-    async fn withdraw(&self, drop: &Operation, names: &[String]) -> Result<(), SqlError> {
+    async fn withdraw(&self, drop: &Operation, names: &[QualifiedName]) -> Result<(), SqlError> {
         let catalog = drop.scope(&self.catalog.refresh().await?);
         self.apply(drop, &catalog).await?;
         let found = names.iter().filter_map(|name| catalog.index(name));

@@ -17,8 +17,8 @@ use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, sharding,
 };
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -51,7 +51,7 @@ impl SchemaChanger {
             name => return Err(missing(name)),
         };
         let catalog = whole.of(&home);
-        let kept = |name: &str| !is_temporary(parts(name).0);
+        let kept = |name: &QualifiedName| !is_temporary(name.schema());
         let tables = catalog.tables().filter(|table| kept(&table.name));
         let before = tables.map(|table| copied(table)).collect::<Result<Vec<_>, _>>()?;
         let mut others = read_definitions(txn, &catalog).await?;

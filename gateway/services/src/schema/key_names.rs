@@ -39,7 +39,7 @@ impl SqlSide for CatalogNames {
 
     fn object_name(&self, id: ObjectId) -> Option<String> {
         let catalog = self.catalog.get()?.upgrade()?.current();
-        catalog.name_by_id(id).map(|name| quorate_planner::full_name::local(name).to_owned())
+        catalog.name_by_id(id).map(|name| name.local().to_owned())
     }
 
     fn history(&self, key: &[u8]) -> Option<History> {

@@ -13,7 +13,6 @@ use quorate_kvclient::table_locks::TableLock;
 use quorate_planner::catalog::store::impact::schema_changed;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::without_database;
 use quorate_planner::kv::TableMode;
 use quorate_proto::Timestamp;
 
@@ -49,7 +48,7 @@ impl CatalogStore {
 fn overtaken(table: &PinTable, pin: &PinState) -> SqlError {
     let (old, new) = (&table.catalog_of(pin).catalog, &table.current.catalog);
     let change = |used: &TableLock| {
-        let name = without_database(old.name_by_id(used.0)?);
+        let name = old.name_by_id(used.0)?.without_database();
         let what = if new.name_by_id(used.0).is_some() { "changed" } else { "dropped" };
         pin.is_disturbed((old, new), [used]).then(|| format!("\"{name}\" was {what}"))
     };

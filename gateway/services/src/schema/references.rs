@@ -138,7 +138,8 @@ impl SchemaChanger {
                     false => self.freeze_if_quiet(table, watched).await,
                 };
                 if let Err(error) = done {
-                    tracing::debug!(%error, table = table.name, "a reference table is not copied");
+                    let table = table.name.dotted();
+                    tracing::debug!(%error, table, "a reference table is not copied");
                 }
             }
         }
@@ -193,7 +194,11 @@ impl SchemaChanger {
         match read_copy(&txn, table, room).await? {
             Some(copy) => self.catalog.serve(copy),
             None => {
-                tracing::warn!(table = table.name, room, "a reference table is too large to copy");
+                tracing::warn!(
+                    table = table.name.dotted(),
+                    room,
+                    "a reference table is too large to copy"
+                );
                 watched.too_large = Some(table.clone());
             }
         }

@@ -8,7 +8,6 @@ use quorate_kvclient::changes::Past;
 use quorate_planner::catalog::store::codec::{put_table, put_version};
 use quorate_planner::catalog::{ObjectId, TableDef, decode_table, table_key};
 use quorate_planner::error::SqlError;
-use quorate_planner::full_name::plain;
 use quorate_planner::kv::{KvTxn as _, Span};
 use quorate_proto::Timestamp;
 use quorate_txn::keys::next_key;
@@ -46,7 +45,7 @@ impl SchemaChanger {
         writes.into_iter().try_for_each(|write| txn.write(write))?;
         txn.commit_writes().await?;
         txn.end();
-        tracing::warn!(table = plain(&table.name), "an overwritten definition was brought back");
+        tracing::warn!(table = table.name.dotted(), "an overwritten definition was brought back");
         self.announce_once(Some(version)).await.map(|()| true)
     }
 }

@@ -15,7 +15,6 @@ use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId};
 use quorate_planner::ddl::indexes::{IndexOp, reindex};
 use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name;
 use quorate_proto::{Feature, OLDEST_FORMAT};
 
 use super::changer::SchemaChanger;
@@ -63,7 +62,7 @@ fn log_widened_grants(whole: &Arc<CatalogSnapshot>) {
                 let role = grant.to.map_or("PUBLIC", |role| catalog.access().name_of(role));
                 tracing::warn!(
                     database = home.as_deref(),
-                    view = full_name::sql(&view.name),
+                    view = view.name.sql(),
                     role,
                     "views are now updatable, so an earlier grant may permit writes; revoke it if \
                      it is not meant"
@@ -118,12 +117,7 @@ impl SchemaChanger {
             warnings.extend(self.rebuild_stale(&home, &mut failed).await?);
             for warning in &warnings[known..] {
                 let (message, detail) = (&warning.message, &warning.detail);
-                tracing::warn!(
-                    database = home.as_deref(),
-                    detail,
-                    "{}",
-                    full_name::shown(message.clone())
-                );
+                tracing::warn!(database = home.as_deref(), detail, "{message}");
             }
         }
         Ok(warnings)
@@ -155,13 +149,16 @@ impl SchemaChanger {
                             .any(|class| error.sqlstate.code().starts_with(class)) =>
                     {
                         failed.insert((table.id, index.id));
-                        let name = full_name::sql(&index.name);
+                        let name = index.name.sql();
                         let message = format!("index {name} cannot be rebuilt: {}", error.message);
                         let warning = SqlError::new(SqlState::WARNING, message);
                         let warning = warning.with_detail(error.detail.clone().unwrap_or_default());
                         warnings.push(warning.with_hint("Correct the rows, and run REINDEX."));
                     }
-                    Err(error) => tracing::debug!(%error, index.name, "the index is rebuilt later"),
+                    Err(error) => {
+                        let name = index.name.dotted();
+                        tracing::debug!(%error, index.name = name, "the index is rebuilt later")
+                    }
                     Ok(_) => {}
                 }
                 if let Some(op) =

@@ -30,9 +30,9 @@ use quorate_planner::catalog::{
     CatalogSnapshot, ObjectId, SequenceDef, SequenceState, object_named,
 };
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::local;
 use quorate_planner::keyenc::Datum;
 use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_planner::rows::Reply;
 use quorate_planner::session::sequences::{SequenceAccess, SequenceName};
 use quorate_proto::Feature;
@@ -363,7 +363,7 @@ impl Access {
             && newer.is_none_or(|newer| self.may(newer, def, wanted))
         {
             true => Ok(def),
-            false => Err(denied("sequence", local(&def.name))),
+            false => Err(denied("sequence", def.name.local())),
         }
     }
 
@@ -400,10 +400,10 @@ impl Access {
 }
 
 fn undefined(name: &str) -> SqlError {
-    SqlError::undefined_relation(&name)
+    SqlError::undefined_written_relation(name)
 }
 
-fn not_a_sequence(name: &str) -> SqlError {
+fn not_a_sequence(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence"))
 }
 

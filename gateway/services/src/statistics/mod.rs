@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quorate_kvclient::runtime;
-use quorate_kvclient::{KvClient, Txn};
+use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::Planner;
@@ -181,7 +180,8 @@ impl Analyzer {
             match rows {
                 Ok(_) => (watched.changes, watched.is_missed) = (0, false),
                 Err(error) => {
-                    tracing::info!(table = table.name, %error, "no statistics were gathered")
+                    let table = table.name.dotted();
+                    tracing::info!(table, %error, "no statistics were gathered")
                 }
             }
         }

@@ -68,7 +68,7 @@ impl Admin<'_> {
                 let mut what = what.clone();
                 if let Restored::Tables(tables) = &mut what {
                     for (name, _) in tables {
-                        *name = self.client.qualify(std::slice::from_ref(name)).concat();
+                        *name = name.with_database(self.client.home.as_deref());
                     }
                 }
                 let before = self.txn.catalog();

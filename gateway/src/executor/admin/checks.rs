@@ -37,7 +37,7 @@ impl Admin<'_> {
             Checked::Table(name) => {
                 let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
                 let tables = catalog.with_partitions(catalog.expect_table(name)?);
-                let words = format!("TABLE {}", quorate_planner::full_name::sql(name));
+                let words = format!("TABLE {}", name.sql());
                 (Scope::Tables(tables.iter().map(|table| table.id).collect()), words)
             }
         };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::parts;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::Maintenance;
 
 use super::Admin;
@@ -29,7 +29,7 @@ impl Admin<'_> {
             if access.is_superuser(role) || access.has_rights_of(role, owner) {
                 self.gateway.analyzer.analyze(&TableDef::readable(&table), &catalog, false).await?;
             } else if !asked.tables.is_empty() {
-                let name = parts(&table.name).1;
+                let name = table.name.local();
                 let message = format!("skipping \"{name}\" --- only its owner can analyze it");
                 self.notices.warn(SqlState::WARNING, message);
             }
@@ -39,9 +39,12 @@ impl Admin<'_> {
 }
 
 /// The named tables with their partitions; all tables if `names` is empty.
-fn tables_of(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<Arc<TableDef>>, SqlError> {
+fn tables_of(
+    catalog: &CatalogSnapshot,
+    names: &[QualifiedName],
+) -> Result<Vec<Arc<TableDef>>, SqlError> {
     for name in names {
-        if !catalog.is_taken(name) && !parts(name).1.starts_with("pg_") {
+        if !catalog.is_taken(name) && !name.local().starts_with("pg_") {
             catalog.expect_table(name)?;
         }
     }

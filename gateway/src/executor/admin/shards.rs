@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::reports::LEADER;
 use quorate_planner::parse::{SplitTarget, bucket_of, group_of, split_keys};
 
@@ -12,7 +13,11 @@ use crate::executor::rows::{RowSource, int8};
 
 impl Admin<'_> {
     /// Cuts the group of a table into ranges with equally many buckets.
-    pub(super) async fn split_into(&self, table: &str, parts: u64) -> Result<Outcome, SqlError> {
+    pub(super) async fn split_into(
+        &self,
+        table: &QualifiedName,
+        parts: u64,
+    ) -> Result<Outcome, SqlError> {
         self.may_change_the_cluster("SPLIT INTO")?;
         let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
         let group = group_of(&catalog, table)?;
@@ -29,7 +34,7 @@ impl Admin<'_> {
     /// Gives the bucket of a value ranges of its own, and has a node lead them.
     pub(super) async fn isolate(
         &self,
-        table: &str,
+        table: &QualifiedName,
         values: &[Option<String>],
         node: Option<u64>,
     ) -> Result<Outcome, SqlError> {
@@ -47,7 +52,7 @@ impl Admin<'_> {
     /// may ask, to choose its gateway.
     pub(super) async fn show_leader(
         &self,
-        name: &str,
+        name: &QualifiedName,
         values: &[Option<String>],
     ) -> Result<Outcome, SqlError> {
         let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);

@@ -85,7 +85,7 @@ impl Admin<'_> {
     fn lock_row(&self, lock: &pb::RowLock) -> Vec<String> {
         let names = self.gateway.kv().describe(&lock.key);
         let (table, key) = match names {
-            Some(names) => (quorate_planner::full_name::plain(&names.table), names.key()),
+            Some(names) => (names.table.dotted(), names.key()),
             None => (String::new(), self.gateway.kv().name(&lock.key)),
         };
         let mode = match lock.mode() {

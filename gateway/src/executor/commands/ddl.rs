@@ -19,8 +19,8 @@ use quorate_planner::ddl::tables::TableOp;
 use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::views::ViewOp;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name;
 use quorate_planner::kv::KvTxn as _;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::Copy;
 use quorate_planner::parse::{Reindex, StatementKind, parse};
 use quorate_planner::plan::BoundTrigger;
@@ -257,7 +257,7 @@ impl Executor {
     }
 
     /// `CREATE STATISTICS`, which only checks the right to create the object.
-    pub(super) fn create_statistics(&self, name: &str) -> Result<Outcome, SqlError> {
+    pub(super) fn create_statistics(&self, name: &QualifiedName) -> Result<Outcome, SqlError> {
         check_creates(&self.txn.catalog(), self.privileges().role, name)?;
         let message = "statistics over several columns are not kept, skipping";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
@@ -286,7 +286,11 @@ impl Executor {
     }
 
     /// Creates or refreshes a table or materialized view from its query, in one transaction.
-    async fn create_from_query(&mut self, op: &DdlOp, relation: &str) -> Result<Outcome, SqlError> {
+    async fn create_from_query(
+        &mut self,
+        op: &DdlOp,
+        relation: &QualifiedName,
+    ) -> Result<Outcome, SqlError> {
         if self.txn.is_idle() {
             self.begin_implicit();
         }
@@ -313,7 +317,7 @@ impl Executor {
     }
 
     /// Inserts the rows of its query into a new or emptied relation.
-    async fn fill(&mut self, op: &DdlOp, relation: &str) -> Result<Outcome, SqlError> {
+    async fn fill(&mut self, op: &DdlOp, relation: &QualifiedName) -> Result<Outcome, SqlError> {
         let sql = match op {
             DdlOp::View(ViewOp::Create(new)) => Some(new.query.sql.clone()),
             _ => {
@@ -420,7 +424,7 @@ impl Executor {
                 // Such a transaction has written nothing.
                 OnCommit::DeleteRows if self.txn.is_historical() => {}
                 OnCommit::DeleteRows => {
-                    let delete = format!("DELETE FROM {}", full_name::sql_with_schema(&name));
+                    let delete = format!("DELETE FROM {}", name.sql_with_schema());
                     let statement = parse(&delete)?.swap_remove(0);
                     let plan = Box::pin(self.plan_to_run(&statement)).await?;
                     Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;

@@ -7,9 +7,9 @@ use quorate_planner::catalog::{CatalogSnapshot, IndexDef, Link, ObjectId, TableD
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::locks::Trial;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::local;
 use quorate_planner::infoschema::System;
 use quorate_planner::kv::{KvTxn as _, TableMode};
+use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::LockTable;
 use quorate_services::schema::step_locks::{Locker, is_online};
 
@@ -77,7 +77,7 @@ impl Executor {
         }
         let in_use = trial.error.as_ref().filter(|error| error.sqlstate == SqlState::OBJECT_IN_USE);
         let is_meant = |table: &&Arc<TableDef>| {
-            in_use.is_some_and(|error| error.table.as_deref() == Some(local(&table.name)))
+            in_use.is_some_and(|error| error.table.as_deref() == Some(table.name.local()))
         };
         if let Some(table) =
             catalog.linked_tables(Link::Unfinished).filter(|it| is_being_changed(it)).find(is_meant)
@@ -146,9 +146,9 @@ impl Executor {
     }
 
     /// The locks for a relation of `LOCK TABLE`. A view stands for the relations that it reads.
-    fn locks_of(&self, name: &str, mode: TableMode) -> Result<LockSet, SqlError> {
+    fn locks_of(&self, name: &QualifiedName, mode: TableMode) -> Result<LockSet, SqlError> {
         let (catalog, privileges) = (self.txn.catalog(), self.privileges());
-        let id = catalog.id_of_relation(name).ok_or_else(|| SqlError::undefined_relation(&name))?;
+        let id = catalog.id_of_relation(name).ok_or_else(|| SqlError::undefined_relation(name))?;
         if catalog.sequence_by_id(id).is_some() {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -5,6 +5,7 @@ use quorate_planner::catalog::store::codec::{put_table, put_version};
 use quorate_planner::catalog::{ObjectId, TableDef, table_key};
 use quorate_planner::error::SqlState;
 use quorate_planner::kv::WriteOp;
+use quorate_planner::names::QualifiedName;
 use quorate_services::schema::reading::check_writes;
 
 use super::implicit::{cluster, rows, together};
@@ -15,7 +16,7 @@ async fn a_damaged_definition_makes_only_its_table_unusable() {
     rows(&mut session, "CREATE TABLE sound AS SELECT 1; CREATE TABLE broken AS SELECT 1").await;
     let gateway = session.gateway.clone();
     let catalog = gateway.catalog().refresh().await.unwrap();
-    let id = catalog.table("broken").unwrap().id;
+    let id = catalog.table(&QualifiedName::public("broken")).unwrap().id;
     let damage = vec![WriteOp::put(table_key(id), "junk"), put_version(catalog.version() + 1)];
     assert!(check_writes(&catalog, &damage).is_err());
     write_all(gateway.kv(), damage).await.unwrap();
@@ -39,8 +40,9 @@ async fn a_change_that_would_damage_the_catalog_is_refused() {
         "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent)";
     rows(&mut session, tables).await;
     let catalog = session.gateway.catalog().refresh().await.unwrap();
-    let parent = TableDef::clone(catalog.table("parent").unwrap());
-    let twin = TableDef { id: ObjectId(900), name: String::from("twin"), ..parent.clone() };
+    let parent = TableDef::clone(catalog.table(&QualifiedName::public("parent")).unwrap());
+    let twin =
+        TableDef { id: ObjectId(900), name: QualifiedName::public("twin"), ..parent.clone() };
     for (write, reason) in [
         (put_table(&twin).unwrap(), "another table has its storage"),
         (WriteOp::delete(table_key(parent.id)), "another object still refers to it"),

@@ -6,6 +6,7 @@ use quorate_planner::catalog::views::ViewDef;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::SqlState;
 use quorate_planner::kv::WriteOp;
+use quorate_planner::names::QualifiedName;
 use quorate_planner::types::PgType;
 use quorate_planner::types::collation::{Collated, Collation};
 
@@ -29,7 +30,7 @@ async fn a_view_without_a_stored_collation_has_that_of_its_query() {
     let view = "CREATE OR REPLACE VIEW de AS SELECT plain COLLATE \"de-x-icu\" AS t FROM w";
     rows(&mut session, &format!("{WORDS}; {view}")).await;
     overwrite(&session.gateway.clone(), |catalog| {
-        let mut view = ViewDef::clone(catalog.view("de").unwrap());
+        let mut view = ViewDef::clone(catalog.view(&QualifiedName::public("de")).unwrap());
         view.columns[0].ty = PgType::Text;
         put_view(&view).unwrap()
     })
@@ -43,7 +44,7 @@ async fn a_column_with_other_sort_keys_is_read_and_can_get_new_ones() {
     let (_, _, mut session) = cluster();
     rows(&mut session, WORDS).await;
     overwrite(&session.gateway.clone(), |catalog| {
-        let mut table = TableDef::clone(catalog.table("w").unwrap());
+        let mut table = TableDef::clone(catalog.table(&QualifiedName::public("w")).unwrap());
         let current = Collated::in_type(table.columns[0].ty).unwrap().collation();
         let earlier = Collation { version: String::from("icu4x 0.1"), ..current.clone() };
         table.columns[0].ty = Collated::of(PgType::Text, &earlier).ty();
@@ -68,6 +69,6 @@ async fn a_copy_keeps_the_vector_type_of_a_column() {
         rows(&mut session, statement).await;
     }
     let catalog = session.gateway.catalog().refresh().await.unwrap();
-    let type_in = |home| catalog.of(&home).view("v").unwrap().columns[0].ty;
+    let type_in = |home| catalog.of(&home).view(&QualifiedName::public("v")).unwrap().columns[0].ty;
     assert_eq!(type_in(Some("d".into())), type_in(None));
 }

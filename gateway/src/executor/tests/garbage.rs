@@ -8,6 +8,7 @@ use quorate_kvclient::internal::write_all;
 use quorate_kvclient::testing::{FakeNode, TestClock};
 use quorate_planner::catalog::catalog_span;
 use quorate_planner::kv::{KvTxn as _, WriteOp};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::Timestamp;
 use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::NodeClock;
@@ -31,7 +32,7 @@ async fn leaked_storage_is_freed_and_nothing_else() {
         run(&mut client, text).await.unwrap();
     }
     let catalog = gateway.catalog().current();
-    let (table, gone) = catalog.index("gone").unwrap();
+    let (table, gone) = catalog.index(&QualifiedName::public("gone")).unwrap();
     run(&mut client, "DROP INDEX gone").await.unwrap();
 
     let row = |prefix: Bytes, rest: &str| Bytes::from([&prefix[..], rest.as_bytes()].concat());
@@ -75,5 +76,5 @@ async fn rows_that_a_recovery_finds_without_a_table_are_kept_and_not_adopted() {
     assert!(gateway.collect_garbage(true).await.unwrap());
     assert!(Txn::begin(gateway.kv().clone(), true).get(vec![key]).await.unwrap()[0].is_some());
     run(&mut session(&gateway), "CREATE TABLE t (k int)").await.unwrap();
-    assert!(gateway.catalog().current().table("t").unwrap().id.0 > 900);
+    assert!(gateway.catalog().current().table(&QualifiedName::public("t")).unwrap().id.0 > 900);
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_kvclient::testing::{FakeNode, TestClock};
 use quorate_planner::ddl::DdlOp;
+use quorate_planner::ddl::collations::CollationOp;
 use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::ddl::sequences::SequenceOp;
 use quorate_planner::ddl::tables::TableOp;
@@ -25,6 +26,7 @@ const SET_UP: &str =
     INSERT INTO t VALUES (1, 'secret', 1); CREATE INDEX i ON t (b); CREATE SEQUENCE s;
     CREATE VIEW v AS SELECT a FROM t; CREATE MATERIALIZED VIEW m AS SELECT a FROM t;
     CREATE INDEX recorded ON t USING brin (a); CREATE TYPE e AS ENUM ('x');
+    CREATE COLLATION german (provider = icu, locale = 'de');
     CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1'";
 
 /// One case per line; the last statement of a line is the one that is denied.
@@ -67,6 +69,9 @@ const DENIED: &str = "SELECT * FROM t
     CREATE TYPE n AS ENUM ()
     ALTER TYPE e ADD VALUE 'y'
     DROP TYPE e
+    CREATE COLLATION n FROM german
+    ALTER COLLATION german OWNER TO nobody
+    DROP COLLATION german
     CREATE SEQUENCE n
     ALTER SEQUENCE s RESTART
     DROP SEQUENCE s
@@ -91,7 +96,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 37;
+const GUARDED: usize = 39;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -114,6 +119,8 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::Sequence(SequenceOp::Alter { .. }) => 28, D::Sequence(SequenceOp::Drop { .. }) => 29,
             D::Schema(_) => 30, D::Database(_) => 31,
             D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Policy(_) => 36,
+            D::Collation(CollationOp::Create { .. }) => 37,
+            D::Collation(CollationOp::Drop { .. }) => 38,
             D::Comment { .. } => GUARDED,
             D::Index(IndexOp::Rebuild { .. }) => return None,
         },

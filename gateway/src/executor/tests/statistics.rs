@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_kvclient::testing::{FakeNode, TestClock};
+use quorate_planner::names::QualifiedName;
 use quorate_proto::Timestamp;
 use quorate_services::config::ANALYZE_REST_MIN;
 use quorate_services::schema::key_names::CatalogNames;
@@ -15,7 +16,11 @@ use crate::Gateway;
 
 fn rows(gateway: &Gateway, table: &str) -> Option<f64> {
     let catalog = gateway.catalog().current();
-    gateway.planner().statistics().of(catalog.table(table).unwrap()).map(|own| own.rows)
+    gateway
+        .planner()
+        .statistics()
+        .of(catalog.table(&QualifiedName::public(table)).unwrap())
+        .map(|own| own.rows)
 }
 
 #[tokio::test]

@@ -164,7 +164,7 @@ impl Usage {
                 return Ok(Entered::Ready);
             }
             if !is_readable {
-                let name = quorate_planner::full_name::without_database(&table.name);
+                let name = table.name.without_database();
                 return Err(schema_changed().with_detail(format!("Table \"{name}\" was changed.")));
             }
         }

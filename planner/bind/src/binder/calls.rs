@@ -18,8 +18,8 @@ use quorate_syntax::names::folded;
 use quorate_syntax::spelling::VARIADIC;
 use quorate_types::array::{PgArray, array_of, element_of};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
-use quorate_types::full_name::PUBLIC;
 use quorate_types::keyenc::Datum;
+use quorate_types::names::PUBLIC;
 use quorate_types::{Moment, PgType};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 

@@ -155,7 +155,7 @@ impl Binder<'_> {
                     oid(found)
                 }
                 None => {
-                    return Err(SqlError::undefined_relation(&text));
+                    return Err(SqlError::undefined_written_relation(text));
                 }
             },
             PgType::RegType => oid(type_oid(text, self.names())?),
@@ -256,7 +256,8 @@ impl Binder<'_> {
         found(self.names()).or_else(|error| {
             // A text that has not been resolved yet may name a type of its author's search path.
             let (catalog, is_written) = (self.context.catalog, self.reader.depth == 0);
-            let schemas = catalog.schemas().filter(|_| !is_written).map(|def| def.name.clone());
+            let schemas =
+                catalog.schemas().filter(|_| !is_written).map(|def| def.name.local.clone());
             found(Names::new(catalog, &schemas.collect::<Vec<_>>())).map_err(|_| error)
         })
     }

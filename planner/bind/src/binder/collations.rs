@@ -1,7 +1,7 @@
 //! Collations. One of a language is a part of an expression's type, and an explicit one is also a
 //! [`Kind::Collate`], which takes precedence over those of columns.
 
-use quorate_catalog::types::collations::collated;
+use quorate_catalog::collations::collated;
 use quorate_functions::cast::is_text;
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};

@@ -8,6 +8,7 @@ use quorate_functions::cast::string;
 use quorate_syntax::tree;
 use quorate_types::array::element_of;
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
 
@@ -15,7 +16,8 @@ use super::sharing::share;
 use super::{Binder, Purpose};
 use crate::tree::{Body, Bound, Col, Expr, Kind, Modify, Scope};
 
-/// The function that returns a value if it has passed a constraint of a domain.
+/// The function that returns a value if it has passed a constraint of a domain. It gets the
+/// domain's name as a text, in the stored form.
 const CHECKED: &str = "pg_domain";
 
 impl Bound {
@@ -49,12 +51,12 @@ impl Binder<'_> {
         &mut self,
         value: &Expr,
         domain: &'d DomainUse,
-        shown: &'d str,
-    ) -> SqlResult<Vec<(&'d str, &'d str, Expr)>> {
+        shown: &'d QualifiedName,
+    ) -> SqlResult<Vec<(&'d QualifiedName, &'d str, Expr)>> {
         let element = element_of(value.ty).filter(|_| domain.is_array);
         let operand = |scope, ty| Expr::new(Kind::Operand(scope, 0), ty, Vec::new());
         let (checked, shown) = match element {
-            Some(ty) => (operand(Scope::Domain, ty), domain.name.as_str()),
+            Some(ty) => (operand(Scope::Domain, ty), &domain.name),
             None => (value.clone(), shown),
         };
         let base = domain.base.as_ref().map(|base| self.domain_conditions(&checked, base, shown));
@@ -82,8 +84,10 @@ impl Binder<'_> {
         }
         let mut body = operand;
         for (domain, name, condition) in conditions {
-            body =
-                self.call(CHECKED, vec![body, condition, Expr::text(domain), Expr::text(name)])?;
+            body = self.call(
+                CHECKED,
+                vec![body, condition, Expr::text(&domain.stored()), Expr::text(name)],
+            )?;
         }
         Ok(Expr::new(Kind::Let(Scope::Domain), ty, vec![value, body]))
     }
@@ -101,7 +105,7 @@ impl Binder<'_> {
                 let is_check =
                     |it: &&Expr| matches!(it.kind, Kind::Call(call) if call.0.name == CHECKED);
                 let name = string(expr.args.last().filter(is_check)?.args[2].as_const()?).ok()?;
-                Some(catalog.user_type(name)?.id)
+                Some(catalog.user_type(&QualifiedName::from_stored(name))?.id)
             }
             _ => None,
         }

@@ -10,7 +10,6 @@ use quorate_catalog::routines::{RoutineDef, RoutineKind};
 use quorate_functions::operators::operator_of_function;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use quorate_types::keyenc::Datum;
 use sqlparser::ast;
 
@@ -64,7 +63,7 @@ impl Binder<'_> {
         types: &[PgType],
     ) -> SqlResult<PgType> {
         let written = positional(types.iter().map(|ty| Expr::null(*ty)).collect(), true);
-        let found = chosen(&[def], (local(&def.name), &written), self.context.catalog)?;
+        let found = chosen(&[def], (def.name.local(), &written), self.context.catalog)?;
         let found = found.ok_or_else(|| SqlError::unsupported("an aggregate of these types"))?;
         let bind = |binder: &mut Self| binder.fold(&found, &written);
         self.in_level(Place::stored("aggregates"), bind).map(|(fold, _)| fold.result.ty)
@@ -104,7 +103,7 @@ impl Binder<'_> {
             Some(function) => self.support_call(def, function, of_finish)?.0,
             None => of_finish.remove(0),
         };
-        let (name, step) = (local(&def.name).to_owned(), self.convert(step, state, false)?);
+        let (name, step) = (def.name.local().to_owned(), self.convert(step, state, false)?);
         Ok((Arc::new(Fold { name, initial, step, is_strict, result }), args))
     }
 
@@ -125,8 +124,8 @@ impl Binder<'_> {
         };
         let (catalog, written) = (self.context.catalog, positional(args, true));
         let def = catalog.routine_by_id(id).ok_or_else(|| SqlError::internal("a lost function"))?;
-        let Some(found) = chosen(&[def], (local(&def.name), &written), catalog)? else {
-            let message = format!("function {} does not exist", written.shown(local(&def.name)));
+        let Some(found) = chosen(&[def], (def.name.local(), &written), catalog)? else {
+            let message = format!("function {} does not exist", written.shown(def.name.local()));
             return error(SqlState::UNDEFINED_FUNCTION, message);
         };
         // The owner of the aggregate, not its user, must be allowed to execute its functions.

@@ -285,7 +285,7 @@ impl Binder<'_> {
         let catalog = self.context.catalog;
         let tables = item.stored.rows.iter().filter_map(|row| catalog.table_by_id(row.table));
         let mut named = tables.filter(|table| {
-            let (schema, name) = quorate_types::full_name::parts(&table.name);
+            let (schema, name) = (table.name.schema(), table.name.local());
             item.schema.as_deref() == Some(schema) && item.name.as_deref() == Some(name)
         });
         match named.any(|table| table.partitioning.is_some()) {

@@ -39,7 +39,7 @@ impl Variables for Inputs<'_> {
             Some(number) => number.checked_sub(1).filter(|place| *place < def.inputs().count()),
             None => def.inputs().position(|argument| argument.name.as_ref() == Some(name)),
         };
-        let is_qualified = name[0] == quorate_types::full_name::local(&def.name);
+        let is_qualified = name[0] == def.name.local();
         let qualified = name.get(1).filter(|_| is_qualified).and_then(place);
         qualified.map(|place| (place, 2)).or_else(|| Some((place(&name[0])?, 1)))
     }

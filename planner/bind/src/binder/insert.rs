@@ -11,7 +11,6 @@ use quorate_syntax::spelling::Overriding;
 use quorate_syntax::tree::expression;
 use quorate_types::PgType;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use sqlparser::ast::{self, SetExpr};
 
 use super::expr::name_parts;
@@ -93,13 +92,12 @@ impl Binder<'_> {
         let mut targets = Targets::new(&def, insert.columns, insert.overriding)?;
         let (source, given) = self.insert_source(&mut targets, insert.source)?;
         let actions = vec![self.insert_action(&targets, given)?];
-        let old = (self.row_columns(&def, local(&def.name)), self.new_column("key", PgType::Bytea));
+        let old = (self.row_columns(&def, def.name.local()), self.new_column("key", PgType::Bytea));
         let mut modify =
             Modify { source, actions, ..self.new_modify(Command::Insert, &target, old)? };
         let access = self.unread_access(def.id);
         let name = known_as(insert.table, insert.alias);
-        let schema =
-            insert.alias.is_none().then(|| quorate_types::full_name::parts(&def.name).0.to_owned());
+        let schema = insert.alias.is_none().then(|| def.name.schema().to_owned());
         let item = Item {
             name: Some(name),
             schema,
@@ -422,7 +420,7 @@ impl Binder<'_> {
         let given = self.insert_row(&targets, given)?;
         let mut action = self.insert_action(&targets, given)?;
         // The condition sees the row with its defaults.
-        let row = self.row_columns(table, local(&table.name));
+        let row = self.row_columns(table, table.name.local());
         let mut values: Vec<(Col, Expr)> =
             row.iter().map(|col| (*col, Expr::null(self.column(*col).ty))).collect();
         for (place, value) in &mut action.values {
@@ -454,7 +452,7 @@ impl Binder<'_> {
 /// Whether a conflict target is `ON CONSTRAINT` with the name of an index.
 fn names(target: &ast::ConflictTarget, index: &IndexDef) -> bool {
     let ast::ConflictTarget::OnConstraint(name) = target else { return false };
-    name_parts(name) == [local(&index.name)]
+    name_parts(name) == [index.name.local()]
 }
 
 /// An exclusion constraint that a conflict target names.
@@ -517,12 +515,12 @@ fn constraint_columns<'t>(
     def: &'t TableDef,
     name: &str,
 ) -> SqlResult<impl Iterator<Item = &'t ColumnDef> + use<'t>> {
-    match unique_indexes(def).find(|index| index.constraint && local(&index.name) == name) {
+    match unique_indexes(def).find(|index| index.constraint && index.name.local() == name) {
         Some(index) => Ok(index.columns.iter().filter_map(|part| def.column(part.column))),
         None => Err(SqlError::new(
             SqlState::UNDEFINED_OBJECT,
             format!("constraint \"{name}\" for table \"{}\" does not exist", def.name),
         )
-        .about(Mention::Name, &name)),
+        .about(Mention::Name, name)),
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use quorate_catalog::{ColumnId, ObjectId, object_name};
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, TableFactor};
 
 use super::Binder;
@@ -230,8 +231,8 @@ impl Binder<'_> {
         }
     }
 
-    pub(super) fn note_collation(&mut self, name: &ast::ObjectName, full: &str) {
-        let id = self.context.catalog.made_collation(full).map(|(def, _)| def.id);
+    pub(super) fn note_collation(&mut self, name: &ast::ObjectName, full: &QualifiedName) {
+        let id = self.context.catalog.made_collation(full).map(|def| def.id);
         self.note(|notes| notes.user_types.extend(id.map(|id| (at_name(name), id))));
     }
 

@@ -11,7 +11,6 @@ use quorate_catalog::routines::Volatility;
 use quorate_catalog::{ObjectId, TableDef};
 use quorate_syntax::{tree, walk};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 
 use super::items::{Attribute, Place};
 use super::{Binder, error};
@@ -64,7 +63,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         if !viewer.row_security {
-            let name = local(&def.name);
+            let name = def.name.local();
             let message = format!(
                 "query would be affected by row-level security policy for table \"{name}\""
             );
@@ -127,7 +126,7 @@ impl Binder<'_> {
     fn policy_condition(&mut self, sql: &str, row: &Secured) -> SqlResult<Expr> {
         let expr = tree::expression(sql)?;
         if self.in_policies_of.contains(&row.def.id) && walk::has_query(&expr) {
-            let name = local(&row.def.name);
+            let name = row.def.name.local();
             let message = format!("infinite recursion detected in policy for relation \"{name}\"");
             return error(SqlState::INVALID_OBJECT_DEFINITION, message);
         }
@@ -149,7 +148,7 @@ impl Binder<'_> {
         };
         // It would admit the rows that the role could see then.
         if self.purpose.past && bound.as_ref().is_ok_and(|it| it.contains(&may_read)) {
-            let name = local(&row.def.name);
+            let name = row.def.name.local();
             let error =
                 SqlError::unsupported(format_args!("AS OF SYSTEM TIME on table \"{name}\""));
             return Err(error.with_detail("One of its policies may read a table."));

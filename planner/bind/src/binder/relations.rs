@@ -11,8 +11,8 @@ use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, SequenceDef, Table
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
 use quorate_syntax::names::folded;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, in_schema};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, Simple};
 use sqlparser::ast;
 
@@ -138,7 +138,7 @@ impl<'a> Binder<'a> {
     pub(super) fn find_relation(&self, name: &[String]) -> SqlResult<Relation<'a>> {
         let (catalog, (schemas, table)) = (&**self.context.catalog, self.schemas_for(name)?);
         for schema in schemas {
-            let full = in_schema(schema, table);
+            let full = QualifiedName::new(schema, table);
             let found = catalog
                 .table(&full)
                 .map(Relation::Table)
@@ -157,7 +157,7 @@ impl<'a> Binder<'a> {
                 return error(SqlState::WRONG_OBJECT_TYPE, format!("\"{table}\" is an index"));
             }
         }
-        Err(SqlError::undefined_relation(&name.join(".")))
+        Err(SqlError::undefined_written_relation(&name.join(".")))
     }
 
     /// The oid of a relation of any kind. Knowing it needs no privilege.
@@ -173,7 +173,7 @@ impl<'a> Binder<'a> {
             );
         }
         Ok(schemas.into_iter().find_map(|schema| {
-            let full = in_schema(schema, table);
+            let full = QualifiedName::new(schema, table);
             let id = catalog
                 .table(&full)
                 .map(|own| own.id)
@@ -205,7 +205,7 @@ impl<'a> Binder<'a> {
                 let Opened { rel, item, .. } =
                     self.open_table(def, alias.as_deref(), Rights::SELECT)?;
                 // The caller applies the alias to the item, which then remembers the hidden name.
-                let (schema, name) = full_name::parts(&def.name);
+                let (schema, name) = (def.name.schema(), def.name.local());
                 Ok((
                     rel,
                     Item { name: Some(name.to_owned()), schema: Some(schema.to_owned()), ..item },
@@ -245,7 +245,7 @@ impl<'a> Binder<'a> {
     ) -> SqlResult<Opened> {
         def.check_usable()?;
         let def = TableDef::readable(def);
-        let (schema, local) = full_name::parts(&def.name);
+        let (schema, local) = (def.name.schema(), def.name.local());
         let name = alias.unwrap_or(local);
         let access = self.require(def.id, Rights::SELECT, Some(Vec::new()));
         if rights != Rights::SELECT {
@@ -323,10 +323,7 @@ impl<'a> Binder<'a> {
         Item {
             row_type: self.context.catalog.row_type(&def.name),
             primary_key: key.map(|place| columns[place]).collect(),
-            ..Item::new(
-                Some(full_name::local(&def.name).to_owned()),
-                visible.map(attribute).collect(),
-            )
+            ..Item::new(Some(def.name.local().to_owned()), visible.map(attribute).collect())
         }
     }
 
@@ -376,7 +373,7 @@ impl<'a> Binder<'a> {
         let (mut inputs, mut lists) = (Vec::new(), Vec::new());
         for leaf in self.leaves(def).iter().map(TableDef::readable) {
             leaf.check_usable()?;
-            let own = self.row_columns(&leaf, full_name::local(&leaf.name));
+            let own = self.row_columns(&leaf, leaf.name.local());
             let own_extra =
                 [self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid)];
             let value = |column: &ColumnDef| {
@@ -433,7 +430,7 @@ impl<'a> Binder<'a> {
             ..Attribute::new(&def.name, self.column(col))
         };
         item.columns = view.columns.iter().zip(columns).take(count).map(attribute).collect();
-        let (schema, name) = full_name::parts(&view.name);
+        let (schema, name) = (view.name.schema(), view.name.local());
         (item.name, item.schema) = (Some(name.to_owned()), Some(schema.to_owned()));
         Ok((rel, item))
     }
@@ -457,8 +454,7 @@ impl<'a> Binder<'a> {
         let (inner, mut values) = (std::mem::take(&mut item.columns), Vec::new());
         for (number, (def, attribute)) in (1..).zip(view.columns.iter().zip(inner)) {
             let value = self.as_view_column(attribute.expr, def)?;
-            let col =
-                self.column_for(&format!("{}.{}", full_name::local(&view.name), def.name), &value);
+            let col = self.column_for(&format!("{}.{}", view.name.local(), def.name), &value);
             self.facts[col.index()].origin = (view.id.oid(), number);
             values.push((col, value));
         }
@@ -486,7 +482,7 @@ impl<'a> Binder<'a> {
             .zip(&columns)
             .map(|(name, col)| Attribute::new(*name, self.column(*col)))
             .collect();
-        let item = Item::new(Some(full_name::local(&def.name).to_owned()), attributes);
+        let item = Item::new(Some(def.name.local().to_owned()), attributes);
         Ok((Rel::leaf(Op::Values(columns, vec![row])), item))
     }
 

@@ -420,7 +420,7 @@ impl Binder<'_> {
                 let message =
                     format!("relation \"{table}\" in {word} clause not found in FROM clause");
                 return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
-                    .about(Mention::Relation, &table));
+                    .about(Mention::Relation, table));
             }
             for row in items.iter().flat_map(|own| &own.rows) {
                 self.lock_access(row.access);

@@ -8,7 +8,6 @@ use quorate_catalog::{ColumnDef, ColumnId, IndexDef, TableDef};
 use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 use quorate_syntax::tree::expression;
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::local;
 use quorate_types::style;
 use sqlparser::ast;
 
@@ -146,7 +145,7 @@ impl Binder<'_> {
 
     /// All that is computed and checked for a row of a table.
     pub(super) fn row_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
-        let row = self.row_columns(def, local(&def.name));
+        let row = self.row_columns(def, def.name.local());
         let (mut generated, mut checks) = (Vec::new(), Vec::new());
         for (place, column) in def.columns.iter().enumerate() {
             if let Some(sql) = &column.generated {
@@ -190,7 +189,7 @@ impl Binder<'_> {
 
     /// All that is computed for a stored row, to find its entries in the indexes.
     pub(super) fn index_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
-        let (def, row) = (Arc::clone(def), self.row_columns(def, local(&def.name)));
+        let (def, row) = (Arc::clone(def), self.row_columns(def, def.name.local()));
         let (parts, generated, checks) = (self.index_parts(&def, &row)?, Vec::new(), Vec::new());
         Ok(RowShape {
             def,
@@ -238,7 +237,7 @@ impl Binder<'_> {
         exprs: &[(&str, Option<&ColumnDef>)],
         place: &'static str,
     ) -> SqlResult<Definition<(Vec<Col>, Vec<Expr>)>> {
-        let row = self.row_columns(def, local(&def.name));
+        let row = self.row_columns(def, def.name.local());
         let value = |(sql, column): &(&str, Option<&ColumnDef>)| {
             self.fixed_expr((sql, place), self.row_item(def, &row), |binder, expr| match column {
                 Some(column) => binder.value_for(expr, column),
@@ -264,7 +263,7 @@ impl Binder<'_> {
                 Some(Item::new(None, vec![Attribute::new("value", self.column(col))]))
             }
             _ => table.and_then(|def| {
-                let row = self.row_columns(def, local(&def.name));
+                let row = self.row_columns(def, def.name.local());
                 self.row_item(def, &row)
             }),
         };

@@ -9,7 +9,6 @@ use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_functions::aggregates;
 use quorate_syntax::names::folded;
 use quorate_syntax::{tree, walk};
-use quorate_types::full_name::local;
 use sqlparser::ast::{self, SelectItem, SetExpr, Visitor};
 
 use super::calls::returns_set;
@@ -146,7 +145,7 @@ impl ViewBase {
                 .map(TableDef::readable),
         });
         let is_named =
-            |def: &Arc<TableDef>| name_parts(name).last().is_some_and(|it| it == local(&def.name));
+            |def: &Arc<TableDef>| name_parts(name).last().is_some_and(|it| it == def.name.local());
         let def = def.filter(is_named).ok_or(NOT_SINGLE)?;
         let mut aliased = TableDef::clone(&def);
         let visible = aliased.columns.iter_mut().filter(|column| !column.hidden);

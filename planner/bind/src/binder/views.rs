@@ -11,7 +11,6 @@ use quorate_catalog::views::{CheckOption, ViewDef};
 use quorate_catalog::{ColumnDef, ObjectId, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
 
 use super::insert::Targets;
 use super::items::{Attribute, Item, Place};
@@ -74,7 +73,7 @@ fn base_of(binder: &Binder<'_>, view: &ViewDef, event: TriggerEvent) -> SqlResul
         Ok(_) => "Views that have no updatable columns are not automatically updatable.".into(),
         Err(why) => why,
     };
-    let message = format!("cannot {} view \"{}\"", verb(event), local(&view.name));
+    let message = format!("cannot {} view \"{}\"", verb(event), view.name.local());
     let hint = format!("Provide an INSTEAD OF {} trigger.", event.word());
     let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
     Err(error.with_detail(why).with_hint(hint))
@@ -98,7 +97,7 @@ impl Layer {
         for (place, _) in &action.values {
             let Some(below) = self.base.places[*place] else {
                 let verb = if action.effect == Effect::Insert { "insert into" } else { "update" };
-                let (column, view) = (&self.view.columns[*place].name, local(&self.view.name));
+                let (column, view) = (&self.view.columns[*place].name, self.view.name.local());
                 let message = format!("cannot {verb} column \"{column}\" of view \"{view}\"");
                 let why =
                     "View columns that are not columns of their base relation are not updatable.";
@@ -160,7 +159,7 @@ impl Binder<'_> {
             rel = rel.then(Op::Barrier);
         }
         let def = Arc::new(layer.as_table());
-        let columns = self.row_columns(&def, local(&def.name));
+        let columns = self.row_columns(&def, def.name.local());
         let rel = rel.compute(columns.iter().copied().zip(values).collect());
         let item = self.view_item(&def, &columns, access);
         layers.push(Layer { shown: columns.clone(), ..layer });
@@ -184,7 +183,7 @@ impl Binder<'_> {
 
     fn view_item(&self, def: &TableDef, columns: &[Col], access: usize) -> Item {
         let item = self.table_item(def, columns, Some(access), u32::MAX);
-        Item { schema: Some(parts(&def.name).0.to_owned()), ..item }
+        Item { schema: Some(def.name.schema().to_owned()), ..item }
     }
 
     /// The values of a view's columns for a row of its base, and its condition.
@@ -209,7 +208,7 @@ impl Binder<'_> {
     /// An item for a row of a base that has not been read from it.
     fn written_item(&self, def: &TableDef, row: &[Col], leaf: Col) -> Item {
         let mut item = self.table_item(def, row, None, u32::MAX);
-        item.schema = Some(parts(&def.name).0.to_owned());
+        item.schema = Some(def.name.schema().to_owned());
         item.system.push(Attribute::new("tableoid", self.column(leaf)));
         item.system.push(Attribute::new("ctid", Expr::null(ROW_KEY)));
         item
@@ -222,9 +221,9 @@ impl Binder<'_> {
         mut row: Item,
         access: usize,
     ) -> SqlResult<Item> {
-        let mut def = target.bottom().name.as_str();
+        let mut def = &target.bottom().name;
         for layer in &target.layers {
-            (row.name, row.schema) = (Some(local(def).to_owned()), Some(parts(def).0.to_owned()));
+            (row.name, row.schema) = (Some(def.local().to_owned()), Some(def.schema().to_owned()));
             let columns = layer.view.columns.iter().zip(self.seen_through(layer, row)?.0);
             let is_outermost = layer.view.id == target.def.id;
             let attribute = |(column, value): (&ColumnDef, _)| Attribute {
@@ -281,7 +280,7 @@ impl Binder<'_> {
         let columns = if row == Guarded::Written { &modify.new } else { &modify.old };
         let item = self.written_item(&modify.table, columns, modify.leaf);
         if let (_, Some(condition)) = self.seen_through(layer, item)? {
-            let rule = Rule::View(local(&layer.view.name).to_owned());
+            let rule = Rule::View(layer.view.name.local().to_owned());
             modify.guards.insert(0, Guard { row, condition, rule });
         }
         Ok(())

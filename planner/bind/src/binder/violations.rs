@@ -9,7 +9,6 @@ use quorate_catalog::tables::key_types::KeyTypes;
 use quorate_catalog::{ColumnId, IndexDef, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::full_name::sql_with_schema;
 
 use super::Binder;
 use super::relations::Opened;
@@ -71,7 +70,7 @@ fn conflicts(table: &TableDef, index: &IndexDef) -> String {
     let rows = format!(
         "(SELECT ctid AS key{} FROM {} WHERE {}{})",
         list.collect::<String>(),
-        sql_with_schema(&table.name),
+        table.name.sql_with_schema(),
         index.predicate.map_or_else(|| "true".to_owned(), sql),
         given.collect::<String>(),
     );

@@ -73,7 +73,8 @@ impl Resolver<'_> {
         self.check_types(notes.user_types.values().copied())?;
         self.check_sequences(&notes)?;
         let names = Names::new(self.context.catalog, self.context.path);
-        let resolved = writes::with_full_names((sql, &statement), &notes, names, self.target());
+        let resolved =
+            writes::with_qualified_names((sql, &statement), &notes, names, self.target());
         let compared = |needs: Vec<Need>| -> HashSet<_> {
             needs.into_iter().map(|need| Need { is_stored: true, ..need }).collect()
         };

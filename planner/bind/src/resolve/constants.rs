@@ -1,11 +1,9 @@
 //! Constants and types as syntax.
 
-use quorate_catalog::types::collations;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_syntax::deparse;
 use quorate_syntax::objects::name_of;
 use quorate_types::array::element_of;
-use quorate_types::full_name::parts;
 use quorate_types::text::to_text;
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Ident, Value};
@@ -23,13 +21,13 @@ pub(super) fn number(digits: impl ToString) -> ast::Expr {
 
 /// The name of a user's type, or of a relation as a type.
 pub(super) fn user_type(id: ObjectId, catalog: &CatalogSnapshot) -> Option<DataType> {
-    let (schema, local) = parts(catalog.name_by_id(id)?);
-    Some(DataType::Custom(name_of(&[schema, local].map(String::from)), Vec::new()))
+    Some(DataType::Custom(name_by_id(id, catalog)?, Vec::new()))
 }
 
-pub(super) fn collation(id: ObjectId, catalog: &CatalogSnapshot) -> Option<ast::ObjectName> {
-    let (schema, local) = parts(collations::unmarked(catalog.name_by_id(id)?));
-    Some(name_of(&[schema, local].map(String::from)))
+/// The name of an object, with its schema.
+pub(super) fn name_by_id(id: ObjectId, catalog: &CatalogSnapshot) -> Option<ast::ObjectName> {
+    let name = catalog.name_by_id(id)?;
+    Some(name_of(&[name.schema(), name.local()].map(String::from)))
 }
 
 /// The name of a type; `None` for a row without one.
@@ -60,8 +58,8 @@ pub(super) fn value_of(constant: &Expr, catalog: &CatalogSnapshot) -> Option<Val
     let text = match element_of(constant.ty).unwrap_or(constant.ty) {
         PgType::RegClass | PgType::RegType => {
             let id = ObjectId::of_oid(u32::try_from(value.int().ok()?).ok()?)?;
-            let (schema, local) = parts(catalog.name_by_id(id)?);
-            format!("{}.{}", deparse::name(schema), deparse::name(local))
+            let name = catalog.name_by_id(id)?;
+            format!("{}.{}", deparse::name(name.schema()), deparse::name(name.local()))
         }
         _ => {
             let ty = catalog.type_like(constant.ty);

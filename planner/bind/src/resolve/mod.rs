@@ -22,7 +22,6 @@ pub use policies::policy_query;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::{Need, check_needs, check_schema};
-use quorate_catalog::types::collations::MARK;
 use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
@@ -98,7 +97,7 @@ impl<'a> Resolver<'a> {
         let (Some(author), None) = (self.author, self.renamed) else { return Ok(()) };
         let catalog = self.context.catalog;
         let defs = types.filter_map(|id| catalog.type_by_id(id));
-        let defs = defs.filter(|def| !def.name.ends_with(MARK));
+
         let mut needs: Vec<Need> = defs.map(|def| Need::of(def.id, Rights::USAGE, None)).collect();
         needs.sort_by_key(|need| need.relation);
         check_needs(catalog, author, &needs)
@@ -107,7 +106,7 @@ impl<'a> Resolver<'a> {
     /// Refuses a new query or body that would look a sequence up along its caller's path.
     fn check_sequences(&self, notes: &Notes) -> SqlResult<()> {
         match (&notes.missing_sequence, self.author, self.renamed) {
-            (Some(name), Some(_), None) => Err(SqlError::undefined_relation(&name)),
+            (Some(name), Some(_), None) => Err(SqlError::undefined_written_relation(name)),
             _ => Ok(()),
         }
     }

@@ -6,7 +6,6 @@
 use std::collections::{BTreeSet, HashMap};
 
 use quorate_catalog::CatalogSnapshot;
-use quorate_types::full_name;
 
 use crate::binder::{At, ItemNote, Notes, Source};
 
@@ -82,7 +81,8 @@ pub(super) fn name_all(
         let (mut natural, mut places) = (columns.clone(), (0..columns.len()).map(Some).collect());
         let mut relation = None;
         if let Some(id) = note.relation {
-            relation = Some(<[&str; 2]>::from(full_name::parts(catalog.name_by_id(id)?)));
+            let name = catalog.name_by_id(id)?;
+            relation = Some([name.schema(), name.local()]);
             let current = catalog.columns_by_id(id);
             if !current.is_empty() {
                 let count = aliased.get(&note.at).copied().unwrap_or(0);

@@ -8,14 +8,13 @@ use quorate_catalog::views::{Reads, Uses};
 use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::{tree, walk};
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::sql_with_schema;
 use sqlparser::ast::{self, Expr, SetExpr, VisitorMut};
 
 use super::{Resolver, cannot_be_stored};
 
 /// The query for the rows of a table that a condition admits.
 pub fn policy_query(sql: &str, table: &TableDef) -> String {
-    format!("SELECT 1 FROM {} WHERE ({sql}\n)", sql_with_schema(&table.name))
+    format!("SELECT 1 FROM {} WHERE ({sql}\n)", table.name.sql_with_schema())
 }
 
 /// Takes the table's name off the columns outside subqueries, which PostgreSQL shows without it.

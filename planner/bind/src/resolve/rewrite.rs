@@ -592,7 +592,7 @@ impl VisitorMut for Rewriter<'_> {
             Expr::Cast { data_type, .. } => self.data_type(data_type),
             Expr::Collate { collation, .. } => {
                 let id = self.notes.user_types.get(&at_name(collation));
-                let name = id.and_then(|id| constants::collation(*id, self.catalog));
+                let name = id.and_then(|id| constants::name_by_id(*id, self.catalog));
                 name.into_iter().for_each(|name| *collation = name);
             }
             Expr::Tuple(fields) => *fields = self.fields(std::mem::take(fields)),

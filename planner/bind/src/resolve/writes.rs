@@ -1,17 +1,16 @@
-//! The stored form of a write in a routine's body: its text, with the full names of all objects and
+//! The stored form of a write in a routine's body: its text, with the schemas of all objects and
 //! with numbers for the routine's inputs. Columns keep the names that were written.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
 use quorate_catalog::names::Names;
-use quorate_catalog::types::collations::unmarked;
 use quorate_catalog::{CatalogSnapshot, ObjectId, object_name};
 use quorate_syntax::deparse::{self, unnested};
 use quorate_syntax::offsets::byte_at;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::walk;
-use quorate_types::{PgType, full_name};
+use quorate_types::PgType;
 use sqlparser::ast::{self, DataType, Expr, Ident, Statement, TableFactor, Visitor};
 use sqlparser::tokenizer::Span;
 
@@ -49,8 +48,8 @@ impl Edits<'_> {
         text.into_iter().for_each(|text| self.replace(bytes.clone(), text));
     }
 
-    fn full_name(&self, id: ObjectId) -> Option<String> {
-        Some(full_name::sql_with_schema(unmarked(self.renamed.name_by_id(id)?)))
+    fn name_sql(&self, id: ObjectId) -> Option<String> {
+        Some(self.renamed.name_by_id(id)?.sql_with_schema())
     }
 
     /// The relation of a name that the binder takes no note of.
@@ -61,8 +60,8 @@ impl Edits<'_> {
     /// A renamed relation keeps its earlier name as an alias, because columns may have that.
     fn relation(&mut self, name: &ast::ObjectName, id: Option<ObjectId>, has_alias: bool) {
         let text = id.and_then(|id| {
-            let (written, full) = (name_parts(name).pop()?, self.full_name(id)?);
-            Some(match has_alias || written == full_name::local(self.renamed.name_by_id(id)?) {
+            let (written, full) = (name_parts(name).pop()?, self.name_sql(id)?);
+            Some(match has_alias || written == self.renamed.name_by_id(id)?.local() {
                 true => full,
                 false => format!("{full} AS {}", deparse::name(&written)),
             })
@@ -80,7 +79,7 @@ impl Edits<'_> {
     /// The name of a type or of a collation.
     fn user_type(&mut self, name: &ast::ObjectName) {
         let id = self.notes.user_types.get(&at_name(name));
-        self.replace_name(name, id.and_then(|id| self.full_name(*id)));
+        self.replace_name(name, id.and_then(|id| self.name_sql(*id)));
     }
 
     fn data_type(&mut self, ty: &DataType) {
@@ -164,7 +163,7 @@ impl Visitor for Edits<'_> {
 }
 
 /// The text of a statement with what the binder has noted for it, and the names of `renamed`.
-pub(super) fn with_full_names(
+pub(super) fn with_qualified_names(
     (sql, statement): (&str, &Statement),
     notes: &Notes,
     names: Names<'_>,

@@ -8,6 +8,7 @@ use quorate_catalog::views::Reads;
 use quorate_catalog::{IndexId, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::Lease;
 
 use super::{Col, CteId, Expr, Rel};
@@ -304,7 +305,7 @@ pub enum CheckKind {
     /// The table.
     Table,
     /// The domain of this name.
-    Domain(String),
+    Domain(QualifiedName),
 }
 
 impl Modify {

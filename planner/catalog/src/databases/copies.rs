@@ -3,9 +3,10 @@
 //! them new ids.
 
 use quorate_types::error::SqlError;
-use quorate_types::full_name::parts;
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
+use crate::collations::CollationDef;
 use crate::kv::WriteOp;
 use crate::names::is_temporary;
 use crate::roles::{AccessDef, FIRST, RoleDef, SystemSettings};
@@ -14,7 +15,9 @@ use crate::schemas::SchemaDef;
 use crate::sequences::{SequenceDef, SequenceState};
 use crate::store::change::{CatalogChange, after};
 use crate::store::codec;
+use crate::store::codec::Definition;
 use crate::store::snapshot::CatalogSnapshot;
+use crate::store::type_rows::TypeRow;
 use crate::tables::TableDef;
 use crate::types::TypeDef;
 use crate::views::ViewDef;
@@ -30,37 +33,90 @@ pub struct SequenceBackup {
     pub called: bool,
 }
 
-/// Schemas, types, sequences, views and routines.
+/// All definitions but those of tables.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
 pub struct Definitions {
     /// User-defined types.
     pub types: Vec<TypeDef>,
+    /// Collations.
+    pub collations: Vec<CollationDef>,
     /// Sequences.
     pub sequences: Vec<SequenceBackup>,
     /// Views, from format 7 of the cluster on.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub views: Vec<ViewDef>,
     /// Schemas, from format 8 of the cluster on.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schemas: Vec<SchemaDef>,
     /// All roles except the first, with their password verifiers, from cluster format 11 on.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<RoleDef>,
     /// The owner and the privileges of each object, from cluster format 11 on.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub access: Vec<AccessDef>,
     /// What `ALTER SYSTEM` has set, from format 12 of the cluster on.
-    #[serde(default, skip_serializing_if = "SystemSettings::is_empty")]
     pub system: SystemSettings,
     /// Functions and procedures, from cluster format 18 on.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routines: Vec<RoutineDef>,
+}
+
+/// The form of [`Definitions`] in a backup.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    types: Vec<TypeRow>,
+    sequences: Vec<SequenceBackup>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    views: Vec<ViewDef>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    schemas: Vec<SchemaDef>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    roles: Vec<RoleDef>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    access: Vec<AccessDef>,
+    #[serde(default, skip_serializing_if = "SystemSettings::is_empty")]
+    system: SystemSettings,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    routines: Vec<RoutineDef>,
+}
+
+impl From<Definitions> for Stored {
+    fn from(definitions: Definitions) -> Self {
+        let Definitions {
+            types,
+            collations,
+            sequences,
+            views,
+            schemas,
+            roles,
+            access,
+            system,
+            routines,
+        } = definitions;
+        let collations = collations.into_iter().map(TypeRow::from);
+        let mut types = Vec::from_iter(types.into_iter().map(TypeRow::from).chain(collations));
+        types.sort_by_key(|row| row.id);
+        Self { types, sequences, views, schemas, roles, access, system, routines }
+    }
+}
+
+impl From<Stored> for Definitions {
+    fn from(stored: Stored) -> Self {
+        let Stored { types: rows, sequences, views, schemas, roles, access, system, routines } =
+            stored;
+        let mut types = Vec::new();
+        let mut collations = Vec::new();
+        for row in rows {
+            match row.into() {
+                Definition::Type(def) => types.push(def),
+                Definition::Collation(def) => collations.push(def),
+                _ => {}
+            }
+        }
+        Self { types, collations, sequences, views, schemas, roles, access, system, routines }
+    }
 }
 
 impl Definitions {
     /// The definitions of a catalog, with each sequence at its start.
     pub fn of(catalog: &CatalogSnapshot) -> Self {
-        let kept = |name: &str| !is_temporary(parts(name).0);
+        let kept = |name: &QualifiedName| !is_temporary(name.schema());
         let types = catalog.types().map(|def| TypeDef::clone(def)).collect();
         let unused = |def: &SequenceDef| SequenceBackup {
             definition: def.clone(),
@@ -70,7 +126,7 @@ impl Definitions {
         let sequences = catalog.sequences().filter(|def| kept(&def.name)).map(unused).collect();
         let views = catalog.views().filter(|view| kept(&view.name));
         let views = views.map(|view| ViewDef::clone(view)).collect();
-        let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name));
+        let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name.local));
         let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
         let roles = catalog.access().roles().filter(|role| role.id != FIRST);
         let roles = roles.map(|role| RoleDef::clone(role)).collect();
@@ -78,19 +134,14 @@ impl Definitions {
         let system = catalog.access().system.clone();
         let routines = catalog.routines().filter(|def| kept(&def.name));
         let routines = routines.map(|def| RoutineDef::clone(def)).collect();
-        Self { types, sequences, views, schemas, roles, access, system, routines }
+        let collations = catalog.collations().filter(|def| kept(&def.name));
+        let collations = collations.map(|def| CollationDef::clone(def)).collect();
+        Self { types, collations, sequences, views, schemas, roles, access, system, routines }
     }
 
     /// Whether there are no definitions.
     pub fn is_empty(&self) -> bool {
-        self.types.is_empty()
-            && self.sequences.is_empty()
-            && self.views.is_empty()
-            && self.routines.is_empty()
-            && self.schemas.is_empty()
-            && self.roles.is_empty()
-            && self.access.is_empty()
-            && self.system.is_empty()
+        *self == Self::default()
     }
 
     /// The catalog as it will be with these definitions and tables.
@@ -120,6 +171,9 @@ impl Definitions {
         }
         for def in &self.types {
             writes.push(codec::put_type(def)?);
+        }
+        for def in &self.collations {
+            writes.push(codec::put_collation(def)?);
         }
         for SequenceBackup { definition, last, called } in &self.sequences {
             writes.push(codec::put_sequence(definition)?);

@@ -5,6 +5,7 @@ use std::ops::RangeFrom;
 use quorate_types::error::{SqlError, SqlState};
 
 use super::copies::Definitions;
+use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::references::renumbering::Renumbering;
 use crate::roles::predefined::ROLES;
@@ -42,6 +43,10 @@ fn routine_exists(catalog: &CatalogSnapshot, def: &RoutineDef) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_FUNCTION, message)
 }
 
+fn collation_exists(def: &CollationDef) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_OBJECT, format!("collation \"{}\" already exists", def.name))
+}
+
 /// A copy in progress.
 struct Copier<'c> {
     target: &'c CatalogSnapshot,
@@ -65,7 +70,7 @@ impl Copier<'_> {
     /// Matches schemas by name.
     fn schemas(&mut self, schemas: &[SchemaDef]) {
         for def in schemas {
-            if let Some(there) = self.target.schema(&def.name) {
+            if let Some(there) = self.target.schema(&def.name.stored()) {
                 self.renumbering.objects.insert(def.id, there.id);
                 continue;
             }
@@ -88,6 +93,28 @@ impl Copier<'_> {
                 self.new.roles.push(RoleDef { id, defaults: Vec::new(), ..role.clone() });
             }
         }
+    }
+
+    /// Matches collations by name. One of the same name must be equal.
+    fn collations(&mut self, collations: &[CollationDef]) -> Result<(), SqlError> {
+        for def in collations {
+            match self.target.collation_named(&def.name) {
+                Some(there) if there.text == def.text => {
+                    self.renumbering.objects.insert(def.id, there.id);
+                }
+                Some(_) => {
+                    return Err(
+                        collation_exists(def).with_detail("It is not the one of the backup.")
+                    );
+                }
+                None => {
+                    let mut copy = def.clone();
+                    self.renumber(&mut copy.id);
+                    self.new.collations.push(copy);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Matches types by name. One of the same name must be equal.
@@ -199,6 +226,11 @@ impl Definitions {
         if let Some(there) = self.routines.iter().find_map(|def| rival(catalog, def)) {
             return Err(routine_exists(catalog, there));
         }
+        if let Some(def) =
+            self.collations.iter().find(|def| catalog.collation_named(&def.name).is_some())
+        {
+            return Err(collation_exists(def));
+        }
         if let Some(def) = self.types.iter().find(|def| catalog.user_type(&def.name).is_some()) {
             let message = format!("type \"{}\" already exists", def.name);
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -218,12 +250,13 @@ impl Definitions {
     pub fn ids<'t>(&self, tables: impl IntoIterator<Item = &'t TableDef>) -> u64 {
         let policies: usize = tables.into_iter().map(|table| table.rules.policies.len()).sum();
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
-        let others = others + self.roles.len() + self.routines.len() + policies;
+        let others =
+            others + self.roles.len() + self.routines.len() + self.collations.len() + policies;
         (self.types.len() * 2 + others) as u64
     }
 
-    /// The definitions that a catalog needs for a copy, with new ids from `first` on. `renumbering` has
-    /// the new ids of the `tables`, whose references are updated.
+    /// The definitions that a catalog needs for a copy, with new ids from `first` on. `renumbering`
+    /// has the new ids of the `tables`, whose references are updated.
     ///
     /// # Errors
     /// `42710` for another type of the same name, `42P07` for a sequence whose name is taken.
@@ -240,6 +273,7 @@ impl Definitions {
         let mut copier = Copier { target, ids: first.., renumbering, new: Self::default() };
         copier.schemas(&self.schemas);
         copier.roles(&self.roles);
+        copier.collations(&self.collations)?;
         copier.types(&self.types)?;
         let mut sequences = self.sequences.clone();
         sequences.iter_mut().for_each(|sequence| copier.renumber(&mut sequence.definition.id));

@@ -1,16 +1,15 @@
-//! The catalog of one database. Objects of other databases than the first are stored under full
-//! names that include their database, so that maintenance sees one catalog with all tables. A
-//! session sees only the catalog of its database, without these prefixes.
+//! The catalog of one database. Outside the first database, the names of objects include their
+//! database, so that maintenance sees one catalog with all tables. A session sees only the catalog
+//! of its database, whose names do not.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{
-    self, IN_DATABASE, PUBLIC, database_of, in_database, schema_in_database,
-};
+use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::{DATABASE_OID, DatabaseName, MAIN, missing};
+use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::WriteOp;
 use crate::roles::On;
@@ -27,65 +26,36 @@ use crate::views::ViewDef;
 /// The first `pg_database.oid` of other databases.
 const FIRST_OTHER_OID: u32 = 16_001;
 
-/// Renames a definition and the named objects within it.
-fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition {
-    fn table(mut def: TableDef, name: &dyn Fn(&str) -> String) -> TableDef {
-        def.name = name(&def.name);
-        def.indexes.iter_mut().for_each(|index| index.name = name(&index.name));
-        def.before = def.before.map(|before| Box::new(table(*before, name)));
-        def
+/// A definition as it is named in a database of the whole catalog.
+fn with_database(mut definition: Definition, database: Option<&str>) -> Definition {
+    let rename = |name: &mut QualifiedName| *name = name.with_database(database);
+    match &mut definition {
+        Definition::Table(def) => {
+            let mut next = Some(&mut **def);
+            while let Some(TableDef { name, indexes, before, .. }) = next {
+                indexes.iter_mut().map(|index| &mut index.name).chain([name]).for_each(rename);
+                next = before.as_deref_mut();
+            }
+        }
+        Definition::Type(TypeDef { name, .. })
+        | Definition::Collation(CollationDef { name, .. })
+        | Definition::Sequence(SequenceDef { name, .. })
+        | Definition::View(ViewDef { name, .. })
+        | Definition::Routine(RoutineDef { name, .. }) => rename(name),
+        Definition::Schema(def) => def.name.database = database.map(str::to_owned),
     }
-    match definition {
-        Definition::Table(def) => Definition::Table(Box::new(table(*def, name))),
-        Definition::Type(def) => Definition::Type(TypeDef { name: name(&def.name), ..def }),
-        Definition::Sequence(def) => {
-            Definition::Sequence(SequenceDef { name: name(&def.name), ..def })
-        }
-        Definition::View(def) => Definition::View(ViewDef { name: name(&def.name), ..def }),
-        Definition::Routine(def) => {
-            Definition::Routine(RoutineDef { name: name(&def.name), ..def })
-        }
-        Definition::Schema(def) => {
-            // A schema's name is not an object name, so map the name of a dummy object in it.
-            let named = name(&full_name::in_schema(&def.name, "s"));
-            Definition::Schema(SchemaDef { name: full_name::parts(&named).0.to_owned(), ..def })
-        }
-    }
+    definition
 }
 
 /// An object of the whole catalog as a database has it; `None` if it is in another database.
 fn seen_in(home: &DatabaseName, object: &Object) -> Option<Object> {
-    let schema = match object {
-        Object::Table(def) => full_name::parts(&def.name).0,
-        Object::Type(def) => full_name::parts(&def.name).0,
-        Object::Sequence(def) => full_name::parts(&def.name).0,
-        Object::View(def) => full_name::parts(&def.name).0,
-        Object::Routine(def) => full_name::parts(&def.name).0,
-        Object::Schema(def) => &def.name,
-    };
-    if database_of(schema) != home.as_deref() {
+    let is_public = matches!(object, Object::Schema(def) if def.name.local == PUBLIC);
+    if object.name().database() != home.as_deref() || is_public {
         return None;
     }
-    let definition = match object {
-        Object::Schema(def) => {
-            let name = full_name::schema_without_database(schema).to_owned();
-            let def = (name != PUBLIC).then(|| SchemaDef { name, ..SchemaDef::clone(def) })?;
-            return Some(Object::Schema(Arc::new(def)));
-        }
-        _ if home.is_none() => return Some(object.clone()),
-        Object::Table(def) => Definition::Table(Box::new(TableDef::clone(def))),
-        Object::Type(def) => Definition::Type(TypeDef::clone(def)),
-        Object::Sequence(def) => Definition::Sequence(SequenceDef::clone(def)),
-        Object::View(def) => Definition::View(ViewDef::clone(def)),
-        Object::Routine(def) => Definition::Routine(RoutineDef::clone(def)),
-    };
-    Some(match renamed(definition, &full_name::without_database) {
-        Definition::Table(def) => Object::Table(Arc::from(def)),
-        Definition::Type(def) => Object::Type(Arc::new(def)),
-        Definition::Sequence(def) => Object::Sequence(Arc::new(def)),
-        Definition::View(def) => Object::View(Arc::new(def)),
-        Definition::Schema(def) => Object::Schema(Arc::new(def)),
-        Definition::Routine(def) => Object::Routine(Arc::new(def)),
+    Some(match home {
+        Some(_) => with_database(object.definition(), None).into(),
+        None => object.clone(),
     })
 }
 
@@ -96,7 +66,7 @@ fn seen_in(home: &DatabaseName, object: &Object) -> Option<Object> {
 pub fn kept_in(home: &DatabaseName, writes: Vec<WriteOp>) -> SqlResult<Vec<WriteOp>> {
     let Some(database) = home else { return Ok(writes) };
     let kept = |write: WriteOp| match codec::definition_in(&write)? {
-        Some(definition) => renamed(definition, &|name| in_database(database, name)).put(),
+        Some(definition) => with_database(definition, Some(database)).put(),
         None => Ok(write),
     };
     writes.into_iter().map(kept).collect()
@@ -105,8 +75,8 @@ pub fn kept_in(home: &DatabaseName, writes: Vec<WriteOp>) -> SqlResult<Vec<Write
 impl CatalogSnapshot {
     /// The databases beside the first.
     pub fn databases(&self) -> impl Iterator<Item = &str> {
-        let schemas = self.schemas().filter_map(|def| def.name.split_once(IN_DATABASE));
-        schemas.filter(|(_, schema)| *schema == PUBLIC).map(|(database, _)| database)
+        let public = self.schemas().filter(|def| def.name.local == PUBLIC);
+        public.filter_map(|def| def.name.database.as_deref())
     }
 
     /// All databases with their oids, beginning with one's own.
@@ -126,7 +96,7 @@ impl CatalogSnapshot {
     /// Extracts the catalog of one database from the whole. It is empty if the database does not
     /// exist.
     pub fn of(self: &Arc<Self>, home: &DatabaseName) -> Arc<Self> {
-        let mixed = self.kept_schemas().any(|def| database_of(&def.name).is_some());
+        let mixed = self.kept_schemas().any(|def| def.name.database.as_deref().is_some());
         if !mixed && home.is_none() {
             return Arc::clone(self);
         }
@@ -148,8 +118,7 @@ impl CatalogSnapshot {
 
     fn named_databases(&self) -> Arc<[(String, ObjectId)]> {
         let database = |def: &Arc<SchemaDef>| {
-            let (database, schema) = def.name.split_once(IN_DATABASE)?;
-            (schema == PUBLIC).then(|| (database.to_owned(), def.id))
+            Some((def.name.database.clone().filter(|_| def.name.local == PUBLIC)?, def.id))
         };
         self.schemas().filter_map(database).collect()
     }
@@ -192,7 +161,7 @@ impl CatalogSnapshot {
         if let Some((_, id)) = self.other_databases.iter().find(|(own, _)| Some(&**own) == name) {
             return *id;
         }
-        let public = name.map(|name| schema_in_database(name, PUBLIC));
+        let public = name.map(|name| SchemaName::in_database(Some(name), PUBLIC));
         let found = public.and_then(|public| self.schemas().find(|def| def.name == public));
         found.map_or(ObjectId(0), |def| def.id)
     }
@@ -209,9 +178,9 @@ impl CatalogSnapshot {
     }
 
     /// The catalog that an object of the whole one is seen in, and its name there.
-    pub fn beside(self: &Arc<Self>, name: &str) -> (Arc<Self>, String) {
-        let home = database_of(full_name::parts(name).0).map(Arc::from);
-        (self.of(&home), full_name::without_database(name))
+    pub fn beside(self: &Arc<Self>, name: &QualifiedName) -> (Arc<Self>, QualifiedName) {
+        let home = name.database().map(Arc::from);
+        (self.of(&home), name.without_database())
     }
 
     /// The catalog of the database that contains a table.

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::full_name::{
-    PUBLIC, database_of, in_database, in_schema, local, parts, schema_in_database, without_database,
-};
+use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::copies::{Definitions, SequenceBackup};
 use crate::expressions::{may_contain, mentions};
@@ -13,11 +11,10 @@ use crate::references::{Part, Referrer, Target};
 use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
 use crate::schemas::SchemaDef;
 use crate::tables::TableDef;
-use crate::types::collations::unmarked;
 use crate::views::ViewDef;
 
 /// Returns these table names and those of their partitions at any depth.
-pub fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String> {
+pub fn with_partitions(all: &[&TableDef], names: &[QualifiedName]) -> Vec<QualifiedName> {
     let mut names = names.to_vec();
     let mut next: Vec<_> = all.iter().filter(|table| names.contains(&table.name)).collect();
     while let Some(parent) = next.pop() {
@@ -32,14 +29,13 @@ pub fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String> {
     names
 }
 
-/// Changes the database in the full name of an object. Returns `false` if the object is not in the
-/// first of the two.
-pub fn moved_to(name: &mut String, (from, to): (Option<&str>, Option<&str>)) -> bool {
-    if database_of(parts(name).0) != from {
+/// Changes the database in the qualified name of an object. Returns `false` if the object is not in
+/// the first of the two.
+pub fn moved_to(name: &mut QualifiedName, (from, to): (Option<&str>, Option<&str>)) -> bool {
+    if name.database() != from {
         return false;
     }
-    let bare = without_database(name);
-    *name = to.map_or_else(|| bare.clone(), |database| in_database(database, &bare));
+    *name = name.with_database(to);
     true
 }
 
@@ -68,13 +64,16 @@ impl Definitions {
         let sequences = self.sequences.iter().map(|own| &own.definition.name);
         let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
         let others = others.chain(self.routines.iter().map(|def| &def.name));
-        let names: Vec<&String> = tables.iter().map(|table| &table.name).chain(others).collect();
-        self.schemas.retain(|def| names.iter().any(|name| parts(name).0 == def.name));
+        let others = others.chain(self.collations.iter().map(|def| &def.name));
+        let names: Vec<&QualifiedName> =
+            tables.iter().map(|table| &table.name).chain(others).collect();
+        self.schemas.retain(|def| names.iter().any(|name| *name.parent() == def.name));
         let types = self.types.iter().map(|def| def.id);
         let sequences = self.sequences.iter().map(|own| own.definition.id);
         let schemas = self.schemas.iter().map(|def| def.id);
         let routines = self.routines.iter().map(|def| def.id);
         there.extend(types.chain(sequences).chain(schemas).chain(routines));
+        there.extend(self.collations.iter().map(|def| def.id));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
         self.keep_named_roles(tables);
     }
@@ -84,19 +83,20 @@ impl Definitions {
     pub fn move_database(&mut self, homes: (Option<&str>, Option<&str>), tables: &[&TableDef]) {
         let mut kept = Vec::from_iter(tables.iter().map(|table| table.id));
         let [from, to] =
-            [homes.0, homes.1].map(|it| it.map(|name| schema_in_database(name, PUBLIC)));
+            [homes.0, homes.1].map(|it| it.map(|name| SchemaName::in_database(Some(name), PUBLIC)));
         let public = self.schemas.iter().find(|def| Some(&def.name) == from.as_ref()).cloned();
         self.schemas.retain(|def| Some(&def.name) != from.as_ref());
         let mut keep =
-            |id, name: &mut String| moved_to(name, homes).then(|| kept.push(id)).is_some();
+            |id, name: &mut QualifiedName| moved_to(name, homes).then(|| kept.push(id)).is_some();
         self.types.retain_mut(|def| keep(def.id, &mut def.name));
+        self.collations.retain_mut(|def| keep(def.id, &mut def.name));
         self.sequences.retain_mut(|it| keep(it.definition.id, &mut it.definition.name));
         self.views.retain_mut(|def| keep(def.id, &mut def.name));
         self.routines.retain_mut(|def| keep(def.id, &mut def.name));
         self.schemas.retain_mut(|def| {
-            let mut member = in_schema(&def.name, "member");
-            let is_kept = keep(def.id, &mut member);
-            def.name = parts(&member).0.to_owned();
+            let is_kept = def.name.database.as_deref() == homes.0;
+            def.name.database = homes.1.map(str::to_owned);
+            kept.extend(is_kept.then_some(def.id));
             is_kept
         });
         // A database other than the first exists by its schema `public`, whose id it has.
@@ -140,10 +140,10 @@ impl Definitions {
 
     /// Drops the objects of other databases, which may have the same names.
     fn keep_databases_of(&mut self, tables: &[&TableDef]) {
-        let is_there = |name: &str| {
-            tables.iter().any(|it| database_of(parts(&it.name).0) == database_of(parts(name).0))
-        };
+        let is_there =
+            |name: &QualifiedName| tables.iter().any(|it| it.name.database() == name.database());
         self.types.retain(|def| is_there(&def.name));
+        self.collations.retain(|def| is_there(&def.name));
         self.sequences.retain(|sequence| is_there(&sequence.definition.name));
         self.routines.retain(|def| is_there(&def.name));
     }
@@ -217,6 +217,7 @@ impl Definitions {
             }
         }
         self.types.retain(|def| needed.contains(&def.id));
+        self.collations.retain(|def| needed.contains(&def.id));
         self.routines.retain(|def| needed.contains(&def.id));
         self.sequences.retain(|SequenceBackup { definition, .. }| {
             let owns = |table: &&TableDef| definition.owner.is_some_and(|(of, _)| of == table.id);
@@ -224,8 +225,8 @@ impl Definitions {
         });
     }
 
-    /// The objects that a definition may need. There is no catalog to resolve the names in its texts,
-    /// so any object with such a name counts.
+    /// The objects that a definition may need. There is no catalog to resolve the names in its
+    /// texts, so any object with such a name counts.
     fn needed_by(&self, def: &impl Referrer) -> Vec<ObjectId> {
         let mut needed = Vec::new();
         def.inspect(|_, target| match target {
@@ -234,14 +235,18 @@ impl Definitions {
             Target::Type(ty, domain) => {
                 let types = self.types.iter().filter(|def| def.is_used_by(**ty, domain.as_deref()));
                 needed.extend(types.map(|def| def.id));
+                needed
+                    .extend(self.collations.iter().filter(|def| def.is_in(**ty)).map(|def| def.id));
             }
             Target::Text(sql, text) => {
                 // A body that is looked up at each call needs its functions too.
                 let routines =
-                    self.routines.iter().filter(|def| may_contain(sql, local(&def.name)));
+                    self.routines.iter().filter(|def| may_contain(sql, def.name.local()));
                 needed.extend(routines.map(|def| def.id));
                 for sql in text.binding_pieces(sql) {
-                    let types = self.types.iter().filter(|def| mentions(sql, unmarked(&def.name)));
+                    let types = self.types.iter().filter(|def| mentions(sql, &def.name));
+                    let collations = self.collations.iter().filter(|def| mentions(sql, &def.name));
+                    needed.extend(collations.map(|def| def.id));
                     needed.extend(types.map(|def| def.id));
                     let sequences = self.sequences.iter().map(|sequence| &sequence.definition);
                     needed

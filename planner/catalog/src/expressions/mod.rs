@@ -11,6 +11,7 @@ pub use quorate_syntax::print::quoted;
 use quorate_syntax::tokens::{parser_error, tokenize};
 use quorate_syntax::walk;
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{
     AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     Value, ValueWithSpan,
@@ -177,8 +178,8 @@ pub fn may_contain(sql: &str, value: &str) -> bool {
 
 /// Whether SQL text has an object's name as a word or in a string. This needs no catalog, so it may
 /// also be true for a column of that name, or an object in another schema.
-pub fn mentions(sql: &str, object: &str) -> bool {
-    let name = quorate_types::full_name::local(object);
+pub fn mentions(sql: &str, object: &QualifiedName) -> bool {
+    let name = object.local();
     let is_name = |token: TokenWithSpan| match token.token {
         Token::Word(word) => folded(&word.to_ident(token.span)) == name,
         Token::SingleQuotedString(text) => {

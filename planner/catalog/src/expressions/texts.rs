@@ -8,7 +8,7 @@ use quorate_syntax::tree;
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{self, in_schema};
+use quorate_types::names::QualifiedName;
 
 use crate::ids::{ColumnId, ObjectId};
 use crate::references::{Referrer, Text};
@@ -17,7 +17,6 @@ use crate::store::objects::Link;
 use crate::store::snapshot::{self, CatalogSnapshot};
 use crate::tables::TableDef;
 use crate::tables::columns::ColumnDef;
-use crate::types::collations::unmarked;
 use crate::types::{TypeDef, TypeKind};
 
 /// What an expression is for.
@@ -84,13 +83,14 @@ impl CatalogSnapshot {
             && !self.routines().any(|def| def.lacks_form())
     }
 
-    /// The name of a relation, a type or a routine.
-    pub fn name_by_id(&self, id: ObjectId) -> Option<&str> {
+    /// The name of an object in a schema.
+    pub fn name_by_id(&self, id: ObjectId) -> Option<&QualifiedName> {
         let table = self.table_by_id(id).map(|def| &def.name);
         let name = table.or_else(|| Some(&self.view_by_id(id)?.name));
         let name = name.or_else(|| Some(&self.sequence_by_id(id)?.name));
         let name = name.or_else(|| Some(&self.routine_by_id(id)?.name));
-        name.or_else(|| Some(&self.type_by_id(id)?.name)).map(String::as_str)
+        let name = name.or_else(|| Some(&self.collation_by_id(id)?.name));
+        name.or_else(|| Some(&self.type_by_id(id)?.name))
     }
 
     /// This catalog's version of a type, which may have other labels or another name elsewhere.
@@ -103,12 +103,12 @@ impl CatalogSnapshot {
     }
 
     /// The id of a table, view or sequence.
-    pub fn id_of_relation(&self, name: &str) -> Option<ObjectId> {
+    pub fn id_of_relation(&self, name: &QualifiedName) -> Option<ObjectId> {
         snapshot::by_name(&self.names, name).copied()
     }
 
     /// The id of a user's type, or of the relation whose rows have that type.
-    pub fn id_of_type(&self, name: &str) -> Option<ObjectId> {
+    pub fn id_of_type(&self, name: &QualifiedName) -> Option<ObjectId> {
         self.user_type(name).map(|def| def.id).or_else(|| self.id_of_relation(name))
     }
 
@@ -126,14 +126,14 @@ impl CatalogSnapshot {
         let mut found = BTreeSet::new();
         let mut note = |kind, parts: &mut Vec<String>| {
             let name = match parts.as_slice() {
-                [.., schema, name] => in_schema(schema, name),
-                _ => parts.concat(),
+                [.., schema, name] => QualifiedName::new(schema, name),
+                _ => QualifiedName::public(&parts.concat()),
             };
             found.extend(match kind {
                 Kind::Relation => self.id_of_relation(&name),
                 Kind::Type if quorate_types::PgType::by_name(&parts.join(".")).is_some() => None,
                 Kind::Type => self.id_of_type(&name),
-                Kind::Collation => self.made_collation(&name).map(|(def, _)| def.id),
+                Kind::Collation => self.made_collation(&name).map(|def| def.id),
                 Kind::Function => self.stored_routine(parts).map(|def| def.id),
             });
         };
@@ -154,11 +154,11 @@ impl CatalogSnapshot {
             Some(table) if table.materialized.is_some() => "materialized view",
             Some(_) => "table",
             None if self.view_by_id(id).is_some() => "view",
-            None if self.collations().any(|(def, _)| def.id == id) => "collation",
+            None if self.collation_by_id(id).is_some() => "collation",
             None if self.type_by_id(id).is_some() => "type",
             None => "sequence",
         };
-        format!("{kind} {}", full_name::sql(self.name_by_id(id).map_or("", unmarked)))
+        format!("{kind} {}", self.name_by_id(id).map(QualifiedName::sql).unwrap_or_default())
     }
 }
 

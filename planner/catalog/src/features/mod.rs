@@ -52,6 +52,7 @@ impl<'c> Needs<'c> {
             | RowChange::Rights(_, None) => {}
             RowChange::Object(_, Some(Object::Table(table))) => self.table(table),
             RowChange::Object(_, Some(Object::Type(def))) => self.user_type(def),
+            RowChange::Object(_, Some(Object::Collation(def))) => self.collation(def),
             RowChange::Object(_, Some(Object::Sequence(sequence))) => self.sequence(sequence),
             RowChange::Object(_, Some(Object::View(view))) => self.view(view),
             RowChange::Object(_, Some(Object::Schema(schema))) => self.schema(schema),

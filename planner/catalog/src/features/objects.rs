@@ -1,9 +1,9 @@
 //! The features that the definitions other than tables need.
 
-use quorate_types::full_name::database_of;
 use quorate_types::pseudo::Pseudo;
 
 use super::{Feature, Needs};
+use crate::collations::CollationDef;
 use crate::roles::{
     AccessDef, Attributes, DatabaseSetting, DefaultGrant, DefaultPrivileges, Grant, Membership, On,
     RoleDef, Scope, Sort, predefined,
@@ -31,8 +31,12 @@ impl Needs<'_> {
                 base.iter().for_each(|base| self.domain(base));
             }
             TypeKind::Composite(row) => self.ty(row.ty()),
-            TypeKind::Collation(_) => self.add(Feature::Collations),
         }
+    }
+
+    pub(super) fn collation(&mut self, def: &CollationDef) {
+        let CollationDef { id: _, name: _, text: _ } = def;
+        self.add(Feature::Collations);
     }
 
     pub(super) fn sequence(&mut self, sequence: &SequenceDef) {
@@ -65,7 +69,7 @@ impl Needs<'_> {
 
     pub(super) fn schema(&mut self, schema: &SchemaDef) {
         let SchemaDef { id: _, name, comment: _ } = schema;
-        self.add(if database_of(name).is_some() { Feature::Databases } else { Feature::Schemas });
+        self.add(if name.database.is_some() { Feature::Databases } else { Feature::Schemas });
     }
 
     /// The body is not looked at. A node that cannot compile it fails the call.
@@ -139,6 +143,7 @@ impl Needs<'_> {
             match sort {
                 Sort::Table | Sort::Sequence | Sort::Type | Sort::Schema | Sort::Database => {}
                 Sort::Routine => self.add(Feature::Routines),
+                Sort::Collation => self.add(Feature::Collations),
             }
         }
     }

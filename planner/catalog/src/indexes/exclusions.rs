@@ -2,7 +2,7 @@
 //! `&&`, then those under `<>`. With `=` alone it is a unique key; otherwise rule K5 applies.
 
 use quorate_types::error::{SqlError, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, Simple};
 
 use super::{Exclusion, IndexDef, Operator};
@@ -49,15 +49,19 @@ impl IndexDef {
 
     /// `23P01` for stored rows that conflict.
     pub fn cannot_exclude(&self) -> SqlError {
-        let message = format!("could not create exclusion constraint \"{}\"", local(&self.name));
+        let message = format!("could not create exclusion constraint \"{}\"", self.name.local());
         SqlError::new(SqlState::EXCLUSION_VIOLATION, message).on_constraint(&self.name)
     }
 }
 
 /// `23P01` for a new row.
-pub fn violation(table: &str, constraint: &str, [new, old]: [&str; 2]) -> SqlError {
+pub fn violation(
+    table: &QualifiedName,
+    constraint: &QualifiedName,
+    [new, old]: [&str; 2],
+) -> SqlError {
     let message =
-        format!("conflicting key value violates exclusion constraint \"{}\"", local(constraint));
+        format!("conflicting key value violates exclusion constraint \"{}\"", constraint.local());
     SqlError::new(SqlState::EXCLUSION_VIOLATION, message)
         .with_detail(format!("Key {new} conflicts with existing key {old}."))
         .on_table(table)

@@ -2,6 +2,7 @@
 
 pub mod exclusions;
 
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ColumnId, IndexId};
@@ -37,7 +38,7 @@ impl IndexState {
 /// A column of an index, in the index's order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IndexColumn {
-    /// The column, or one of [`TableDef::computed`].
+    /// The column, or one of `TableDef::computed`.
     pub column: ColumnId,
     /// `DESC`. Kept for the catalog's sake: keys are stored ascending and read backwards.
     pub descending: bool,
@@ -81,7 +82,7 @@ pub struct IndexDef {
     /// The index's id within the table.
     pub id: IndexId,
     /// The index's name, unique among the tables and indexes of the schema.
-    pub name: String,
+    pub name: QualifiedName,
     /// The columns.
     pub columns: Vec<IndexColumn>,
     /// Whether two rows may share the columns' values (NULLs never count as equal).
@@ -96,7 +97,7 @@ pub struct IndexDef {
     /// `COMMENT ON INDEX`, `COMMENT ON CONSTRAINT`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
-    /// `WHERE`: the one of [`TableDef::computed`] that is true for rows that have an entry.
+    /// `WHERE`: the one of `TableDef::computed` that is true for rows that have an entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicate: Option<ColumnId>,
     /// `INCLUDE`: columns that are shown with it, and read from the rows.
@@ -153,7 +154,7 @@ impl IndexDef {
     }
 
     /// A complete index that rows may share values in.
-    pub fn of(id: IndexId, name: String, columns: Vec<IndexColumn>) -> Self {
+    pub fn of(id: IndexId, name: QualifiedName, columns: Vec<IndexColumn>) -> Self {
         Self {
             id,
             name,

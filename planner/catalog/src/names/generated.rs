@@ -1,16 +1,18 @@
 //! Names for indexes and constraints that a statement does not name.
 
-use quorate_types::full_name;
+use quorate_types::names::QualifiedName;
 use quorate_types::text::NAME_BYTES_MAX;
 
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 
 /// Whether a new index of a table cannot have this name.
-pub fn taken(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -> bool {
+pub fn taken(catalog: &CatalogSnapshot, table: &TableDef, name: &QualifiedName) -> bool {
     // An index of the table may have been dropped by the same statement.
     let was_own = catalog.index(name).is_some_and(|(of, _)| of.id == table.id);
-    (catalog.is_taken(name) && !was_own) || table.name == name || table.index_named(name).is_some()
+    (catalog.is_taken(name) && !was_own)
+        || table.name == *name
+        || table.index_named(name.local()).is_some()
 }
 
 /// Generates a name for an unnamed index: `t_a_b_idx`, `t_a_b_idx1`, ….
@@ -19,9 +21,8 @@ pub fn free_name(
     table: &TableDef,
     columns: &str,
     label: &str,
-) -> String {
-    let made =
-        |label: &str| full_name::map_local(&table.name, |table| made_name(table, columns, label));
+) -> QualifiedName {
+    let made = |label: &str| table.name.with_local(&made_name(table.name.local(), columns, label));
     let mut name = made(label);
     let mut n = 0;
     while taken(catalog, table, &name) {

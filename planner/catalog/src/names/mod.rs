@@ -8,7 +8,7 @@ pub mod syntax;
 use std::sync::{Arc, LazyLock};
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, in_schema, local, parts, schema_without_database};
+use quorate_types::names::{PUBLIC, QualifiedName};
 
 use crate::schemas::SYSTEM_SCHEMAS;
 use crate::store::snapshot::CatalogSnapshot;
@@ -28,7 +28,7 @@ pub const TEMPORARY: &str = "pg_temp";
 
 /// Whether a schema holds the temporary objects of a session.
 pub fn is_temporary(schema: &str) -> bool {
-    schema_without_database(schema).starts_with(TEMPORARY)
+    schema.starts_with(TEMPORARY)
 }
 
 fn no_schema(schema: &str) -> SqlError {
@@ -57,54 +57,69 @@ impl<'a> Names<'a> {
         self.catalog
     }
 
-    /// The full name of an existing object, by the parts of the name that a statement has.
+    /// The qualified name of an existing object, by the parts of the name that a statement has.
     ///
     /// # Errors
     /// `3F000` for a schema that does not exist.
-    pub fn existing(self, parts: &[String]) -> SqlResult<String> {
+    pub fn existing(self, parts: &[String]) -> SqlResult<QualifiedName> {
         match parts {
-            [name] => Ok(self.in_path(name)),
+            [name] => Ok(self.in_path(name, |catalog, name| {
+                catalog.is_taken(name) || catalog.user_type(name).is_some()
+            })),
             [schema, name] if schema == TEMPORARY => {
                 self.created_temporary(std::slice::from_ref(name))
             }
             [schema, name] | [_, schema, name] => match self.catalog {
                 Some(catalog) if !catalog.has_schema(schema) => Err(no_schema(schema)),
-                _ => Ok(in_schema(schema, name)),
+                _ => Ok(QualifiedName::new(schema, name)),
             },
             _ => Err(SqlError::syntax("improper qualified name (too many dotted names)")),
         }
     }
 
-    /// The full names that the name of a routine may stand for. As in PostgreSQL, a temporary
+    /// The qualified names that the name of a routine may stand for. As in PostgreSQL, a temporary
     /// routine needs its schema.
     ///
     /// # Errors
     /// As [`Self::existing`].
-    pub fn of_routine(self, parts: &[String]) -> SqlResult<Vec<String>> {
+    pub fn of_routine(self, parts: &[String]) -> SqlResult<Vec<QualifiedName>> {
         let ([name], Some(_)) = (parts, self.catalog) else {
             return self.existing(parts).map(|name| vec![name]);
         };
         let schemas = self.path.iter().filter(|schema| !is_temporary(schema));
-        Ok(schemas.map(|schema| in_schema(schema, name)).collect())
+        Ok(schemas.map(|schema| QualifiedName::new(schema, name)).collect())
     }
 
-    fn in_path(self, name: &str) -> String {
-        let Some(catalog) = self.catalog else { return name.to_owned() };
-        let exists = |full: &String| catalog.is_taken(full) || catalog.user_type(full).is_some();
-        match self.path.iter().map(|schema| in_schema(schema, name)).find(exists) {
+    fn in_path(
+        self,
+        name: &str,
+        exists: impl Fn(&CatalogSnapshot, &QualifiedName) -> bool,
+    ) -> QualifiedName {
+        let Some(catalog) = self.catalog else { return QualifiedName::public(name) };
+        let mut candidates = self.path.iter().map(|schema| QualifiedName::new(schema, name));
+        match candidates.find(|candidate| exists(catalog, candidate)) {
             Some(found) => found,
-            // Messages show a missing object without a schema, but that name must not resolve.
-            None if self.path.iter().any(|schema| schema == PUBLIC) => name.to_owned(),
-            None => in_schema("", name),
+            None if self.path.iter().any(|schema| schema == PUBLIC) => QualifiedName::public(name),
+            None => QualifiedName::unqualified(name),
         }
     }
 
-    /// The full name of a temporary object that is to be made. Without a catalog its schema is
+    /// The name of the collation that these parts name.
+    pub fn of_collation(self, parts: &[String]) -> SqlResult<QualifiedName> {
+        match parts {
+            [name] => {
+                Ok(self.in_path(name, |catalog, name| catalog.collation_named(name).is_some()))
+            }
+            _ => self.existing(parts),
+        }
+    }
+
+    /// The qualified name of a temporary object that is to be made. Without a catalog its schema is
     /// [`TEMPORARY`] itself.
     ///
     /// # Errors
     /// `42P16` with another schema.
-    pub fn created_temporary(self, parts: &[String]) -> SqlResult<String> {
+    pub fn created_temporary(self, parts: &[String]) -> SqlResult<QualifiedName> {
         let of_session = self.path.first().filter(|schema| is_temporary(schema));
         let refused = |message| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         let name = match parts {
@@ -119,14 +134,14 @@ impl<'a> Names<'a> {
             }
             _ => return refused("cannot create temporary relation in non-temporary schema"),
         };
-        Ok(in_schema(of_session.map_or(TEMPORARY, String::as_str), name))
+        Ok(QualifiedName::new(of_session.map_or(TEMPORARY, String::as_str), name))
     }
 
-    /// The full name of an object that is to be made.
+    /// The qualified name of an object that is to be made.
     ///
     /// # Errors
     /// `3F000` for a schema that does not exist, `42501` for one of the system's.
-    pub fn created(self, parts: &[String]) -> SqlResult<String> {
+    pub fn created(self, parts: &[String]) -> SqlResult<QualifiedName> {
         let (schema, name) = match parts {
             [name] if self.catalog.is_none() => (PUBLIC, name),
             [name] => match self.path.iter().find(|schema| !is_temporary(schema)) {
@@ -148,19 +163,23 @@ impl<'a> Names<'a> {
                 let message = format!("permission denied for schema {schema}");
                 Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
             }
-            _ => Ok(in_schema(schema, name)),
+            _ => Ok(QualifiedName::new(schema, name)),
         }
     }
 }
 
 /// The name that an object has in another schema, if it may move there.
-pub fn moved_name(catalog: &CatalogSnapshot, name: &str, schema: &str) -> SqlResult<String> {
+pub fn moved_name(
+    catalog: &CatalogSnapshot,
+    name: &QualifiedName,
+    schema: &str,
+) -> SqlResult<QualifiedName> {
     if !catalog.has_schema(schema) {
         return Err(no_schema(schema));
     }
-    if is_temporary(schema) || is_temporary(parts(name).0) {
+    if is_temporary(schema) || is_temporary(name.schema()) {
         let message = "cannot move objects into or out of temporary schemas";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    Ok(in_schema(schema, local(name)))
+    Ok(name.with_schema(schema))
 }

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use quorate_types::full_name::PUBLIC;
+use quorate_types::names::PUBLIC;
 
 use super::{Path, public_alone};
 use crate::roles::privileges::may_use_schema;

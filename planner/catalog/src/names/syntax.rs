@@ -3,6 +3,7 @@
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::tokens::parser_error;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, Ident, ObjectName};
 use sqlparser::parser::Parser;
 
@@ -20,24 +21,24 @@ pub fn parts(name: &ObjectName) -> SqlResult<Vec<String>> {
     parts.collect()
 }
 
-/// The full name of an object that exists.
+/// The qualified name of an object that exists.
 ///
 /// # Errors
 /// `3F000` for a schema that does not exist.
-pub fn object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<String> {
+pub fn object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<QualifiedName> {
     names.existing(&parts(name)?)
 }
 
-/// The full name of an object that is to be made.
+/// The qualified name of an object that is to be made.
 ///
 /// # Errors
 /// As [`Names::created`].
-pub fn new_object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<String> {
+pub fn new_object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<QualifiedName> {
     names.created(&parts(name)?)
 }
 
-/// The full name of an object that a text names.
-pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<String> {
+/// The qualified name of an object that a text names.
+pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<QualifiedName> {
     object_name(
         &Parser::new(&Postgres)
             .try_with_sql(text)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 use super::Partitioning;
 use crate::expressions::{columns_of, quoted};
@@ -104,7 +105,11 @@ impl CatalogSnapshot {
     }
 
     /// The foreign keys of a table as a partition of it has them.
-    pub fn foreign_keys_like(&self, parent: &str, table: &TableDef) -> Vec<ForeignKeyDef> {
+    pub fn foreign_keys_like(
+        &self,
+        parent: &QualifiedName,
+        table: &TableDef,
+    ) -> Vec<ForeignKeyDef> {
         let Some(parent) = self.table(parent) else { return vec![] };
         let column = |id: &ColumnId| {
             let name = parent.column(*id).map(|column| column.name.as_str()).unwrap_or_default();

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use quorate_syntax::names::folded;
 use quorate_syntax::{objects, walk};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{
-    database_of, in_database, in_schema, local, parts, schema_without_database,
-};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{Expr, Ident};
 
 use super::{PolicyCommand, PolicyDef};
@@ -25,18 +23,15 @@ impl PolicyDef {
         self.using.iter().chain(&self.check)
     }
 
-    /// The full names of the users' relations that the conditions read.
-    fn relations(&self) -> Vec<String> {
+    /// The qualified names of the users' relations that the conditions read.
+    fn relations(&self) -> Vec<QualifiedName> {
         let mut names = Vec::new();
         for mut expr in self.texts().filter_map(|sql| parse(sql).ok()) {
             objects::visit_mut(&mut expr, &mut |kind, parts| {
                 if let (objects::Kind::Relation, [schema, name]) = (kind, parts.as_slice())
-                    && !matches!(
-                        schema_without_database(schema),
-                        "pg_catalog" | "information_schema"
-                    )
+                    && !matches!(schema.as_str(), "pg_catalog" | "information_schema")
                 {
-                    names.push(in_schema(schema, name));
+                    names.push(QualifiedName::new(schema, name));
                 }
             });
         }
@@ -64,16 +59,15 @@ impl PolicyDef {
 impl TableDef {
     /// Refuses to restore a policy without a relation that it reads: a role that created one of
     /// that name later would decide what the policy admits.
-    pub fn check_policies_find(&self, exists: impl Fn(&String) -> bool) -> SqlResult<()> {
-        let database = database_of(parts(&self.name).0);
-        let exists =
-            |name: &String| exists(&database.map_or(name.clone(), |it| in_database(it, name)));
+    pub fn check_policies_find(&self, exists: impl Fn(&QualifiedName) -> bool) -> SqlResult<()> {
+        let database = self.name.database();
+        let exists = |name: &QualifiedName| exists(&name.with_database(database));
         for policy in &self.rules.policies {
             if let Some(missing) = policy.relations().iter().find(|name| !exists(name)) {
-                let (name, table) = (&policy.name, local(&self.name));
+                let (name, table) = (&policy.name, self.name.local());
                 let message = format!(
                     "policy {name} on table {table} reads relation \"{}\", which does not exist",
-                    local(missing)
+                    missing.local()
                 );
                 return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
                     .with_hint("Restore that relation first, or in the same statement."));

@@ -208,7 +208,8 @@ impl Referrer for SequenceDef {
     fn references(&mut self, visit: Visitor<'_>) {
         #[rustfmt::skip]
         let Self {
-            owner, id: _, name: _, ty: _, start: _, increment: _, min: _, max: _, cycle: _, cache: _,
+            owner, id: _, name: _, ty: _, start: _, increment: _, min: _, max: _, cycle: _,
+            cache: _,
         } = self;
         owner.take_if(|(table, _)| !visit(Part::Parent, Target::Object(table)));
     }
@@ -243,7 +244,7 @@ impl Referrer for TypeDef {
                 }
                 *row = RowType::of(def);
             }
-            TypeKind::Enum(_) | TypeKind::Collation(_) => {}
+            TypeKind::Enum(_) => {}
         }
     }
 }

@@ -181,7 +181,13 @@ impl CatalogSnapshot {
             Target::Role(_) => BTreeSet::new(),
             Target::Type(ty, domain) => {
                 let types = self.types().filter(|def| def.is_used_by(**ty, domain.as_deref()));
-                types.map(|def| def.id).chain(self.tables_in(**ty)).collect()
+                let collations =
+                    self.collations().filter(|def| domain.is_none() && def.is_in(**ty));
+                types
+                    .map(|def| def.id)
+                    .chain(collations.map(|def| def.id))
+                    .chain(self.tables_in(**ty))
+                    .collect()
             }
             Target::Text(sql, text) => {
                 text.binding_pieces(sql).into_iter().flat_map(|sql| self.named_in(sql)).collect()

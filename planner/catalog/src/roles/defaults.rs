@@ -1,7 +1,7 @@
 //! The default privileges: the grants on objects that are created later. A database's row has
 //! them. Formats before 24 keep them with the creating role, where they apply to all databases.
 
-use quorate_types::full_name::PUBLIC;
+use quorate_types::names::PUBLIC;
 
 use super::grants::{add_grant, first_grants};
 use super::{DefaultGrant, DefaultPrivileges, Grant, On, RoleDef, Scope, Sort};

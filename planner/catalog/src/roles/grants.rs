@@ -1,9 +1,10 @@
 //! Lists of grants, and the objects that they are on.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, sql};
+use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::{Access, AccessDef, Grant, On, RIGHTS, Rights, Sort};
+use crate::collations;
 use crate::databases::MAIN;
 use crate::ids::ObjectId;
 use crate::store::snapshot::CatalogSnapshot;
@@ -63,11 +64,16 @@ pub fn take_grant(
 }
 
 impl CatalogSnapshot {
-    /// The object of a name.
+    /// A schema as something to have rights on.
+    pub fn schema_object(&self, name: &str) -> SqlResult<On> {
+        self.object(Sort::Schema, &QualifiedName::unqualified(name))
+    }
+
+    /// The object of a name. That of a schema or a database is unqualified.
     ///
     /// # Errors
     /// There is none; `0A000` for another database.
-    pub fn object(&self, sort: Sort, name: &str) -> SqlResult<On> {
+    pub fn object(&self, sort: Sort, name: &QualifiedName) -> SqlResult<On> {
         let missing = |state, what: &str| {
             let message = format!("{what} \"{name}\" does not exist");
             Err(SqlError::new(state, message))
@@ -95,18 +101,22 @@ impl CatalogSnapshot {
             },
             // A name alone does not identify a routine.
             Sort::Routine => missing(SqlState::UNDEFINED_FUNCTION, "function"),
-            Sort::Schema if name == PUBLIC => Ok(On::Public(database)),
-            Sort::Schema => match self.schema(name) {
+            Sort::Collation => match self.collation_named(name) {
+                Some(def) => Ok(On::Object(def.id)),
+                None => Err(collations::missing(name)),
+            },
+            Sort::Schema if name.local() == PUBLIC => Ok(On::Public(database)),
+            Sort::Schema => match self.schema(name.local()) {
                 Some(def) => Ok(On::Object(def.id)),
                 None => missing(SqlState::INVALID_SCHEMA_NAME, "schema"),
             },
-            Sort::Database if name == self.home().as_deref().unwrap_or(MAIN) => {
+            Sort::Database if name.local() == self.home().as_deref().unwrap_or(MAIN) => {
                 Ok(On::Database(database))
             }
-            Sort::Database if self.home().is_none() && name == "postgres" => {
+            Sort::Database if self.home().is_none() && name.local() == "postgres" => {
                 Ok(On::Database(database))
             }
-            Sort::Database => self.database_named(name),
+            Sort::Database => self.database_named(name.local()),
         }
     }
 
@@ -129,7 +139,7 @@ impl CatalogSnapshot {
             On::Public(_) => return String::from("schema public"),
         };
         if let Some(table) = self.table_by_id(id) {
-            return format!("table {}", sql(&table.name));
+            return format!("table {}", table.name.sql());
         }
         if let Some(def) = self.routine_by_id(id) {
             return def.described(self);
@@ -137,8 +147,9 @@ impl CatalogSnapshot {
         let view = self.view_by_id(id).map(|view| ("view", &view.name));
         let sequence = self.sequence_by_id(id).map(|d| ("sequence", &d.name));
         let ty = self.type_by_id(id).map(|def| ("type", &def.name));
-        match view.or(sequence).or(ty) {
-            Some((kind, name)) => format!("{kind} {}", sql(name)),
+        let collation = self.collation_by_id(id).map(|def| ("collation", &def.name));
+        match view.or(sequence).or(ty).or(collation) {
+            Some((kind, name)) => format!("{kind} {}", name.sql()),
             None => match self.schema_by_id(id) {
                 Some(schema) => format!("schema {}", schema.name),
                 None => String::from("an object of another database"),

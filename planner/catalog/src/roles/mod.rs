@@ -122,6 +122,8 @@ pub enum Sort {
     Database,
     /// Functions and procedures.
     Routine,
+    /// Collations, which have only an owner.
+    Collation,
 }
 
 impl Sort {
@@ -131,6 +133,7 @@ impl Sort {
             Self::Table => Rights(0x7f),
             Self::Sequence => Rights::SELECT.and(Rights::UPDATE).and(Rights::USAGE),
             Self::Type => Rights::USAGE,
+            Self::Collation => Rights(0),
             Self::Routine => Rights::EXECUTE,
             Self::Schema => Rights::USAGE.and(Rights::CREATE),
             Self::Database => Rights::CREATE.and(Rights::TEMPORARY).and(Rights::CONNECT),
@@ -140,7 +143,7 @@ impl Sort {
     /// The default privileges of `PUBLIC` on this sort of object.
     pub const fn of_everybody(self) -> Rights {
         match self {
-            Self::Table | Self::Sequence | Self::Schema => Rights(0),
+            Self::Table | Self::Sequence | Self::Schema | Self::Collation => Rights(0),
             Self::Type => Rights::USAGE,
             Self::Routine => Rights::EXECUTE,
             Self::Database => Rights::TEMPORARY.and(Rights::CONNECT),
@@ -154,6 +157,7 @@ impl Sort {
             Self::Sequence => "sequence",
             Self::Type => "type",
             Self::Routine => "function",
+            Self::Collation => "collation",
             Self::Schema => "schema",
             Self::Database => "database",
         }

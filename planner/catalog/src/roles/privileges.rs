@@ -2,7 +2,7 @@
 //! uses those of the view's owner, unless the view is `security_invoker`.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
+use quorate_types::names::QualifiedName;
 
 use super::{On, Rights, Sort, denied};
 use crate::ids::{ColumnId, ObjectId};
@@ -93,7 +93,7 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
             None => false,
         };
         if !allowed {
-            return Err(denied(word, local(name)));
+            return Err(denied(word, name.local()));
         }
     }
     Ok(())
@@ -106,7 +106,10 @@ fn all_columns(catalog: &CatalogSnapshot, relation: ObjectId) -> Vec<ColumnId> {
 }
 
 /// The sort of an object, its kind as messages call it, and its name.
-pub fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static str, &str)> {
+pub fn relation(
+    catalog: &CatalogSnapshot,
+    id: ObjectId,
+) -> Option<(Sort, &'static str, &QualifiedName)> {
     if let Some(table) = catalog.table_by_id(id) {
         let word = if table.materialized.is_some() { "materialized view" } else { "table" };
         return Some((Sort::Table, word, &table.name));
@@ -120,20 +123,24 @@ pub fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'stat
     if let Some(def) = catalog.sequence_by_id(id) {
         return Some((Sort::Sequence, "sequence", &def.name));
     }
-    catalog.type_by_id(id).map(|def| (Sort::Type, "type", def.name.as_str()))
+    catalog.type_by_id(id).map(|def| (Sort::Type, "type", &def.name))
 }
 
 /// Checks that a role may use the schema of a name.
 ///
 /// # Errors
 /// `42501`
-pub fn check_schema(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
-    let schema = parts(name).0;
+pub fn check_schema(
+    catalog: &CatalogSnapshot,
+    who: ObjectId,
+    name: &QualifiedName,
+) -> SqlResult<()> {
+    let schema = name.schema();
     if may_use_schema(catalog, who, schema) { Ok(()) } else { Err(denied("schema", schema)) }
 }
 
 /// Whether a role may look names up in a schema. Temporary and system schemas are open to all.
 pub fn may_use_schema(catalog: &CatalogSnapshot, who: ObjectId, schema: &str) -> bool {
-    let on = catalog.object(Sort::Schema, schema).ok().filter(|_| !is_temporary(schema));
+    let on = catalog.schema_object(schema).ok().filter(|_| !is_temporary(schema));
     on.is_none_or(|on| catalog.access().rights(who, on, Sort::Schema).has(Rights::USAGE))
 }

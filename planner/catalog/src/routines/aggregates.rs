@@ -3,7 +3,7 @@
 
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::PUBLIC;
+use quorate_types::names::PUBLIC;
 use quorate_types::pseudo::Pseudo;
 use quorate_types::{PgType, RowType};
 use serde::{Deserialize, Serialize};

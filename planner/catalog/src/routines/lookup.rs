@@ -7,7 +7,7 @@ use quorate_functions::resolve::postgres;
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, PUBLIC, in_schema, local};
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub enum WrittenType {
     /// A pseudo-type.
     Pseudo(Pseudo),
     /// `relation.column%TYPE`
-    OfColumn(String, String),
+    OfColumn(QualifiedName, String),
 }
 
 impl WrittenType {
@@ -75,7 +75,9 @@ impl RoutineType {
             Self::Pseudo(Pseudo::RefCursor) => Ok(Some(PgType::Text)),
             Self::Pseudo(_) => Ok(None),
             Self::Defined { id, is_array } => {
-                let name = catalog.name_by_id(id).unwrap_or_default();
+                let name = catalog
+                    .name_by_id(id)
+                    .ok_or_else(|| undefined_type(&QualifiedName::unqualified("")))?;
                 let defined = catalog.type_by_id(id).map(|def| def.ty());
                 let ty = defined.or_else(|| Some(catalog.row_type(name)?.ty()));
                 let ty = ty.ok_or_else(|| undefined_type(name))?;
@@ -112,7 +114,8 @@ impl RoutineType {
             }
             Self::Pseudo(pseudo) => pseudo.name().to_owned(),
             Self::Defined { id, is_array } => {
-                let name = visible_name(catalog.name_by_id(id).unwrap_or_default(), path);
+                let name =
+                    catalog.name_by_id(id).map(|name| visible_name(name, path)).unwrap_or_default();
                 if is_array { name + "[]" } else { name }
             }
         }
@@ -120,8 +123,8 @@ impl RoutineType {
 }
 
 /// A name in SQL, with its schema unless that is in `path`.
-pub fn visible_name(full: &str, path: &[String]) -> String {
-    let (schema, name) = full_name::parts(full);
+pub fn visible_name(full: &QualifiedName, path: &[String]) -> String {
+    let (schema, name) = (full.schema(), full.local());
     let name = quorate_syntax::deparse::name(name);
     match path.iter().any(|searched| searched == schema) {
         true => name,
@@ -132,7 +135,7 @@ pub fn visible_name(full: &str, path: &[String]) -> String {
 impl RoutineDef {
     /// The error for a statement that needs a plain function, and has named this aggregate.
     pub fn is_aggregate_error(&self) -> SqlError {
-        let message = format!("\"{}\" is an aggregate function", local(&self.name));
+        let message = format!("\"{}\" is an aggregate function", self.name.local());
         SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
     }
 
@@ -150,7 +153,7 @@ impl RoutineDef {
     /// The name by which a stored text calls the routine. Its first part, in the place of a
     /// database, marks the overload.
     pub fn stored_name(&self) -> [String; 3] {
-        let (schema, name) = full_name::parts(&self.name);
+        let (schema, name) = (self.name.schema(), self.name.local());
         [format!("#{}", self.overload), schema.to_owned(), name.to_owned()]
     }
 }
@@ -182,8 +185,8 @@ pub fn without_marks(sql: &str) -> String {
 pub struct RoutineName {
     /// The parts of the name as they were written.
     pub written: Vec<String>,
-    /// The full names that it may stand for, in the order of the search path.
-    pub candidates: Vec<String>,
+    /// The qualified names that it may stand for, in the order of the search path.
+    pub candidates: Vec<QualifiedName>,
     /// The arguments, if they were written.
     pub arguments: Option<Vec<Argument<WrittenType>>>,
     /// The kind that the statement is for; `None` for `ROUTINE`.
@@ -270,8 +273,8 @@ impl RoutineName {
 }
 
 impl CatalogSnapshot {
-    /// The routines of some full names. An earlier one hides a later one with the same inputs.
-    pub fn visible_routines(&self, names: &[String]) -> Vec<&Arc<RoutineDef>> {
+    /// The routines of some qualified names. An earlier one hides a later one with the same inputs.
+    pub fn visible_routines(&self, names: &[QualifiedName]) -> Vec<&Arc<RoutineDef>> {
         let mut all: Vec<&Arc<RoutineDef>> = Vec::new();
         for def in names.iter().flat_map(|name| self.routines_named(name)) {
             if all.iter().all(|earlier| earlier.input_types() != def.input_types()) {
@@ -284,14 +287,15 @@ impl CatalogSnapshot {
     /// The routine of a [`RoutineDef::stored_name`].
     pub fn stored_routine(&self, parts: &[String]) -> Option<&Arc<RoutineDef>> {
         let overload = marked_overload(parts)?;
-        self.routines_named(&in_schema(&parts[1], &parts[2])).find(|def| def.overload == overload)
+        self.routines_named(&QualifiedName::new(&parts[1], &parts[2]))
+            .find(|def| def.overload == overload)
     }
 
     /// A column of a relation, or a field of a composite type.
     ///
     /// # Errors
     /// `42P01`, `42703`
-    pub fn column_of(&self, relation: &str, name: &str) -> SqlResult<ColumnDef> {
+    pub fn column_of(&self, relation: &QualifiedName, name: &str) -> SqlResult<ColumnDef> {
         let columns = match (self.id_of_relation(relation), self.row_type(relation)) {
             (Some(id), _) => self.columns_by_id(id),
             (_, Some(row)) => {
@@ -303,7 +307,7 @@ impl CatalogSnapshot {
         };
         columns.into_iter().find(|column| column.name == name).ok_or_else(|| {
             let message =
-                format!("column \"{name}\" of relation \"{}\" does not exist", local(relation));
+                format!("column \"{name}\" of relation \"{}\" does not exist", relation.local());
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         })
     }

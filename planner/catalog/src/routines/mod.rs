@@ -7,6 +7,7 @@ pub mod syntax;
 
 use quorate_syntax::tokens::{split, text_of, tokenize};
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
 
@@ -183,8 +184,8 @@ pub struct Properties {
 pub struct RoutineDef {
     /// The id, from which `pg_proc.oid` is derived.
     pub id: ObjectId,
-    /// The full name.
-    pub name: String,
+    /// The qualified name.
+    pub name: QualifiedName,
     /// The number by which a stored text tells the routine from others of its name. Unlike the
     /// id, it stays the same in a restored copy.
     pub overload: u32,
@@ -279,7 +280,7 @@ impl RoutineDef {
     pub fn anonymous(body: &str) -> Self {
         Self {
             id: ANONYMOUS,
-            name: String::from("inline_code_block"),
+            name: QualifiedName::public("inline_code_block"),
             overload: 0,
             kind: RoutineKind::Procedure,
             arguments: Vec::new(),

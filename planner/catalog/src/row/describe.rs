@@ -2,7 +2,8 @@
 
 use quorate_txn::keys;
 use quorate_types::error::{Cause, SqlError, SqlState};
-use quorate_types::{full_name, keyenc, text};
+use quorate_types::names::{QualifiedName, identifier_sql};
+use quorate_types::{keyenc, text};
 
 use super::{Written, written_text};
 use crate::ids::{IndexId, ObjectId};
@@ -15,9 +16,9 @@ use crate::store::snapshot::CatalogSnapshot;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyDescription {
     /// The table.
-    pub table: String,
+    pub table: QualifiedName,
     /// The index, or the constraint it stands for.
-    pub index: String,
+    pub index: QualifiedName,
     /// The index's columns.
     pub columns: Vec<String>,
     /// The columns' values as text, `null` for NULL.
@@ -34,10 +35,8 @@ impl KeyDescription {
 
     /// The table for its rows, else the index.
     pub fn place(&self) -> String {
-        full_name::plain(match self.index.strip_suffix("_pkey") {
-            Some(table) if table == self.table => table,
-            _ => &self.index,
-        })
+        let is_primary = self.index.local().strip_suffix("_pkey") == Some(self.table.local());
+        if is_primary { self.table.dotted() } else { self.index.dotted() }
     }
 
     /// `23505` for a row that already exists.
@@ -54,7 +53,7 @@ impl KeyDescription {
             format!("duplicate key value violates unique constraint \"{}\"", self.index),
         )
         .with_detail(format!("Key {} already exists.", self.key()))
-        .on_table(self.table.clone())
+        .on_table(&self.table)
         .on_constraint(self.index.clone())
         .caused_by(Cause::DuplicateKey(self.key()))
     }
@@ -68,7 +67,7 @@ impl KeyDescription {
         .with_detail(format!("Key {} of table \"{}\".", self.key(), self.table))
         .with_hint("Run the transaction again.")
         .caused_by(Cause::ConcurrentChange)
-        .on_table(self.table.clone())
+        .on_table(&self.table)
     }
 }
 
@@ -97,7 +96,7 @@ pub fn describe_bucket(catalog: &CatalogSnapshot, key: &[u8]) -> Option<String> 
     let bucket = keys::Bucket::of(key).filter(|bucket| bucket.start() == key)?;
     let mut tables = catalog.linked_tables(Link::Sharded);
     let table = tables.find(|table| table.group().is_some_and(|group| group.id == bucket.group))?;
-    let name = table.group()?.name.clone().unwrap_or_else(|| full_name::plain(&table.name));
+    let name = table.group()?.name.clone().unwrap_or_else(|| table.name.dotted());
     Some(format!("{name} bucket {}", bucket.number))
 }
 
@@ -133,7 +132,7 @@ fn describe(
         };
         columns.push(match column.hidden {
             true => routines::lookup::without_marks(&column.name),
-            false => full_name::sql(&column.name),
+            false => identifier_sql(&column.name),
         });
         values.push(text.unwrap_or_else(|| "null".into()));
     }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_types::full_name::{PUBLIC, schema_without_database as local_schema};
+use quorate_types::names::PUBLIC;
 
 use super::{SYSTEM_SCHEMAS, SchemaDef};
 use crate::ids::ObjectId;
-use crate::store::snapshot::{CatalogSnapshot, all, by_id, by_name};
+use crate::store::snapshot::{CatalogSnapshot, all, by_id};
 
 /// The marker of a catalog whose schema `public` was dropped: a hidden schema.
 pub const NO_PUBLIC: &str = "pg_no_public";
@@ -14,7 +14,7 @@ pub const NO_PUBLIC: &str = "pg_no_public";
 impl CatalogSnapshot {
     /// The schemas that users made, by id.
     pub fn schemas(&self) -> impl Iterator<Item = &Arc<SchemaDef>> {
-        self.kept_schemas().filter(|def| local_schema(&def.name) != NO_PUBLIC)
+        self.kept_schemas().filter(|def| def.name.local != NO_PUBLIC)
     }
 
     /// All stored schemas, including the markers of databases whose schema `public` was dropped.
@@ -22,9 +22,9 @@ impl CatalogSnapshot {
         all(&self.schemas)
     }
 
-    /// A schema that a user made, by name.
+    /// A schema that a user made, by the stored form of its name.
     pub fn schema(&self, name: &str) -> Option<&Arc<SchemaDef>> {
-        by_id(&self.schemas, *by_name(&self.schema_names, name)?)
+        by_id(&self.schemas, self.schema_id(name)?)
     }
 
     /// Whether there is a schema of this name.
@@ -38,6 +38,6 @@ impl CatalogSnapshot {
 
     /// A schema that a user made, by id.
     pub fn schema_by_id(&self, id: ObjectId) -> Option<&Arc<SchemaDef>> {
-        by_id(&self.schemas, id).filter(|def| local_schema(&def.name) != NO_PUBLIC)
+        by_id(&self.schemas, id).filter(|def| def.name.local != NO_PUBLIC)
     }
 }

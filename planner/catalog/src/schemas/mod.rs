@@ -2,6 +2,7 @@
 
 pub mod lookup;
 
+use quorate_types::names::SchemaName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
@@ -12,7 +13,7 @@ pub struct SchemaDef {
     /// The schema's id.
     pub id: ObjectId,
     /// The schema's name.
-    pub name: String,
+    pub name: SchemaName,
     /// `COMMENT ON SCHEMA`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use quorate_syntax::print::literal;
 use quorate_txn::keys::table_and_index;
-use quorate_types::full_name;
 use quorate_types::keyenc::{Datum, owned};
+use quorate_types::names::identifier_sql;
 
 use crate::ids::{ColumnId, IndexId, ObjectId};
 use crate::indexes::IndexDef;
@@ -112,7 +112,7 @@ fn tables_of<'a>(catalog: &'a CatalogSnapshot, writes: &[Written<'_>]) -> Vec<Ta
 /// The advice for the writes of a transaction that has committed in several ranges.
 pub fn advise(catalog: &CatalogSnapshot, writes: &[Written<'_>]) -> Advice {
     let tables = tables_of(catalog, writes);
-    let name = |table: &Table<'_>| full_name::sql(&table.definition.name);
+    let name = |table: &Table<'_>| table.definition.name.sql();
     let score = |value: &&Datum<'_>| {
         let ranks = tables.iter().filter_map(|table| table.column_with(value));
         ranks.fold((0, 0), |(count, sum), (rank, _)| (count + 1, sum + rank))
@@ -131,7 +131,7 @@ pub fn advise(catalog: &CatalogSnapshot, writes: &[Written<'_>]) -> Advice {
         let new_key = definition.sharding.is_none() && !definition.has_hidden_key();
         let indexes = table.indexes.iter().copied().chain(new_key.then(|| definition.primary()));
         let outside = indexes.filter(|it| it.inverted.is_some() || !has_column(it, key));
-        let outside: Vec<String> = outside.map(|it| full_name::sql(&it.name)).collect();
+        let outside: Vec<String> = outside.map(|it| it.name.sql()).collect();
         let is_member =
             table.group() == Some(group) || tables.len() == 1 && definition.sharding.is_some();
         if !is_member && (tables.len() > 1 || outside.is_empty()) {
@@ -140,7 +140,7 @@ pub fn advise(catalog: &CatalogSnapshot, writes: &[Written<'_>]) -> Advice {
                 "ALTER TABLE {table} SET (shard_key = {key}, shard_group = {group});"
             ));
         }
-        let key = full_name::sql(&key.name);
+        let key = identifier_sql(&key.name);
         remarks.extend(outside.iter().map(|index| format!("The index {index} lacks {key}.")));
     }
     let tables = Vec::from_iter(tables.iter().map(name)).join(", ");

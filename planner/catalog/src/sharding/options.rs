@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 
 use super::group::{Buckets, ShardGroup, family};
 use crate::store::objects::Link;
@@ -75,7 +74,7 @@ impl TableDef {
         let Some(other) = fellows.find(|it| placement(it).is_some_and(|it| it != wanted)) else {
             return Ok(());
         };
-        let name = local(&other.name);
+        let name = other.name.local();
         Err(invalid(format!("table \"{name}\" sets another placement for the shard group"))
             .with_hint("Set replicas and constraints on one table of the group."))
     }
@@ -86,7 +85,7 @@ pub fn joined(member: &TableDef, ty: PgType, buckets: Option<&Buckets>) -> SqlRe
     let (Some(key), Some(group)) = (member.shard_key(), member.group()) else {
         return Err(SqlError::internal("a member of a group has no shard key"));
     };
-    let (name, table) = (group.name.as_deref().unwrap_or_default(), local(&member.name));
+    let (name, table) = (group.name.as_deref().unwrap_or_default(), member.name.local());
     if family(key.ty) != family(ty) {
         let message = format!("a shard key of type {ty} does not fit shard group \"{name}\"");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)

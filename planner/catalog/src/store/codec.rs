@@ -14,6 +14,8 @@ use serde::de::DeserializeOwned;
 
 use super::objects::Object;
 use super::snapshot::CatalogSnapshot;
+use super::type_rows::TypeRow;
+use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::{Span, WriteOp};
 use crate::references::Referrer;
@@ -210,6 +212,11 @@ pub fn put_type(def: &TypeDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(type_key(def.id), definition(def)?))
 }
 
+/// The write that keeps a collation's definition.
+pub fn put_collation(def: &CollationDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(type_key(def.id), definition(&TypeRow::from(def.clone()))?))
+}
+
 /// The write that keeps a sequence's definition.
 pub fn put_sequence(def: &SequenceDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(sequence_key(def.id), definition(def)?))
@@ -222,6 +229,8 @@ pub enum Definition {
     Table(Box<TableDef>),
     /// A type.
     Type(TypeDef),
+    /// A collation.
+    Collation(CollationDef),
     /// A sequence.
     Sequence(SequenceDef),
     /// A view.
@@ -238,6 +247,7 @@ impl Definition {
         match self {
             Self::Table(def) => put_table(def),
             Self::Type(def) => put_type(def),
+            Self::Collation(def) => put_collation(def),
             Self::Sequence(def) => put_sequence(def),
             Self::View(def) => put_view(def),
             Self::Schema(def) => put_schema(def),
@@ -254,7 +264,7 @@ pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
     };
     Ok(match rest.first() {
         Some(&TABLE_TAG) => Some(Definition::Table(Box::new(decode(value)?))),
-        Some(&TYPE_TAG) => Some(Definition::Type(decode(value)?)),
+        Some(&TYPE_TAG) => Some(decode::<TypeRow>(value)?.into()),
         Some(&SEQUENCE_TAG) => Some(Definition::Sequence(decode(value)?)),
         Some(&VIEW_TAG) => Some(Definition::View(decode(value)?)),
         Some(&SCHEMA_TAG) => Some(Definition::Schema(decode(value)?)),
@@ -308,7 +318,13 @@ impl RowChange {
             [TABLE_TAG, ..] => {
                 object(Object::Table, catalog.table_by_id(id), value.map(sound_table))
             }
-            [TYPE_TAG, ..] => object(Object::Type, catalog.type_by_id(id), value.map(decode)),
+            [TYPE_TAG, ..] => {
+                let old = catalog.type_by_id(id).cloned().map(Object::Type);
+                let old =
+                    old.or_else(|| catalog.collation_by_id(id).cloned().map(Object::Collation));
+                let new = value.map(decode::<TypeRow>).transpose()?;
+                Ok(Self::Object(old, new.map(|row| Definition::from(row).into())))
+            }
             [SEQUENCE_TAG, ..] => {
                 object(Object::Sequence, catalog.sequences.get(&id), value.map(decode))
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::full_name::{self, map_local};
+use quorate_types::names::QualifiedName;
 
 use super::codec::{decode_table, object_in, table_key};
 use super::objects::{Link, Object};
@@ -19,7 +19,7 @@ use crate::tables::empty::{add_hidden_key, bare_table};
 pub(super) struct BadRow {
     damage: Damage,
     id: ObjectId,
-    name: Option<String>,
+    name: Option<QualifiedName>,
     /// The definition, if it is a table's and has no other fault than the damage.
     table: Option<TableDef>,
 }
@@ -28,7 +28,8 @@ impl BadRow {
     pub fn new(key: &[u8], value: &[u8], reason: String) -> Self {
         let id = object_in(key).unwrap_or_default();
         let json = serde_json::from_slice::<serde_json::Value>(value.get(1..).unwrap_or_default());
-        let name = json.ok().and_then(|json| Some(json.get("name")?.as_str()?.to_owned()));
+        let name =
+            json.ok().and_then(|json| json.get("name")?.as_str().map(QualifiedName::from_stored));
         let table =
             decode_table(value).ok().filter(|it| table_key(id) == key && it.check().is_ok());
         let damage = Damage { key: Bytes::copy_from_slice(key), reason, is_overwritten: false };
@@ -51,8 +52,8 @@ impl BadRow {
     /// The stand-in, under the name of the definition if that is free.
     pub fn stand_in(self, catalog: &CatalogSnapshot) -> TableDef {
         let Self { damage, id, name, table } = self;
-        let marked = |name: &str| map_local(name, |_| format!("damaged_{}", id.0));
-        let name = name.unwrap_or_else(|| marked(""));
+        let marked = |name: &QualifiedName| name.with_local(&format!("damaged_{}", id.0));
+        let name = name.unwrap_or_else(|| marked(&QualifiedName::public("")));
         let name = if catalog.is_taken(&name) { marked(&name) } else { name };
         let mut table = table.unwrap_or_else(|| {
             let mut table = bare_table(id, &name, Vec::new());
@@ -60,7 +61,7 @@ impl BadRow {
             table
         });
         for index in &mut table.indexes {
-            index.name = map_local(&name, |_| format!("damaged_{}_{}", id.0, index.id.0));
+            index.name = name.with_local(&format!("damaged_{}name.local(){}", id.0, index.id.0));
         }
         let table = TableDef { before: None, ..table }.without_unfinished_work();
         let damage = Some(Arc::new(damage));
@@ -75,9 +76,9 @@ impl TableDef {
     /// `XX001`
     pub fn check_usable(&self) -> SqlResult<()> {
         let Some(damage) = &self.damage else { return Ok(()) };
-        let (name, sql) = (full_name::plain(&self.name), full_name::without_database(&self.name));
+        let (name, sql) = (self.name.dotted(), self.name.without_database());
         Err(SqlError::corrupt(format!("\"{name}\" is damaged: {}", damage.reason))
-            .with_hint(format!("DROP TABLE {} removes it.", full_name::sql(&sql))))
+            .with_hint(format!("DROP TABLE {} removes it.", sql.sql())))
     }
 }
 

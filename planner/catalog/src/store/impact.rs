@@ -7,12 +7,13 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
 use quorate_types::error::{SqlError, SqlState};
-use quorate_types::full_name::parts;
+use quorate_types::names::QualifiedName;
 
 use super::change::CatalogChange;
 use super::codec::{catalog_span, object_in, rights_in, version_key};
 use super::objects::Link;
 use super::snapshot::CatalogSnapshot;
+use super::type_rows::name_in_row;
 use crate::ids::{IndexId, ObjectId};
 use crate::indexes::{IndexDef, IndexState};
 use crate::kv::TableMode;
@@ -126,9 +127,13 @@ pub fn destroys(old: &TableDef, new: Option<&Arc<TableDef>>) -> bool {
     })
 }
 
-/// The name of an object of any kind.
-fn name_of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<&str> {
-    catalog.name_by_id(id).or_else(|| Some(&catalog.schema_by_id(id)?.name))
+/// The stored name of an object of any kind.
+fn name_of(catalog: &CatalogSnapshot, id: ObjectId) -> Option<String> {
+    let name = match catalog.collation_by_id(id) {
+        Some(def) => Some(name_in_row(&def.name).stored()),
+        None => catalog.name_by_id(id).map(QualifiedName::stored),
+    };
+    name.or_else(|| Some(catalog.schema_by_id(id)?.name.stored()))
 }
 
 /// Whether an object is gone or renamed, or has changed in a way that definitions which refer to it
@@ -149,8 +154,8 @@ pub fn is_reshaped(old: &CatalogSnapshot, new: &CatalogSnapshot, id: ObjectId) -
 /// Whether an object belongs to one session.
 pub fn is_of_session(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
     match catalog.schema_by_id(id) {
-        Some(schema) => is_temporary(&schema.name),
-        None => catalog.name_by_id(id).is_some_and(|name| is_temporary(parts(name).0)),
+        Some(schema) => is_temporary(&schema.name.local),
+        None => catalog.name_by_id(id).is_some_and(|name| is_temporary(name.schema())),
     }
 }
 
@@ -272,13 +277,13 @@ impl LockSet {
     /// Adds a lock for each name that an object takes, so that another statement that wants the
     /// name waits for the outcome, and one that keeps the name's schema from being dropped.
     fn add_names(&mut self, (old, new): (&CatalogSnapshot, &CatalogSnapshot), id: ObjectId) {
-        fn names(catalog: &CatalogSnapshot, id: ObjectId) -> impl Iterator<Item = &str> {
+        fn names(catalog: &CatalogSnapshot, id: ObjectId) -> impl Iterator<Item = String> {
             let indexes = catalog.table_by_id(id).into_iter().flat_map(|table| &table.indexes);
-            indexes.map(|index| index.name.as_str()).chain(name_of(catalog, id))
+            indexes.map(|index| index.name.stored()).chain(name_of(catalog, id))
         }
         for name in names(new, id).filter(|name| names(old, id).all(|known| known != *name)) {
-            self.add(old, tag_of((old.home(), name)), TableMode::ShareUpdateExclusive);
-            if let Some(schema) = old.schema(parts(name).0) {
+            self.add(old, tag_of((old.home(), &name)), TableMode::ShareUpdateExclusive);
+            if let Some(schema) = old.schema(QualifiedName::from_stored(&name).schema()) {
                 self.add(old, schema.id, TableMode::AccessShare);
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::full_name::plain;
+use quorate_types::names::QualifiedName;
 
 use super::codec::{RowChange, object_in};
 use super::damage::BadRow;
@@ -113,12 +113,13 @@ impl CatalogSnapshot {
             SqlError::internal("the change is refused, because it would damage the catalog")
                 .with_detail(why)
         };
-        let blame = |name: &str, why: &str| refusal(format!("\"{}\": {why}.", plain(name)));
+        let blame =
+            |name: &QualifiedName, why: &str| refusal(format!("\"{}\": {why}.", name.dotted()));
         let Loaded { mut next, removed, added } =
             self.load(rows).map_err(|error| refusal(error.message.clone()))?;
         for object in &added {
             if let Some(why) = next.obstacle_to(object) {
-                return Err(blame(object.name(), &why));
+                return Err(blame(&object.name(), &why));
             }
             next.insert(object.clone())?;
         }
@@ -132,13 +133,15 @@ impl CatalogSnapshot {
             let links = Link::all_to(object.id()).into_iter().filter(|_| !exists(object.id()));
             let is_sound = |id: &_| next.table_by_id(*id).is_none_or(|it| it.damage.is_none());
             if links.flat_map(|link| next.linked(link)).any(|id| is_sound(&id)) {
-                return Err(blame(object.name(), "another object still refers to it"));
+                return Err(blame(&object.name(), "another object still refers to it"));
             }
         }
         let dangles =
             |link: &Link| link.target().is_some_and(|id| !exists(id)) && !known.contains(link);
         match added.iter().find(|object| object.links().iter().any(dangles)) {
-            Some(object) => Err(blame(object.name(), "it refers to an object that does not exist")),
+            Some(object) => {
+                Err(blame(&object.name(), "it refers to an object that does not exist"))
+            }
             None => Ok(()),
         }
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_types::names::QualifiedName;
 
 use super::objects::Link;
 use super::snapshot::CatalogSnapshot;
@@ -23,7 +24,9 @@ pub(super) enum Lookup {
     /// The definition of an object.
     Object(ObjectId),
     /// The objects of any kind that have a name.
-    Name(String),
+    Name(QualifiedName),
+    /// The schema that has a name.
+    Schema(String),
     /// The objects that have a link.
     Linked(Link),
     /// Whether there is any routine.

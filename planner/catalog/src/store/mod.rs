@@ -1,7 +1,8 @@
 //! The catalog as a whole: its rows, its snapshots, and what a change does to them.
 //!
-//! * [`snapshot`]: all definitions at one version, by name and by id; `objects`: their links.
-//! * [`codec`]: the rows that store definitions; `loading`: makes a snapshot from them;
+//! * `snapshot`: all definitions at one version, by name and by id; `objects`: their links.
+//! * [`codec`]: the rows that store definitions; `type_rows`: those of types and collations;
+//!   `loading`: makes a snapshot from them;
 //!   `damage`, `stand_in`: the definitions that cannot be used.
 //! * [`change`]: the writes that make the next snapshot; [`impact`]: whom they disturb.
 //! * [`lookups`]: what a plan depends on.
@@ -15,3 +16,4 @@ pub mod lookups;
 pub(crate) mod objects;
 pub(crate) mod snapshot;
 pub(crate) mod stand_in;
+pub(crate) mod type_rows;

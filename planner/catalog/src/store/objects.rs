@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use quorate_types::RowType;
 use quorate_types::array::element_of;
+use quorate_types::names::QualifiedName;
 
+use super::codec::Definition;
+use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::references::Referrer;
 use crate::routines::RoutineDef;
@@ -22,6 +25,7 @@ use crate::views::ViewDef;
 pub(crate) enum Object {
     Table(Arc<TableDef>),
     Type(Arc<TypeDef>),
+    Collation(Arc<CollationDef>),
     Sequence(Arc<SequenceDef>),
     View(Arc<ViewDef>),
     Schema(Arc<SchemaDef>),
@@ -86,11 +90,26 @@ impl Link {
     }
 }
 
+impl From<Definition> for Object {
+    fn from(definition: Definition) -> Self {
+        match definition {
+            Definition::Table(def) => Self::Table(Arc::from(def)),
+            Definition::Type(def) => Self::Type(Arc::new(def)),
+            Definition::Collation(def) => Self::Collation(Arc::new(def)),
+            Definition::Sequence(def) => Self::Sequence(Arc::new(def)),
+            Definition::View(def) => Self::View(Arc::new(def)),
+            Definition::Schema(def) => Self::Schema(Arc::new(def)),
+            Definition::Routine(def) => Self::Routine(Arc::new(def)),
+        }
+    }
+}
+
 impl Object {
     pub fn id(&self) -> ObjectId {
         match self {
             Self::Table(def) => def.id,
             Self::Type(def) => def.id,
+            Self::Collation(def) => def.id,
             Self::Sequence(def) => def.id,
             Self::View(def) => def.id,
             Self::Schema(def) => def.id,
@@ -98,14 +117,31 @@ impl Object {
         }
     }
 
-    pub fn name(&self) -> &str {
+    /// The name. That of a schema has no other schema.
+    pub fn name(&self) -> QualifiedName {
         match self {
-            Self::Table(def) => &def.name,
-            Self::Type(def) => &def.name,
-            Self::Sequence(def) => &def.name,
-            Self::View(def) => &def.name,
-            Self::Schema(def) => &def.name,
-            Self::Routine(def) => &def.name,
+            Self::Table(def) => def.name.clone(),
+            Self::Type(def) => def.name.clone(),
+            Self::Collation(def) => def.name.clone(),
+            Self::Sequence(def) => def.name.clone(),
+            Self::View(def) => def.name.clone(),
+            Self::Routine(def) => def.name.clone(),
+            Self::Schema(def) => {
+                QualifiedName::public(&def.name.local).with_database(def.name.database.as_deref())
+            }
+        }
+    }
+
+    /// A copy of the definition.
+    pub fn definition(&self) -> Definition {
+        match self {
+            Self::Table(def) => Definition::Table(Box::new(TableDef::clone(def))),
+            Self::Type(def) => Definition::Type(TypeDef::clone(def)),
+            Self::Collation(def) => Definition::Collation(CollationDef::clone(def)),
+            Self::Sequence(def) => Definition::Sequence(SequenceDef::clone(def)),
+            Self::View(def) => Definition::View(ViewDef::clone(def)),
+            Self::Schema(def) => Definition::Schema(SchemaDef::clone(def)),
+            Self::Routine(def) => Definition::Routine(RoutineDef::clone(def)),
         }
     }
 
@@ -114,7 +150,7 @@ impl Object {
             Self::Table(def) => links_of(def),
             Self::Sequence(def) => Vec::from_iter(def.owner.map(|(table, _)| Link::OwnedBy(table))),
             Self::View(def) => Vec::from_iter(def.uses.is_none().then_some(Link::Unfinished)),
-            Self::Type(_) | Self::Schema(_) | Self::Routine(_) => Vec::new(),
+            Self::Type(_) | Self::Collation(_) | Self::Schema(_) | Self::Routine(_) => Vec::new(),
         }
     }
 }

@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use quorate_types::RowType;
 use quorate_types::enums::name_domain;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::full_name::without_database;
+use quorate_types::names::QualifiedName;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::lookups::{Lookup, depend_on_all, note};
 use super::objects::{Link, Object};
+use crate::collations::CollationDef;
 use crate::databases::DatabaseName;
 use crate::ids::{IndexId, ObjectId};
 use crate::indexes::{IndexDef, IndexState};
@@ -26,7 +27,7 @@ use crate::views::ViewDef;
 
 type ById<T> = RedBlackTreeMapSync<ObjectId, Arc<T>>;
 
-type ByName<T> = HashTrieMapSync<String, T>;
+type ByName<T> = HashTrieMapSync<QualifiedName, T>;
 
 /// The catalog at one version. Its maps are persistent, so a clone costs nothing, and a change of
 /// the clone costs the same in a large catalog as in a small one.
@@ -49,10 +50,13 @@ pub struct CatalogSnapshot {
     storage: RedBlackTreeMapSync<ObjectId, ObjectId>,
     types: ById<TypeDef>,
     type_names: ByName<ObjectId>,
+    pub(crate) collations: ById<CollationDef>,
+    pub(crate) collation_names: ByName<ObjectId>,
     pub(crate) sequences: ById<SequenceDef>,
     pub(crate) views: ById<ViewDef>,
     pub(crate) schemas: ById<SchemaDef>,
-    pub(crate) schema_names: ByName<ObjectId>,
+    /// The ids of schemas by their stored names.
+    schema_names: HashTrieMapSync<String, ObjectId>,
     routines: ById<RoutineDef>,
     /// The ids of the routines of each name, in order.
     overloads: ByName<Vec<ObjectId>>,
@@ -88,7 +92,7 @@ pub(crate) fn by_id<T>(objects: &ById<T>, id: ObjectId) -> Option<&Arc<T>> {
 }
 
 /// Looks up a name, and records the question.
-pub(crate) fn by_name<'a, T>(names: &'a ByName<T>, name: &str) -> Option<&'a T> {
+pub(crate) fn by_name<'a, T>(names: &'a ByName<T>, name: &QualifiedName) -> Option<&'a T> {
     note(|| Lookup::Name(name.to_owned()));
     names.get(name)
 }
@@ -99,7 +103,7 @@ pub(crate) fn all<T>(objects: &ById<T>) -> impl Iterator<Item = &Arc<T>> {
     objects.values()
 }
 
-fn add_name(names: &mut ByName<ObjectId>, name: &str, id: ObjectId) -> SqlResult<()> {
+fn add_name(names: &mut ByName<ObjectId>, name: &QualifiedName, id: ObjectId) -> SqlResult<()> {
     if names.contains_key(name) {
         return Err(SqlError::corrupt(format!("the catalog is damaged: the name {name} twice")));
     }
@@ -118,8 +122,9 @@ impl CatalogSnapshot {
                 self.names.contains_key(&def.name)
                     || def.indexes.iter().any(|index| self.index_names.contains_key(&index.name))
             }
-            Object::Sequence(_) | Object::View(_) => self.names.contains_key(object.name()),
+            Object::Sequence(_) | Object::View(_) => self.names.contains_key(&object.name()),
             Object::Type(def) => self.type_names.contains_key(&def.name),
+            Object::Collation(def) => self.collation_names.contains_key(&def.name),
             Object::Schema(_) | Object::Routine(_) => false,
         };
         is_taken.then(|| String::from("another object has its name"))
@@ -142,9 +147,13 @@ impl CatalogSnapshot {
             Object::Type(def) => {
                 add_name(&mut self.type_names, &def.name, id)?;
                 if def.domain().is_some() {
-                    name_domain(id.oid(), &without_database(&def.name));
+                    name_domain(id.oid(), &def.name.without_database());
                 }
                 self.types.insert_mut(id, def);
+            }
+            Object::Collation(def) => {
+                add_name(&mut self.collation_names, &def.name, id)?;
+                self.collations.insert_mut(id, def);
             }
             Object::Sequence(def) => {
                 add_name(&mut self.names, &def.name, id)?;
@@ -155,7 +164,7 @@ impl CatalogSnapshot {
                 self.views.insert_mut(id, def);
             }
             Object::Schema(def) => {
-                self.schema_names.insert_mut(def.name.clone(), id);
+                self.schema_names.insert_mut(def.name.stored(), id);
                 self.schemas.insert_mut(id, def);
             }
             Object::Routine(def) => {
@@ -184,6 +193,10 @@ impl CatalogSnapshot {
                 self.type_names.remove_mut(&def.name);
                 self.types.remove_mut(&id);
             }
+            Object::Collation(def) => {
+                self.collation_names.remove_mut(&def.name);
+                self.collations.remove_mut(&id);
+            }
             Object::Sequence(def) => {
                 self.names.remove_mut(&def.name);
                 self.sequences.remove_mut(&id);
@@ -193,7 +206,7 @@ impl CatalogSnapshot {
                 self.views.remove_mut(&id);
             }
             Object::Schema(def) => {
-                self.schema_names.remove_mut(&def.name);
+                self.schema_names.remove_mut(&def.name.stored());
                 self.schemas.remove_mut(&id);
             }
             Object::Routine(def) => {
@@ -212,6 +225,7 @@ impl CatalogSnapshot {
     pub(crate) fn objects(&self) -> impl Iterator<Item = Object> {
         (self.tables.values().cloned().map(Object::Table))
             .chain(self.types.values().cloned().map(Object::Type))
+            .chain(self.collations.values().cloned().map(Object::Collation))
             .chain(self.sequences.values().cloned().map(Object::Sequence))
             .chain(self.views.values().cloned().map(Object::View))
             .chain(self.schemas.values().cloned().map(Object::Schema))
@@ -225,6 +239,7 @@ impl CatalogSnapshot {
             Lookup::Object(id) => {
                 self.tables.get(id) == other.tables.get(id)
                     && self.types.get(id) == other.types.get(id)
+                    && self.collations.get(id) == other.collations.get(id)
                     && self.sequences.get(id) == other.sequences.get(id)
                     && self.views.get(id) == other.views.get(id)
                     && self.schemas.get(id) == other.schemas.get(id)
@@ -234,12 +249,18 @@ impl CatalogSnapshot {
                 self.names.get(name) == other.names.get(name)
                     && self.index_names.get(name) == other.index_names.get(name)
                     && self.type_names.get(name) == other.type_names.get(name)
-                    && self.schema_names.get(name) == other.schema_names.get(name)
+                    && self.collation_names.get(name) == other.collation_names.get(name)
                     && self.overloads.get(name) == other.overloads.get(name)
             }
+            Lookup::Schema(name) => self.schema_names.get(name) == other.schema_names.get(name),
             Lookup::Linked(link) => self.linked(*link).eq(other.linked(*link)),
             Lookup::AnyRoutine => self.has_routines() == other.has_routines(),
         }
+    }
+
+    pub(crate) fn schema_id(&self, name: &str) -> Option<ObjectId> {
+        note(|| Lookup::Schema(name.to_owned()));
+        self.schema_names.get(name).copied()
     }
 
     /// The objects that have a link, by id.
@@ -313,8 +334,11 @@ impl CatalogSnapshot {
         by_id(&self.routines, id)
     }
 
-    /// The routines of a full name.
-    pub fn routines_named(&self, name: &str) -> impl Iterator<Item = &Arc<RoutineDef>> + use<'_> {
+    /// The routines of a qualified name.
+    pub fn routines_named(
+        &self,
+        name: &QualifiedName,
+    ) -> impl Iterator<Item = &Arc<RoutineDef>> + use<'_> {
         by_name(&self.overloads, name)
             .into_iter()
             .flatten()
@@ -354,7 +378,7 @@ impl CatalogSnapshot {
     }
 
     /// A sequence by name.
-    pub fn sequence(&self, name: &str) -> Option<&SequenceDef> {
+    pub fn sequence(&self, name: &QualifiedName) -> Option<&SequenceDef> {
         self.sequence_by_id(*by_name(&self.names, name)?)
     }
 
@@ -383,12 +407,12 @@ impl CatalogSnapshot {
     }
 
     /// A type that a user made, by name.
-    pub fn user_type(&self, name: &str) -> Option<&Arc<TypeDef>> {
+    pub fn user_type(&self, name: &QualifiedName) -> Option<&Arc<TypeDef>> {
         self.type_by_id(*by_name(&self.type_names, name)?)
     }
 
     /// A composite type by name, or that of the rows of a table or view.
-    pub fn row_type(&self, name: &str) -> Option<RowType> {
+    pub fn row_type(&self, name: &QualifiedName) -> Option<RowType> {
         let columns: Vec<_> = match (self.table(name), self.view(name)) {
             (Some(table), _) => table.visible_columns().collect(),
             (_, Some(view)) => view.columns.iter().collect(),
@@ -416,13 +440,13 @@ impl CatalogSnapshot {
     }
 
     /// A table by name.
-    pub fn table(&self, name: &str) -> Option<&Arc<TableDef>> {
+    pub fn table(&self, name: &QualifiedName) -> Option<&Arc<TableDef>> {
         self.table_by_id(*by_name(&self.names, name)?)
     }
 
     /// A table by name, or `42P01`.
-    pub fn expect_table(&self, name: &str) -> SqlResult<&Arc<TableDef>> {
-        self.table(name).ok_or_else(|| SqlError::undefined_relation(&name))
+    pub fn expect_table(&self, name: &QualifiedName) -> SqlResult<&Arc<TableDef>> {
+        self.table(name).ok_or_else(|| SqlError::undefined_relation(name))
     }
 
     /// A table by id.
@@ -436,13 +460,13 @@ impl CatalogSnapshot {
     }
 
     /// An index by name, with its table.
-    pub fn index(&self, name: &str) -> Option<(&Arc<TableDef>, &IndexDef)> {
+    pub fn index(&self, name: &QualifiedName) -> Option<(&Arc<TableDef>, &IndexDef)> {
         let table = self.table_by_id(*by_name(&self.index_names, name)?)?;
-        table.index_named(name).map(|index| (table, index))
+        table.index_named(name.local()).map(|index| (table, index))
     }
 
     /// Whether a table, a view, an index or a sequence has this name.
-    pub fn is_taken(&self, name: &str) -> bool {
+    pub fn is_taken(&self, name: &QualifiedName) -> bool {
         by_name(&self.names, name).is_some() || self.index_names.contains_key(name)
     }
 }

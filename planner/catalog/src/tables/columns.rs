@@ -1,6 +1,7 @@
 //! The definitions of columns, their defaults and the conditions on their values.
 
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ColumnId;
@@ -32,7 +33,7 @@ pub struct DomainUse {
     /// The domain's oid.
     pub oid: u32,
     /// The domain's name.
-    pub name: String,
+    pub name: QualifiedName,
     /// Whether values may be NULL.
     pub nullable: bool,
     /// The domain's CHECK constraints.

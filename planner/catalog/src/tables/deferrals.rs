@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
 
 use super::TableDef;
 use crate::ids::ObjectId;
@@ -40,16 +39,16 @@ pub fn constraints_named(
     let name = written.last().map_or("", String::as_str);
     let schemas = match written {
         [_] => path.iter().map(String::as_str).collect(),
-        _ => vec![parts(&full).0],
+        _ => vec![full.schema()],
     };
     let has_it = |table: &&Arc<TableDef>| is_deferrable(table, name).is_some();
     let mut tables = Vec::from_iter(catalog.tables().filter(has_it));
-    let is_used = |schema: &&str| tables.iter().any(|it| parts(&it.name).0 == *schema);
+    let is_used = |schema: &&str| tables.iter().any(|it| it.name.schema() == *schema);
     let Some(schema) = schemas.into_iter().find(is_used) else {
         let message = format!("constraint \"{name}\" does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     };
-    tables.retain(|it| parts(&it.name).0 == schema);
+    tables.retain(|it| it.name.schema() == schema);
     let mut found = Vec::new();
     for table in tables {
         if defers && is_deferrable(table, name) == Some(false) {
@@ -61,7 +60,7 @@ pub fn constraints_named(
         for partition in catalog.with_partitions(table).iter().skip(1) {
             // The key of a partition has a name of its own.
             let copy = key.and_then(|key| copy_in(partition, (table, key)));
-            found.push((partition.id, copy.map_or(name, |it| local(&it.name)).to_owned()));
+            found.push((partition.id, copy.map_or(name, |it| it.name.local()).to_owned()));
         }
     }
     Ok(found)

@@ -2,6 +2,7 @@
 
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 
 use super::TableDef;
 use super::columns::ColumnDef;
@@ -14,7 +15,7 @@ use crate::store::snapshot::CatalogSnapshot;
 pub const HIDDEN_KEY: &str = "_rowid";
 
 /// A table that has no key yet.
-pub fn bare_table(id: ObjectId, name: &str, defs: Vec<ColumnDef>) -> TableDef {
+pub fn bare_table(id: ObjectId, name: &QualifiedName, defs: Vec<ColumnDef>) -> TableDef {
     TableDef {
         id: id.unmarked(),
         name: name.to_owned(),

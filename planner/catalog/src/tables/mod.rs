@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_functions::terms::Scheme;
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use self::columns::{CheckDef, ColumnDef};
@@ -87,7 +87,7 @@ pub struct TableDef {
     /// The table's id: what `pg_class.oid` is derived from.
     pub id: ObjectId,
     /// The table's name.
-    pub name: String,
+    pub name: QualifiedName,
     /// Raised by every change of the definition.
     pub version: u64,
     /// The id its keys carry; a new one with each `TRUNCATE`.
@@ -193,13 +193,13 @@ impl TableDef {
         }
     }
 
-    /// The table's number in [`Reads`].
+    /// The table's number in `Reads`.
     pub fn size_for_reads(&self) -> u32 {
         let count = || u32::try_from(self.visible_columns().count()).unwrap_or(u32::MAX);
         if self.partitioning.is_some() { count() } else { self.next_column_id }
     }
 
-    /// The id from which on columns are younger than a query with this number in its [`Reads`].
+    /// The id from which on columns are younger than a query with this number in its `Reads`.
     pub fn first_unknown_column(&self, size: u32) -> u32 {
         match self.partitioning {
             Some(_) => self.visible_columns().nth(size as usize).map_or(u32::MAX, |own| own.id.0),
@@ -260,9 +260,9 @@ impl TableDef {
         self.indexes.iter().find(|i| i.id == id)
     }
 
-    /// An index by name, with its schema or without.
+    /// An index by its name without the schema.
     pub fn index_named(&self, name: &str) -> Option<&IndexDef> {
-        self.indexes.iter().find(|i| i.name == name || local(&i.name) == name)
+        self.indexes.iter().find(|i| i.name.local() == name)
     }
 
     /// Whether an index is the primary key that clients see.
@@ -304,7 +304,7 @@ impl TableDef {
             if names.len() == count { Ok(()) } else { Err(format!("{what} are not unique")) }
         };
         unique("column names", self.columns.iter().map(|c| c.name.as_str()).collect())?;
-        unique("index names", self.indexes.iter().map(|i| i.name.as_str()).collect())?;
+        unique("index names", self.indexes.iter().map(|i| i.name.local()).collect())?;
         let mut ids: Vec<_> = self.columns.iter().map(|c| c.id).collect();
         ids.sort_unstable();
         ids.dedup();

@@ -1,6 +1,5 @@
 //! Types that users make: enumerated types, domains and composite types.
 
-pub mod collations;
 pub(crate) mod parts;
 pub mod rows;
 pub(crate) mod syntax;
@@ -9,8 +8,9 @@ pub(crate) mod written;
 use quorate_types::array::element_of;
 use quorate_types::enums::EnumDef;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::{RowDef, RowType};
-use quorate_types::{EnumType, PgType, full_name};
+use quorate_types::{EnumType, PgType};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
@@ -23,7 +23,7 @@ pub struct TypeDef {
     /// The type's id: what `pg_type.oid` is derived from. The next one is that of its arrays.
     pub id: ObjectId,
     /// The type's name, distinct from those of all tables.
-    pub name: String,
+    pub name: QualifiedName,
     /// The kind of type, with its definition.
     pub kind: TypeKind,
 }
@@ -37,8 +37,6 @@ pub enum TypeKind {
     Domain(DomainDef),
     /// `AS (name type, …)`
     Composite(RowType),
-    /// `CREATE COLLATION`: `text` with that collation. See [`crate::collations`].
-    Collation(quorate_types::collation::Collated),
 }
 
 /// What a domain adds to the type it is made of.
@@ -109,7 +107,7 @@ fn array_oid(id: ObjectId) -> u32 {
 
 impl TypeDef {
     /// A composite type.
-    pub fn of_fields(id: ObjectId, name: &str, fields: Vec<(String, PgType)>) -> Self {
+    pub fn of_fields(id: ObjectId, name: &QualifiedName, fields: Vec<(String, PgType)>) -> Self {
         let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), fields };
         Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
     }
@@ -118,7 +116,7 @@ impl TypeDef {
     ///
     /// # Errors
     /// What is wrong with its labels.
-    pub fn of_labels(id: ObjectId, name: &str, labels: &[String]) -> SqlResult<Self> {
+    pub fn of_labels(id: ObjectId, name: &QualifiedName, labels: &[String]) -> SqlResult<Self> {
         let def = EnumDef::new((id.oid(), array_oid(id)), name.to_owned(), labels)?;
         Ok(Self { id, name: name.to_owned(), kind: TypeKind::Enum(EnumType::of(def)) })
     }
@@ -129,7 +127,6 @@ impl TypeDef {
             TypeKind::Enum(own) => PgType::Enum(*own),
             TypeKind::Domain(domain) => domain.ty,
             TypeKind::Composite(own) => own.ty(),
-            TypeKind::Collation(text) => text.ty(),
         }
     }
 
@@ -154,7 +151,7 @@ impl TypeDef {
                 let (oid, array_oid) = (id.oid(), array_oid(id));
                 TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..own.def().clone() }))
             }
-            TypeKind::Domain(_) | TypeKind::Collation(_) => self.kind.clone(),
+            TypeKind::Domain(_) => self.kind.clone(),
             TypeKind::Composite(own) => {
                 let oids = (id.oid(), array_oid(id));
                 TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&own.def()) }))
@@ -165,17 +162,17 @@ impl TypeDef {
 
     /// The type's name as messages have it.
     pub fn sql_name(&self) -> String {
-        full_name::sql(&self.name)
+        self.name.sql()
     }
 }
 
 /// The type that a cast to a user's type gives. A domain's constraints are checked around the cast.
-pub fn cast_target(name: &str, names: Names<'_>) -> Option<PgType> {
+pub fn cast_target(name: &QualifiedName, names: Names<'_>) -> Option<PgType> {
     names.catalog()?.user_type(name).map(|def| def.ty())
 }
 
 /// `42704`
-pub fn undefined_type(name: &str) -> SqlError {
+pub fn undefined_type(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
-        .about(Mention::Name, full_name::local(name))
+        .about(Mention::Name, name.local())
 }

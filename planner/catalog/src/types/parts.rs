@@ -2,7 +2,6 @@
 
 use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
-use quorate_types::collation::Collated;
 use quorate_types::simple::composite::{RowDef, RowType};
 
 use super::{DomainDef, TypeDef, TypeKind};
@@ -74,26 +73,21 @@ impl TypeDef {
     /// Whether another definition is made of this type.
     pub fn is_part_of(&self, other: &Self) -> bool {
         let is_base = |domain: DomainUse| domain.levels().any(|level| level.oid == self.id.oid());
-        other.id != self.id
-            && !matches!(other.kind, TypeKind::Collation(_))
-            && (self.is_in(other.ty()) || other.domain().is_some_and(is_base))
+        other.id != self.id && (self.is_in(other.ty()) || other.domain().is_some_and(is_base))
     }
 
-    /// Whether a type is this one, or made of it.
+    /// Whether the values of a type are of this one, or their elements or fields are.
     pub fn is_in(&self, ty: PgType) -> bool {
         let ty = element_of(ty).unwrap_or(ty);
         let in_fields = |row: RowType| row.types().any(|field| self.is_in(field));
-        let collation = |ty| Collated::in_type(ty).map(|text| text.collation().oid());
-        let is_collated =
-            matches!(self.kind, TypeKind::Collation(_)) && collation(ty) == collation(self.ty());
-        is_collated || ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
+        ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
     }
 }
 
 /// A type with another wherever it is made of an old one.
 fn replaced(ty: PgType, old: &TypeDef, new: PgType) -> PgType {
     match (element_of(ty), RowType::in_type(ty)) {
-        _ if !old.is_in(ty) || matches!(old.kind, TypeKind::Collation(_)) => ty,
+        _ if !old.is_in(ty) => ty,
         (Some(element), _) => array_of(replaced(element, old, new)).unwrap_or(ty),
         (_, Some(row)) if ty.oid() != old.id.oid() => {
             let mut def = RowDef::clone(&row.def());

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use quorate_types::array::{array_of, element_of};
-use quorate_types::full_name::without_database;
 use quorate_types::simple::composite::RowDef;
 use quorate_types::{PgType, RowType};
 
@@ -36,7 +35,7 @@ impl TableDef {
         let fields = table.visible_columns().map(|it| (it.name.clone(), it.ty)).collect();
         RowType::of(RowDef {
             oids: self.id.row_type_oids(),
-            name: without_database(&self.name),
+            name: self.name.without_database(),
             fields,
         })
     }

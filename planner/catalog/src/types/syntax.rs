@@ -6,7 +6,7 @@ use quorate_syntax::tokens::parser_error;
 use quorate_types::PgType;
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, local};
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::simple::is_of_extension;
 use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
 use sqlparser::ast::{
@@ -108,8 +108,7 @@ pub fn type_named(text: &str, names: Names<'_>) -> SqlResult<PgType> {
 pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
     let element = text.trim_end_matches("[]");
     let def = names.catalog()?.user_type(&object_named(element, names).ok()?)?;
-    let (name, brackets) =
-        (quorate_types::full_name::sql_with_schema(&def.name), &text[element.len()..]);
+    let (name, brackets) = (def.name.sql_with_schema(), &text[element.len()..]);
     Some(format!("{name}{brackets}"))
 }
 
@@ -142,11 +141,11 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
         polygon cid xid xid8 pg_lsn pg_snapshot";
     let undefined = || match LACKING.split(' ').any(|own| own == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
-        false => undefined_type(&last),
+        false => undefined_type(&QualifiedName::unqualified(&last)),
     };
     let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
     // An extension has its types in `public`.
-    let home = if is_of_extension(&last) { full_name::PUBLIC } else { "pg_catalog" };
+    let home = if is_of_extension(&last) { PUBLIC } else { "pg_catalog" };
     let of_system = schema.as_ref().is_none_or(|schema| schema == home || schema == "pg_catalog");
     // Quoted, `char` is another type than without.
     let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
@@ -206,8 +205,8 @@ pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
         ty => (ty, false),
     };
     // A domain, which a cast may not name.
-    let is_users = |name: &String| {
-        let is_built_in = PgType::by_name(local(name)).is_some();
+    let is_users = |name: &QualifiedName| {
+        let is_built_in = PgType::by_name(name.local()).is_some();
         let is_table = |catalog: &CatalogSnapshot| catalog.table(name).is_some() && !is_built_in;
         names.catalog().map(|catalog| catalog.user_type(name).is_some() || is_table(catalog))
     };

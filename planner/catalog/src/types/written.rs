@@ -6,9 +6,11 @@ use quorate_types::PgType;
 use quorate_types::array::array_of;
 use quorate_types::collation::Collation;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
-use super::{TypeDef, collations, undefined_type};
+use super::{TypeDef, undefined_type};
+use crate::collations;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::columns::DomainUse;
 
@@ -20,12 +22,12 @@ pub enum NewType {
     /// One that a user made, or its arrays.
     Named {
         /// The type's name.
-        name: String,
+        name: QualifiedName,
         /// `[]`
         array: bool,
     },
     /// A type with the name of a collation.
-    Collated(Box<NewType>, String),
+    Collated(Box<NewType>, QualifiedName),
 }
 
 impl From<PgType> for NewType {
@@ -36,7 +38,7 @@ impl From<PgType> for NewType {
 
 impl NewType {
     /// Adds a `COLLATE` clause.
-    pub fn collate(&mut self, name: Option<String>) {
+    pub fn collate(&mut self, name: Option<QualifiedName>) {
         if let Some(name) = name {
             *self = Self::Collated(Box::new(self.clone()), name);
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 use super::{Reads, ViewDef};
 use crate::ids::ObjectId;
@@ -60,7 +61,7 @@ impl CatalogSnapshot {
     }
 
     /// A view by name.
-    pub fn view(&self, name: &str) -> Option<&Arc<ViewDef>> {
+    pub fn view(&self, name: &QualifiedName) -> Option<&Arc<ViewDef>> {
         self.view_by_id(*by_name(&self.names, name)?)
     }
 

@@ -7,6 +7,7 @@ pub mod lookup;
 
 use std::collections::BTreeSet;
 
+use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ColumnId, ObjectId};
@@ -32,7 +33,7 @@ pub struct ViewDef {
     /// The view's id.
     pub id: ObjectId,
     /// The view's name.
-    pub name: String,
+    pub name: QualifiedName,
     /// The view's columns.
     pub columns: Vec<ColumnDef>,
     /// The view's query.
@@ -87,7 +88,7 @@ impl ViewDef {
     /// A view without a comment or options.
     pub fn of(
         id: ObjectId,
-        name: String,
+        name: QualifiedName,
         columns: Vec<ColumnDef>,
         sql: String,
         reads: Reads,

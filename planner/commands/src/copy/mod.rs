@@ -2,6 +2,8 @@
 
 pub mod options;
 
+use quorate_types::names::QualifiedName;
+
 use self::options::CopyOptions;
 
 /// What is copied, and how.
@@ -19,7 +21,7 @@ pub struct Copy {
 
 impl Copy {
     /// Rows for all columns of a table.
-    pub fn into_table(name: &str) -> Self {
+    pub fn into_table(name: &QualifiedName) -> Self {
         let (of, from, condition) = (Of::Table(name.to_owned(), Vec::new()), true, None);
         Self { of, from, options: CopyOptions::default(), condition }
     }
@@ -29,7 +31,7 @@ impl Copy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Of {
     /// A table, and the columns that are named.
-    Table(String, Vec<String>),
+    Table(QualifiedName, Vec<String>),
     /// A query.
     Query(String),
 }

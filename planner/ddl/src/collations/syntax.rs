@@ -2,18 +2,17 @@
 
 use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
-use quorate_catalog::types::collations::MARK;
 use quorate_syntax::tokens::is_word;
 use quorate_types::collation::BYTEWISE;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, text};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::NewCollation;
+use super::{CollationOp, NewCollation};
 use crate::statement::DdlOp;
 use crate::tables;
-use crate::types::{DropMode, NewKind, TypeOp};
 
 /// The statement after `CREATE` or `DROP`; `None` if it is about something else.
 pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
@@ -22,19 +21,17 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     }
     if verb == "drop" {
         let (names, if_exists, cascade) = r.dropped()?;
-        let names = names.into_iter().map(|name| name + MARK).collect();
-        let mode = DropMode { if_exists, domain: false, cascade };
-        return Ok(Some(DdlOp::Type(TypeOp::Drop { names, mode })));
+        return Ok(Some(DdlOp::Collation(CollationOp::Drop { names, if_exists, cascade })));
     }
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
-    let name = r.new_relation(false)? + MARK;
+    let name = r.new_relation(false)?;
     let new = match (r.take("from"), r.take_token(&Token::LParen)) {
         (true, false) => NewCollation::Like(named(r)?),
         (false, true) => options(&tables::options::list(r, true)?)?,
         _ => return Err(r.error()),
     };
     r.end()?;
-    Ok(Some(DdlOp::Type(TypeOp::Create { name, kind: NewKind::Collation(new, if_not_exists) })))
+    Ok(Some(DdlOp::Collation(CollationOp::Create { name, if_not_exists, new })))
 }
 
 fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
@@ -70,7 +67,7 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
 }
 
 /// The name of a collation.
-fn named(r: &mut Reader<'_>) -> SqlResult<String> {
+fn named(r: &mut Reader<'_>) -> SqlResult<QualifiedName> {
     let parts = r.parts()?;
     r.names.of_collation(&parts)
 }
@@ -81,7 +78,7 @@ pub(crate) fn take(
     tokens: &mut Vec<TokenWithSpan>,
     text: &str,
     names: Names<'_>,
-) -> SqlResult<Option<String>> {
+) -> SqlResult<Option<QualifiedName>> {
     let words = ["collate", "using", "check", "default"];
     let at = tokens.iter().position(|token| words.iter().any(|word| is_word(Some(token), word)));
     let Some(at) = at.filter(|at| is_word(tokens.get(*at), "collate")) else { return Ok(None) };

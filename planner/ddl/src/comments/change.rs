@@ -5,7 +5,6 @@ use quorate_catalog::store::codec;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 
 use super::Commented;
 
@@ -39,7 +38,7 @@ pub(crate) fn comment(
         }
         Commented::Index(name) => {
             let Some((table, index)) = catalog.index(name) else {
-                return Err(SqlError::undefined_relation(&name));
+                return Err(SqlError::undefined_relation(name));
             };
             let (mut table, id) = (TableDef::clone(table), index.id);
             for index in table.indexes.iter_mut().filter(|index| index.id == id) {
@@ -52,7 +51,7 @@ pub(crate) fn comment(
             let check = table.checks.iter_mut().find(|c| c.name == *name).map(|c| &mut c.comment);
             let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);
             let check = check.or(key.map(|key| &mut key.comment));
-            let index = table.indexes.iter_mut().find(|i| i.constraint && local(&i.name) == name);
+            let index = table.indexes.iter_mut().find(|i| i.constraint && i.name.local() == name);
             match check.or(index.map(|index| &mut index.comment)) {
                 Some(comment) => *comment = text,
                 None => {

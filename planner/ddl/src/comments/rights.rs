@@ -16,8 +16,10 @@ impl Checked<'_> {
             Commented::Index(name) => self.owns_index(name),
             Commented::Other(_, None) => Ok(()),
             Commented::Other(kind, Some(name)) => match kind.as_str() {
-                "role" => self
-                    .changes_role(name, &RoleOptions { login: Some(true), ..Default::default() }),
+                "role" => self.changes_role(
+                    name.local(),
+                    &RoleOptions { login: Some(true), ..Default::default() },
+                ),
                 "database" => self.owns(Sort::Database, name),
                 "sequence" => self.owns(Sort::Sequence, name),
                 _ => self.owns(Sort::Type, name),

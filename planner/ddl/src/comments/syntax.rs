@@ -2,6 +2,7 @@
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use super::Commented;
@@ -66,7 +67,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
             }
         }
         "sequence" | "type" | "domain" => Commented::Other(kind, Some(r.object()?)),
-        "role" | "database" => Commented::Other(kind, Some(r.name()?)),
+        "role" | "database" => Commented::Other(kind, Some(QualifiedName::unqualified(&r.name()?))),
         _ => {
             // Whatever it is called, with the types of its arguments perhaps.
             while !r.take("is") {

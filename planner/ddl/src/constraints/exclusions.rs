@@ -5,7 +5,6 @@ use quorate_catalog::indexes::{Exclusion, Operator};
 use quorate_catalog::names::generated::{free_name, taken};
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, IndexId, IndexState, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{beside, local};
 use quorate_types::{PgType, Simple};
 
 use super::NewExclusion;
@@ -20,11 +19,11 @@ impl NewExclusion {
             return refuse("an exclusion constraint on a partitioned table");
         }
         let name = match &new.name {
-            Some(name) => beside(&table.name, &short_name(name)),
+            Some(name) => table.name.with_local(&short_name(name)),
             None => free_name(catalog, table, &new.names(), "excl"),
         };
         if taken(catalog, table, &name) {
-            let message = format!("relation \"{}\" already exists", local(&name));
+            let message = format!("relation \"{}\" already exists", name.local());
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }
         let mut parts: Vec<_> = self.operators.iter().copied().zip(0..).collect();

@@ -9,7 +9,7 @@ use quorate_catalog::tables::key_types::KeyTypes;
 use quorate_catalog::tables::{Action, ForeignKeyDef};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, Link, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 
 use crate::messages::short_name;
 use crate::partitions;
@@ -22,7 +22,7 @@ pub struct NewForeignKey {
     /// The columns that refer.
     pub columns: Vec<String>,
     /// The table that is referred to.
-    pub parent: String,
+    pub parent: QualifiedName,
     /// The referenced columns; if empty, the primary key.
     pub parent_columns: Vec<String>,
     /// `ON DELETE`
@@ -90,7 +90,7 @@ impl NewForeignKey {
     ) -> SqlResult<ForeignKeyDef> {
         let is_there = catalog.table(&self.parent).is_some();
         let itself =
-            self.parent == table.name || (!is_there && local(&self.parent) == local(&table.name));
+            self.parent == table.name || (!is_there && self.parent.local() == table.name.local());
         let parent = match itself {
             true => table,
             false => catalog.expect_table(&self.parent)?.as_ref(),
@@ -160,7 +160,7 @@ impl NewForeignKey {
                 || table.foreign_keys.iter().any(|key| key.name == name)
                 || table.index_named(name).is_some()
         };
-        let made = || constraint_name(local(&table.name), &self.columns.join("_"), "fkey", taken);
+        let made = || constraint_name(table.name.local(), &self.columns.join("_"), "fkey", taken);
         self.name.as_deref().map_or_else(made, short_name)
     }
 }
@@ -193,7 +193,7 @@ pub(crate) fn still_fit(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResul
 /// Drops the foreign keys that reference dropped tables, or refuses the drop because of them.
 pub(crate) fn before_drop(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    names: &[QualifiedName],
     cascade: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -241,10 +241,10 @@ pub(crate) fn before_drop(
 /// The tables that are truncated with these.
 pub fn truncated(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    names: &[QualifiedName],
     cascade: bool,
     change: &mut CatalogChange,
-) -> SqlResult<Vec<String>> {
+) -> SqlResult<Vec<QualifiedName>> {
     let mut all = names.to_vec();
     let mut at = 0;
     while let Some(name) = all.get(at).cloned() {
@@ -266,7 +266,7 @@ pub fn truncated(
             let message = format!("truncate cascades to table \"{}\"", child.name);
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
             let inner = catalog.with_partitions(child).into_iter().map(|it| it.name.clone());
-            let new: Vec<String> = inner.filter(|name| !all.contains(name)).collect();
+            let new: Vec<QualifiedName> = inner.filter(|name| !all.contains(name)).collect();
             all.extend(new);
         }
     }

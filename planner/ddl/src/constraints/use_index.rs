@@ -3,7 +3,6 @@
 use quorate_catalog::names::generated::taken;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{beside, local};
 
 use crate::messages::short_name;
 
@@ -23,7 +22,7 @@ pub struct UseIndex {
 impl UseIndex {
     /// Changes the definition of a table.
     pub(crate) fn apply(&self, catalog: &CatalogSnapshot, table: &mut TableDef) -> SqlResult<()> {
-        let Some(at) = table.indexes.iter().position(|index| local(&index.name) == self.index)
+        let Some(at) = table.indexes.iter().position(|index| index.name.local() == self.index)
         else {
             let message = format!("index \"{}\" does not exist", self.index);
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
@@ -59,8 +58,8 @@ impl UseIndex {
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         let name = short_name(self.name.as_ref().unwrap_or(&self.index));
-        let name = beside(&table.name, &name);
-        if local(&name) != self.index && taken(catalog, table, &name) {
+        let name = table.name.with_local(&name);
+        if name.local() != self.index && taken(catalog, table, &name) {
             let message = format!("relation \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }

@@ -23,7 +23,7 @@ use quorate_syntax::{tree, walk};
 use quorate_types::array::element_of;
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, PUBLIC};
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::{FormatSettings, style};
 use sqlparser::ast::{self, Expr, SelectItem, SetExpr, TableFactor};
 
@@ -75,11 +75,11 @@ impl Conversion<'_> {
     /// succeeds. A failure is reported by the object's name.
     fn attempt<T>(
         &mut self,
-        (object, sql): (&str, &str),
+        (object, sql): (&QualifiedName, &str),
         resolve: impl Fn(&Build<'_>) -> SqlResult<T>,
     ) -> Option<T> {
-        let home = [PUBLIC, full_name::parts(object).0].map(String::from);
-        let others = self.catalog.schemas().map(|schema| schema.name.clone());
+        let home = [PUBLIC, object.schema()].map(String::from);
+        let others = self.catalog.schemas().map(|schema| schema.name.local.clone());
         let paths: [Path; 2] = [public_alone(), home.into_iter().chain(others).collect()];
 
         let [first, second] =
@@ -88,7 +88,7 @@ impl Conversion<'_> {
             Ok(resolved) => return Some(resolved),
             Err(error) => error,
         };
-        let name = full_name::sql(object);
+        let name = object.sql();
         let message = format!("a definition of {name} cannot be converted: {}", error.message);
         self.warnings.push(
             SqlError::new(SqlState::WARNING, message)
@@ -100,7 +100,7 @@ impl Conversion<'_> {
 
     fn expression(
         &mut self,
-        (object, sql): (&str, &str),
+        (object, sql): (&QualifiedName, &str),
         table: Option<&TableDef>,
         role: &Role,
     ) -> Option<String> {
@@ -112,7 +112,7 @@ impl Conversion<'_> {
         if matches!(role, Role::PartitionKey | Role::Generated(_))
             && parse(&resolved).is_ok_and(|expr| with_settings_parts(&expr).is_some())
         {
-            let name = full_name::sql(object);
+            let name = object.sql();
             let message = format!("the rows of {name} may have been written with other settings");
             self.warnings.push(
                 SqlError::new(SqlState::WARNING, message)
@@ -281,7 +281,7 @@ fn renamed_table(factor: &TableFactor, catalog: &CatalogSnapshot) -> Option<Tabl
     };
     let [schema, local] = name.0.as_slice() else { return None };
     let def = catalog
-        .table(&full_name::in_schema(&folded(schema.as_ident()?), &folded(local.as_ident()?)))?;
+        .table(&QualifiedName::new(&folded(schema.as_ident()?), &folded(local.as_ident()?)))?;
     let column = |(item, column): (&SelectItem, &ColumnDef)| {
         let (read, seen) = match item {
             SelectItem::UnnamedExpr(Expr::Identifier(name)) => (name, name),

@@ -14,7 +14,7 @@ use quorate_catalog::routines::{BodyForm, Language, RoutineDef, Volatility};
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, Referrer};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, PUBLIC, local, parts};
+use quorate_types::names::PUBLIC;
 
 use crate::bind::Build;
 use crate::routines::bind::own_path;
@@ -40,7 +40,7 @@ fn relied_on(catalog: &CatalogSnapshot) -> BTreeSet<ObjectId> {
     let mut found = BTreeSet::new();
     while let Some(caller) = callers.pop() {
         found.insert(caller.id);
-        callers.extend(others.extract_if(.., |def| may_contain(&caller.body, local(&def.name))));
+        callers.extend(others.extract_if(.., |def| may_contain(&caller.body, def.name.local())));
     }
     found
 }
@@ -58,7 +58,7 @@ pub(super) fn convert(
     for def in catalog.routines().filter(|def| def.lacks_form()) {
         let mut new = RoutineDef { form: Some(BodyForm::Text), ..RoutineDef::clone(def) };
         if relied_on.contains(&def.id) && may_be_standard(def) {
-            let home = || [parts(&def.name).0, PUBLIC].map(String::from).into();
+            let home = || [def.name.schema(), PUBLIC].map(String::from).into();
             let path = own_path(def, catalog).unwrap_or_else(home);
             let author = Some(catalog.access().owner(On::Object(def.id)));
             match (Build { author, ..Build::stored(catalog, &path, system) }).resolver().body(def) {
@@ -75,7 +75,7 @@ pub(super) fn convert(
 }
 
 fn warning(def: &RoutineDef, error: &SqlError) -> SqlError {
-    let (kind, name) = (def.kind.word(), full_name::sql(&def.name));
+    let (kind, name) = (def.kind.word(), def.name.sql());
     let message = format!("the body of {kind} {name} cannot be resolved: {}", error.message);
     SqlError::new(SqlState::WARNING, message)
         .with_detail("Each call still looks its names up along the caller's search path.")

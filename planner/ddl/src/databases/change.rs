@@ -5,10 +5,10 @@ use quorate_catalog::schemas::SchemaDef;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, database_of, schema_in_database};
+use quorate_types::names::{PUBLIC, SchemaName};
 
 use super::DatabaseOp;
-use crate::schemas::SchemaOp;
+use crate::schemas;
 
 impl DatabaseOp {
     /// Applies the statement to the whole catalog. The caller adds the contents of the template.
@@ -26,7 +26,7 @@ impl DatabaseOp {
                 }
                 let warning = |text: &String| SqlError::new(SqlState::WARNING, text.as_str());
                 change.notices.extend(warnings.iter().map(warning));
-                let name = schema_in_database(name, PUBLIC);
+                let name = SchemaName::in_database(Some(name), PUBLIC);
                 change.writes.push(codec::put_schema(&SchemaDef { id, name, comment: None })?);
                 Ok(())
             }
@@ -39,10 +39,10 @@ impl DatabaseOp {
                     change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
                     return Ok(());
                 }
-                let own = whole.kept_schemas().map(|def| def.name.clone());
-                let names = own.filter(|schema| database_of(schema) == Some(name)).collect();
-                SchemaOp::Drop { names, if_exists: false, cascade: true }
-                    .apply(whole, id, change)?;
+                let all = whole.kept_schemas().map(|def| def.name.clone());
+                let names =
+                    Vec::from_iter(all.filter(|schema| schema.database.as_ref() == Some(name)));
+                schemas::change::drop(whole, id, &names, (false, true), change)?;
                 change.notices.clear();
                 Ok(())
             }

@@ -5,9 +5,9 @@ use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::store::codec::{self, Definition};
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef, TableDef};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{IN_DATABASE, PUBLIC, parts, sql};
+use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::defaults::Alteration;
 use super::{AccessOp, Issuer, Objects, defaults};
@@ -253,9 +253,9 @@ fn objects_of(
     revokes: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<Vec<(On, Sort, String)>> {
-    let shown = |sort, name: &str| match sort {
-        Sort::Schema | Sort::Database => name.to_owned(),
-        _ => sql(name),
+    let shown = |sort, name: &QualifiedName| match sort {
+        Sort::Schema | Sort::Database => name.to_string(),
+        _ => name.sql(),
     };
     match on {
         Objects::Named(sort, names) => {
@@ -270,10 +270,10 @@ fn objects_of(
         }
         Objects::AllIn(sort, schemas) => {
             for schema in schemas {
-                catalog.object(Sort::Schema, schema)?;
+                catalog.schema_object(schema)?;
             }
-            let own = |name: &&String| schemas.iter().any(|schema| parts(name).0 == schema);
-            let names: Vec<&String> = match sort {
+            let own = |name: &&QualifiedName| schemas.iter().any(|schema| name.schema() == schema);
+            let names: Vec<&QualifiedName> = match sort {
                 Sort::Sequence => catalog.sequences().map(|def| &def.name).filter(own).collect(),
                 _ => {
                     let views = catalog.views().map(|view| &view.name);
@@ -281,13 +281,13 @@ fn objects_of(
                 }
             };
             let found = names.into_iter();
-            found.map(|name| Ok((catalog.object(*sort, name)?, *sort, sql(name)))).collect()
+            found.map(|name| Ok((catalog.object(*sort, name)?, *sort, name.sql()))).collect()
         }
         Objects::Routines(names) => {
             let mut all = Vec::new();
             for name in names {
                 match name.find_defined(catalog)? {
-                    Some(def) => all.push((On::Object(def.id), Sort::Routine, sql(&def.name))),
+                    Some(def) => all.push((On::Object(def.id), Sort::Routine, def.name.sql())),
                     None if revokes => change.notices.push(not_revoked(name)),
                     None => change.notices.push(built_in_notice(name)),
                 }
@@ -295,12 +295,12 @@ fn objects_of(
             Ok(all)
         }
         Objects::RoutinesIn(kind, schemas) => {
-            schemas.iter().try_for_each(|name| catalog.object(Sort::Schema, name).map(drop))?;
+            schemas.iter().try_for_each(|name| catalog.schema_object(name).map(drop))?;
             let all = catalog.routines().filter(|def| {
                 kind.is_none_or(|kind| kind.includes(def.kind))
-                    && schemas.iter().any(|schema| parts(&def.name).0 == schema)
+                    && schemas.iter().any(|schema| def.name.schema() == schema)
             });
-            Ok(all.map(|def| (On::Object(def.id), Sort::Routine, sql(&def.name))).collect())
+            Ok(all.map(|def| (On::Object(def.id), Sort::Routine, def.name.sql())).collect())
         }
         Objects::Later { .. } => Ok(Vec::new()),
     }
@@ -359,29 +359,23 @@ fn new_access(
     definition: &Definition,
 ) -> SqlResult<Option<AccessDef>> {
     let (id, sort, name) = match definition {
-        Definition::Table(def) => (def.id, Sort::Table, table_name(def)),
-        Definition::View(def) => (def.id, Sort::Table, def.name.as_str()),
-        Definition::Sequence(def) => (def.id, Sort::Sequence, def.name.as_str()),
-        Definition::Type(def) => (def.id, Sort::Type, def.name.as_str()),
-        Definition::Schema(def) => (def.id, Sort::Schema, def.name.as_str()),
-        Definition::Routine(def) => (def.id, Sort::Routine, def.name.as_str()),
+        Definition::Table(def) => (def.id, Sort::Table, Some(&def.name)),
+        Definition::View(def) => (def.id, Sort::Table, Some(&def.name)),
+        Definition::Sequence(def) => (def.id, Sort::Sequence, Some(&def.name)),
+        Definition::Type(def) => (def.id, Sort::Type, Some(&def.name)),
+        Definition::Collation(def) => (def.id, Sort::Collation, Some(&def.name)),
+        Definition::Schema(def) => (def.id, Sort::Schema, None),
+        Definition::Routine(def) => (def.id, Sort::Routine, Some(&def.name)),
     };
     // A new database is known by its schema `public`.
-    let is_database = sort == Sort::Schema && name.ends_with(&in_other_database());
-    let schema = Some(parts(name).0).filter(|_| sort != Sort::Schema);
-    let grants = (!is_database).then(|| catalog.default_grants(maker, sort, schema)).flatten();
+    let is_public = |name: &SchemaName| name.database.is_some() && name.local == PUBLIC;
+    let is_database = matches!(definition, Definition::Schema(def) if is_public(&def.name));
+    let schema = name.map(|name| name.parent().stored());
+    let grants =
+        (!is_database).then(|| catalog.default_grants(maker, sort, schema.as_deref())).flatten();
     if maker == FIRST && grants.is_none() {
         return Ok(None);
     }
     let on = if is_database { On::Database(id) } else { On::Object(id) };
     Ok(Some(AccessDef { owner: maker, grants, ..catalog.access().row_of(on) }))
-}
-
-fn table_name(def: &TableDef) -> &str {
-    &def.name
-}
-
-/// How the name of a schema `public` ends that is not the first database's.
-fn in_other_database() -> String {
-    format!("{IN_DATABASE}{PUBLIC}")
 }

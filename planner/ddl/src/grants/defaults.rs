@@ -6,7 +6,7 @@ use quorate_catalog::roles::{DefaultGrant, DefaultPrivileges, Grant, On, RoleDef
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, database_of, schema_without_database};
+use quorate_types::names::PUBLIC;
 
 /// What one statement grants or revokes.
 pub(super) struct Alteration {
@@ -108,9 +108,9 @@ pub(crate) fn move_to_databases(
     }
     for name in whole.databases().map(Some).chain([None]) {
         let has_schema = |id| {
-            whole.schema_by_id(id).is_some_and(|def| {
-                database_of(&def.name) == name && schema_without_database(&def.name) != PUBLIC
-            })
+            whole
+                .schema_by_id(id)
+                .is_some_and(|def| def.name.database.as_deref() == name && def.name.local != PUBLIC)
         };
         let database = whole.database_id(name);
         let mut row = whole.access().row_of(On::Database(database));

@@ -9,6 +9,7 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
+use quorate_types::names::QualifiedName;
 
 /// The role that executes a statement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -34,8 +35,8 @@ pub struct Named {
 /// Objects as a statement has them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Objects {
-    /// By their names.
-    Named(Sort, Vec<String>),
+    /// By their names. Those of schemas and databases are unqualified.
+    Named(Sort, Vec<QualifiedName>),
     /// `ALL TABLES IN SCHEMA`
     AllIn(Sort, Vec<String>),
     /// Routines by their names and arguments.
@@ -80,7 +81,7 @@ pub enum AccessOp {
         /// The sort of the object.
         sort: Sort,
         /// The object's name.
-        name: String,
+        name: QualifiedName,
         /// For a routine: the name with its arguments.
         routine: Option<RoutineName>,
         /// `IF EXISTS`

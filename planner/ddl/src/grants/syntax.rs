@@ -3,9 +3,9 @@
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_catalog::roles::{RIGHTS, Rights, Sort};
 use quorate_catalog::routines::RoutineKind;
-use quorate_catalog::types::collations::MARK;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use super::{AccessOp, Issuer, Named, Objects};
@@ -134,7 +134,7 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
         if !r.take_all(&["in", "schema"]) {
             return Err(r.error());
         }
-        let schemas = names(r, Sort::Schema)?;
+        let schemas = schema_names(r)?;
         return Ok(Some(match sort {
             Sort::Routine => Objects::RoutinesIn(kind, schemas),
             _ => Objects::AllIn(sort, schemas),
@@ -160,19 +160,23 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     Ok(Some(Objects::Named(sort, names(r, sort)?)))
 }
 
-fn one_name(r: &mut Reader<'_>, sort: Sort) -> SqlResult<String> {
+fn one_name(r: &mut Reader<'_>, sort: Sort) -> SqlResult<QualifiedName> {
     match sort {
-        Sort::Schema | Sort::Database => r.name(),
+        Sort::Schema | Sort::Database => r.name().map(|name| QualifiedName::unqualified(&name)),
         _ => r.object(),
     }
 }
 
-fn names(r: &mut Reader<'_>, sort: Sort) -> SqlResult<Vec<String>> {
+fn names(r: &mut Reader<'_>, sort: Sort) -> SqlResult<Vec<QualifiedName>> {
     let mut names = vec![one_name(r, sort)?];
     while r.take_token(&Token::Comma) {
         names.push(one_name(r, sort)?);
     }
     Ok(names)
+}
+
+fn schema_names(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+    Ok(names(r, Sort::Schema)?.iter().map(|name| name.local().to_owned()).collect())
 }
 
 /// `ALTER DEFAULT PRIVILEGES`; `None` if it is another statement.
@@ -185,7 +189,7 @@ pub fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
         if r.take_all(&["for", "role"]) || r.take_all(&["for", "user"]) {
             makers = roles(r)?;
         } else if r.take_all(&["in", "schema"]) {
-            schemas = names(r, Sort::Schema)?;
+            schemas = schema_names(r)?;
         } else {
             break;
         }
@@ -227,7 +231,7 @@ const OWNED: [(&str, &str, Option<Sort>); 11] = [
     ("view", "ALTER VIEW", Some(Sort::Table)),
     ("type", "ALTER TYPE", Some(Sort::Type)),
     ("domain", "ALTER DOMAIN", Some(Sort::Type)),
-    ("collation", "ALTER COLLATION", Some(Sort::Type)),
+    ("collation", "ALTER COLLATION", Some(Sort::Collation)),
     ("sequence", "ALTER SEQUENCE", Some(Sort::Sequence)),
     ("schema", "ALTER SCHEMA", Some(Sort::Schema)),
     ("database", "ALTER DATABASE", Some(Sort::Database)),
@@ -244,7 +248,7 @@ pub fn owner(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
         }
         let op = AccessOp::Owner {
             sort: Sort::Routine,
-            name: routine.written.join("."),
+            name: QualifiedName::unqualified(&routine.written.join(".")),
             tag: format!("ALTER {}", routine.word().to_uppercase()),
             routine: Some(routine),
             if_exists: false,
@@ -267,8 +271,8 @@ pub fn owner(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
     };
     let if_exists = r.take_all(&["if", "exists"]);
     r.take("only");
-    let Ok(mut name) = one_name(r, sort) else { return Ok(None) };
-    name.extend((*tag == "ALTER COLLATION").then_some(MARK));
+    let Ok(name) = one_name(r, sort) else { return Ok(None) };
+
     r.take_token(&Token::Mul);
     if !r.take_all(&["owner", "to"]) {
         return Ok(None);
@@ -283,7 +287,11 @@ pub fn owner(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
 }
 
 /// What follows `OWNER TO` among other actions.
-pub(crate) fn table_owner(r: &mut Reader<'_>, name: &str, if_exists: bool) -> SqlResult<DdlOp> {
+pub(crate) fn table_owner(
+    r: &mut Reader<'_>,
+    name: &QualifiedName,
+    if_exists: bool,
+) -> SqlResult<DdlOp> {
     let (name, tag, issuer) = (name.to_owned(), String::from("ALTER TABLE"), Issuer::default());
     let (sort, to) = (Sort::Table, role(r)?);
     Ok(DdlOp::Access(AccessOp::Owner { sort, name, routine: None, if_exists, to, tag, issuer }))

@@ -11,7 +11,7 @@ use quorate_catalog::{
 use quorate_functions::terms::Scheme;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::beside;
+use quorate_types::names::QualifiedName;
 
 use super::{IndexOp, NewExpression, NewIndex, NewPart, PartOf, rebuilds};
 use crate::constraints::{NewKey, foreign_keys};
@@ -45,7 +45,7 @@ impl NewIndex {
     /// # Errors
     /// `0A000` for a class under which other values are equal.
     pub fn check_classes(&self, catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
-        let is_taken = |name: &String| catalog.is_taken(&beside(&table.name, &short_name(name)));
+        let is_taken = |name: &String| catalog.is_taken(&table.name.with_local(&short_name(name)));
         if !self.unique || self.name.as_ref().is_some_and(is_taken) {
             return Ok(());
         }
@@ -67,7 +67,7 @@ impl NewIndex {
     ) -> SqlResult<()> {
         let mut table = TableDef::clone(catalog.expect_table(&self.table)?);
         let name = match &self.name {
-            Some(name) => beside(&table.name, &short_name(name)),
+            Some(name) => table.name.with_local(&short_name(name)),
             None => free_name(catalog, &table, &self.names(), "idx"),
         };
         let is_recorded = |own: &IndexDef| self.rebuilds && own.name == name && !own.has_entries();
@@ -224,7 +224,7 @@ pub(crate) fn add_constraint(
 ) -> SqlResult<()> {
     let name = match &key.name {
         Some(name) => {
-            let name = beside(&table.name, &short_name(name));
+            let name = table.name.with_local(&short_name(name));
             if taken(catalog, table, &name) {
                 return Err(SqlError::new(
                     SqlState::DUPLICATE_TABLE,
@@ -247,7 +247,7 @@ pub(crate) fn add_constraint(
 /// `DROP INDEX`
 pub(crate) fn drop(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     if_exists: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {

@@ -12,6 +12,7 @@ use quorate_catalog::expressions::with_columns_renamed;
 use quorate_catalog::indexes::Method;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, Simple};
 
 /// An expression over the columns of a table.
@@ -89,14 +90,14 @@ impl NewPart {
 /// A `CREATE INDEX`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct NewIndex {
-    /// The index's name, if it was given one.
+    /// The index's name, if it was given one. Its schema is that of the table.
     pub name: Option<String>,
     /// `IF NOT EXISTS`
     pub if_not_exists: bool,
     /// `UNIQUE`
     pub unique: bool,
     /// The table.
-    pub table: String,
+    pub table: QualifiedName,
     /// The indexed columns and expressions.
     pub parts: Vec<NewPart>,
     /// `INCLUDE`
@@ -138,7 +139,7 @@ impl NewIndex {
         self.parts.iter().map(name).collect::<Vec<_>>().join("_")
     }
 
-    /// The columns that the statement names, in the order of [`Noted::columns`].
+    /// The columns that the statement names, in the order of `Noted::columns`.
     fn column_names(&self) -> Vec<&String> {
         let mut names: Vec<&String> = self.include.iter().collect();
         for part in &self.parts {
@@ -151,7 +152,7 @@ impl NewIndex {
         names
     }
 
-    /// Gives the columns other names, which come in the order of [`Noted::columns`].
+    /// Gives the columns other names, which come in the order of `Noted::columns`.
     pub fn rename_columns(&mut self, names: &[&str]) -> SqlResult<()> {
         let old: Vec<String> = self.column_names().into_iter().cloned().collect();
         let new = |name: &str| {
@@ -185,7 +186,7 @@ pub enum IndexOp {
     /// `REINDEX` of one index that has entries.
     Rebuild {
         /// The index.
-        index: String,
+        index: QualifiedName,
         /// Others write to the table meanwhile (rule D1).
         online: bool,
         /// Nothing happens unless the index is stale.
@@ -194,7 +195,7 @@ pub enum IndexOp {
     /// `DROP INDEX`
     Drop {
         /// Names of the indexes.
-        names: Vec<String>,
+        names: Vec<QualifiedName>,
         /// `IF EXISTS`
         if_exists: bool,
         /// `CASCADE`

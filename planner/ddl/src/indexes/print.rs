@@ -2,7 +2,6 @@
 
 use quorate_catalog::{ColumnId, IndexColumn, IndexDef, IndexId, TableDef};
 use quorate_syntax::deparse::{Brackets, name};
-use quorate_types::full_name;
 
 use crate::print::{Shown, columns};
 
@@ -36,7 +35,7 @@ impl Shown<'_> {
         let mut text = format!(
             "CREATE {}INDEX {} ON {}{} ",
             if is_unique { "UNIQUE " } else { "" },
-            name(full_name::local(&index.name)),
+            name(index.name.local()),
             if table.partitioning.is_some() { "ONLY " } else { "" },
             self.relation(&table.name, self.brackets == Brackets::All),
         );

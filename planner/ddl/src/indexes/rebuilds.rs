@@ -7,14 +7,14 @@ use quorate_catalog::{
     CatalogChange, CatalogSnapshot, IndexDef, IndexId, IndexState, TableDef, Work,
 };
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 
 use crate::messages::under_way;
 
 /// Adds the copy of an index. An index that no longer exists needs none.
 pub(crate) fn begin(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     (online, if_stale): (bool, bool),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -30,7 +30,7 @@ pub(crate) fn begin(
     table.next_index_id += 1;
     table.indexes.push(IndexDef {
         id,
-        name: free_name(catalog, &table, local(name), "ccnew"),
+        name: free_name(catalog, &table, name.local(), "ccnew"),
         state: if online { IndexState::DeleteOnly } else { IndexState::Building },
         replaces: Some(index.id),
         constraint: false,
@@ -65,7 +65,7 @@ pub(crate) fn exchange(table: &mut TableDef, copy: IndexId) {
 }
 
 /// The names of the withdrawn indexes that rebuilds have left in a table.
-pub fn replaced(table: &TableDef) -> Vec<String> {
+pub fn replaced(table: &TableDef) -> Vec<QualifiedName> {
     let is_replaced =
         |index: &&IndexDef| index.state == IndexState::Withdrawn && index.replaces.is_some();
     table.indexes.iter().filter(is_replaced).map(|index| index.name.clone()).collect()

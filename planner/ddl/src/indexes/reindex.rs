@@ -8,7 +8,7 @@ use quorate_catalog::partitions::keys::is_copy_of;
 use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef};
 use quorate_syntax::tokens::tokenize;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
+use quorate_types::names::QualifiedName;
 
 use super::rebuilds::replaced;
 use super::{IndexOp, NewIndex};
@@ -24,7 +24,7 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
     let mut named = None;
     let tables = match of {
         Reindex::Index(name) | Reindex::Table(name)
-            if !catalog.is_taken(name) && local(name).starts_with("pg_") =>
+            if !catalog.is_taken(name) && name.local().starts_with("pg_") =>
         {
             Vec::new()
         }
@@ -43,7 +43,7 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
         }
         Reindex::Schema(name) => {
-            catalog.tables().filter(|own| parts(&own.name).0 == name).cloned().collect()
+            catalog.tables().filter(|own| own.name.schema() == name).cloned().collect()
         }
         Reindex::Database => catalog.tables().cloned().collect(),
         Reindex::System => Vec::new(),
@@ -91,7 +91,7 @@ fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
     let Some(DdlOp::Index(IndexOp::Create(mut new))) = parsed else { return Err(damaged()) };
     let names = noted.columns.iter().map(|id| table.column(*id).map(|own| own.name.as_str()));
     new.rename_columns(&names.collect::<Option<Vec<_>>>().ok_or_else(damaged)?)?;
-    let (name, table) = (Some(local(&index.name).to_owned()), table.name.clone());
+    let (name, table) = (Some(index.name.local().to_owned()), table.name.clone());
     Ok(NewIndex { name, table, only: true, rebuilds: true, ..new })
 }
 
@@ -99,9 +99,9 @@ fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Reindex {
     /// One index.
-    Index(String),
+    Index(QualifiedName),
     /// The indexes of a table.
-    Table(String),
+    Table(QualifiedName),
     /// The indexes of a schema.
     Schema(String),
     /// The indexes of the current database.

@@ -57,7 +57,11 @@ pub(crate) fn new_index(create: &ast::CreateIndex, names: Names<'_>) -> SqlResul
         online: false,
         // How `ON ONLY` is spelled for the parser.
         only: *concurrently,
-        name: name.as_ref().map(|name| object_name(name, names)).transpose()?,
+        name: name
+            .as_ref()
+            .map(|name| object_name(name, names))
+            .transpose()?
+            .map(|name| name.local().to_owned()),
         if_not_exists: *if_not_exists,
         unique: *unique,
         table: object_name(table_name, names)?,

@@ -5,6 +5,7 @@ use quorate_catalog::partitions::keys::{is_copy_of, missing, name};
 use quorate_catalog::{
     CatalogSnapshot, ColumnId, IndexDef, IndexId, IndexState, ObjectId, TableDef,
 };
+use quorate_types::names::QualifiedName;
 
 use crate::constraints::NewKey;
 use crate::indexes::{IndexOp, NewExpression, NewIndex, NewPart, PartOf};
@@ -64,7 +65,11 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
 
 /// The changes that give a table, and its own partitions, the keys and `NOT NULL` constraints of
 /// the parent to which it is attached.
-pub(crate) fn missing_keys(catalog: &CatalogSnapshot, parent: &str, attached: &str) -> Vec<DdlOp> {
+pub(crate) fn missing_keys(
+    catalog: &CatalogSnapshot,
+    parent: &QualifiedName,
+    attached: &QualifiedName,
+) -> Vec<DdlOp> {
     let (Some(parent), Some(attached)) = (catalog.table(parent), catalog.table(attached)) else {
         return Vec::new();
     };

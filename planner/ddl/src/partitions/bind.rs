@@ -9,6 +9,7 @@ use quorate_rows::Formula;
 use quorate_syntax::print::literal;
 use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
 use quorate_types::{FormatSettings, PgType, keyenc, style};
 
@@ -76,7 +77,7 @@ pub(crate) fn key_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<Pg
 /// Finds the keys of a bound, and writes its values as every session reads them.
 pub(crate) fn settle_bound(
     new: &mut NewBound,
-    (parent, partition): (&str, &str),
+    (parent, partition): (&QualifiedName, &str),
     build: &Build<'_>,
 ) -> SqlResult<()> {
     // What is wrong with the table is reported when the change is made.

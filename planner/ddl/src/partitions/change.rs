@@ -8,7 +8,7 @@ use quorate_catalog::partitions::lookup::acts_alike;
 use quorate_catalog::partitions::{BOUND, Bound, PartitionOf, overlap};
 use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 
 use super::NewBound;
 
@@ -20,7 +20,7 @@ use super::NewBound;
 pub(crate) fn make_partition(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
-    parent: &str,
+    parent: &QualifiedName,
     NewBound { bound, spans }: &NewBound,
 ) -> SqlResult<()> {
     let parent = catalog.expect_table(parent)?;
@@ -35,8 +35,8 @@ pub(crate) fn make_partition(
         if *bound == Bound::Default && of.bound == Bound::Default {
             return wrong(format!(
                 "partition \"{}\" conflicts with existing default partition \"{}\"",
-                local(&table.name),
-                local(&other.name)
+                table.name.local(),
+                other.name.local()
             ));
         }
         let mut shares_hashes = false;
@@ -52,8 +52,8 @@ pub(crate) fn make_partition(
         {
             return wrong(format!(
                 "partition \"{}\" would overlap partition \"{}\"",
-                local(&table.name),
-                local(&other.name)
+                table.name.local(),
+                other.name.local()
             ));
         }
     }
@@ -76,7 +76,7 @@ pub(crate) fn refuse_key_change(table: &TableDef, column: &str, what: &str) -> S
         let message = format!(
             "cannot {what} column \"{column}\" because it is part of the partition key of relation \
              \"{}\"",
-            local(&table.name)
+            table.name.local()
         );
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
@@ -87,7 +87,7 @@ pub(crate) fn refuse_key_change(table: &TableDef, column: &str, what: &str) -> S
 pub(crate) fn attach(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
-    parent: &str,
+    parent: &QualifiedName,
     bound: &NewBound,
 ) -> SqlResult<()> {
     if table.partition_of.is_some() {
@@ -186,15 +186,15 @@ pub(crate) fn change_bound(table: &mut TableDef, detached: bool) {
 pub(crate) fn detach(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
-    parent: &str,
+    parent: &QualifiedName,
 ) -> SqlResult<()> {
-    let (def, parent) = (catalog.expect_table(parent)?, local(parent));
+    let (def, parent) = (catalog.expect_table(parent)?, parent.local());
     if def.partitioning.is_none() {
         let message = format!("table \"{parent}\" is not partitioned");
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
     if table.partition_of.as_ref().is_none_or(|of| of.parent != def.id) {
-        let name = local(&table.name);
+        let name = table.name.local();
         let message = format!("relation \"{name}\" is not a partition of relation \"{parent}\"");
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
@@ -204,7 +204,7 @@ pub(crate) fn detach(
 }
 
 fn switched_off(table: &TableDef, what: &str, command: &str) -> SqlError {
-    let name = local(&table.name);
+    let name = table.name.local();
     let message = format!("cannot {what} because triggers of table \"{name}\" are disabled");
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(command)
 }
@@ -247,7 +247,7 @@ pub(crate) fn refuse_drop(
         enforcing.map(|own| own.id).eq([index.id])
     };
     let Some(key) = keys(parent).find(|key| needs_it(key)) else { return Ok(()) };
-    let (name, of, key) = (local(&index.name), local(&table.name), local(&key.name));
+    let (name, of, key) = (index.name.local(), table.name.local(), key.name.local());
     Err(match index.constraint {
         true => SqlError::new(
             SqlState::INVALID_TABLE_DEFINITION,

@@ -7,6 +7,7 @@ use quorate_syntax::print::ToSql;
 use quorate_syntax::tokens::parser_error;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, Statement};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -80,7 +81,7 @@ pub fn partition_bound(tokens: &[TokenWithSpan]) -> SqlResult<Bound> {
 /// the parent: see [`DdlOp::checked_against_partitions`].
 pub(crate) fn of_partition(
     r: &mut Reader<'_>,
-    parent: &str,
+    parent: &QualifiedName,
     if_exists: bool,
 ) -> SqlResult<Option<DdlOp>> {
     let attaches = r.take_all(&["attach", "partition"]);
@@ -93,7 +94,7 @@ pub(crate) fn of_partition(
         false => Alteration::Detach(parent),
     };
     if !r.take("concurrently") && r.take("finalize") {
-        let name = quorate_types::full_name::local(&table);
+        let name = table.local();
         let message = format!("cannot complete detaching partition \"{name}\"");
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_detail("There's no pending concurrent detach."));

@@ -13,7 +13,7 @@ use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, Link, ObjectId, TableDef, store,
 };
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::sql;
+use quorate_types::names::QualifiedName;
 
 use super::PolicyOp;
 use crate::bind::Build;
@@ -83,10 +83,10 @@ pub(crate) fn protect_columns(
             else {
                 continue;
             };
-            let what = format!("policy {} on table {}", policy.name, sql(&table.name));
+            let what = format!("policy {} on table {}", policy.name, table.name.sql());
             let column = format!(
                 "column {column} of table {}",
-                sql(before.name_by_id(*of).unwrap_or_default())
+                before.name_by_id(*of).map(QualifiedName::sql).unwrap_or_default()
             );
             let (state, message) = match (is_dropped, cascades) {
                 (true, true) => {

@@ -4,7 +4,6 @@ use quorate_catalog::policies::{PolicyCommand, PolicyDef};
 use quorate_catalog::store::change::changed;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 
 use super::{Clauses, PolicyAction, PolicyOp};
 use crate::messages;
@@ -61,7 +60,7 @@ impl PolicyOp {
 
     /// The table after the statement; `None` if it stays as it is.
     fn changed(&self, catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<Option<TableDef>> {
-        let name = local(&self.table);
+        let name = self.table.local();
         if catalog.table(&self.table).is_none_or(|table| table.materialized.is_some())
             && catalog.is_taken(&self.table)
         {

@@ -5,12 +5,13 @@ mod change;
 pub mod syntax;
 
 use quorate_catalog::policies::PolicyCommand;
+use quorate_types::names::QualifiedName;
 
 /// A statement on the row-level security of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PolicyOp {
     /// The table.
-    pub table: String,
+    pub table: QualifiedName,
     /// `IF EXISTS`
     pub if_exists: bool,
     /// What is done.

@@ -67,7 +67,7 @@ pub fn catalog_for_body(
     def: &RoutineDef,
     build: &Build<'_>,
 ) -> SqlResult<Arc<CatalogSnapshot>> {
-    let name = quorate_types::full_name::local(&def.name).to_lowercase();
+    let name = def.name.local().to_lowercase();
     let is_recursive = def.language == Language::Sql && def.body.to_lowercase().contains(&name);
     let op = is_recursive.then(|| DdlOp::Routine(RoutineOp::Create(new.clone())));
     match op

@@ -10,7 +10,7 @@ use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, names};
 use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, beside, local, parts};
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::pseudo::Pseudo;
 
 use super::{NewRoutine, Property, RoutineAlteration, RoutineOp};
@@ -135,7 +135,7 @@ fn check_pseudo_types(def: &RoutineDef) -> SqlResult<()> {
 /// Refuses a replacement that would break the callers of `old`.
 fn check_replaces(new: &RoutineDef, old: &RoutineDef, catalog: &CatalogSnapshot) -> SqlResult<()> {
     if new.kind != old.kind {
-        let detail = format!("\"{}\" is a {}.", local(&old.name), old.kind.word());
+        let detail = format!("\"{}\" is a {}.", old.name.local(), old.kind.word());
         let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind");
         return Err(error.with_detail(detail));
     }
@@ -163,7 +163,7 @@ fn check_replaces(new: &RoutineDef, old: &RoutineDef, catalog: &CatalogSnapshot)
     invalid(message).map_err(|e| e.with_hint(format!("Use DROP {word} {signature} first.")))
 }
 
-fn free_overload(catalog: &CatalogSnapshot, name: &str) -> u32 {
+fn free_overload(catalog: &CatalogSnapshot, name: &QualifiedName) -> u32 {
     let is_free = |number: &u32| catalog.routines_named(name).all(|def| def.overload != *number);
     (0..).find(is_free).unwrap_or(u32::MAX)
 }
@@ -215,7 +215,7 @@ impl NewRoutine {
                 Ok(RoutineDef { id, overload, comment, ..def })
             }
             Some(_) => {
-                let name = local(&self.name);
+                let name = self.name.local();
                 let message =
                     format!("function \"{name}\" already exists with same argument types");
                 Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message))
@@ -282,12 +282,12 @@ fn altered(
         RoutineAlteration::Set(properties) => {
             return set_properties(&mut def, properties).map(|()| def);
         }
-        RoutineAlteration::SetSchema(schema) if schema == parts(&old.name).0 => return Ok(def),
+        RoutineAlteration::SetSchema(schema) if schema == old.name.schema() => return Ok(def),
         RoutineAlteration::SetSchema(schema) => names::moved_name(catalog, &old.name, schema)?,
-        RoutineAlteration::Rename(name) => beside(&old.name, name),
+        RoutineAlteration::Rename(name) => old.name.with_local(name),
     };
     if catalog.routines_named(&def.name).any(|other| other.input_types() == def.input_types()) {
-        let schema = parts(&def.name).0.to_owned();
+        let schema = def.name.schema().to_owned();
         let signature = def.signature(catalog, std::slice::from_ref(&schema));
         let message = format!("function {signature} already exists in schema \"{schema}\"");
         return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));

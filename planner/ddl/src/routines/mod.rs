@@ -10,6 +10,7 @@ pub mod syntax;
 use quorate_catalog::routines::aggregates::NewAggregate;
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
 use quorate_catalog::routines::{Argument, BodyForm, Language, Parallel, RoutineKind, Volatility};
+use quorate_types::names::QualifiedName;
 
 /// A clause that `CREATE FUNCTION` and `ALTER FUNCTION` both take.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -39,8 +40,8 @@ pub enum Property {
 /// What `CREATE FUNCTION` or `CREATE PROCEDURE` says.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct NewRoutine {
-    /// The full name.
-    pub name: String,
+    /// The name.
+    pub name: QualifiedName,
     /// The kind.
     pub kind: RoutineKind,
     /// `OR REPLACE`

@@ -6,7 +6,6 @@ use quorate_catalog::roles::{On, Sort, not_owner};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{in_schema, local, parts};
 
 use super::{Property, RoutineAlteration, RoutineOp};
 use crate::rights::Checked;
@@ -16,7 +15,7 @@ impl Checked<'_> {
         self.names(Sort::Routine, &def.name)?;
         match self.access.has_rights_of(self.who, self.access.owner(On::Object(def.id))) {
             true => Ok(()),
-            false => Err(not_owner(def.kind.word(), local(&def.name))),
+            false => Err(not_owner(def.kind.word(), def.name.local())),
         }
     }
 
@@ -49,18 +48,17 @@ impl Checked<'_> {
                 self.owns_routine(def)?;
                 match alteration {
                     RoutineAlteration::Rename(_) => self.creates(&def.name),
-                    RoutineAlteration::SetSchema(to) => {
-                        self.creates(&in_schema(to, local(&def.name)))
-                    }
+                    RoutineAlteration::SetSchema(to) => self.creates(&def.name.with_schema(to)),
                     RoutineAlteration::Set(_) => Ok(()),
                 }
             }
             RoutineOp::Drop { names, .. } => {
                 let mut found = names.iter().filter_map(|name| name.find(self.catalog).ok());
                 found.try_for_each(|def| {
-                    let schema = parts(&def.name).0;
-                    self.owns_routine(def)
-                        .or_else(|error| self.owns(Sort::Schema, schema).map_err(|_| error))
+                    let schema = def.name.schema();
+                    self.owns_routine(def).or_else(|error| {
+                        self.owns_unqualified(Sort::Schema, schema).map_err(|_| error)
+                    })
                 })
             }
             RoutineOp::Comment(name, _) => self.owns_named(name),

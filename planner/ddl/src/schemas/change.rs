@@ -12,12 +12,13 @@ use quorate_catalog::store::codec;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId, SequenceDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, in_schema, local, parts};
+use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::SchemaOp;
 use crate::constraints::foreign_keys;
 use crate::messages::short_name;
 use crate::tables::change::drop_table;
+use crate::types::change::ColumnBasis;
 use crate::{sequences, tables};
 
 fn missing(name: &str) -> SqlError {
@@ -63,10 +64,11 @@ impl SchemaOp {
                     change.writes.extend(dropped.map(WriteOp::delete));
                     return Ok(());
                 }
-                put(&SchemaDef { id, name, comment: None }, change)
+                put(&SchemaDef { id, name: SchemaName::new(&name), comment: None }, change)
             }
             Self::Drop { names, if_exists, cascade } => {
-                drop(catalog, id, names, (*if_exists, *cascade), change)
+                let names = Vec::from_iter(names.iter().map(|name| SchemaName::new(name)));
+                drop(catalog, id, &names, (*if_exists, *cascade), change)
             }
             Self::Rename(name, to) => rename(catalog, name, &short_name(to), change),
             Self::Comment(name, text) => {
@@ -83,51 +85,52 @@ impl SchemaOp {
 /// Creates a session's temporary schema along with its first temporary object.
 pub(crate) fn for_temporary(
     catalog: &CatalogSnapshot,
-    object: &str,
+    object: &QualifiedName,
     id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let schema = parts(object).0;
+    let schema = object.schema();
     match catalog.schema(schema) {
         Some(_) => Ok(()),
-        None => put(&SchemaDef { id, name: schema.to_owned(), comment: None }, change),
+        None => put(&SchemaDef { id, name: SchemaName::new(schema), comment: None }, change),
     }
 }
 
 /// What is in a schema, for messages.
-fn contents(catalog: &CatalogSnapshot, schema: &str) -> Vec<String> {
-    let own = |name: &str| parts(name).0 == schema;
+fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
+    let own = |name: &QualifiedName| name.parent() == schema;
     let tables = catalog.tables().filter(|table| own(&table.name)).map(|table| {
         let kind = if table.materialized.is_some() { "materialized view" } else { "table" };
-        format!("{kind} {}", quorate_types::full_name::sql(&table.name))
+        format!("{kind} {}", table.name.sql())
     });
     let views = catalog.views().map(|view| ("view", &view.name));
     let free = catalog.sequences().filter(|def| def.owner.is_none());
     let free = free.map(|def| ("sequence", &def.name));
-    let types = catalog.types().map(|def| ("type", &def.name));
+    let types = ColumnBasis::all(catalog).into_iter().map(|basis| (basis.word(), basis.name()));
     let others = views.chain(free).chain(types).filter(|(_, name)| own(name));
-    let others =
-        others.map(|(kind, name)| format!("{kind} {}", quorate_types::full_name::sql(name)));
+    let others = others.map(|(kind, name)| format!("{kind} {}", name.sql()));
     let routines = catalog.routines().filter(|def| own(&def.name));
     tables.chain(others).chain(routines.map(|def| def.described(catalog))).collect()
 }
 
-fn drop(
+/// Drops schemas. In the whole catalog they may be of any database.
+pub(crate) fn drop(
     catalog: &CatalogSnapshot,
     id: ObjectId,
-    schemas: &[String],
+    schemas: &[SchemaName],
     (if_exists, cascade): (bool, bool),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let mut all: Vec<String> = Vec::new();
     for name in schemas {
-        if SYSTEM_SCHEMAS.contains(&name.as_str()) {
+        let stored = name.stored();
+        if SYSTEM_SCHEMAS.contains(&stored.as_str()) {
             let message = format!("cannot drop schema {name} because it is required by the system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        if !catalog.has_schema(name) {
+        if !catalog.has_schema(&stored) {
             if !if_exists {
-                return Err(missing(name));
+                return Err(missing(&name.local));
             }
             let message = format!("schema \"{name}\" does not exist, skipping");
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
@@ -142,9 +145,11 @@ fn drop(
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         all.extend(inside);
-        match catalog.schema(name) {
+        match catalog.schema(&stored) {
             Some(def) => change.writes.push(WriteOp::delete(codec::schema_key(def.id))),
-            None => put(&SchemaDef { id, name: NO_PUBLIC.to_owned(), comment: None }, change)?,
+            None => {
+                put(&SchemaDef { id, name: SchemaName::new(NO_PUBLIC), comment: None }, change)?
+            }
         }
     }
     if all.is_empty() {
@@ -168,26 +173,27 @@ fn drop(
 
 fn drop_contents(
     catalog: &CatalogSnapshot,
-    schemas: &[String],
+    schemas: &[SchemaName],
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let own = |name: &str| schemas.iter().any(|schema| parts(name).0 == schema);
+    let own = |name: &QualifiedName| schemas.contains(name.parent());
     let tables: Vec<&Arc<TableDef>> = catalog.tables().filter(|table| own(&table.name)).collect();
-    for def in catalog.types().filter(|def| own(&def.name)) {
+    for basis in ColumnBasis::all(catalog).into_iter().filter(|basis| own(basis.name())) {
         let mut others = catalog.tables().filter(|table| !own(&table.name));
-        if let Some(table) = others.find(|table| table.columns.iter().any(|c| def.is_of(c))) {
-            let what = format!("table {} has a column of type {}", table.name, def.sql_name());
-            return Err(
-                SqlError::unsupported("dropping a type that other schemas use").with_detail(what)
-            );
+        if let Some(table) = others.find(|table| table.columns.iter().any(|c| basis.is_of(c))) {
+            let (word, name) = (basis.word(), basis.name().sql());
+            let what = format!("table {} has a column of {word} {name}", table.name);
+            let error =
+                SqlError::unsupported(format_args!("dropping a {word} that other schemas use"));
+            return Err(error.with_detail(what));
         }
-        change.writes.push(WriteOp::delete(codec::type_key(def.id)));
+        change.writes.push(WriteOp::delete(codec::type_key(basis.id())));
     }
     let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
     change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
     let routines = catalog.routines().filter(|def| own(&def.name));
     change.writes.extend(routines.map(|def| WriteOp::delete(codec::routine_key(def.id))));
-    let names: Vec<String> = tables.iter().map(|table| table.name.clone()).collect();
+    let names: Vec<QualifiedName> = tables.iter().map(|table| table.name.clone()).collect();
     foreign_keys::before_drop(catalog, &names, true, change)?;
     for table in tables {
         match table.materialized {
@@ -213,16 +219,19 @@ fn rename(
         });
     };
     check_new(catalog, to)?;
-    let own = |full: &str| parts(full).0 == name;
+    let own = |object: &QualifiedName| object.schema() == name;
     if catalog.types().any(|def| own(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has types"));
     }
+    if catalog.collations().any(|def| own(&def.name)) {
+        return Err(SqlError::unsupported("renaming a schema that has collations"));
+    }
     for view in catalog.views().filter(|view| own(&view.name)) {
-        let name = in_schema(to, local(&view.name));
+        let name = view.name.with_schema(to);
         change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
     }
     for def in catalog.routines().filter(|def| own(&def.name)) {
-        let name = in_schema(to, local(&def.name));
+        let name = def.name.with_schema(to);
         change.writes.push(codec::put_routine(&RoutineDef { name, ..RoutineDef::clone(def) })?);
     }
     let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| own(&def.name)).collect();
@@ -237,21 +246,21 @@ fn rename(
         }
     }
     put_moved(&moved, to, change)?;
-    put(&SchemaDef { name: to.to_owned(), ..SchemaDef::clone(def) }, change)
+    put(&SchemaDef { name: SchemaName::new(to), ..SchemaDef::clone(def) }, change)
 }
 
 /// Moves a table and its indexes to another schema.
 fn move_table(table: &mut TableDef, schema: &str) {
-    table.name = in_schema(schema, local(&table.name));
+    table.name = table.name.with_schema(schema);
     for index in &mut table.indexes {
-        index.name = in_schema(schema, local(&index.name));
+        index.name = index.name.with_schema(schema);
     }
 }
 
 /// Defaults of a table name the schema that these sequences will be in.
 fn move_sequences(table: &mut TableDef, sequences: &[&SequenceDef], schema: &str) {
     for def in sequences {
-        sequences::change::rename_in(table, &def.name, &in_schema(schema, local(&def.name)));
+        sequences::change::rename_in(table, &def.name, &def.name.with_schema(schema));
     }
 }
 
@@ -261,7 +270,7 @@ fn put_moved(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     for def in sequences {
-        let name = in_schema(schema, local(&def.name));
+        let name = def.name.with_schema(schema);
         change.writes.push(codec::put_sequence(&SequenceDef { name, ..SequenceDef::clone(def) })?);
     }
     Ok(())
@@ -280,8 +289,8 @@ pub(crate) fn set_schema(
     let owned: Vec<&SequenceDef> = sequences::change::owned(catalog, table.id, None).collect();
     let indexes = table.indexes.iter().map(|index| &index.name);
     let names = [&table.name].into_iter().chain(indexes).chain(owned.iter().map(|def| &def.name));
-    let taken = |name: &&str| catalog.is_taken(&in_schema(schema, name));
-    if let Some(name) = names.map(|name| local(name)).find(taken) {
+    let taken = |name: &&str| catalog.is_taken(&QualifiedName::new(schema, name));
+    if let Some(name) = names.map(|name| name.local()).find(taken) {
         let message = format!("relation \"{name}\" already exists in schema \"{schema}\"");
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
     }

@@ -20,8 +20,12 @@ impl Checked<'_> {
                     false => Err(denied("database", name)),
                 }
             }
-            SchemaOp::Drop { names, .. } => self.own_all(Sort::Schema, names),
-            SchemaOp::Rename(name, _) | SchemaOp::Comment(name, _) => self.owns(Sort::Schema, name),
+            SchemaOp::Drop { names, .. } => {
+                names.iter().try_for_each(|name| self.owns_unqualified(Sort::Schema, name))
+            }
+            SchemaOp::Rename(name, _) | SchemaOp::Comment(name, _) => {
+                self.owns_unqualified(Sort::Schema, name)
+            }
         }
     }
 }

@@ -8,11 +8,12 @@ use quorate_catalog::store::{self, codec};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef, TableDef};
 use quorate_syntax::print::literal;
 use quorate_txn::sequence::SequenceState;
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{PgType, full_name};
+use quorate_types::names::QualifiedName;
 
 use super::{SequenceOp, SequenceOptions};
-use crate::messages::{exists, missing, short_name};
+use crate::messages::{exists, missing, shortened};
 
 impl SequenceOp {
     pub(crate) fn apply(
@@ -109,7 +110,7 @@ impl SequenceOptions {
     ///
     /// # Errors
     /// As [`SequenceOptions::apply`].
-    pub fn create(&self, id: ObjectId, name: String) -> SqlResult<SequenceDef> {
+    pub fn create(&self, id: ObjectId, name: QualifiedName) -> SqlResult<SequenceDef> {
         let ty = self.ty.unwrap_or(PgType::Int8);
         let (start, increment, min, max) = (1, 1, 1, bounds(ty).1);
         let (cycle, cache, owner) = (false, 1, None);
@@ -133,13 +134,13 @@ impl SequenceOptions {
 /// `CREATE SEQUENCE`
 pub(crate) fn create(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     if_not_exists: bool,
     options: &SequenceOptions,
     id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let name = short_name(name);
+    let name = shortened(name);
     if catalog.is_taken(&name) {
         return exists(&name, if_not_exists, change);
     }
@@ -152,7 +153,7 @@ pub(crate) fn create(
 /// `ALTER SEQUENCE`
 pub(crate) fn alter(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     if_exists: bool,
     options: &SequenceOptions,
     change: &mut CatalogChange,
@@ -184,8 +185,8 @@ pub(crate) fn alter(
 /// Updates the defaults that call a renamed sequence.
 pub(crate) fn renamed_in_defaults(
     catalog: &CatalogSnapshot,
-    from: &str,
-    to: &str,
+    from: &QualifiedName,
+    to: &QualifiedName,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     for table in catalog.tables() {
@@ -198,7 +199,7 @@ pub(crate) fn renamed_in_defaults(
 }
 
 /// Renames a sequence in a table's defaults. Returns whether any of them changed.
-pub fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
+pub fn rename_in(table: &mut TableDef, from: &QualifiedName, to: &QualifiedName) -> bool {
     let mut names = false;
     for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
         if let Some(sql) = renamed(&default.sql, from, to) {
@@ -210,22 +211,22 @@ pub fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
 }
 
 /// The default of a serial or identity column.
-pub fn next_value_of(sequence: &str) -> String {
-    format!("nextval({}::regclass)", literal(&full_name::sql(sequence)))
+pub fn next_value_of(sequence: &QualifiedName) -> String {
+    format!("nextval({}::regclass)", literal(&sequence.sql()))
 }
 
 /// A default with another name for a sequence; `None` if it does not name that.
-fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
-    if !may_contain(default, full_name::local(from)) {
+fn renamed(default: &str, from: &QualifiedName, to: &QualifiedName) -> Option<String> {
+    if !may_contain(default, from.local()) {
         return None;
     }
     let (mut expr, found) = (expressions::parse(default).ok()?, Cell::new(false));
     rename_sequences(&mut expr, |text| {
         let name = match parts_of_name(text).ok()?.as_slice() {
-            [.., schema, name] => full_name::in_schema(schema, name),
-            alone => alone.concat(),
+            [.., schema, name] => QualifiedName::new(schema, name),
+            alone => QualifiedName::public(&alone.concat()),
         };
-        (name == from).then(|| full_name::sql(to)).inspect(|_| found.set(true))
+        (name == *from).then(|| to.sql()).inspect(|_| found.set(true))
     });
     found.get().then(|| expressions::printed(&expr))
 }
@@ -233,7 +234,7 @@ fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
 /// `DROP SEQUENCE`
 pub(crate) fn drop(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     if_exists: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {

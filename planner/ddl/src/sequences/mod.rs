@@ -5,6 +5,7 @@ mod rights;
 pub mod syntax;
 
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 
 /// The sequence options of a statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -26,9 +27,9 @@ pub struct SequenceOptions {
     /// `CYCLE`, `NO CYCLE`
     pub cycle: Option<bool>,
     /// `OWNED BY`: table and column, or `NONE`.
-    pub owner: Option<Option<(String, String)>>,
+    pub owner: Option<Option<(QualifiedName, String)>>,
     /// `SEQUENCE NAME`
-    pub name: Option<String>,
+    pub name: Option<QualifiedName>,
 }
 
 /// A statement on sequences.
@@ -37,7 +38,7 @@ pub enum SequenceOp {
     /// `CREATE SEQUENCE`
     Create {
         /// The sequence's name.
-        name: String,
+        name: QualifiedName,
         /// `IF NOT EXISTS`
         if_not_exists: bool,
         /// The sequence's options.
@@ -46,7 +47,7 @@ pub enum SequenceOp {
     /// `ALTER SEQUENCE`
     Alter {
         /// The sequence's name.
-        name: String,
+        name: QualifiedName,
         /// `IF EXISTS`
         if_exists: bool,
         /// The sequence's new options.
@@ -55,7 +56,7 @@ pub enum SequenceOp {
     /// `DROP SEQUENCE`
     Drop {
         /// Names of the sequences.
-        names: Vec<String>,
+        names: Vec<QualifiedName>,
         /// `IF EXISTS`
         if_exists: bool,
         /// `CASCADE`

@@ -20,7 +20,6 @@ use quorate_catalog::{
     NewType, ObjectId, Referrer, TableDef, Work,
 };
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{beside, local};
 use quorate_types::{DIGITS_MAX, PgType};
 
 use super::change::{column_def, count_by};
@@ -286,7 +285,7 @@ impl Alteration {
 }
 
 fn rename(catalog: &CatalogSnapshot, table: &mut TableDef, to: &str) -> SqlResult<()> {
-    let to = beside(&table.name, &short_name(to));
+    let to = table.name.with_local(&short_name(to));
     if catalog.is_taken(&to) {
         let message = format!("relation \"{to}\" already exists");
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
@@ -574,7 +573,7 @@ fn rename_constraint(
     to: &str,
 ) -> SqlResult<()> {
     let to = short_name(to);
-    let full = beside(&table.name, &to);
+    let full = table.name.with_local(&to);
     if table.checks.iter().any(|check| check.name == to) || catalog.is_taken(&full) {
         let message = format!("constraint \"{to}\" for relation \"{}\" already exists", table.name);
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -582,7 +581,7 @@ fn rename_constraint(
     let check = table.checks.iter_mut().find(|check| check.name == from).map(|c| &mut c.name);
     let key = table.foreign_keys.iter_mut().find(|key| key.name == from);
     let check = check.or(key.map(|key| &mut key.name));
-    let index = table.indexes.iter_mut().find(|i| i.constraint && local(&i.name) == from);
+    let index = table.indexes.iter_mut().find(|i| i.constraint && i.name.local() == from);
     match (check, index) {
         (None, Some(index)) => index.name = full,
         (Some(name), _) => {
@@ -663,7 +662,7 @@ fn set_type(
 
 /// Adds a CHECK constraint and returns its name. Unless `valid`, it holds for new rows only.
 pub(super) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> SqlResult<String> {
-    let of = local(&table.name);
+    let of = table.name.local();
     let column = if let [column] = check.columns.as_slice() { column } else { "" };
     let taken = |name: &str| {
         table.checks.iter().any(|known| known.name == name) || table.index_named(name).is_some()
@@ -725,7 +724,7 @@ fn drop_constraint(
         table.valid_then.retain(|known| known != name);
         return Ok(());
     }
-    match table.indexes.iter().position(|index| index.constraint && local(&index.name) == name) {
+    match table.indexes.iter().position(|index| index.constraint && index.name.local() == name) {
         Some(at) if table.indexes[at].id == IndexId::PRIMARY => {
             drop_primary(catalog, table);
             Ok(())

@@ -5,7 +5,7 @@ use quorate_catalog::store::codec;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, SequenceDef, TableDef, names};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::beside;
+use quorate_types::names::QualifiedName;
 
 use super::{Alteration, alter};
 use crate::messages::{exists, missing, short_name};
@@ -14,7 +14,7 @@ use crate::sequences;
 /// Alters a relation of any kind.
 pub(crate) fn alter(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     (if_exists, alterations): (bool, &[Alteration]),
     ids: &mut dyn FnMut() -> u64,
     change: &mut CatalogChange,
@@ -35,10 +35,10 @@ pub(crate) fn alter(
     }
     alterations.iter().try_for_each(|alteration| match alteration {
         Alteration::Only | Alteration::Nothing | Alteration::Then(_) => Ok(()),
-        Alteration::Rename(to) => rename(catalog, name, beside(name, &short_name(to)), change),
+        Alteration::Rename(to) => rename(catalog, name, name.with_local(&short_name(to)), change),
         Alteration::SetSchema(schema) if catalog.index(name).is_none() => {
             match names::moved_name(catalog, name, schema)? {
-                same if same == name => Ok(()),
+                same if same == *name => Ok(()),
                 to => rename(catalog, name, to, change),
             }
         }
@@ -58,12 +58,16 @@ pub(crate) fn alter(
     })
 }
 
-fn wrong_kind(name: &str, kind: &str) -> SqlError {
+fn wrong_kind(name: &QualifiedName, kind: &str) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {kind}"))
 }
 
 /// Refuses a relation that is of another kind than the statement says.
-pub(crate) fn check_kind(catalog: &CatalogSnapshot, name: &str, tag: &str) -> SqlResult<()> {
+pub(crate) fn check_kind(
+    catalog: &CatalogSnapshot,
+    name: &QualifiedName,
+    tag: &str,
+) -> SqlResult<()> {
     let of_query = || catalog.table(name).is_some_and(|table| table.materialized.is_some());
     let kind = match tag {
         "ALTER INDEX" => return Ok(()),
@@ -75,8 +79,8 @@ pub(crate) fn check_kind(catalog: &CatalogSnapshot, name: &str, tag: &str) -> Sq
 
 fn rename(
     catalog: &CatalogSnapshot,
-    from: &str,
-    name: String,
+    from: &QualifiedName,
+    name: QualifiedName,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     if catalog.is_taken(&name) {
@@ -85,7 +89,7 @@ fn rename(
     if let Some(view) = catalog.view(from) {
         change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
     } else if let Some(def) = catalog.sequence(from) {
-        if def.owner.is_some() && beside(from, "") != beside(&name, "") {
+        if def.owner.is_some() && from.parent() != name.parent() {
             let message = "cannot move an owned sequence into another schema";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }

@@ -1,5 +1,5 @@
-//! `ALTER` of tables, views, indexes and sequences, action by action. Those that sqlparser lacks are
-//! read from their tokens.
+//! `ALTER` of tables, views, indexes and sequences, action by action. Those that sqlparser lacks
+//! are read from their tokens.
 
 use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
@@ -8,6 +8,7 @@ use quorate_catalog::{new_type, object_name};
 use quorate_syntax::print::ToSql;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{
     self, AlterColumnOperation, AlterTableOperation, RenameTableNameKind, TableConstraint,
 };
@@ -50,7 +51,7 @@ pub(crate) fn alter_table(alter: &ast::AlterTable, names: Names<'_>) -> SqlResul
 }
 
 fn alteration(
-    table: &str,
+    table: &QualifiedName,
     operation: &AlterTableOperation,
     out: &mut Vec<Alteration>,
     names: Names<'_>,
@@ -228,8 +229,12 @@ fn sharding_first(mut alteration: Alteration) -> Vec<Alteration> {
 }
 
 /// The next action, as sqlparser reads it.
-fn parsed(r: &mut Reader<'_>, table: &str, parse: Parse<'_>) -> SqlResult<Vec<Alteration>> {
-    let name = Token::make_word(quorate_types::full_name::local(table), Some('"'));
+fn parsed(
+    r: &mut Reader<'_>,
+    table: &QualifiedName,
+    parse: Parse<'_>,
+) -> SqlResult<Vec<Alteration>> {
+    let name = Token::make_word(table.local(), Some('"'));
     let head = [Token::make_keyword("ALTER"), Token::make_keyword("TABLE"), name];
     let head = head.map(|token| TokenWithSpan::new(token, r.tokens[0].span));
     let mut action = r.until_comma().to_vec();
@@ -251,7 +256,7 @@ fn parsed(r: &mut Reader<'_>, table: &str, parse: Parse<'_>) -> SqlResult<Vec<Al
 fn action(
     r: &mut Reader<'_>,
     kind: &[&str],
-    (name, if_exists): (&str, bool),
+    (name, if_exists): (&QualifiedName, bool),
 ) -> SqlResult<Option<Alteration>> {
     let then = |op| Alteration::Then(Box::new(op));
     Ok(Some(if let Some(given) = options::parameters(r)? {

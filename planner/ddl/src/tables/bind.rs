@@ -18,7 +18,6 @@ use quorate_functions::REGISTRY;
 use quorate_proto::Timestamp;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use quorate_types::keyenc::Datum;
 use quorate_types::value::value_bytes;
 use quorate_types::{FormatSettings, PgType, style};
@@ -41,14 +40,14 @@ impl TableOp {
         match self {
             Self::Create { name, columns, partition_of, .. } => {
                 if let Some((parent, bound)) = partition_of.as_deref_mut() {
-                    settle_bound(bound, (parent, local(name)), build)?;
+                    settle_bound(bound, (parent, name.local()), build)?;
                 }
                 columns.iter_mut().try_for_each(|column| settle_column(column, build).map(drop))
             }
             Self::Alter { table, alterations, .. } => {
                 for alteration in alterations.iter_mut() {
                     if let Alteration::Attach(parent, bound) = alteration {
-                        settle_bound(bound, (parent, local(table)), build)?;
+                        settle_bound(bound, (parent, table.local()), build)?;
                     }
                 }
                 let table = build.catalog.table(table);
@@ -348,7 +347,8 @@ fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
         && let Some(view) = views::bind::broken_by(&change, build)?.first()
     {
         let retypes = |alteration: &Alteration| matches!(alteration, Alteration::SetType(..));
-        if matches!(op, DdlOp::Table(TableOp::Alter{ alterations, .. }) if alterations.iter().any(retypes))
+        if let DdlOp::Table(TableOp::Alter { alterations, .. }) = op
+            && alterations.iter().any(retypes)
         {
             let message = "cannot alter type of a column used by a view or rule";
             let detail = format!("view {} depends on it", view.name);

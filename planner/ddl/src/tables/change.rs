@@ -11,12 +11,13 @@ use quorate_catalog::{
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 use super::options::TableOptions;
 use super::{NewColumn, NewSequence, TableOp, alter, alter_relation, like, stored_key};
 use crate::constraints::{NewKey, foreign_keys};
 use crate::indexes::change::add_constraint;
-use crate::messages::{exists, missing, short_name};
+use crate::messages::{exists, missing, short_name, shortened};
 use crate::partitions::change::make_partition;
 use crate::sequences;
 use crate::sequences::SequenceOptions;
@@ -56,7 +57,7 @@ impl TableOp {
 
 pub(crate) fn truncate_all(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    names: &[QualifiedName],
     restart: bool,
     (ids, now): (&mut dyn FnMut() -> u64, Timestamp),
     change: &mut CatalogChange,
@@ -71,7 +72,10 @@ pub(crate) fn truncate_all(
 }
 
 /// `TRUNCATE ONLY` must not empty the partitions of a table.
-pub(crate) fn refuse_partitioned(catalog: &CatalogSnapshot, only: &[String]) -> SqlResult<()> {
+pub(crate) fn refuse_partitioned(
+    catalog: &CatalogSnapshot,
+    only: &[QualifiedName],
+) -> SqlResult<()> {
     if only.iter().filter_map(|name| catalog.table(name)).all(|table| table.partitioning.is_none())
     {
         return Ok(());
@@ -110,7 +114,7 @@ pub(crate) fn create_table(
     else {
         return Err(SqlError::internal("no CREATE TABLE"));
     };
-    let name = short_name(name);
+    let name = shortened(name);
     if catalog.is_taken(&name) {
         exists(&name, *if_not_exists, change)?;
     } else if catalog.user_type(&name).is_some() {
@@ -166,7 +170,7 @@ pub(super) fn table_of(catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<Tab
 
 pub(crate) fn set_options(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     if_exists: bool,
     options: &TableOptions,
     change: &mut CatalogChange,
@@ -192,7 +196,7 @@ pub(crate) fn set_options(
 /// The definition of a table with these columns, this primary key and these unique keys.
 pub fn new_table(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     columns: &[NewColumn],
     (primary_key, uniques): (Option<&NewKey>, &[NewKey]),
     id: ObjectId,
@@ -296,7 +300,7 @@ fn restart_sequences(catalog: &CatalogSnapshot, table: ObjectId, change: &mut Ca
 
 pub(crate) fn drop_table(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     if_exists: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -351,7 +355,7 @@ pub(crate) fn empty(
 /// The table gets new storage from a time on.
 fn truncate(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {

@@ -9,6 +9,7 @@ use quorate_catalog::{
 };
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::{NewColumn, NewSequence};
@@ -49,7 +50,7 @@ impl Including {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Like {
     /// The source table's name.
-    pub source: String,
+    pub source: QualifiedName,
     /// How many of the new table's own columns stand before its columns.
     pub at: usize,
     /// What else is taken over.

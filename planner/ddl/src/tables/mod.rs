@@ -17,6 +17,7 @@ pub mod work;
 use quorate_catalog::partitions::Partitioning;
 use quorate_catalog::{ColumnId, DefaultExpr, NewType};
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 
 use self::like::Like;
 use self::options::TableOptions;
@@ -86,7 +87,7 @@ pub enum Alteration {
         /// `IF EXISTS`
         if_exists: bool,
         /// `CASCADE`, with the views that need the column, found out when the statement is planned.
-        cascade: Option<Vec<String>>,
+        cascade: Option<Vec<QualifiedName>>,
     },
     /// `RENAME COLUMN`
     RenameColumn(String, String),
@@ -111,9 +112,9 @@ pub enum Alteration {
     /// `ALTER TABLE ONLY`: its partitions stay as they are.
     Only,
     /// `ATTACH PARTITION`, applied to the partition: the parent table and the bound.
-    Attach(String, NewBound),
+    Attach(QualifiedName, NewBound),
     /// `DETACH PARTITION`, applied to the partition: the parent table.
-    Detach(String),
+    Detach(QualifiedName),
     /// Validates the partition's rows against its bound, which has changed.
     LookAtBound,
     /// Checks the rows against a foreign key again, because its parent has lost a partition.
@@ -163,11 +164,12 @@ pub enum Alteration {
 
 /// A statement on tables.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[expect(clippy::large_enum_variant, reason = "a statement has one")]
 pub enum TableOp {
     /// `CREATE TABLE`
     Create {
         /// Name of the table.
-        name: String,
+        name: QualifiedName,
         /// `IF NOT EXISTS`
         if_not_exists: bool,
         /// The columns.
@@ -189,12 +191,12 @@ pub enum TableOp {
         /// `PARTITION BY`
         partitioning: Option<Box<Partitioning>>,
         /// `PARTITION OF`: the parent table and the bound.
-        partition_of: Option<Box<(String, NewBound)>>,
+        partition_of: Option<Box<(QualifiedName, NewBound)>>,
     },
     /// `DROP TABLE`
     Drop {
         /// Names of the tables.
-        names: Vec<String>,
+        names: Vec<QualifiedName>,
         /// `IF EXISTS`
         if_exists: bool,
         /// `CASCADE`
@@ -203,9 +205,9 @@ pub enum TableOp {
     /// `TRUNCATE`
     Truncate {
         /// Names of the tables.
-        names: Vec<String>,
+        names: Vec<QualifiedName>,
         /// The tables that are named with `ONLY`.
-        only: Vec<String>,
+        only: Vec<QualifiedName>,
         /// `RESTART IDENTITY`
         restart: bool,
         /// `CASCADE`
@@ -214,7 +216,7 @@ pub enum TableOp {
     /// `ALTER TABLE … SET (…)`, `RESET (…)`
     SetOptions {
         /// Name of the table.
-        table: String,
+        table: QualifiedName,
         /// `IF EXISTS`
         if_exists: bool,
         /// What is set.
@@ -223,7 +225,7 @@ pub enum TableOp {
     /// `ALTER TABLE`
     Alter {
         /// Name of the table.
-        table: String,
+        table: QualifiedName,
         /// `IF EXISTS`
         if_exists: bool,
         /// The alterations.
@@ -234,7 +236,7 @@ pub enum TableOp {
         /// The command tag.
         tag: String,
         /// The relation's name.
-        name: String,
+        name: QualifiedName,
         /// `IF EXISTS`
         if_exists: bool,
         /// The alterations.

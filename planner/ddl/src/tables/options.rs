@@ -1,5 +1,5 @@
 //! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
-//! and `constraints` take effect, as do those of [`crate::sharding`]. PostgreSQL's own storage
+//! and `constraints` take effect, as do those of [`super::sharding`]. PostgreSQL's own storage
 //! parameters are accepted and ignored.
 
 use quorate_catalog::TableDef;

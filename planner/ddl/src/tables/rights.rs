@@ -3,7 +3,7 @@
 use quorate_catalog::roles::privileges::{Need, check_needs};
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{in_schema, local};
+use quorate_types::names::QualifiedName;
 
 use super::options::TableOptions;
 use super::sharding::ShardOptions;
@@ -63,7 +63,7 @@ impl Checked<'_> {
     }
 
     /// The privilege on a table covers the partitions that are truncated with it.
-    fn truncates(&self, name: &str, all: &[String]) -> SqlResult<()> {
+    fn truncates(&self, name: &QualifiedName, all: &[QualifiedName]) -> SqlResult<()> {
         let parent = self
             .catalog
             .table(name)
@@ -75,7 +75,7 @@ impl Checked<'_> {
         }
     }
 
-    fn alters(&self, table: &str, alteration: &Alteration) -> SqlResult<()> {
+    fn alters(&self, table: &QualifiedName, alteration: &Alteration) -> SqlResult<()> {
         match alteration {
             Alteration::Attach(parent, _) | Alteration::Detach(parent) => {
                 self.owns(Sort::Table, parent)
@@ -83,7 +83,7 @@ impl Checked<'_> {
             Alteration::AddForeignKey(key, _) => self.refers(key),
             Alteration::AddColumn { column, .. } => self.uses(&column.ty),
             Alteration::SetType(_, ty, _) => self.uses(ty),
-            Alteration::SetSchema(schema) => self.creates(&in_schema(schema, local(table))),
+            Alteration::SetSchema(schema) => self.creates(&table.with_schema(schema)),
             Alteration::Rename(_) => self.creates(table),
             Alteration::SetSharding(options) => self.joins(options),
             Alteration::Then(op)
@@ -100,7 +100,7 @@ impl Checked<'_> {
         options.members(self.catalog).try_for_each(|member| self.owns(Sort::Table, &member.name))
     }
 
-    fn sets_options(&self, name: &str, options: &TableOptions) -> SqlResult<()> {
+    fn sets_options(&self, name: &QualifiedName, options: &TableOptions) -> SqlResult<()> {
         self.owns(Sort::Table, name)?;
         let places = options.replicas.is_some() || options.constraints.is_some();
         let Some(table) = self.catalog.table(name).filter(|_| places) else { return Ok(()) };
@@ -108,7 +108,7 @@ impl Checked<'_> {
         table.fellows(self.catalog, group).try_for_each(|it| self.owns(Sort::Table, &it.name))
     }
 
-    fn alters_table(&self, table: &str, alterations: &[Alteration]) -> SqlResult<()> {
+    fn alters_table(&self, table: &QualifiedName, alterations: &[Alteration]) -> SqlResult<()> {
         self.owns_index(table)?;
         // A default partition is scanned for rows that belong to another partition.
         if !alterations.contains(&Alteration::LookAtBound) {

@@ -10,8 +10,9 @@ use quorate_syntax::ddl_spelling::NULLS_EQUAL;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::walk;
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{PgType, full_name};
+use quorate_types::names::{PUBLIC, QualifiedName};
 use sqlparser::ast::{self, ColumnOption, DataType, GeneratedAs, TableConstraint};
 
 use super::like::{Including, Like};
@@ -145,7 +146,7 @@ pub(crate) fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlRe
 
 /// The constraints that stand among the columns of a table.
 pub(super) struct Keys {
-    table: String,
+    table: QualifiedName,
     pub(super) primary: Option<NewKey>,
     pub(super) uniques: Vec<NewKey>,
     pub(super) checks: Vec<NewCheck>,
@@ -153,7 +154,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub(crate) fn of(table: &str) -> Self {
+    pub(crate) fn of(table: &QualifiedName) -> Self {
         Self {
             table: table.to_owned(),
             primary: None,
@@ -181,8 +182,8 @@ pub(super) fn default_of(expr: &ast::Expr, names: Names<'_>) -> DefaultExpr {
     rename_sequences(&mut expr, |text| {
         let name = object_named(text, names).ok()?;
         let is_there = names.catalog().map(|catalog| catalog.sequence(&name).is_some());
-        let elsewhere = full_name::parts(&name).0 != full_name::PUBLIC && is_there == Some(true);
-        elsewhere.then(|| full_name::sql(&name))
+        let elsewhere = name.schema() != PUBLIC && is_there == Some(true);
+        elsewhere.then(|| name.sql())
     });
     let _: ControlFlow<()> = walk::expressions_mut(&mut expr, |part| {
         if let ast::Expr::Function(call) = part

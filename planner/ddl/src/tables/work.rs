@@ -153,7 +153,7 @@ pub(crate) fn take_back(
                     table.forget_unused_parts();
                     changed(table, change)
                 }
-                Some(found) => indexes::change::drop(catalog, &found.name.clone(), true, change),
+                Some(found) => indexes::change::drop(catalog, &found.name, true, change),
                 None => Ok(()),
             }
         }

@@ -14,7 +14,6 @@ use quorate_catalog::{CatalogChange, CatalogSnapshot, TableDef};
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use sqlparser::ast::{Expr, Ident};
 
 use super::{NewTrigger, TriggerAction, TriggerOp, switches};
@@ -204,14 +203,14 @@ impl TriggerOp {
             TriggerAction::Enable(..) => !table.is_view(),
             _ => true,
         };
-        let message = || format!("relation \"{}\" cannot have this trigger", local(&self.table));
+        let message = || format!("relation \"{}\" cannot have this trigger", self.table.local());
         if is_allowed { Ok(table) } else { error(SqlState::WRONG_OBJECT_TYPE, message()) }
     }
 
     pub(crate) fn missing(&self, name: &str) -> SqlError {
         SqlError::new(
             SqlState::UNDEFINED_OBJECT,
-            format!("trigger \"{name}\" for table \"{}\" does not exist", local(&self.table)),
+            format!("trigger \"{name}\" for table \"{}\" does not exist", self.table.local()),
         )
     }
 
@@ -229,7 +228,7 @@ impl TriggerOp {
         let check_free = |name: &String| match place(name) {
             Ok(_) => error(
                 SqlState::DUPLICATE_OBJECT,
-                format!("trigger \"{name}\" for relation \"{}\" already exists", local(&old.name)),
+                format!("trigger \"{name}\" for relation \"{}\" already exists", old.name.local()),
             ),
             Err(_) => Ok(()),
         };

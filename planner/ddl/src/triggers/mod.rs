@@ -9,12 +9,13 @@ pub mod syntax;
 
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::triggers::{Enabled, TriggerDef};
+use quorate_types::names::QualifiedName;
 
 /// A statement on the triggers of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TriggerOp {
     /// The table.
-    pub table: String,
+    pub table: QualifiedName,
     /// `IF EXISTS`
     pub if_exists: bool,
     /// What is done.

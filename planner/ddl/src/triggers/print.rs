@@ -18,7 +18,8 @@ impl Shown<'_> {
     pub fn trigger_action(&self, def: &TriggerDef) -> String {
         let function = match &def.function {
             TriggerFunction::Routine(id) => {
-                visible_name(self.catalog.name_by_id(*id).unwrap_or_default(), self.path)
+                let name = self.catalog.name_by_id(*id);
+                name.map(|name| visible_name(name, self.path)).unwrap_or_default()
             }
             TriggerFunction::BuiltIn(name) => name.clone(),
         };

@@ -7,6 +7,7 @@ use quorate_catalog::triggers::{
     Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction,
 };
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use super::{NewTrigger, Switched, TriggerAction, TriggerOp};
@@ -18,7 +19,7 @@ fn expect(r: &mut Reader<'_>, words: &[&str]) -> SqlResult<()> {
 }
 
 /// `name ON table`
-pub(crate) fn named(r: &mut Reader<'_>, if_exists: bool) -> SqlResult<(String, String)> {
+pub(crate) fn named(r: &mut Reader<'_>, if_exists: bool) -> SqlResult<(String, QualifiedName)> {
     let name = r.name()?;
     expect(r, &["on"])?;
     Ok((name, r.object_if(if_exists)?))
@@ -129,7 +130,7 @@ fn create(
     r: &mut Reader<'_>,
     replaces: bool,
     is_constraint: bool,
-) -> SqlResult<(String, TriggerAction)> {
+) -> SqlResult<(QualifiedName, TriggerAction)> {
     let name = r.name()?;
     let timing = if r.take("after") {
         Timing::After

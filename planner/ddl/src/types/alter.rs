@@ -11,7 +11,7 @@ use quorate_catalog::{
 use quorate_types::EnumType;
 use quorate_types::enums::EnumDef;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{beside, local};
+use quorate_types::names::QualifiedName;
 use quorate_types::simple::composite::{RowDef, RowType};
 
 use super::change::{resolved, taken};
@@ -20,7 +20,7 @@ use crate::messages::short_name;
 
 pub(crate) fn alter(
     catalog: &CatalogSnapshot,
-    (name, is_domain): (&str, bool),
+    (name, is_domain): (&QualifiedName, bool),
     alteration: &TypeAlteration,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -30,7 +30,7 @@ pub(crate) fn alter(
     let mut def = TypeDef::clone(before);
     match (alteration, &mut def.kind) {
         _ if is_domain && before.domain().is_none() => return wrong("a domain"),
-        (TypeAlteration::Rename(to), _) => rename(&mut def, beside(name, &short_name(to))),
+        (TypeAlteration::Rename(to), _) => rename(&mut def, name.with_local(&short_name(to))),
         (TypeAlteration::SetSchema(to), _) => {
             rename(&mut def, names::moved_name(catalog, name, to)?);
         }
@@ -45,7 +45,7 @@ pub(crate) fn alter(
         (_, TypeKind::Domain(own)) if is_domain => alter_domain(name, own, alteration, change)?,
         _ => return wrong("an enum"),
     }
-    if def.name != name || matches!(alteration, TypeAlteration::Rename(_)) {
+    if def.name != *name || matches!(alteration, TypeAlteration::Rename(_)) {
         taken(catalog, &def.name)?;
     }
     if def == **before {
@@ -55,14 +55,14 @@ pub(crate) fn alter(
     write_users(catalog, before, def, change)
 }
 
-fn rename(def: &mut TypeDef, name: String) {
+fn rename(def: &mut TypeDef, name: QualifiedName) {
     def.name.clone_from(&name);
     match &mut def.kind {
         TypeKind::Enum(own) => *own = EnumType::of(EnumDef { name, ..own.def().clone() }),
         TypeKind::Composite(own) => {
             *own = RowType::of(RowDef { name, ..RowDef::clone(&own.def()) })
         }
-        TypeKind::Domain(_) | TypeKind::Collation(_) => {}
+        TypeKind::Domain(_) => {}
     }
 }
 
@@ -77,7 +77,7 @@ fn with_fields(
         row.fields.iter().map(|(name, ty)| (name.clone(), NewType::Known(*ty))).collect();
     let place = |fields: &[(String, NewType)], name: &str| {
         fields.iter().position(|(known, _)| known == name).ok_or_else(|| {
-            let of = local(&def.name);
+            let of = def.name.local();
             let message = format!("column \"{name}\" of relation \"{of}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         })
@@ -131,7 +131,7 @@ fn with_labels(
 
 /// Stored values were validated by the earlier steps ([`crate::DdlOp::steps`]).
 fn alter_domain(
-    name: &str,
+    name: &QualifiedName,
     domain: &mut DomainDef,
     alteration: &TypeAlteration,
     change: &mut CatalogChange,
@@ -146,7 +146,7 @@ fn alter_domain(
         TypeAlteration::SetDefault(default) => domain.default.clone_from(default),
         TypeAlteration::SetNullable(nullable) => domain.nullable = *nullable,
         TypeAlteration::AddCheck(check) => {
-            let check = check.named(local(name), "", |own| place(own).is_ok())?;
+            let check = check.named(name.local(), "", |own| place(own).is_ok())?;
             domain.checks.push(check);
         }
         TypeAlteration::DropCheck(check, if_exists) => match place(check) {

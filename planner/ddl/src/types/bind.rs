@@ -2,6 +2,7 @@
 
 use quorate_catalog::expressions::texts::Role;
 use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
 
 use super::{NewKind, TypeAlteration, TypeOp};
 use crate::bind::{Build, settle_default};
@@ -24,7 +25,7 @@ impl TypeOp {
 }
 
 pub(crate) fn settle_domain(
-    name: &str,
+    name: &QualifiedName,
     alteration: &mut TypeAlteration,
     build: &Build<'_>,
 ) -> SqlResult<()> {

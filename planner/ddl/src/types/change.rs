@@ -1,19 +1,20 @@
 //! Creates and drops types.
 
+use quorate_catalog::collations::CollationDef;
 use quorate_catalog::kv::WriteOp;
 use quorate_catalog::store::{self, codec};
-use quorate_catalog::types::collations::{self, MARK};
 use quorate_catalog::types::{DomainDef, undefined_type};
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, CheckDef, ColumnDef, NewType, ObjectId, TableDef, TypeDef,
     TypeKind,
 };
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::simple::composite::RowType;
-use quorate_types::{PgType, full_name};
 
 use super::{DropMode, NewKind, TypeOp};
-use crate::messages::short_name;
+use crate::messages::shortened;
 use crate::tables;
 
 impl TypeOp {
@@ -40,23 +41,35 @@ impl TypeOp {
 
 pub(crate) fn drop_types(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    names: &[QualifiedName],
     mode: DropMode,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
+    let id_of = |name: &QualifiedName| catalog.user_type(name).map(|def| def.id);
+    drop_each(catalog, names, id_of, change, |left, name, change| drop(left, name, mode, change))
+}
+
+/// Drops types or collations, the newest first. `drop_one` gets the catalog that is left.
+pub(crate) fn drop_each(
+    catalog: &CatalogSnapshot,
+    names: &[QualifiedName],
+    id_of: impl Fn(&QualifiedName) -> Option<ObjectId>,
+    change: &mut CatalogChange,
+    drop_one: impl Fn(&CatalogSnapshot, &QualifiedName, &mut CatalogChange) -> SqlResult<()>,
+) -> SqlResult<()> {
     // A type can only contain older ones.
-    let mut names: Vec<&String> = names.iter().collect();
-    names.sort_by_key(|name| std::cmp::Reverse(catalog.user_type(name).map(|def| def.id)));
+    let mut names: Vec<&QualifiedName> = names.iter().collect();
+    names.sort_by_key(|name| std::cmp::Reverse(id_of(name)));
     names.dedup();
     for name in names {
-        // A table may have columns of several of the types.
+        // A table may have columns of several of them.
         let left = (!change.writes.is_empty()).then(|| store::change::after(catalog, change));
-        drop(left.transpose()?.as_ref().unwrap_or(catalog), name, mode, change)?;
+        drop_one(left.transpose()?.as_ref().unwrap_or(catalog), name, change)?;
     }
     Ok(())
 }
 
-pub(super) fn taken(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
+pub(super) fn taken(catalog: &CatalogSnapshot, name: &QualifiedName) -> SqlResult<()> {
     if catalog.user_type(name).is_none() && catalog.table(name).is_none() {
         return Ok(());
     }
@@ -67,17 +80,14 @@ pub(super) fn taken(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
 /// `CREATE TYPE`, `CREATE DOMAIN`
 pub(crate) fn create(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     kind: &NewKind,
     id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let (whole, name) = (name, short_name(name));
+    let name = shortened(name);
+    taken(catalog, &name)?;
     let def = match kind {
-        NewKind::Collation(new, if_not_exists) => {
-            return new.create(catalog, (id, whole), *if_not_exists, change);
-        }
-        _ if let Err(error) = taken(catalog, &name) => return Err(error),
         NewKind::Enum(labels) => TypeDef::of_labels(id, &name, labels)?,
         NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
         NewKind::Domain { ty, nullable, default, checks } => {
@@ -90,7 +100,7 @@ pub(crate) fn create(
             let mut named: Vec<CheckDef> = Vec::with_capacity(checks.len());
             for check in checks {
                 let taken = |name: &str| named.iter().any(|known| known.name == name);
-                named.push(check.named(full_name::local(&name), "", taken)?);
+                named.push(check.named(name.local(), "", taken)?);
             }
             named.sort_by(|a, b| a.name.cmp(&b.name));
             let (nullable, default) = (*nullable, default.clone().or(inherited));
@@ -126,13 +136,13 @@ pub(super) fn resolved(
 /// `DROP TYPE`, `DROP DOMAIN`
 fn drop(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     mode: DropMode,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let def = match catalog.user_type(name) {
         Some(def) => def,
-        None if PgType::by_name(name).is_some() => {
+        None if name.schema() == PUBLIC && PgType::by_name(name.local()).is_some() => {
             let message = format!("cannot drop type {name} because it is required by the system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
@@ -141,32 +151,110 @@ fn drop(
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
             return Ok(());
         }
-        None if let Some(name) = name.strip_suffix(MARK) => {
-            return Err(collations::missing(name));
-        }
+
         None => return Err(undefined_type(name)),
     };
     if mode.domain && !matches!(def.kind, TypeKind::Domain(_)) {
         let message = format!("\"{name}\" is not a domain");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    let uses = uses_of(catalog, def, mode.cascade, change)?;
-    drop_with(def, &uses, mode.cascade, change)?;
-    change.writes.push(WriteOp::delete(codec::type_key(def.id)));
-    Ok(())
+    ColumnBasis::Type(def).drop(catalog, mode.cascade, change)
 }
 
-/// Lists what uses a type. With `cascade`, drops the columns of that type.
+/// A type or a collation: an object that columns and types are made of.
+#[derive(Clone, Copy)]
+pub(crate) enum ColumnBasis<'a> {
+    Type(&'a TypeDef),
+    Collation(&'a CollationDef),
+}
+
+impl<'a> ColumnBasis<'a> {
+    /// Those of a catalog, by id.
+    pub fn all(catalog: &'a CatalogSnapshot) -> Vec<Self> {
+        let types = catalog.types().map(|def| Self::Type(def));
+        let mut all =
+            Vec::from_iter(types.chain(catalog.collations().map(|def| Self::Collation(def))));
+        all.sort_by_key(|basis| basis.id());
+        all
+    }
+
+    pub fn by_id(catalog: &'a CatalogSnapshot, id: ObjectId) -> Option<Self> {
+        match catalog.type_by_id(id) {
+            Some(def) => Some(Self::Type(def)),
+            None => Some(Self::Collation(catalog.collation_by_id(id)?)),
+        }
+    }
+
+    pub fn id(self) -> ObjectId {
+        match self {
+            Self::Type(def) => def.id,
+            Self::Collation(def) => def.id,
+        }
+    }
+
+    pub fn name(self) -> &'a QualifiedName {
+        match self {
+            Self::Type(def) => &def.name,
+            Self::Collation(def) => &def.name,
+        }
+    }
+
+    /// The kind of object, as messages call it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Type(_) => "type",
+            Self::Collation(_) => "collation",
+        }
+    }
+
+    /// Whether a column names it, rather than a domain that is made of it.
+    pub fn is_of(self, column: &ColumnDef) -> bool {
+        match self {
+            Self::Type(def) => def.is_of(column),
+            Self::Collation(def) => column.domain.is_none() && def.is_in(column.ty),
+        }
+    }
+
+    /// Whether a column cannot exist without it.
+    pub fn is_needed_by(self, column: &ColumnDef) -> bool {
+        match self {
+            Self::Type(def) => def.is_of(column) || def.is_in(column.ty),
+            Self::Collation(def) => def.is_in(column.ty),
+        }
+    }
+
+    fn is_part_of(self, other: &TypeDef) -> bool {
+        match self {
+            Self::Type(def) => def.is_part_of(other),
+            Self::Collation(def) => def.is_in(other.ty()),
+        }
+    }
+
+    /// Drops it, and with `cascade` the columns and domains that are made of it.
+    pub fn drop(
+        self,
+        catalog: &CatalogSnapshot,
+        cascade: bool,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let uses = uses_of(catalog, self, cascade, change)?;
+        drop_with(self, &uses, cascade, change)?;
+        change.writes.push(WriteOp::delete(codec::type_key(self.id())));
+        Ok(())
+    }
+}
+
+/// Lists what uses a type or a collation. With `cascade`, drops the columns that do.
 fn uses_of(
     catalog: &CatalogSnapshot,
-    def: &TypeDef,
+    basis: ColumnBasis<'_>,
     cascade: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<Vec<String>> {
     let mut uses = Vec::new();
     for table in catalog.tables() {
         let mut left = TableDef::clone(table);
-        let is_affected = |column: &&ColumnDef| def.is_of(column) || def.is_in(column.ty);
+        let is_affected = |column: &&ColumnDef| basis.is_needed_by(column);
         for column in table.columns.iter().rev().filter(is_affected) {
             uses.push(format!("column {} of table {}", column.name, table.name));
             if cascade {
@@ -178,7 +266,7 @@ fn uses_of(
             store::change::changed(left, change)?;
         }
     }
-    for other in catalog.types().filter(|other| def.is_part_of(other)) {
+    for other in catalog.types().filter(|other| basis.is_part_of(other)) {
         match other.kind {
             TypeKind::Domain(_) => change.writes.push(WriteOp::delete(codec::type_key(other.id))),
             _ if cascade => return Err(SqlError::unsupported("CASCADE to a composite type")),
@@ -189,14 +277,14 @@ fn uses_of(
     Ok(uses)
 }
 
-/// Reports what is dropped with a type, or refuses the drop because of it.
+/// Reports what is dropped with a type or a collation, or refuses the drop because of it.
 fn drop_with(
-    def: &TypeDef,
+    basis: ColumnBasis<'_>,
     uses: &[String],
     cascade: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let shown = def.sql_name();
+    let shown = format!("{} {}", basis.word(), basis.name().sql());
     match (uses, cascade) {
         ([], _) => {}
         ([one], true) => {
@@ -211,8 +299,8 @@ fn drop_with(
             change.notices.push(notice.with_detail(detail));
         }
         (uses, false) => {
-            let message = format!("cannot drop type {shown} because other objects depend on it");
-            let detail = uses.iter().map(|one| format!("{one} depends on type {shown}"));
+            let message = format!("cannot drop {shown} because other objects depend on it");
+            let detail = uses.iter().map(|one| format!("{one} depends on {shown}"));
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(detail.collect::<Vec<_>>().join("\n"))
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));

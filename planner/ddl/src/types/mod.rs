@@ -7,11 +7,10 @@ pub(crate) mod reshaping;
 mod rights;
 pub mod syntax;
 
-use quorate_catalog::types::collations::MARK;
 use quorate_catalog::{DefaultExpr, NewType};
 use quorate_types::enums::Side;
+use quorate_types::names::QualifiedName;
 
-use crate::collations::NewCollation;
 use crate::constraints::NewCheck;
 
 /// What a `CREATE TYPE` or `CREATE DOMAIN` makes.
@@ -19,8 +18,7 @@ use crate::constraints::NewCheck;
 pub enum NewKind {
     /// `ENUM`, with these labels.
     Enum(Vec<String>),
-    /// A collation; true with `IF NOT EXISTS`.
-    Collation(NewCollation, bool),
+
     /// A composite type with these fields.
     Composite(Vec<(String, NewType)>),
     /// A domain.
@@ -98,14 +96,14 @@ pub enum TypeOp {
     /// `CREATE TYPE`, `CREATE DOMAIN`
     Create {
         /// The type's name.
-        name: String,
+        name: QualifiedName,
         /// The kind of type, with its definition.
         kind: NewKind,
     },
     /// `ALTER TYPE`
     Alter {
         /// The type's name.
-        name: String,
+        name: QualifiedName,
         /// The alteration.
         alteration: TypeAlteration,
         /// `ALTER DOMAIN`
@@ -114,7 +112,7 @@ pub enum TypeOp {
     /// `DROP TYPE`, `DROP DOMAIN`
     Drop {
         /// Names of the types.
-        names: Vec<String>,
+        names: Vec<QualifiedName>,
         /// The options of the drop.
         mode: DropMode,
     },
@@ -125,14 +123,12 @@ impl TypeOp {
     pub fn tag(&self) -> &str {
         match self {
             Self::Create { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",
-            Self::Create { kind: NewKind::Collation(..), .. } => "CREATE COLLATION",
+
             Self::Create { .. } => "CREATE TYPE",
             Self::Alter { domain: true, .. } => "ALTER DOMAIN",
             Self::Alter { .. } => "ALTER TYPE",
             Self::Drop { mode: DropMode { domain: true, .. }, .. } => "DROP DOMAIN",
-            Self::Drop { names, .. } if names.iter().all(|name| name.ends_with(MARK)) => {
-                "DROP COLLATION"
-            }
+
             Self::Drop { .. } => "DROP TYPE",
         }
     }

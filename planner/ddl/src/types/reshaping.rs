@@ -18,7 +18,7 @@ use quorate_catalog::{
 };
 use quorate_types::RowType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use super::{TypeAlteration, TypeOp};
@@ -50,7 +50,7 @@ fn check_texts(
         catalog.tables().flat_map(|def| def.texts().into_iter().map(|sql| (def.id, sql)));
     let of_views = catalog.views().map(|view| (view.id, view.sql.clone()));
     let of_types = catalog.types().flat_map(|it| it.texts().into_iter().map(|sql| (it.id, sql)));
-    let name = local(catalog.name_by_id(id).unwrap_or_default());
+    let name = catalog.name_by_id(id).map_or("", QualifiedName::local);
     let is_affected = |sql: &str| {
         let tokens = quorate_syntax::tokens::tokenize(sql).unwrap_or_default();
         let words = |at: usize| {
@@ -175,14 +175,22 @@ impl DdlOp {
         let mut tables: Vec<&TableDef> = Vec::new();
         for (table, column) in columns_of_rows(catalog, id) {
             if is_refused {
-                return Err(in_use(catalog.name_by_id(id).unwrap_or_default(), table, column));
+                return Err(in_use(
+                    catalog.name_by_id(id).map_or("", QualifiedName::local),
+                    table,
+                    column,
+                ));
             }
             // The two ends of a key would be converted one after the other.
             let of_table = table.foreign_keys.iter().map(|key| &key.columns);
             let mut keys =
                 of_table.chain(referring(catalog, table.id).map(|it| &it.1.parent_columns));
             if is_resized && keys.any(|columns| columns.contains(&column.id)) {
-                return Err(in_use(catalog.name_by_id(id).unwrap_or_default(), table, column));
+                return Err(in_use(
+                    catalog.name_by_id(id).map_or("", QualifiedName::local),
+                    table,
+                    column,
+                ));
             }
             tables.extend(is_resized.then_some(&**table));
         }
@@ -308,7 +316,7 @@ fn write_copies(
 
 /// `0A000` for a change of a type that its stored values cannot follow.
 pub(crate) fn in_use(name: &str, table: &TableDef, column: &ColumnDef) -> SqlError {
-    let (name, table, column) = (local(name), local(&table.name), &column.name);
+    let (table, column) = (table.name.local(), &column.name);
     let message =
         format!("cannot alter type \"{name}\" because column \"{table}.{column}\" uses it");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -330,7 +338,7 @@ pub(crate) fn refit(catalog: &CatalogSnapshot, table: &mut TableDef) -> SqlResul
     }
 }
 
-pub(super) fn contains_itself(name: &str) -> SqlError {
-    let message = format!("composite type {} cannot be made a member of itself", local(name));
+pub(super) fn contains_itself(name: &QualifiedName) -> SqlError {
+    let message = format!("composite type {} cannot be made a member of itself", name.local());
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }

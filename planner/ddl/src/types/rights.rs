@@ -2,7 +2,6 @@
 
 use quorate_catalog::roles::Sort;
 use quorate_types::error::SqlResult;
-use quorate_types::full_name::{in_schema, local};
 
 use super::{TypeAlteration, TypeOp};
 use crate::rights::Checked;
@@ -12,7 +11,7 @@ impl Checked<'_> {
         match op {
             TypeOp::Create { name, .. } => self.creates(name),
             TypeOp::Alter { name, alteration: TypeAlteration::SetSchema(to), .. } => {
-                self.owns(Sort::Type, name).and(self.creates(&in_schema(to, local(name))))
+                self.owns(Sort::Type, name).and(self.creates(&name.with_schema(to)))
             }
             TypeOp::Alter { name, .. } => self.owns(Sort::Type, name),
             TypeOp::Drop { names, .. } => self.drops(Sort::Type, names),

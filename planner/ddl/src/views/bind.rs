@@ -12,6 +12,7 @@ use quorate_catalog::views::{Materialized, Reads, ViewDef};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::Statement;
 
 use super::options::ViewOptions;
@@ -75,7 +76,11 @@ pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> 
 }
 
 /// `42P17` if a view would read itself.
-pub(crate) fn refuse_circle(catalog: &CatalogSnapshot, name: &str, reads: &Reads) -> SqlResult<()> {
+pub(crate) fn refuse_circle(
+    catalog: &CatalogSnapshot,
+    name: &QualifiedName,
+    reads: &Reads,
+) -> SqlResult<()> {
     let Some(view) = catalog.view(name) else { return Ok(()) };
     let mut readers = vec![view.id];
     loop {

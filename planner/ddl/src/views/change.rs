@@ -12,10 +12,10 @@ use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::sql_with_schema;
+use quorate_types::names::QualifiedName;
 
 use super::{NewQuery, NewRelation, RelationKind, ViewOp};
-use crate::messages::{exists, missing, short_name};
+use crate::messages::{exists, missing, short_name, shortened};
 use crate::tables;
 use crate::tables::{NewColumn, stored_key};
 
@@ -43,7 +43,7 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
-fn wrong_type(name: &str, what: &str, hint: &str) -> SqlError {
+fn wrong_type(name: &QualifiedName, what: &str, hint: &str) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {what}"))
         .with_hint(hint)
 }
@@ -71,7 +71,7 @@ impl NewRelation {
         now: Timestamp,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
-        let name = short_name(&self.name);
+        let name = shortened(&self.name);
         match (self.kind, catalog.view(&name)) {
             (RelationKind::View, Some(view)) if self.replace => return self.replace(view, change),
             _ if catalog.is_taken(&name) => return exists(&name, self.if_not_exists, change),
@@ -160,7 +160,7 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
 /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
 pub(crate) fn drop(
     catalog: &CatalogSnapshot,
-    names: &[String],
+    names: &[QualifiedName],
     (if_exists, materialized): (bool, bool),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -203,7 +203,7 @@ pub(crate) fn drop(
 /// `REFRESH MATERIALIZED VIEW`: new storage, to be filled by its query.
 pub(crate) fn refresh(
     catalog: &CatalogSnapshot,
-    name: &str,
+    name: &QualifiedName,
     (concurrently, with_data): (bool, bool),
     (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
@@ -216,7 +216,7 @@ pub(crate) fn refresh(
     let visible = |index: &&IndexDef| index.unique && index.id != IndexId::PRIMARY;
     if concurrently && !table.indexes.iter().filter(visible).any(IndexDef::is_complete) {
         let message =
-            format!("cannot refresh materialized view \"{}\" concurrently", sql_with_schema(name));
+            format!("cannot refresh materialized view \"{}\" concurrently", name.sql_with_schema());
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(
             "Create a unique index with no WHERE clause on one or more columns of the \
              materialized view.",

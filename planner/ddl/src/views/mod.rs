@@ -9,6 +9,7 @@ pub mod syntax;
 use quorate_catalog::ObjectId;
 use quorate_catalog::views::{Reads, Uses};
 use quorate_types::PgType;
+use quorate_types::names::QualifiedName;
 
 use self::options::ViewOptions;
 use crate::tables::options::{OnCommit, TableOptions};
@@ -51,7 +52,7 @@ pub enum RelationKind {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct NewRelation {
     /// The relation's name.
-    pub name: String,
+    pub name: QualifiedName,
     /// What is made.
     pub kind: RelationKind,
     /// `OR REPLACE`
@@ -74,13 +75,14 @@ pub struct NewRelation {
 
 /// A statement on views.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[expect(clippy::large_enum_variant, reason = "a statement has one")]
 pub enum ViewOp {
     /// `CREATE VIEW`, `CREATE TABLE AS` and so on
     Create(NewRelation),
     /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
     Drop {
         /// Names of the views.
-        names: Vec<String>,
+        names: Vec<QualifiedName>,
         /// `IF EXISTS`
         if_exists: bool,
         /// `CASCADE`
@@ -91,7 +93,7 @@ pub enum ViewOp {
     /// `REFRESH MATERIALIZED VIEW`
     Refresh {
         /// The view's name.
-        name: String,
+        name: QualifiedName,
         /// `CONCURRENTLY`
         concurrently: bool,
         /// Unless `WITH NO DATA`.

@@ -7,7 +7,7 @@ use quorate_catalog::names::{Names, is_temporary};
 use quorate_catalog::views::CheckOption;
 use quorate_syntax::tokens::{is_word, text_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
+use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::options::ViewOptions;
@@ -95,7 +95,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let mut query = NewQuery::of(r.text_of(tokens));
     if recursive {
         let list = columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
-        let (own, sql) = (quoted(local(&name)), query.sql);
+        let (own, sql) = (quoted(name.local()), query.sql);
         query.sql = format!("WITH RECURSIVE {own} ({list}) AS ({sql}) SELECT {list} FROM {own}");
     }
     Ok(Some(DdlOp::View(ViewOp::Create(NewRelation {
@@ -127,11 +127,11 @@ fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<(ViewOptions, Ta
     })
 }
 
-fn on_commit(r: &mut Reader<'_>, table: &str) -> SqlResult<Option<OnCommit>> {
+fn on_commit(r: &mut Reader<'_>, table: &QualifiedName) -> SqlResult<Option<OnCommit>> {
     if !r.take_all(&["on", "commit"]) {
         return Ok(None);
     }
-    if !is_temporary(parts(table).0) {
+    if !is_temporary(table.schema()) {
         let message = "ON COMMIT can only be used on temporary tables";
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }

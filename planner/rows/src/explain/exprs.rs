@@ -6,8 +6,8 @@ use quorate_bind::tree::{AggregateCall, Col, Cols, Expr, Kind, SortKey, Table};
 use quorate_functions::names::{operator_symbol, sql_name};
 use quorate_functions::session::SessionValue;
 use quorate_types::PgType;
-use quorate_types::full_name::{local, sql};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::identifier_sql;
 use quorate_types::order::Direction;
 use quorate_types::text::to_text;
 
@@ -38,12 +38,12 @@ impl<'p> Names<'p> {
 
     /// Gives a table its alias, which no other table of the statement has.
     pub fn add_table(&mut self, table: &Table) -> String {
-        let name = table.alias.as_deref().unwrap_or(local(&table.def.name));
+        let name = table.alias.as_deref().unwrap_or(table.def.name.local());
         let count = self.aliases.entry(name.to_owned()).or_default();
         let alias = if *count == 0 { name.to_owned() } else { format!("{name}_{count}") };
         *count += 1;
         let column = |(place, col): &(usize, Col)| {
-            (*col, (sql(&alias), sql(&table.def.columns[*place].name)))
+            (*col, (identifier_sql(&alias), identifier_sql(&table.def.columns[*place].name)))
         };
         self.stored.extend(table.columns.iter().map(column));
         alias
@@ -100,9 +100,9 @@ impl<'p> Names<'p> {
                 infix(operator_symbol(own.0.name))
             }
             Kind::Call(own) | Kind::Variadic(own) => call(sql_name(own.0.name)),
-            Kind::Routine(routine) => call(quorate_types::full_name::local(&routine.def.name)),
+            Kind::Routine(routine) => call(routine.def.name.local()),
             Kind::Cast { .. } => format!("({})::{}", args[0], expr.ty),
-            Kind::Collate(name) => format!("({} COLLATE {})", args[0], sql(name)),
+            Kind::Collate(name) => format!("({} COLLATE {})", args[0], identifier_sql(name)),
             Kind::Compare(op) => infix(op.symbol()),
             Kind::Same => infix("IS NOT DISTINCT FROM"),
             Kind::In => format!("({} IN ({}))", args[0], args[1..].join(", ")),

@@ -3,8 +3,8 @@
 //! PostgreSQL has no nodes for filters and computed columns, so these become part of their inputs.
 
 use quorate_bind::tree::{Col, Cols, Effect, Expr, JoinKind, Kind, Op, SetOperator};
-use quorate_types::full_name::{local, sql};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::identifier_sql;
 
 use super::Options;
 use super::exprs::{Names, subplan_name};
@@ -63,7 +63,7 @@ fn cte_name(id: usize) -> String {
 
 fn named(kind: &'static str, property: &'static str, name: &str) -> Item {
     let mut item = Item::new(kind);
-    item.title += &format!(" on {}", sql(name));
+    item.title += &format!(" on {}", identifier_sql(name));
     item.identity.extend([(property, name.into()), ("Alias", name.into())]);
     item
 }
@@ -92,7 +92,7 @@ impl Printer<'_> {
     }
 
     fn change(&mut self, Change { modify, source, .. }: &Change) -> Item {
-        let (source, name) = (self.item(source), local(&modify.table.name));
+        let (source, name) = (self.item(source), modify.table.name.local());
         let (first, rest) = modify.command.name().split_at(1);
         let title = format!("{first}{}", rest.to_lowercase());
         let identity = vec![("Operation", title.as_str().into())];

@@ -2,7 +2,7 @@
 
 use quorate_catalog::{IndexId, TableDef};
 use quorate_functions::text::prefixes::Syntax;
-use quorate_types::full_name::{local, sql};
+use quorate_types::names::identifier_sql;
 
 use super::exprs::{Names, joined, suffix};
 use super::formats::{Item, Value};
@@ -11,9 +11,9 @@ use crate::plan::{Access, By, Cost, Equal, Keys, Scan, Search};
 impl Item {
     /// Names the relation that the node reads or writes.
     pub fn on(mut self, relation: &str, alias: &str) -> Self {
-        self.title += &format!(" on {}", sql(relation));
+        self.title += &format!(" on {}", identifier_sql(relation));
         if alias != relation {
-            self.title += &format!(" {}", sql(alias));
+            self.title += &format!(" {}", identifier_sql(alias));
         }
         self.identity.extend([("Relation Name", relation.into()), ("Alias", alias.into())]);
         self
@@ -27,7 +27,7 @@ impl Item {
 }
 
 fn index_name(def: &TableDef, index: IndexId) -> &str {
-    def.index(index).map_or("", |own| local(&own.name))
+    def.index(index).map_or("", |own| own.name.local())
 }
 
 impl Names<'_> {
@@ -35,23 +35,26 @@ impl Names<'_> {
     pub fn scan(&self, scan: &Scan, alias: &str, is_sorted: bool) -> Item {
         let (def, access) = (&scan.table.def, &scan.access);
         if let Some(search) = &scan.search {
-            let item = Item::new("Bitmap Heap Scan").on(local(&def.name), alias);
+            let item = Item::new("Bitmap Heap Scan").on(def.name.local(), alias);
             return Item { children: vec![self.search(search, def)], ..item };
         }
         let conditions = self.access(access, def);
         let mut item = Item::new(match access.index {
             IndexId::PRIMARY if conditions.is_empty() && !is_sorted => {
-                return Item::new("Seq Scan").on(local(&def.name), alias);
+                return Item::new("Seq Scan").on(def.name.local(), alias);
             }
             index if index != IndexId::PRIMARY && scan.is_covering => "Index Only Scan",
             _ => "Index Scan",
         });
         let (name, direction) =
             (index_name(def, access.index), if scan.reverse { "Backward" } else { "Forward" });
-        item.title +=
-            &format!("{} using {}", if scan.reverse { " Backward" } else { "" }, sql(name));
+        item.title += &format!(
+            "{} using {}",
+            if scan.reverse { " Backward" } else { "" },
+            identifier_sql(name)
+        );
         item.identity.extend([("Scan Direction", direction.into()), ("Index Name", name.into())]);
-        let mut item = item.on(local(&def.name), alias).with("Index Cond", conditions);
+        let mut item = item.on(def.name.local(), alias).with("Index Cond", conditions);
         if let Some(count) = access.unordered_buckets(def) {
             let name = if scan.is_merged { "Merged Buckets" } else { "Buckets" };
             item.details.push((name, Value::Text(count.to_string())));
@@ -68,7 +71,7 @@ impl Names<'_> {
     fn search(&self, search: &Search, def: &TableDef) -> Item {
         let by_index = |index, conditions| {
             let (mut item, name) = (Item::new("Bitmap Index Scan"), index_name(def, index));
-            item.title += &format!(" on {}", sql(name));
+            item.title += &format!(" on {}", identifier_sql(name));
             item.identity.push(("Index Name", name.into()));
             item.with("Index Cond", conditions)
         };
@@ -142,7 +145,7 @@ fn part_name(def: &TableDef, index: IndexId, at: usize) -> String {
         own.columns.iter().map(|part| part.column).chain(def.key_suffix(own)).nth(at)
     });
     match id.and_then(|id| Some((def.part(id)?, def.position(id)))) {
-        Some((column, Some(_))) => sql(&column.name),
+        Some((column, Some(_))) => identifier_sql(&column.name),
         Some((computed, None)) => computed.name.clone(),
         None => String::new(),
     }

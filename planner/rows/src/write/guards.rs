@@ -2,7 +2,6 @@
 
 use quorate_bind::tree::{Guard, Guarded, Modify, Rule};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::local;
 use quorate_types::keyenc::Datum;
 
 use crate::Frame;
@@ -31,7 +30,7 @@ fn violation(Guard { row, rule, .. }: &Guard, modify: &Modify) -> SqlError {
         _ if modify.conflict.is_some() => ("new", " (USING expression)"),
         _ => ("target", " (USING expression)"),
     };
-    let table = local(&modify.table.name);
+    let table = modify.table.name.local();
     let message = format!(
         "{subject} row violates row-level security policy{name}{clause} for table \"{table}\""
     );

@@ -8,6 +8,7 @@ use quorate_catalog::features::needed_by_value;
 use quorate_catalog::{ColumnDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
 
 use crate::eval::Program;
@@ -200,7 +201,7 @@ pub(super) fn failing(error: SqlError, table: &TableDef, row: &Row) -> SqlResult
     Ok(error.with_detail(format!("Failing row contains ({cells}).")).on_table(&table.name))
 }
 
-fn null_in(domain: &str) -> SqlError {
+fn null_in(domain: &QualifiedName) -> SqlError {
     let message = format!("domain {domain} does not allow null values");
     SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
 }

@@ -23,7 +23,7 @@ fn columns(index: &IndexDef) -> Vec<ColumnId> {
 pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
     let UniqueValues { table, index, values } = unique;
     let Some(index) = table.index(*index) else { return Ok(false) };
-    let name = quorate_types::full_name::local(&index.name);
+    let name = index.name.local();
     let modes = index.deferred.zip(run.session.deferred());
     if modes.is_some_and(|(initially, all)| all.defers(table.id, name, initially)) {
         return Ok(true);

@@ -3,6 +3,7 @@
 use quorate_commands::{BackupCommand, Restored, StatementKind, parse};
 use quorate_syntax::asof::AsOf;
 use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 fn command(sql: &str) -> SqlResult<BackupCommand> {
     match parse(sql)?.remove(0).kind {
@@ -22,7 +23,7 @@ fn backups_are_made_restored_and_shown() {
     let sql = "BACKUP INTO LATEST IN 'file:///b' WITH revision_history";
     assert_eq!(command(sql), made(vec![], true, true));
     assert_eq!(command("backup into 'file:///b';"), backup(vec![]));
-    let named = vec![String::from("a"), String::from("B")];
+    let named = vec![QualifiedName::public("a"), QualifiedName::public("B")];
     let sql = "BACKUP TABLE a, public.\"B\", A INTO 'file:///b'";
     assert_eq!(command(sql), backup(named));
     let restore = |what, as_of| BackupCommand::Restore { what, url: url(), as_of };
@@ -31,7 +32,10 @@ fn backups_are_made_restored_and_shown() {
     assert_eq!(
         command("RESTORE TABLE a, \"B\" AS c FROM 'file:///b' AS OF SYSTEM TIME '-1h'"),
         Ok(restore(
-            Restored::Tables(vec![("a".into(), None), ("B".into(), Some("c".into()))]),
+            Restored::Tables(vec![
+                (QualifiedName::public("a"), None),
+                (QualifiedName::public("B"), Some("c".into()))
+            ]),
             Some(as_of)
         ))
     );

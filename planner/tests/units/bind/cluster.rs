@@ -2,6 +2,7 @@
 
 use quorate_commands::{Checked, ClusterCommand, JobAction, SplitTarget, StatementKind, parse};
 use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 fn command(sql: &str) -> SqlResult<ClusterCommand> {
     match parse(sql)?.remove(0).kind {
@@ -13,8 +14,8 @@ fn command(sql: &str) -> SqlResult<ClusterCommand> {
 #[test]
 fn nodes_and_ranges_are_shown_and_changed() {
     let of = |target| ClusterCommand::ShowRanges(target);
-    let table = SplitTarget::Table(String::from("t"));
-    let index = SplitTarget::Index(String::from("I"));
+    let table = SplitTarget::Table(QualifiedName::public("t"));
+    let index = SplitTarget::Index(QualifiedName::public("I"));
     for (sql, wanted) in [
         ("SHOW NODES", ClusterCommand::ShowNodes),
         ("show ranges;", of(None)),
@@ -23,9 +24,12 @@ fn nodes_and_ranges_are_shown_and_changed() {
         ("SHOW MOVES", ClusterCommand::ShowMoves),
         ("EXPLAIN REBALANCE", ClusterCommand::ExplainRebalance),
         ("REBALANCE", ClusterCommand::Rebalance(None)),
-        ("REBALANCE TABLE t", ClusterCommand::Rebalance(Some(SplitTarget::Table("t".into())))),
+        (
+            "REBALANCE TABLE t",
+            ClusterCommand::Rebalance(Some(SplitTarget::Table(QualifiedName::public("t")))),
+        ),
         ("CHECK CLUSTER", ClusterCommand::Check(Checked::Cluster)),
-        ("check table t", ClusterCommand::Check(Checked::Table("t".into()))),
+        ("check table t", ClusterCommand::Check(Checked::Table(QualifiedName::public("t")))),
         ("SHOW JOBS", ClusterCommand::ShowJobs),
         ("SHOW RATES", ClusterCommand::ShowRates),
         ("EXPLAIN STATEMENT 7", ClusterCommand::ExplainStatement(7)),

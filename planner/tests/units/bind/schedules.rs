@@ -2,6 +2,7 @@
 
 use quorate_commands::{BackupCommand, ScheduleCommand, StatementKind, parse};
 use quorate_types::error::SqlState;
+use quorate_types::names::QualifiedName;
 
 fn command(sql: &str) -> ScheduleCommand {
     match parse(sql).expect(sql).remove(0).kind {
@@ -13,7 +14,7 @@ fn command(sql: &str) -> ScheduleCommand {
 #[test]
 fn schedules_are_made_shown_and_ended() {
     let backup = |changes, history| {
-        let (tables, url) = (vec![String::from("t")], String::from("file:///b"));
+        let (tables, url) = (vec![QualifiedName::public("t")], String::from("file:///b"));
         BackupCommand::Backup { tables, url, changes, history }
     };
     let made = |if_not_exists, backup, full: Option<&str>| ScheduleCommand::Create {

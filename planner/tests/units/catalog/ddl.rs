@@ -20,6 +20,7 @@ use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -79,11 +80,11 @@ fn a_table_comes_back_as_it_was_made() {
     assert_eq!(store.state(sql), "00000");
     let catalog = store.catalog();
     assert_eq!(catalog.version(), 1);
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     assert!(table.columns[..2].iter().all(|c| !c.nullable));
     assert_eq!(table.columns[1].ty, PgType::Varchar(Some(9)));
     assert_eq!(table.columns[1].default.as_ref().map(|d| d.sql.as_str()), Some("'x'"));
-    let names: Vec<&str> = table.indexes.iter().map(|i| i.name.as_str()).collect();
+    let names: Vec<&str> = table.indexes.iter().map(|i| i.name.local()).collect();
     assert_eq!(names, ["t_pkey", "t_c_key"]);
     assert_eq!(table.primary().columns[0].column, ColumnId(2));
 }
@@ -133,7 +134,7 @@ fn a_table_without_primary_key_gets_a_hidden_one() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let catalog = store.catalog();
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     assert!(table.has_hidden_key());
     assert_eq!(table.visible_columns().count(), 1);
     assert_eq!(table.column_named(HIDDEN_KEY), None);
@@ -144,11 +145,11 @@ fn truncate_gives_new_storage_and_drops_the_old() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
     let catalog = store.catalog();
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     let (before, since) = (table.storage_id, table.storage_since);
     let change = store.run("truncate t").expect("truncated");
     let catalog = store.catalog();
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     assert_ne!(table.storage_id, before);
     assert!(table.storage_since > since);
     assert_eq!(change.garbage[0].start, quorate_txn::keys::table_prefix(before.0));
@@ -162,7 +163,7 @@ fn an_index_is_building_until_it_is_finished() {
     let change = store.run("create index on t (a)").expect("created");
     let work = change.work.expect("to fill in");
     let catalog = store.catalog();
-    let (_, def) = catalog.index("t_a_idx").expect("the index");
+    let (_, def) = catalog.index(&QualifiedName::public("t_a_idx")).expect("the index");
     assert_eq!(def.state, IndexState::Building);
     let change = Step::Finish(work).direct_change(&catalog, NOW).expect("finished");
     let def = quorate_catalog::decode_table(change.writes[0].value.as_ref().expect("a table"));
@@ -195,14 +196,15 @@ fn applied(store: &mut Store, op: &Step) -> TableDef {
     for write in change.writes {
         store.rows.insert(write.key, write.value.expect("a put"));
     }
-    TableDef::clone(store.catalog().table("t").expect("the table"))
+    TableDef::clone(store.catalog().table(&QualifiedName::public("t")).expect("the table"))
 }
 
 #[test]
 fn an_alteration_that_fails_leaves_the_table_as_it_was() {
     let mut store = Store::default();
     store.run("create table t (a int, b int, constraint u unique (b))").expect("created");
-    let before = TableDef::clone(store.catalog().table("t").expect("the table"));
+    let before =
+        TableDef::clone(store.catalog().table(&QualifiedName::public("t")).expect("the table"));
     let sql = "alter table t add c int, alter a set not null, drop constraint u, add unique (a), \
                rename b to d, add check (d > 0)";
     let change = store.run(sql).expect("begun");
@@ -229,7 +231,7 @@ fn an_alteration_holds_when_its_rows_were_looked_at() {
     let sql = "alter table t alter a set not null, drop constraint u";
     let work = store.run(sql).expect("begun").work.expect("rows must be looked at");
     let catalog = store.catalog();
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     assert!(table.column_named("a").expect("it is there").nullable, "rows may still have NULL");
     let change = Step::Finish(work).direct_change(&catalog, NOW).expect("finished");
     assert_eq!(change.garbage.len(), 1, "the index that was dropped");
@@ -242,11 +244,11 @@ fn an_alteration_holds_when_its_rows_were_looked_at() {
 fn readers_go_by_the_definition_before_until_the_rows_are_copied() {
     let mut store = Store::default();
     store.run("create table t (a int, b int)").expect("created");
-    let before = store.catalog().table("t").expect("the table").clone();
+    let before = store.catalog().table(&QualifiedName::public("t")).expect("the table").clone();
     let sql = "alter table t add primary key (a), alter b type text using b::text";
     let work = store.run(sql).expect("begun").work.expect("rows must be copied");
     let catalog = store.catalog();
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     assert!(table.is_copied() && table.storage_id != before.storage_id);
     assert_eq!(TableDef::readable(table), before);
     let change = Step::Finish(work).direct_change(&catalog, NOW).expect("finished");
@@ -254,19 +256,19 @@ fn readers_go_by_the_definition_before_until_the_rows_are_copied() {
     let table = applied(&mut store, &Step::Finish(work));
     assert!(table.before.is_none() && !table.has_hidden_key() && table.fills.is_empty());
     assert_eq!(table.storage_since, NOW, "earlier moments are not found there");
-    assert_eq!(table.primary().name, "t_pkey");
+    assert_eq!(table.primary().name.local(), "t_pkey");
     assert_eq!(store.state("alter table t alter a drop not null"), "42P16");
     // The other way round, and back.
     let work = store.run("alter table t drop constraint t_pkey").expect("begun").work;
     let back = applied(&mut store, &Step::TakeBack(work.expect("rows must be copied")));
-    assert_eq!((back.storage_id, back.primary().name.as_str()), (table.storage_id, "t_pkey"));
+    assert_eq!((back.storage_id, back.primary().name.local()), (table.storage_id, "t_pkey"));
 }
 
 #[test]
 fn a_table_that_is_held_is_altered_by_nobody_else() {
     let mut store = Store::default();
     store.run("create table t (a int)").expect("created");
-    let id = store.catalog().table("t").expect("the table").id;
+    let id = store.catalog().table(&QualifiedName::public("t")).expect("the table").id;
     let hold = Step::Hold(id).direct_change(&store.catalog(), NOW).expect("held");
     let needed = hold.needs(&store.catalog());
     assert_eq!(needed, Ok(Some(Feature::Rewrites)), "older nodes would write on");
@@ -292,7 +294,7 @@ fn conditions_follow_their_columns() {
     store.run("alter table t rename a to \"x y\"").expect("renamed");
     let checks = |store: &Store| {
         let catalog = store.catalog();
-        let checks = &catalog.table("t").expect("the table").checks;
+        let checks = &catalog.table(&QualifiedName::public("t")).expect("the table").checks;
         checks.iter().map(|c| (c.name.clone(), c.sql.clone())).collect::<Vec<_>>()
     };
     let (one, two) = (("t_a_check", "(\"x y\" > 0)"), ("t_check", "(\"x y\" < \"B\")"));
@@ -312,7 +314,7 @@ fn types_of_users_are_part_of_the_tables_that_have_them() {
     store.run("create table t (m mood, l mood[])").expect("created");
     store.run("alter type mood add value 'ok' before 'happy'").expect("altered");
     let catalog = store.catalog();
-    for column in catalog.table("t").expect("the table").visible_columns() {
+    for column in catalog.table(&QualifiedName::public("t")).expect("the table").visible_columns() {
         let PgType::Enum(own) = quorate_types::array::element_of(column.ty).unwrap_or(column.ty)
         else {
             panic!("{column:?}")
@@ -322,13 +324,21 @@ fn types_of_users_are_part_of_the_tables_that_have_them() {
     }
     let drop = |cascade| {
         DdlOp::Type(TypeOp::Drop {
-            names: vec!["mood".into()],
+            names: vec![QualifiedName::public("mood")],
             mode: DropMode { if_exists: false, domain: false, cascade },
         })
     };
     assert_eq!(store.apply(&drop(false)).err().as_deref(), Some("2BP01"));
     store.apply(&drop(true)).expect("dropped");
-    assert_eq!(store.catalog().table("t").expect("it stays").visible_columns().count(), 0);
+    assert_eq!(
+        store
+            .catalog()
+            .table(&QualifiedName::public("t"))
+            .expect("it stays")
+            .visible_columns()
+            .count(),
+        0
+    );
 }
 
 #[test]
@@ -336,7 +346,7 @@ fn a_key_is_described_in_words() {
     let mut store = Store::default();
     store.run("create table t (a int, b text, primary key (a, b))").expect("created");
     let catalog = store.catalog();
-    let table = catalog.table("t").expect("the table");
+    let table = catalog.table(&QualifiedName::public("t")).expect("the table");
     let key = row::primary_key(table, &|id| {
         Ok(match id.0 {
             1 => Datum::Int(7),
@@ -366,7 +376,11 @@ fn notices_have_the_states_that_postgres_gives_them() {
         assert_eq!(states, [state], "{sql}");
     }
     let options = TableOptions::default();
-    let alter = DdlOp::Table(TableOp::SetOptions { table: "u".into(), if_exists: true, options });
+    let alter = DdlOp::Table(TableOp::SetOptions {
+        table: QualifiedName::public("u"),
+        if_exists: true,
+        options,
+    });
     let change = alter.direct_change(&store.catalog(), &mut || 0, NOW).expect("skipped");
     assert_eq!(change.notices[0].sqlstate, SqlState::SUCCESSFUL_COMPLETION);
 }

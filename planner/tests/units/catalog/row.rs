@@ -15,6 +15,7 @@ use quorate_ddl::tables::{NewColumn, TableOp};
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
+use quorate_types::names::QualifiedName;
 use quorate_types::text::from_text;
 
 fn table() -> std::sync::Arc<TableDef> {
@@ -22,7 +23,7 @@ fn table() -> std::sync::Arc<TableDef> {
         |name: &str, ty: PgType, nullable| NewColumn { nullable, ..NewColumn::of(name.into(), ty) };
     let op = DdlOp::Table(TableOp::Create {
         exclusions: Vec::new(),
-        name: "t".into(),
+        name: QualifiedName::public("t"),
         if_not_exists: false,
         likes: vec![],
         partitioning: None,
@@ -64,7 +65,7 @@ fn table() -> std::sync::Arc<TableDef> {
         change.writes.iter().map(|w| (w.key.clone(), w.value.clone().expect("a put"))).collect();
     let catalog =
         decode_catalog(rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref()))).expect("own rows");
-    std::sync::Arc::clone(catalog.table("t").expect("the table"))
+    std::sync::Arc::clone(catalog.table(&QualifiedName::public("t")).expect("the table"))
 }
 
 fn values(texts: &[Option<&str>]) -> HashMap<ColumnId, Datum<'static>> {

@@ -3,9 +3,10 @@
 use quorate_catalog::sequences::Run;
 use quorate_catalog::{ObjectId, SequenceDef, SequenceState};
 use quorate_ddl::sequences::SequenceOptions;
+use quorate_types::names::QualifiedName;
 
 fn def(options: &SequenceOptions) -> SequenceDef {
-    options.create(ObjectId(1), "s".into()).expect("a sequence")
+    options.create(ObjectId(1), QualifiedName::public("s")).expect("a sequence")
 }
 
 #[test]

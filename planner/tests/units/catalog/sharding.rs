@@ -9,6 +9,7 @@ use quorate_ddl::tables::{self, NewColumn};
 use quorate_txn::keys::{plain, prefix_end};
 use quorate_types::PgType;
 use quorate_types::keyenc::{self, Datum};
+use quorate_types::names::QualifiedName;
 use quorate_types::text::from_text;
 
 fn group(buckets: Buckets) -> ShardGroup {
@@ -60,7 +61,14 @@ fn table(key: u32, is_hashed: bool) -> TableDef {
         ignores_deferral: false,
     };
     let (catalog, keys) = (CatalogSnapshot::default(), (Some(&primary), &[][..]));
-    let table = tables::change::new_table(&catalog, "t", &columns, keys, ObjectId(7)).unwrap();
+    let table = tables::change::new_table(
+        &catalog,
+        &QualifiedName::public("t"),
+        &columns,
+        keys,
+        ObjectId(7),
+    )
+    .unwrap();
     let keys = [254, 256].map(comparable).to_vec();
     let ranges = Buckets::Ranges { text: String::new(), keys };
     let group = group(if is_hashed { Buckets::Hash(5) } else { ranges });

@@ -15,7 +15,8 @@ use super::{Io, Kind, Order, Record, Simple};
 use crate::array::element_of;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
-use crate::{Element, PgType, full_name, watchdog};
+use crate::names::QualifiedName;
+use crate::{Element, PgType, watchdog};
 
 /// The oids of `record` and of its arrays.
 pub const RECORD_OIDS: (u32, u32) = (2249, 2287);
@@ -33,7 +34,7 @@ pub struct RowDef {
     /// The type's oid, and the oid of its array type.
     pub oids: (u32, u32),
     /// The type's name.
-    pub name: String,
+    pub name: QualifiedName,
     /// Name and type of each field.
     pub fields: Vec<(String, PgType)>,
 }
@@ -44,7 +45,7 @@ pub struct RowType(u32);
 
 impl RowDef {
     fn anonymous(fields: Vec<(String, PgType)>) -> Self {
-        Self { oids: RECORD_OIDS, name: String::from("record"), fields }
+        Self { oids: RECORD_OIDS, name: QualifiedName::public("record"), fields }
     }
 }
 
@@ -254,11 +255,11 @@ fn record_of(row: RowType, def: &RowDef) -> &'static Record {
     if def.oids == RECORD_OIDS {
         return &ANONYMOUS;
     }
-    let sql_name: &str = full_name::sql(&def.name).leak();
+    let sql_name: &str = def.name.sql().leak();
     Box::leak(Box::new(Record {
         ty: Simple::Row(row),
-        name: def.name.clone().leak(),
-        array: full_name::map_local(&def.name, |name| format!("_{name}")).leak(),
+        name: def.name.to_string().leak(),
+        array: format!("_{}", def.name).leak(),
         sql_names: (sql_name, format!("{sql_name}[]").leak()),
         oids: def.oids,
         length: -1,
@@ -447,7 +448,8 @@ mod tests {
         #[test]
         fn any_texts_come_back(a in r#"[a-cé ,"()\\]{0,6}"#, b in proptest::option::of("[ \"]?")) {
             let fields = vec![("a".into(), PgType::Text), ("b".into(), PgType::Text)];
-            let ty = RowType::of(RowDef { oids: (80_000, 80_001), name: "pair".into(), fields });
+            let name = QualifiedName::public("pair");
+            let ty = RowType::of(RowDef { oids: (80_000, 80_001), name, fields });
             let text = |text: String| Datum::from(text.into_bytes());
             let bytes = ty.pack(&[text(a), b.map_or(Datum::Null, text)]).unwrap();
             let (mut written, mut sent) = (Vec::new(), Vec::new());

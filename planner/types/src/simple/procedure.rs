@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use super::{Simple, damaged};
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name;
+use crate::names::{PUBLIC, identifier_sql};
 
 struct Functions {
     oids: HashMap<&'static str, Vec<u32>>,
@@ -37,7 +37,7 @@ fn named(text: &str) -> &'static [u32] {
         quoted.map_or_else(|| part.trim().to_ascii_lowercase(), str::to_owned)
     };
     let name = match text.split_once('.') {
-        Some((schema, name)) if ["pg_catalog", full_name::PUBLIC].contains(&&*part(schema)) => name,
+        Some((schema, name)) if ["pg_catalog", PUBLIC].contains(&&*part(schema)) => name,
         _ => text,
     };
     FUNCTIONS.oids.get(&*part(name)).map_or(&[], Vec::as_slice)
@@ -78,9 +78,9 @@ pub(super) fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     let oid = oid_of(bytes)?;
     let text = match FUNCTIONS.names.get(&oid) {
         Some(name) if FUNCTIONS.oids[name].len() > 1 => {
-            format!("pg_catalog.{}", full_name::sql(name))
+            format!("pg_catalog.{}", identifier_sql(name))
         }
-        Some(name) => full_name::sql(name),
+        Some(name) => identifier_sql(name),
         None if oid == 0 => String::from("-"),
         None => crate::relations::name_of(oid),
     };

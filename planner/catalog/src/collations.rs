@@ -1,41 +1,52 @@
-//! Collations that users make. Each is kept as a type, whose name ends in [`MARK`] so that it can
-//! share no other's.
+//! Collations that users make.
+
+use std::sync::Arc;
 
 use quorate_syntax::deparse::unnested;
 use quorate_syntax::names::folded;
+use quorate_types::array::element_of;
 use quorate_types::collation::{BYTEWISE, Collated, Collation, VERSION};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{local, parts};
+use quorate_types::names::QualifiedName;
+use quorate_types::simple::composite::RowType;
 use quorate_types::{Element, PgType};
 use sqlparser::ast::Expr;
 
-use super::{TypeDef, TypeKind};
 use crate::expressions;
+use crate::ids::ObjectId;
 use crate::names::Names;
-use crate::store::snapshot::CatalogSnapshot;
+use crate::store::snapshot::{CatalogSnapshot, all, by_id, by_name};
 use crate::tables::TableDef;
 
-/// What follows the name of a collation among the types.
-pub const MARK: &str = " collation";
+/// A collation that a user has made.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CollationDef {
+    /// The id, for its owner and its dependents.
+    pub id: ObjectId,
+    /// The name, distinct among collations.
+    pub name: QualifiedName,
+    /// The type `text` with this collation.
+    pub text: Collated,
+}
 
-impl Names<'_> {
-    /// The full name of the collation that these parts name.
-    pub fn of_collation(self, parts: &[String]) -> SqlResult<String> {
-        let mut marked = parts.to_vec();
-        marked.last_mut().into_iter().for_each(|last| last.push_str(MARK));
-        self.existing(&marked).map(|name| unmarked(&name).to_owned())
+impl CollationDef {
+    /// The rules of comparison.
+    pub fn collation(&self) -> &'static Collation {
+        self.text.collation()
+    }
+
+    /// Whether the values of a type have this collation, or their elements or fields do.
+    pub fn is_in(&self, ty: PgType) -> bool {
+        let ty = element_of(ty).unwrap_or(ty);
+        Collated::in_type(ty).is_some_and(|text| text.collation().oid() == self.collation().oid())
+            || RowType::in_type(ty).is_some_and(|row| row.types().any(|field| self.is_in(field)))
     }
 }
 
-/// The name of a collation from its name among the types. Any other name stays as it is.
-pub fn unmarked(name: &str) -> &str {
-    name.strip_suffix(MARK).unwrap_or(name)
-}
-
 /// `42704`
-pub fn missing(name: &str) -> SqlError {
-    let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", local(name));
-    SqlError::new(SqlState::UNDEFINED_OBJECT, message).about(Mention::Name, local(name))
+pub fn missing(name: &QualifiedName) -> SqlError {
+    let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.local());
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message).about(Mention::Name, name.local())
 }
 
 /// A type with a collation; `None` is the order of bytes.
@@ -57,6 +68,30 @@ pub fn collated(ty: PgType, collation: Option<&Collation>) -> SqlResult<PgType> 
 }
 
 impl CatalogSnapshot {
+    /// The collations that users have made, by id.
+    pub fn collations(&self) -> impl Iterator<Item = &Arc<CollationDef>> {
+        all(&self.collations)
+    }
+
+    /// A collation by id.
+    pub fn collation_by_id(&self, id: ObjectId) -> Option<&Arc<CollationDef>> {
+        by_id(&self.collations, id)
+    }
+
+    /// The collation that has exactly this name.
+    pub fn collation_named(&self, name: &QualifiedName) -> Option<&Arc<CollationDef>> {
+        self.collation_by_id(*by_name(&self.collation_names, name)?)
+    }
+
+    /// The collation that a user has made under a name. One of another schema counts if the name's
+    /// schema has none.
+    pub fn made_collation(&self, name: &QualifiedName) -> Option<&Arc<CollationDef>> {
+        let named = self.collations().filter(|def| def.collation().name == name.local());
+        let is_built_in =
+            BYTEWISE.contains(&name.local()) || Collation::of_icu(name.local()).is_some();
+        named.min_by_key(|def| def.name.schema() != name.schema()).filter(|_| !is_built_in)
+    }
+
     /// The name of the column in `column COLLATE name`, if that is the column's collation anyway.
     ///
     /// # Errors
@@ -75,34 +110,18 @@ impl CatalogSnapshot {
         Ok(None)
     }
 
-    /// The collations that users have made, each with its schema.
-    pub fn collations(&self) -> impl Iterator<Item = (&TypeDef, &'static Collation)> {
-        self.types().filter_map(|def| match def.kind {
-            TypeKind::Collation(text) => Some((&**def, text.collation())),
-            _ => None,
-        })
-    }
-
-    /// The collation that a user has made under a name. One of another schema counts if the name's
-    /// schema has none.
-    pub fn made_collation(&self, name: &str) -> Option<(&TypeDef, &'static Collation)> {
-        let named = self.collations().filter(|(_, collation)| collation.name == local(name));
-        let is_built_in =
-            BYTEWISE.contains(&local(name)) || Collation::of_icu(local(name)).is_some();
-        named.min_by_key(|(def, _)| parts(&def.name).0 != parts(name).0).filter(|_| !is_built_in)
-    }
-
     /// The collation of a name; `None` for those that order by bytes.
     ///
     /// # Errors
     /// `42704`; `0A000` for a collation of the operating system.
-    pub fn collation(&self, name: &str) -> SqlResult<Option<Collation>> {
-        let plain = local(name);
+    pub fn collation(&self, name: &QualifiedName) -> SqlResult<Option<Collation>> {
+        let plain = name.local();
         if BYTEWISE.contains(&plain) {
             return Ok(None);
         }
         let made = self.made_collation(name);
-        let made = made.map(|(_, made)| Collation { version: VERSION.to_owned(), ..made.clone() });
+        let made =
+            made.map(|def| Collation { version: VERSION.to_owned(), ..def.collation().clone() });
         match Collation::of_icu(plain).or(made) {
             None if plain.find('_') == Some(2) && plain[3..].starts_with(char::is_uppercase) => {
                 let hint = "Use a collation of ICU, such as \"de-x-icu\".";

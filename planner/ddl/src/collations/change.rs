@@ -1,0 +1,77 @@
+//! Creates and drops collations.
+
+use quorate_catalog::collations::{CollationDef, missing};
+use quorate_catalog::store::codec;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
+use quorate_types::PgType;
+use quorate_types::collation::{Collated, Collation};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
+
+use super::{CollationOp, NewCollation};
+use crate::types::change::{ColumnBasis, drop_each};
+
+impl CollationOp {
+    pub(crate) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut dyn FnMut() -> u64,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::Create { name, if_not_exists, .. } if catalog.collation_named(name).is_some() => {
+                let error = |message| SqlError::new(SqlState::DUPLICATE_OBJECT, message);
+                let message = format!("collation \"{name}\" already exists");
+                if !if_not_exists {
+                    return Err(error(message));
+                }
+                change.notices.push(error(message + ", skipping"));
+                Ok(())
+            }
+            Self::Create { name, new, .. } => {
+                let (id, text) = (ObjectId(ids()).unmarked(), new.text(catalog, name)?);
+                let def = CollationDef { id, name: name.clone(), text };
+                change.writes.push(codec::put_collation(&def)?);
+                Ok(())
+            }
+            Self::Drop { names, if_exists, cascade } => {
+                let id_of = |name: &QualifiedName| catalog.collation_named(name).map(|def| def.id);
+                drop_each(catalog, names, id_of, change, |left, name, change| {
+                    drop(left, name, (*if_exists, *cascade), change)
+                })
+            }
+        }
+    }
+}
+
+impl NewCollation {
+    /// The type `text` with the new collation.
+    fn text(&self, catalog: &CatalogSnapshot, name: &QualifiedName) -> SqlResult<Collated> {
+        let (locale, is_deterministic) = match self {
+            Self::Of(locale, is_deterministic) => (locale.clone(), *is_deterministic),
+            Self::Like(other) => catalog
+                .collation(other)?
+                .map_or((None, true), |other| (other.locale, other.is_deterministic)),
+        };
+        let collation = Collation::new(name.local(), locale.as_deref(), is_deterministic)?;
+        collation.check_options()?;
+        Ok(Collated::of(PgType::Text, &collation))
+    }
+}
+
+fn drop(
+    catalog: &CatalogSnapshot,
+    name: &QualifiedName,
+    (if_exists, cascade): (bool, bool),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    match catalog.collation_named(name) {
+        Some(def) => ColumnBasis::Collation(def).drop(catalog, cascade, change),
+        None if if_exists => {
+            let message = format!("collation \"{name}\" does not exist, skipping");
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            Ok(())
+        }
+        None => Err(missing(name)),
+    }
+}
