@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::names::is_temporary;
+use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{IndexState, Link, ObjectId, TableDef, Work};
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::schemas::SchemaOp;
@@ -85,14 +86,15 @@ impl SchemaChanger {
     /// schema has been seen without its session.
     pub async fn check_dead_sessions(self: &Arc<Self>, seen: &mut BTreeMap<ObjectId, Duration>) {
         let catalog = self.catalog.current();
-        let of_first = catalog.schemas().filter(|def| def.name.database.is_none());
-        let schemas: Vec<_> = of_first.filter(|def| is_temporary(&def.name.local)).collect();
+        let schemas = Vec::from_iter(catalog.schemas().filter(|def| is_temporary(&def.name.local)));
         seen.retain(|id, _| schemas.iter().any(|def| def.id == *id));
         let now = self.kv.clock().monotonic();
         for schema in schemas {
             let since = seen.entry(schema.id).or_insert(now);
+            let home = schema.name.database.as_deref().map(Arc::from);
             if self.builds.is_abandoned(schema.id, since).await
-                && let Err(error) = self.change(drop_schema(&schema.name.local)).await
+                && let Err(error) =
+                    self.change_as(drop_schema(&schema.name.local), Some(&home), FIRST).await
             {
                 tracing::debug!(%error, schema = schema.name.local, "it is dropped later");
             }
