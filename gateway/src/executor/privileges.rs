@@ -9,10 +9,10 @@ use quorate_planner::catalog::roles::hba::{HBA, Rules};
 use quorate_planner::catalog::roles::privileges::{self, Need, check_needs, check_superuser};
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
-use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::grants::Issuer;
 use quorate_planner::ddl::roles::{NewPassword, RoleOp};
 use quorate_planner::ddl::routines::Property;
+use quorate_planner::ddl::{BoundDdl, DdlOp};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::copy::{Copy, Of};
@@ -301,7 +301,7 @@ impl Privileges {
         settings: &SessionSettings,
         op: &DdlOp,
         has_database_defaults: bool,
-    ) -> Result<DdlOp, SqlError> {
+    ) -> Result<BoundDdl, SqlError> {
         let catalog = &self.catalog;
         let mut op = op.clone();
         match &mut op {
@@ -355,7 +355,7 @@ impl Privileges {
         {
             *owner = None;
         }
-        op.check_rights(catalog, self.role)?;
-        Ok(op)
+        let bound = BoundDdl::new(op, catalog, self.role);
+        bound.check(catalog).map(|()| bound)
     }
 }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quorate_kvclient::sender::{Failure, Outgoing};
 use quorate_kvclient::testing::{Book, FakeNode, FaultKind, TestClock};
 use quorate_kvclient::{History, SqlSide, Txn, runtime};
+use quorate_planner::catalog::names::Names;
 use quorate_planner::catalog::{CatalogChange, KeyDescription, catalog_span};
 use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::ddl::{DdlOp, Step};
@@ -88,7 +89,8 @@ fn gateway_of(
 }
 
 fn ddl(sql: &str) -> DdlOp {
-    let statement = quorate_planner::parse::parse(sql).unwrap().remove(0);
+    let mut statement = quorate_planner::parse::parse(sql).unwrap().remove(0);
+    statement.kind.resolve_names(Names::UNKNOWN).unwrap();
     match statement.kind {
         StatementKind::Ddl(op) => op,
         other => panic!("{other:?}"),

@@ -1,5 +1,6 @@
 //! `BACKUP`, `RESTORE` and `SHOW BACKUPS`.
 
+use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_syntax::asof::AsOf;
 use quorate_types::error::{SqlError, SqlResult};
@@ -78,7 +79,7 @@ pub(crate) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
         let mut tables = Vec::new();
         while tables.is_empty() || r.take_token(&Token::Comma) {
             // The schema may be missing: the restore brings it back.
-            let table = (r.object_if(true)?, new_name(r)?);
+            let table = (Names::UNKNOWN.resolve(&r.object()?)?, new_name(r)?);
             if tables.iter().any(|it: &(_, _)| it.0 == table.0 && *it != table) {
                 return Err(SqlError::syntax("a table can be restored under only one name"));
             }
@@ -107,7 +108,7 @@ pub(crate) fn tables(r: &mut Reader<'_>) -> SqlResult<Vec<QualifiedName>> {
         return Ok(names);
     }
     loop {
-        let name = r.object()?;
+        let name = Names::UNKNOWN.resolve(&r.object()?)?;
         if !names.contains(&name) {
             names.push(name);
         }

@@ -1,6 +1,5 @@
 //! Commands that need no plan, read from their tokens: transactions, settings, splits.
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::Reader;
 use quorate_ddl::indexes::reindex;
 use quorate_ddl::syntax::from_tokens;
@@ -34,14 +33,10 @@ pub struct TxnModes {
 const REFUSED: &[&str] = &["import", "security"];
 
 /// The command that tokens are; `None` if they are something to be parsed.
-pub fn command(
-    tokens: &[TokenWithSpan],
-    text: &str,
-    names: Names<'_>,
-) -> SqlResult<Option<StatementKind>> {
+pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<StatementKind>> {
     let Some(first) = tokens.first() else { return Ok(Some(StatementKind::Empty)) };
     let Some(first) = word(first) else { return Ok(None) };
-    let mut r = Reader::with_names(tokens, text, names);
+    let mut r = Reader::new(tokens, text);
     r.at = 1;
     if let Some(command) = schedules::command(&first, &mut r)? {
         r.end()?;
@@ -75,11 +70,11 @@ pub fn command(
         "select" => match txn_status::fate(&mut r)? {
             Some(fate) => StatementKind::TxnStatus(fate),
             None => {
-                return Ok(views::syntax::select_into(tokens, text, names)?.map(StatementKind::Ddl));
+                return Ok(views::syntax::select_into(tokens, text)?.map(StatementKind::Ddl));
             }
         },
         "with" => {
-            return Ok(views::syntax::select_into(tokens, text, names)?.map(StatementKind::Ddl));
+            return Ok(views::syntax::select_into(tokens, text)?.map(StatementKind::Ddl));
         }
         "do" => StatementKind::Do(routines::syntax::block(&mut r)?.into()),
         "copy" => StatementKind::Copy(copying::copy(&mut r)?.into()),

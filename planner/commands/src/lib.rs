@@ -14,6 +14,7 @@ mod copying;
 mod cursors;
 mod kind;
 mod maintenance;
+mod names;
 pub mod reports;
 mod schedules;
 mod sets;

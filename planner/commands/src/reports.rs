@@ -1,7 +1,6 @@
 //! The `SHOW` commands that list rows about the cluster: their columns, and their use as tables, as
 //! in `SELECT * FROM (SHOW RANGES) WHERE bytes > 0`.
 
-use quorate_catalog::names::Names;
 use quorate_syntax::tokens::{is_word, text_of};
 use quorate_types::PgType::{self, Float8, Int8, Text, TimestampTz};
 use quorate_types::error::{SqlError, SqlResult};
@@ -206,7 +205,7 @@ pub(crate) fn as_tables(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResul
             };
             let Some(length) = tokens[at..].iter().position(is_last) else { return Ok(()) };
             let command = &tokens[at + 1..at + length];
-            let kind = command::command(command, text, Names::UNKNOWN);
+            let kind = command::command(command, text);
             if kind.as_ref().is_ok_and(|kind| kind.as_ref().and_then(columns).is_some()) {
                 let name = Token::make_word(text_of(text, command), Some('"'));
                 let (table, span) =

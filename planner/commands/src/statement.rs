@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use quorate_bind::checked_tokens;
-use quorate_catalog::CatalogSnapshot;
-use quorate_catalog::names::{Names, Path, public_alone};
 use quorate_ddl::{DdlOp, syntax};
 use quorate_syntax::asof::{self, AsOf};
 use quorate_syntax::fingerprint::{self, Literal};
 use quorate_syntax::{chains, locate, tokens};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::kind::StatementKind;
@@ -42,39 +39,27 @@ pub struct Statement {
 
 /// The statements of a text. A text of only white space is one [`StatementKind::Empty`].
 pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
-    parse_with(text, Names::UNKNOWN)
+    statements(checked_tokens(text)?, text)
 }
 
-fn parse_with(text: &str, names: Names<'_>) -> SqlResult<Vec<Statement>> {
-    statements(checked_tokens(text)?, text, names)
-}
-
-fn statements(
-    mut all: Vec<TokenWithSpan>,
-    text: &str,
-    names: Names<'_>,
-) -> SqlResult<Vec<Statement>> {
+fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statement>> {
     let whole: Arc<str> = text.into();
     let notices = tokens::cut_names(&mut all);
     let mut out = Vec::new();
     for part in tokens::split(all) {
-        out.push(statement(&whole, part, names)?);
+        out.push(statement(&whole, part)?);
     }
     if out.is_empty() {
-        out.push(statement(&whole, Vec::new(), names)?);
+        out.push(statement(&whole, Vec::new())?);
     }
     out[0].notices = notices;
     Ok(out)
 }
 
-fn statement(
-    whole: &Arc<str>,
-    mut tokens: Vec<TokenWithSpan>,
-    names: Names<'_>,
-) -> SqlResult<Statement> {
+fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Statement> {
     chains::check(&tokens)?;
     let text: Arc<str> = tokens::text_of(whole, &tokens).into();
-    let kind = command::command(&tokens, whole, names)?.unwrap_or(StatementKind::Plan);
+    let kind = command::command(&tokens, whole)?.unwrap_or(StatementKind::Plan);
     let text = match &kind {
         // Other sessions can see the statement's text, so remove the password.
         StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
@@ -100,7 +85,7 @@ fn statement(
     };
     if statement.kind == StatementKind::Plan {
         if syntax::is_ddl(&tokens) {
-            let op = syntax::from_tree(&tokens, whole, names)?;
+            let op = syntax::from_tree(&tokens, whole)?;
             statement.kind = op.map_or(StatementKind::Plan, StatementKind::Ddl);
             statement.tokens = tokens.into();
             statement.fingerprint = Arc::clone(&statement.text);
@@ -144,36 +129,5 @@ impl Statement {
     /// Adds to an error the position of the name that it mentions, if any.
     pub fn located(&self, error: SqlError) -> SqlError {
         locate::located(error, &self.tokens)
-    }
-
-    /// Resolves the names of a command in a catalog. The names of other statements are resolved
-    /// during planning.
-    ///
-    /// # Errors
-    /// `3F000` for a schema that does not exist.
-    pub fn looked_up(self, catalog: &Arc<CatalogSnapshot>, path: &Path) -> SqlResult<Self> {
-        let has_names = matches!(
-            self.kind,
-            StatementKind::Ddl(_)
-                | StatementKind::Copy(_)
-                | StatementKind::CreateStatistics(_)
-                | StatementKind::LockTable(_)
-                | StatementKind::Maintenance(_)
-                | StatementKind::Reindex(_)
-                | StatementKind::Cluster(_)
-                | StatementKind::SplitAt(..)
-                | StatementKind::UnsplitAt(..)
-        );
-        // A user's type may be older than the built-in one of its name.
-        let is_older = |name: &&str| catalog.user_type(&QualifiedName::public(name)).is_some();
-        let hides = ["hstore", "lquery", "ltree", "tid", "vector"].iter().any(is_older);
-        let plain = *path == public_alone() && !self.text.contains('.') && !hides;
-        // Roles are in no schema, and their passwords not in the text.
-        let of_role = matches!(self.kind, StatementKind::Ddl(DdlOp::Role(_)));
-        if !has_names || plain || of_role {
-            return Ok(self);
-        }
-        let mut again = parse_with(&self.text, Names::new(catalog, path))?;
-        Ok(Self { notices: self.notices, whole: self.whole, ..again.swap_remove(0) })
     }
 }

@@ -1,8 +1,9 @@
 //! Schema changes, from their text to the rows of the catalog. Nothing here does I/O.
 //!
-//! 1. [`syntax`] reads a statement into a [`DdlOp`].
-//! 2. [`bind`] gives its texts their stored form, and [`rights`] checks its author.
-//! 3. `parts` expands it, for example to the partitions of its table.
+//! 1. [`syntax`] reads a statement into a [`DdlOp`], without a catalog.
+//! 2. `names` resolves its names, and [`bind`] gives its texts their stored form.
+//! 3. `parts` expands it, for example to the partitions of its table. Each part becomes a
+//!    [`BoundDdl`], with the ids of its objects and the [`rights`] that it needs.
 //! 4. [`locks`] finds the locks that it needs, by a trial run.
 //! 5. [`apply`] computes its change of a snapshot. `dependents` adds what is dropped with it, and
 //!    `renames` the texts that name what it renames.
@@ -15,6 +16,7 @@
 
 pub mod apply;
 pub mod bind;
+mod bound;
 pub mod collations;
 pub mod comments;
 pub mod constraints;
@@ -25,6 +27,7 @@ pub mod grants;
 pub mod indexes;
 pub mod locks;
 pub mod messages;
+mod names;
 pub mod partitions;
 mod parts;
 pub mod policies;
@@ -44,5 +47,6 @@ pub mod triggers;
 pub mod types;
 pub mod views;
 
+pub use bound::BoundDdl;
 pub use statement::{DdlOp, Parsed};
 pub use steps::Step;

@@ -13,6 +13,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use crate::apply::{FIRST_UNUSED_ID, unused_ids};
+use crate::bound::BoundDdl;
 use crate::indexes::IndexOp;
 use crate::statement::DdlOp;
 use crate::tables::work::finished;
@@ -108,10 +109,10 @@ impl Trial {
         system: &dyn SystemTables,
         role: ObjectId,
     ) -> SqlResult<()> {
-        op.check_rights(catalog, role)?;
+        BoundDdl::new(op.clone(), catalog, role).check(catalog)?;
         let (mut ids, mut before) = (unused_ids(), catalog.clone());
         for part in op.parts(catalog)? {
-            part.check_rights(&before, role)?;
+            BoundDdl::new(part.clone(), &before, role).check(&before)?;
             let change = part.apply(&before, system, &mut ids, Timestamp::ZERO)?;
             let mut next = after(&before, &change)?;
             if let Some(work) = change.work {

@@ -1,13 +1,75 @@
-//! Checks that a role may run a statement.
+//! The rights that a statement needs. Each kind of object lists them in its `rights`, by the ids of
+//! what the statement names, and [`Requirement::check`] alone decides whether a role has them.
+//!
+//! An object that does not exist needs no right: its absence is reported when the statement is
+//! applied.
 
 use quorate_catalog::names::is_temporary;
-use quorate_catalog::roles::privileges::{Need, check_needs, check_schema, lacks, relation};
+use quorate_catalog::roles::privileges::{Need, check_needs, relation};
 use quorate_catalog::roles::{Access, On, Rights, Sort, denied, not_owner};
 use quorate_catalog::{CatalogSnapshot, NewType, ObjectId};
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use crate::statement::DdlOp;
+
+/// Something that a role may have. A superuser has all.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Right {
+    /// Privileges on an object.
+    Privileges(On, Sort, Rights),
+    /// The rights of an object's owner.
+    Owns(On),
+    /// Being this role.
+    Is(ObjectId),
+    /// `SET ROLE` to this role.
+    MayBecome(ObjectId),
+    /// `ADMIN OPTION` for this role.
+    Administers(ObjectId),
+    /// `CREATEROLE`
+    CreatesRoles,
+    /// `CREATEDB`
+    CreatesDatabases,
+}
+
+impl Right {
+    fn is_held(&self, access: &Access, role: ObjectId) -> bool {
+        let attributes = access.role(role).map(|def| def.can).unwrap_or_default();
+        match *self {
+            Self::Privileges(on, sort, rights) => access.rights(role, on, sort).has(rights),
+            Self::Owns(on) => access.has_rights_of(role, access.owner(on)),
+            Self::Is(other) => role == other,
+            Self::MayBecome(other) => access.may_become(role, other),
+            Self::Administers(other) => access.administers(role, other),
+            Self::CreatesRoles => attributes.create_role,
+            Self::CreatesDatabases => attributes.create_db,
+        }
+    }
+}
+
+/// A condition on the role that runs a statement.
+#[derive(Debug, Clone)]
+pub(crate) enum Requirement {
+    /// One of these rights, or else the error.
+    AnyOf(Vec<Right>, SqlError),
+    /// What a query would need of a table's columns or of a routine.
+    AsInQuery(Need),
+}
+
+impl Requirement {
+    /// Checks a role that is no superuser.
+    pub fn check(&self, catalog: &CatalogSnapshot, role: ObjectId) -> SqlResult<()> {
+        match self {
+            Self::AnyOf(rights, _)
+                if rights.iter().any(|right| right.is_held(catalog.access(), role)) =>
+            {
+                Ok(())
+            }
+            Self::AnyOf(_, refusal) => Err(refusal.clone()),
+            Self::AsInQuery(need) => check_needs(catalog, role, std::slice::from_ref(need)),
+        }
+    }
+}
 
 /// Checks that a role owns a relation, if that exists.
 ///
@@ -15,10 +77,10 @@ use crate::statement::DdlOp;
 /// `42501`
 pub fn check_owner(
     catalog: &CatalogSnapshot,
-    who: ObjectId,
+    role: ObjectId,
     name: &QualifiedName,
 ) -> SqlResult<()> {
-    Checked { catalog, access: catalog.access(), who }.owns(Sort::Table, name)
+    Needs::check(catalog, role, |needs| needs.owns(Sort::Table, name))
 }
 
 /// Checks that a role may create an object of this name.
@@ -27,166 +89,190 @@ pub fn check_owner(
 /// `42501`
 pub fn check_creates(
     catalog: &CatalogSnapshot,
-    who: ObjectId,
+    role: ObjectId,
     name: &QualifiedName,
 ) -> SqlResult<()> {
-    let access = catalog.access();
-    if access.is_superuser(who) { Ok(()) } else { Checked { catalog, access, who }.creates(name) }
+    Needs::check(catalog, role, |needs| needs.creates(name))
 }
 
-/// A role that wants to change the catalog.
-pub(crate) struct Checked<'a> {
+/// Collects the requirements of a statement, in the order in which they are checked.
+pub(crate) struct Needs<'a> {
     pub catalog: &'a CatalogSnapshot,
-    pub access: &'a Access,
-    pub who: ObjectId,
+    all: Vec<Requirement>,
 }
 
-impl Checked<'_> {
-    /// Checks that the role may create an object of this name.
-    pub(crate) fn creates(&self, name: &QualifiedName) -> SqlResult<()> {
-        let schema = name.schema();
-        if is_temporary(schema) {
-            let rights = self.access.rights(self.who, self.catalog.database(), Sort::Database);
-            return match rights.has(Rights::TEMPORARY) {
-                true => Ok(()),
-                false => lacks("permission denied to create temporary tables in this database"),
-            };
+impl<'a> Needs<'a> {
+    /// The requirements that `list` adds. A superuser has none.
+    pub fn of(
+        catalog: &'a CatalogSnapshot,
+        role: ObjectId,
+        list: impl FnOnce(&mut Self),
+    ) -> Vec<Requirement> {
+        let mut needs = Self { catalog, all: Vec::new() };
+        if !catalog.access().is_superuser(role) {
+            list(&mut needs);
         }
-        // A missing schema is reported when the object is created.
-        let Ok(on) = self.catalog.schema_object(schema) else { return Ok(()) };
-        match self.access.rights(self.who, on, Sort::Schema).has(Rights::CREATE) {
-            true => Ok(()),
-            false => Err(denied("schema", schema)),
+        needs.all
+    }
+
+    fn check(
+        catalog: &'a CatalogSnapshot,
+        role: ObjectId,
+        list: impl FnOnce(&mut Self),
+    ) -> SqlResult<()> {
+        Self::of(catalog, role, list).iter().try_for_each(|need| need.check(catalog, role))
+    }
+
+    pub fn statement(&mut self, op: &DdlOp) {
+        match op {
+            DdlOp::Table(op) => self.table(op),
+            DdlOp::Index(op) => self.index(op),
+            DdlOp::View(op) => self.view(op),
+            DdlOp::Sequence(op) => self.sequence(op),
+            DdlOp::Type(op) => self.user_type(op),
+            DdlOp::Collation(op) => self.collation(op),
+            DdlOp::Schema(op) => self.schema(op),
+            DdlOp::Routine(op) => self.routine(op),
+            DdlOp::Trigger(op) => self.trigger(op),
+            DdlOp::Policy(op) => self.owns(Sort::Table, &op.table),
+            DdlOp::Database(op) => self.database(op),
+            DdlOp::Comment { on, .. } => self.comment(on),
+            DdlOp::Role(op) => self.role(op),
+            DdlOp::Access(op) => self.access(op),
         }
     }
 
-    /// Checks that the role owns the object, or a table that the object is a partition of.
-    pub(crate) fn owns(&self, sort: Sort, name: &QualifiedName) -> SqlResult<()> {
-        let Ok(on) = self.catalog.object(sort, name) else { return Ok(()) };
-        self.names(sort, name)?;
-        let own = |on: &On| self.access.has_rights_of(self.who, self.access.owner(*on));
-        if self.with_parents(on).iter().any(own) {
-            return Ok(());
-        }
-        let word = match on {
-            On::Object(id) => relation(self.catalog, id).map_or(sort.word(), |(_, word, _)| word),
-            _ => sort.word(),
-        };
-        Err(not_owner(word, name.local()))
+    /// One of some rights.
+    pub fn any_of(&mut self, rights: impl IntoIterator<Item = Right>, refusal: SqlError) {
+        self.all.push(Requirement::AnyOf(rights.into_iter().collect(), refusal));
     }
 
-    /// Checks that the role may use the schema of an object, if it is in one.
-    pub(crate) fn names(&self, sort: Sort, name: &QualifiedName) -> SqlResult<()> {
-        match sort {
-            Sort::Schema | Sort::Database => Ok(()),
-            _ => check_schema(self.catalog, self.who, name),
-        }
+    /// What only a superuser may do.
+    pub fn superuser(&mut self, message: &str) {
+        self.any_of([], refusal(message));
     }
 
-    /// An object, and the tables that it is a partition of.
-    fn with_parents(&self, on: On) -> Vec<On> {
-        let parent = |on: &On| {
-            let On::Object(id) = on else { return None };
-            let of = self.catalog.table_by_id(*id)?.partition_of.as_ref()?;
-            Some(On::Object(of.parent))
-        };
-        std::iter::successors(Some(on), parent).collect()
+    pub fn as_in_query(&mut self, need: Need) {
+        self.all.push(Requirement::AsInQuery(need));
     }
 
-    /// Checks that the role may drop the objects: it owns them or their schema.
-    pub(crate) fn drops(&self, sort: Sort, names: &[QualifiedName]) -> SqlResult<()> {
-        let drops = |name: &QualifiedName| {
-            let schema = self.catalog.schema_object(name.schema()).ok();
-            let owner = schema.map(|on| self.access.owner(on));
-            match owner.is_some_and(|owner| self.access.has_rights_of(self.who, owner)) {
-                true => Ok(()),
-                false => self.owns(sort, name),
+    /// The requirements that `list` adds, unless the role owns the schema.
+    pub fn unless_owner_of(&mut self, schema: &str, list: impl FnOnce(&mut Self)) {
+        let known = self.all.len();
+        list(self);
+        let Ok(schema) = self.catalog.schema_object(schema) else { return };
+        for requirement in &mut self.all[known..] {
+            if let Requirement::AnyOf(rights, _) = requirement {
+                rights.push(Right::Owns(schema));
             }
-        };
-        names.iter().try_for_each(drops)
+        }
     }
 
-    /// Checks that the role owns a schema or a database.
-    pub(crate) fn owns_unqualified(&self, sort: Sort, name: &str) -> SqlResult<()> {
-        self.owns(sort, &QualifiedName::unqualified(name))
+    fn in_schema(&mut self, schema: &str, rights: Rights) {
+        if let Ok(on) = self.catalog.schema_object(schema) {
+            self.any_of([Right::Privileges(on, Sort::Schema, rights)], denied("schema", schema));
+        }
     }
 
-    pub(crate) fn owns_index(&self, name: &QualifiedName) -> SqlResult<()> {
-        match self.catalog.index(name) {
-            Some((table, _)) => {
-                let table = table.name.clone();
-                self.owns(Sort::Table, &table).map_err(|_| not_owner("index", name.local()))
+    /// Creating an object of this name.
+    pub fn creates(&mut self, name: &QualifiedName) {
+        if !is_temporary(name.schema()) {
+            return self.in_schema(name.schema(), Rights::CREATE);
+        }
+        let right = Right::Privileges(self.catalog.database(), Sort::Database, Rights::TEMPORARY);
+        self.any_of(
+            [right],
+            refusal("permission denied to create temporary tables in this database"),
+        );
+    }
+
+    /// Looking a name up in its schema. That of a schema or a database has none.
+    pub fn names(&mut self, name: &QualifiedName) {
+        if !name.is_unqualified() && !is_temporary(name.schema()) {
+            self.in_schema(name.schema(), Rights::USAGE);
+        }
+    }
+
+    /// Owning an object, or a table that it is a partition of.
+    pub fn owns(&mut self, sort: Sort, name: &QualifiedName) {
+        let catalog = self.catalog;
+        let Ok(on) = catalog.object(sort, name) else { return };
+        self.names(name);
+        let id = if let On::Object(id) = on { Some(id) } else { None };
+        let parents = id
+            .and_then(|id| catalog.table_by_id(id))
+            .into_iter()
+            .flat_map(|table| catalog.ancestors(table));
+        let owned = parents.map(|parent| On::Object(parent.id)).chain([on]);
+        let word = id.and_then(|id| relation(catalog, id)).map_or(sort.word(), |(_, word, _)| word);
+        self.any_of(owned.map(Right::Owns), not_owner(word, name.local()));
+    }
+
+    /// Owning a schema or a database.
+    pub fn owns_unqualified(&mut self, sort: Sort, name: &str) {
+        self.owns(sort, &QualifiedName::unqualified(name));
+    }
+
+    /// Dropping objects, which their owners and the owners of their schemas may.
+    pub fn drops(&mut self, sort: Sort, names: &[QualifiedName]) {
+        for name in names {
+            self.unless_owner_of(name.schema(), |needs| needs.owns(sort, name));
+        }
+    }
+
+    /// Owning the table of an index.
+    pub fn owns_index(&mut self, name: &QualifiedName) {
+        let Some((table, _)) = self.catalog.index(name) else { return };
+        let known = self.all.len();
+        self.owns(Sort::Table, &table.name);
+        for requirement in &mut self.all[known..] {
+            if let Requirement::AnyOf(_, refusal) = requirement {
+                *refusal = not_owner("index", name.local());
             }
-            None => Ok(()),
         }
     }
 
-    pub(crate) fn may(&self, name: &QualifiedName, rights: Rights) -> SqlResult<()> {
-        let Ok(on) = self.catalog.object(Sort::Table, name) else { return Ok(()) };
-        check_schema(self.catalog, self.who, name)?;
-        match self.access.rights(self.who, on, Sort::Table).has(rights) {
-            true => Ok(()),
-            false => Err(denied("table", name.local())),
-        }
+    /// Privileges on a relation.
+    pub fn may(&mut self, name: &QualifiedName, rights: Rights) {
+        let Ok(on) = self.catalog.object(Sort::Table, name) else { return };
+        self.names(name);
+        self.any_of([Right::Privileges(on, Sort::Table, rights)], denied("table", name.local()));
     }
 
-    pub(crate) fn uses(&self, ty: &NewType) -> SqlResult<()> {
+    /// Using a type.
+    pub fn uses(&mut self, ty: &NewType) {
         let name = match ty {
             NewType::Named { name, .. } => name,
             NewType::Collated(base, _) => return self.uses(base),
-            NewType::Known(_) => return Ok(()),
+            NewType::Known(_) | NewType::Written(_) => return,
         };
-        let Ok(on) = self.catalog.object(Sort::Type, name) else { return Ok(()) };
-        check_schema(self.catalog, self.who, name)?;
-        match self.access.rights(self.who, on, Sort::Type).has(Rights::USAGE) {
-            true => Ok(()),
-            false => Err(denied("type", &name.sql())),
+        let Ok(on) = self.catalog.object(Sort::Type, name) else { return };
+        self.names(name);
+        self.any_of(
+            [Right::Privileges(on, Sort::Type, Rights::USAGE)],
+            denied("type", &name.sql()),
+        );
+    }
+
+    /// Naming a routine, and executing it.
+    pub fn calls(&mut self, routine: ObjectId) {
+        for rights in [Rights::default(), Rights::EXECUTE] {
+            self.as_in_query(Need::of(routine, rights, None));
         }
     }
 
-    /// Checks that the role may name a routine, and execute it.
-    pub(crate) fn calls(&self, routine: ObjectId) -> SqlResult<()> {
-        let need = |rights| Need::of(routine, rights, None);
-        check_needs(self.catalog, self.who, &[Rights::default(), Rights::EXECUTE].map(need))
-    }
-
-    /// Checks a transfer of ownership: the role must be able to become the new owner.
-    pub(crate) fn gives_to(&self, name: &str) -> SqlResult<()> {
-        match self.access.role_named(name) {
-            Some(role) if !self.access.may_become(self.who, role.id) => {
-                lacks(&format!("must be able to SET ROLE \"{name}\""))
-            }
-            _ => Ok(()),
+    /// Giving an object to a role, which needs the right to become that role.
+    pub fn gives_to(&mut self, name: &str) {
+        if let Some(role) = self.catalog.access().role_named(name) {
+            self.any_of(
+                [Right::MayBecome(role.id)],
+                refusal(&format!("must be able to SET ROLE \"{name}\"")),
+            );
         }
     }
 }
 
-impl DdlOp {
-    /// Refuses what a role has no right to.
-    ///
-    /// # Errors
-    /// `42501`
-    pub fn check_rights(&self, catalog: &CatalogSnapshot, who: ObjectId) -> SqlResult<()> {
-        let access = catalog.access();
-        if access.is_superuser(who) {
-            return Ok(());
-        }
-        let checked = Checked { catalog, access, who };
-        match self {
-            Self::Table(op) => checked.table(op),
-            Self::Index(op) => checked.index(op),
-            Self::View(op) => checked.view(op),
-            Self::Sequence(op) => checked.sequence(op),
-            Self::Type(op) => checked.user_type(op),
-            Self::Collation(op) => checked.collation(op),
-            Self::Schema(op) => checked.schema(op),
-            Self::Routine(op) => checked.routine(op),
-            Self::Trigger(op) => checked.trigger(op),
-            Self::Policy(op) => checked.owns(Sort::Table, &op.table),
-            Self::Database(op) => checked.database(op),
-            Self::Comment { on, .. } => checked.comment(on),
-            Self::Role(op) => checked.role(op),
-            Self::Access(op) => checked.rights(op),
-        }
-    }
+/// `42501`
+pub(crate) fn refusal(message: &str) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }

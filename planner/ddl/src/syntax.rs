@@ -1,15 +1,12 @@
 //! Finds the parser of a statement.
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::Reader;
-use quorate_catalog::object_name;
-use quorate_syntax::print::ToSql;
+use quorate_catalog::names::syntax::written_name;
 use quorate_syntax::tokens::word;
 use quorate_syntax::tree::tree;
 use quorate_syntax::{ddl_spelling, spelling};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::QualifiedName;
-use sqlparser::ast::{ObjectName, ObjectType, Statement};
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{ObjectType, Statement};
 use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::constraints::exclusion_syntax;
@@ -24,28 +21,12 @@ use crate::{
     sequences, tables, triggers, types, views,
 };
 
-/// The names of objects to drop. With `IF EXISTS` a missing schema is no error: nothing is found in
-/// it.
-fn dropped(
-    objects: &[ObjectName],
-    if_exists: bool,
-    names: Names<'_>,
-) -> SqlResult<Vec<QualifiedName>> {
-    let name = |name: &ObjectName| match object_name(name, names) {
-        Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => {
-            Ok(QualifiedName::public(&name.to_sql()))
-        }
-        other => other,
-    };
-    objects.iter().map(name).collect()
-}
-
 /// The DDL operation of a statement; `None` if it is no DDL of ours.
-pub fn ddl_op(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
+pub fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
-        Statement::CreateTable(create) => create_table(create, names)?,
+        Statement::CreateTable(create) => create_table(create)?,
         Statement::CreateIndex(create) => {
-            DdlOp::Index(IndexOp::Create(indexes::syntax::new_index(create, names)?))
+            DdlOp::Index(IndexOp::Create(indexes::syntax::new_index(create)?))
         }
         // Dropped rows are never kept, which is what `PURGE` asks for. An index's name is unique
         // without its table.
@@ -58,18 +39,18 @@ pub fn ddl_op(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp
             match object_type {
                 _ if *temporary => return Err(SqlError::unsupported("DROP TEMPORARY")),
                 ObjectType::Table => {
-                    let names = dropped(objects, if_exists, names)?;
+                    let names = objects.iter().map(written_name).collect::<SqlResult<_>>()?;
                     DdlOp::Table(TableOp::Drop{ names, if_exists, cascade })
                 }
                 ObjectType::Index => {
-                    let names = dropped(objects, if_exists, names)?;
+                    let names = objects.iter().map(written_name).collect::<SqlResult<_>>()?;
                     DdlOp::Index(IndexOp::Drop{ names, if_exists, cascade })
                 }
                 other => return Err(SqlError::unsupported(format_args!("DROP {other}"))),
             }
         }
-        Statement::Truncate(statement) => truncate(statement, names)?,
-        other => return types::syntax::type_statement(other, names),
+        Statement::Truncate(statement) => truncate(statement)?,
+        other => return types::syntax::type_statement(other),
     }))
 }
 
@@ -86,22 +67,21 @@ pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan
 }
 
 /// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
-pub fn parsed(tokens: &[TokenWithSpan], whole: &str, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
-    let (mut tokens, parse) =
-        (tokens.to_vec(), |tokens: &[TokenWithSpan]| parsed(tokens, whole, names));
-    let excluding = exclusion_syntax::take(&mut tokens, (whole, names), &parse)?;
+pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
+    let (mut tokens, parse) = (tokens.to_vec(), |tokens: &[TokenWithSpan]| parsed(tokens, whole));
+    let excluding = exclusion_syntax::take(&mut tokens, whole, &parse)?;
     let mut tokens = ddl_spelling::known(&tokens, whole)?;
-    let identities = sequences::syntax::take_identities(&mut tokens, whole, names)?;
-    let likes = like::take(&mut tokens, whole, names)?;
+    let identities = sequences::syntax::take_identities(&mut tokens, whole)?;
+    let likes = like::take(&mut tokens, whole)?;
     if let Some(mut rest) = after_create_domain(&tokens) {
-        let collation = collations::syntax::take(&mut rest, whole, names)?;
-        let mut op = create_domain(spelling::known(rest)?, names)?;
+        let collation = collations::syntax::take(&mut rest, whole)?;
+        let mut op = create_domain(spelling::known(rest)?)?;
         if let DdlOp::Type(TypeOp::Create { kind: NewKind::Domain { ty, .. }, .. }) = &mut op {
             ty.collate(collation);
         }
         return Ok(Some(op));
     }
-    let Some(mut op) = ddl_op(&tree(&tokens, whole)?, names)? else { return Ok(None) };
+    let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
     op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
     if let DdlOp::Table(TableOp::Create { likes: taken, exclusions, .. }) = &mut op {
         taken.extend(likes);
@@ -155,13 +135,9 @@ pub fn from_tokens(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Parsed>>
 }
 
 /// A schema change that sqlparser reads, wholly or in part; `None` if it is none of ours.
-pub fn from_tree(
-    tokens: &[TokenWithSpan],
-    whole: &str,
-    names: Names<'_>,
-) -> SqlResult<Option<DdlOp>> {
-    let parse = |tokens: &[TokenWithSpan]| parsed(tokens, whole, names);
-    let mut r = Reader::with_names(tokens, whole, names);
+pub fn from_tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
+    let parse = |tokens: &[TokenWithSpan]| parsed(tokens, whole);
+    let mut r = Reader::new(tokens, whole);
     if r.take("alter")
         && let Some(op) = tables::alter_syntax::statement(&mut r, &parse)?
     {

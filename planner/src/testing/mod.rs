@@ -134,7 +134,11 @@ impl MemDb {
 
     /// Runs one statement. After an error an open transaction is gone.
     pub async fn run_with(&self, sql: &str, params: Vec<Datum<'static>>) -> SqlResult<Answer> {
-        let statement = parse_one(sql)?;
+        let mut statement = parse_one(sql)?;
+        statement.kind.resolve_names(quorate_catalog::names::Names::new(
+            &*self.catalog()?,
+            &self.settings.path,
+        ))?;
         let answer = match &statement.kind {
             StatementKind::Begin(_) => {
                 *self.block.lock() = Some(self.store.begin(true));

@@ -10,7 +10,6 @@ use quorate_catalog::{CatalogSnapshot, Link};
 use quorate_commands::{StatementKind, parse};
 use quorate_ddl::DdlOp;
 use quorate_ddl::databases::DatabaseOp;
-use quorate_ddl::syntax::ddl_op;
 use quorate_types::names::QualifiedName;
 
 fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
@@ -24,13 +23,11 @@ fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<
 }
 
 fn ddl(text: &str) -> DdlOp {
-    let statement = parse(text).expect(text).remove(0);
-    match statement.kind {
-        StatementKind::Ddl(op) => op,
-        _ => ddl_op(&statement.tree_with_literals().expect(text), Names::UNKNOWN)
-            .expect(text)
-            .expect(text),
-    }
+    let StatementKind::Ddl(mut op) = parse(text).expect(text).remove(0).kind else {
+        panic!("{text} is no schema change")
+    };
+    op.resolve_names(Names::UNKNOWN).expect(text);
+    op
 }
 
 #[test]

@@ -7,28 +7,19 @@ use crate::asof::{self, AsOf};
 use crate::tokens::{error_near, is_word, position, text_of};
 
 /// Reads tokens from the front.
-pub struct Reader<'a, N = ()> {
+pub struct Reader<'a> {
     /// The tokens of the statement.
     pub tokens: &'a [TokenWithSpan],
     /// The index of the next token.
     pub at: usize,
     /// The text that positions refer to.
     pub text: &'a str,
-    /// What the names of objects are looked up in.
-    pub names: N,
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the first token.
-    pub fn new(tokens: &'a [TokenWithSpan], text: &'a str) -> Self {
-        Self::with_names(tokens, text, ())
-    }
-}
-
-impl<'a, N> Reader<'a, N> {
     /// A reader at the first token, for a command that names objects.
-    pub fn with_names(tokens: &'a [TokenWithSpan], text: &'a str, names: N) -> Self {
-        Self { tokens, at: 0, text, names }
+    pub fn new(tokens: &'a [TokenWithSpan], text: &'a str) -> Self {
+        Self { tokens, at: 0, text }
     }
 
     /// Takes a word if it is next.

@@ -98,13 +98,18 @@ impl QualifiedName {
         Self::new(PUBLIC, local)
     }
 
-    /// A name without a schema, which no object has.
+    /// A name without a schema, as a statement may write it. No object has such a name.
     pub fn unqualified(local: &str) -> Self {
         Self::new("", local)
     }
 
     fn inside(schema: SchemaName, local: &str) -> Self {
         Self(Arc::new((schema, local.to_owned())))
+    }
+
+    /// Whether the name has no schema.
+    pub fn is_unqualified(&self) -> bool {
+        self.schema().is_empty()
     }
 
     /// The name without its schema.

@@ -29,13 +29,14 @@ use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, Objec
 use quorate_planner::ddl::apply::{FIRST_UNUSED_ID, unused_ids};
 use quorate_planner::ddl::indexes::{IndexOp, NewIndex};
 use quorate_planner::ddl::locks::of_index_step;
-use quorate_planner::ddl::{DdlOp, Step};
+use quorate_planner::ddl::{BoundDdl, DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::System;
 use quorate_planner::kv::Span;
 use quorate_planner::names::QualifiedName;
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
+use quorate_planner::types::FormatSettings;
 use quorate_proto::Timestamp;
 
 use super::backfill::{Author, Backfiller};
@@ -153,34 +154,39 @@ impl SchemaChanger {
         home: Option<&DatabaseName>,
         author: impl Into<Author>,
     ) -> Result<Vec<SqlError>, SqlError> {
-        Box::pin(self.change_for(op, home, author.into(), &Locker::in_background(&self.kv))).await
+        let author = author.into();
+        let whole = self.catalog.current();
+        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
+        let bound = BoundDdl::new(op, &catalog, author.role);
+        Box::pin(self.change_for(bound, home, author.style, &Locker::in_background(&self.kv))).await
     }
 
     /// Like [`Self::change_as`], for a session. The session has the locks of the whole statement,
     /// and the steps of an index take theirs here.
     pub async fn change_for(
         self: &Arc<Self>,
-        mut op: DdlOp,
+        mut bound: BoundDdl,
         home: Option<&DatabaseName>,
-        author: Author,
+        style: FormatSettings,
         locker: &Locker,
     ) -> Result<Vec<SqlError>, SqlError> {
-        let role = author.role;
+        let author = Author { role: bound.role, style };
         if let DdlOp::Index(IndexOp::Create(NewIndex { online, .. }))
-        | DdlOp::Index(IndexOp::Rebuild { online, .. }) = &mut op
+        | DdlOp::Index(IndexOp::Rebuild { online, .. }) = &mut bound.op
         {
             *online = true;
         }
-        let whole = self.catalog.current();
-        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
-        let step = match is_online(&op) && op.check_rights(&catalog, role).is_ok() {
+        let op = bound.op.clone();
+        let operation = Operation::statement(bound, home);
+        let catalog = operation.scope(&self.catalog.current());
+        let step = match is_online(&op) && operation.check(&catalog).is_ok() {
             true => {
                 let tried = op.apply(&catalog, &System, &mut unused_ids(), Timestamp::ZERO);
                 locker.lock_step(of_index_step(&catalog, tried)).await?
             }
             false => locker.guard(),
         };
-        let operation = Operation::statement(&op, home, role);
+
         if let DdlOp::Index(IndexOp::Drop { names, .. }) = &op {
             self.withdraw(&operation, names).await?;
         }
@@ -324,8 +330,7 @@ impl SchemaChanger {
         operation: &Operation,
         catalog: &CatalogSnapshot,
     ) -> Result<(CatalogChange, Inputs), SqlError> {
-        // Since planning, a name may have come to refer to another object.
-        operation.op().map_or(Ok(()), |op| op.check_rights(catalog, operation.role()))?;
+        operation.check(catalog)?;
         // An allocation is a commit of its own, so a change first tries without ids. A password is
         // too costly to prepare twice.
         let mut count =

@@ -13,9 +13,10 @@ use quorate_planner::catalog::store::change::after;
 use quorate_planner::catalog::store::impact::{is_of_session, is_written_alike, new_parents};
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId, Work, catalog_span};
 use quorate_planner::ddl::locks::only_validates;
-use quorate_planner::ddl::{DdlOp, Step};
+use quorate_planner::ddl::{BoundDdl, DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, Span, TableMode};
+use quorate_planner::types::FormatSettings;
 
 use super::backfill::Author;
 use super::block_commit::Recorded;
@@ -162,14 +163,16 @@ impl SchemaChanger {
     pub async fn change_in_block(
         self: &Arc<Self>,
         mut block: Block<'_>,
-        op: &DdlOp,
-        author: Author,
+        bound: BoundDdl,
+        style: FormatSettings,
     ) -> Result<(Vec<SqlError>, bool), SqlError> {
+        let op = &bound.op;
+        let author = Author { role: bound.role, style };
         let (catalog, change, recorded) = loop {
             self.catalog.refresh().await?;
             block.pending.follow(block.txn, block.pin, block.holds)?;
             let catalog = block.pending.view.of_home();
-            let operation = Operation::statement(op, Some(catalog.home()), author.role);
+            let operation = Operation::statement(bound.clone(), Some(catalog.home()));
             let (change, inputs) = self.apply(&operation, &catalog).await?;
             if !self.hold_for(&mut block, op, &catalog, &change).await? {
                 let recorded = Recorded::new(operation, &catalog, inputs, &change);

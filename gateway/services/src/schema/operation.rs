@@ -7,7 +7,7 @@ use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_planner::ddl::grants::change::settle;
-use quorate_planner::ddl::{DdlOp, Step};
+use quorate_planner::ddl::{BoundDdl, DdlOp, Step};
 use quorate_planner::error::SqlError;
 use quorate_planner::infoschema::System;
 use quorate_proto::Timestamp;
@@ -17,10 +17,9 @@ use quorate_proto::Timestamp;
 pub(super) enum Operation {
     /// A client's statement.
     Statement {
-        op: Box<DdlOp>,
+        bound: Box<BoundDdl>,
         /// The database in which it resolves its names; `None` for the whole catalog.
         home: Option<DatabaseName>,
-        role: ObjectId,
     },
     /// A step that the server takes.
     Step(Step),
@@ -35,19 +34,24 @@ pub(super) struct Inputs {
 }
 
 impl Operation {
-    pub fn statement(op: &DdlOp, home: Option<&DatabaseName>, role: ObjectId) -> Self {
-        let home = home.filter(|_| !op.is_of_all()).cloned();
-        Self::Statement { op: Box::new(op.clone()), home, role }
+    pub fn statement(bound: BoundDdl, home: Option<&DatabaseName>) -> Self {
+        let home = home.filter(|_| !bound.op.is_of_all()).cloned();
+        Self::Statement { bound: Box::new(bound), home }
+    }
+
+    /// Checks that a statement may be applied to a catalog.
+    pub fn check(&self, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+        if let Self::Statement { bound, .. } = self { bound.check(catalog) } else { Ok(()) }
     }
 
     /// The statement, if this is one.
     pub fn op(&self) -> Option<&DdlOp> {
-        if let Self::Statement { op, .. } = self { Some(op) } else { None }
+        if let Self::Statement { bound, .. } = self { Some(&bound.op) } else { None }
     }
 
     /// The role that owns new objects.
     pub fn role(&self) -> ObjectId {
-        if let Self::Statement { role, .. } = self { *role } else { FIRST }
+        if let Self::Statement { bound, .. } = self { bound.role } else { FIRST }
     }
 
     /// The part of the whole catalog that the operation is applied to.
@@ -77,7 +81,8 @@ impl Operation {
             inputs.first_id + used - 1
         };
         let (mut change, owner) = match self {
-            Self::Statement { op, role, .. } => {
+            Self::Statement { bound, .. } => {
+                let BoundDdl { op, role, .. } = &**bound;
                 (op.apply(catalog, &System, &mut ids, inputs.now)?, op.maker(catalog, *role)?)
             }
             Self::Step(step) => (step.apply(catalog, &System, inputs.now)?, FIRST),

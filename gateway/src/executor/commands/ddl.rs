@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
-use quorate_planner::catalog::names::is_temporary;
+use quorate_planner::catalog::names::{Names, is_temporary};
 use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::triggers::Timing;
-use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::ddl::grants::{AccessOp, Objects};
 use quorate_planner::ddl::indexes::reindex;
@@ -18,6 +17,7 @@ use quorate_planner::ddl::schemas::SchemaOp;
 use quorate_planner::ddl::tables::TableOp;
 use quorate_planner::ddl::tables::options::OnCommit;
 use quorate_planner::ddl::views::ViewOp;
+use quorate_planner::ddl::{BoundDdl, DdlOp};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::names::QualifiedName;
@@ -32,7 +32,7 @@ use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::Feature;
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
-use quorate_services::schema::{Author, password};
+use quorate_services::schema::password;
 
 use crate::executor::Executor;
 use crate::executor::copy::BulkInsert;
@@ -95,9 +95,9 @@ impl Executor {
         let is_new_format =
             matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
                 && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
-        let (notice, op) =
-            (password::notice(op), self.privileges().issued(&self.settings, op, is_new_format)?);
-        let op = &op;
+        let notice = password::notice(op);
+        let bound = self.privileges().issued(&self.settings, op, is_new_format)?;
+        let op = &bound.op;
         notice.iter().for_each(|notice| self.notices.note(notice));
         if let DdlOp::Database(database) = op {
             self.restrictions().outside_a_block(op.tag())?;
@@ -109,7 +109,7 @@ impl Executor {
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
         let before = self.txn.catalog();
         let done = match op.fills() {
-            Some(relation) => Box::pin(self.create_from_query(op, relation)).await?,
+            Some(relation) => Box::pin(self.create_from_query(&bound, relation)).await?,
             None => {
                 let ops = op.parts(&self.txn.catalog())?;
                 if needs_transaction(op, &ops) && self.txn.is_idle() {
@@ -118,13 +118,13 @@ impl Executor {
                 for part in &ops {
                     let part = self.privileges().issued(&self.settings, part, is_new_format)?;
                     let (triggers, needs) = self.gateway.planner().truncate_triggers(
-                        &part,
+                        &part.op,
                         &self.txn.catalog(),
                         &self.planner_settings,
                     )?;
                     self.privileges().check_needs(&needs)?;
                     Box::pin(self.fire(&triggers, Timing::Before)).await?;
-                    self.change_schema(&part).await?;
+                    self.change_schema(part).await?;
                     Box::pin(self.fire(&triggers, Timing::After)).await?;
                 }
                 tag(op.tag())
@@ -162,9 +162,8 @@ impl Executor {
                 for text in elements {
                     let statement = parse(text)?.swap_remove(0);
                     let catalog = self.txn.catalog();
-                    if let StatementKind::Ddl(op) =
-                        statement.clone().looked_up(&catalog, &path)?.kind
-                    {
+                    if let StatementKind::Ddl(mut op) = statement.kind.clone() {
+                        op.resolve_names(Names::new(&catalog, &path))?;
                         op.check_is_element_of(schema)?;
                     }
                     self.command_for_routine(statement, &overrides).await?;
@@ -186,11 +185,14 @@ impl Executor {
             let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
             for (table, op) in missing_indexes(&catalog, *id) {
                 let role = catalog.access().owner(On::Object(table));
-                let (home, author) =
-                    (&self.client.home, Author { role, style: self.settings.style() });
+                let bound = BoundDdl::new(op, &catalog, role);
+                let home = Some(&self.client.home);
                 let locker = self.locker("ATTACH PARTITION");
-                if let Err(error) =
-                    self.gateway.schema.change_for(op, Some(home), author, &locker).await
+                if let Err(error) = self
+                    .gateway
+                    .schema
+                    .change_for(bound, home, self.settings.style(), &locker)
+                    .await
                 {
                     let message = format!("a new partition lacks an index: {}", error.message);
                     self.notices.warn(error.sqlstate, message);
@@ -288,13 +290,14 @@ impl Executor {
     /// Creates or refreshes a table or materialized view from its query, in one transaction.
     async fn create_from_query(
         &mut self,
-        op: &DdlOp,
+        bound: &BoundDdl,
         relation: &QualifiedName,
     ) -> Result<Outcome, SqlError> {
+        let op = &bound.op;
         if self.txn.is_idle() {
             self.begin_implicit();
         }
-        if !self.change_schema(op).await? {
+        if !self.change_schema(bound.clone()).await? {
             return Ok(tag(op.tag()));
         }
         let catalog = self.txn.catalog();
@@ -356,17 +359,14 @@ impl Executor {
         })
     }
 
-    /// Runs a schema change as the current role. Returns whether anything changed.
-    pub(crate) async fn change_schema(&mut self, op: &DdlOp) -> Result<bool, SqlError> {
-        self.change_schema_as(self.privileges().role, op).await
+    /// Runs a schema change of the session's temporary objects, which needs no rights.
+    async fn change_temporary(&mut self, op: DdlOp) -> Result<bool, SqlError> {
+        let bound = BoundDdl::new(op, &self.txn.catalog(), FIRST);
+        Box::pin(self.change_schema(bound)).await
     }
 
-    /// Like [`Self::change_schema`], with the rights of the given role.
-    pub(crate) async fn change_schema_as(
-        &mut self,
-        role: ObjectId,
-        op: &DdlOp,
-    ) -> Result<bool, SqlError> {
+    /// Runs a schema change. Returns whether anything changed.
+    async fn change_schema(&mut self, bound: BoundDdl) -> Result<bool, SqlError> {
         if self.situation.in_list && self.txn.is_idle() {
             self.begin_implicit();
         }
@@ -375,21 +375,17 @@ impl Executor {
             // A transaction with a schema change is costly to retry after a conflict.
             open.txn.lock_before_writing();
         }
-        let author = Author { role, style: self.settings.style() };
+        let style = self.settings.style();
         let (notices, changed) = match &mut self.txn.state {
             State::Block(open) | State::Implicit(open) => {
                 let Open { txn, pin, schema: pending, holds, .. } = &mut **open;
                 let releases = &self.releases;
                 let block = Block { txn, pin, pending, holds, releases };
-                Box::pin(self.gateway.schema.change_in_block(block, op, author)).await?
+                Box::pin(self.gateway.schema.change_in_block(block, bound, style)).await?
             }
             State::Idle | State::Failed(_) => {
-                let (home, locker) = (Some(&self.client.home), self.locker(op.tag()));
-                (
-                    Box::pin(self.gateway.schema.change_for(op.clone(), home, author, &locker))
-                        .await?,
-                    true,
-                )
+                let (home, locker) = (Some(&self.client.home), self.locker(bound.op.tag()));
+                (Box::pin(self.gateway.schema.change_for(bound, home, style, &locker)).await?, true)
             }
         };
         self.txn.open().map_or(Ok(()), refuse_dropped_triggers)?;
@@ -402,7 +398,7 @@ impl Executor {
         if self.temporary.in_use.is_some() {
             self.temporary.on_commit.clear();
             let before = self.notices.count();
-            self.change_schema_as(FIRST, &drop_schema(&self.temporary.schema)).await?;
+            self.change_temporary(drop_schema(&self.temporary.schema)).await?;
             self.notices.truncate(before);
         }
         Ok(tag("DISCARD TEMP"))
@@ -419,7 +415,7 @@ impl Executor {
                 OnCommit::Drop => {
                     let names = vec![name];
                     let op = DdlOp::Table(TableOp::Drop { names, if_exists: true, cascade: true });
-                    Box::pin(self.change_schema_as(FIRST, &op)).await?;
+                    self.change_temporary(op).await?;
                 }
                 // Such a transaction has written nothing.
                 OnCommit::DeleteRows if self.txn.is_historical() => {}

@@ -46,7 +46,7 @@ impl Executor {
             return Ok(false);
         }
         let (catalog, privileges) = (self.txn.catalog(), self.privileges());
-        let op = &privileges.issued(&self.settings, op, false)?;
+        let op = &privileges.issued(&self.settings, op, false)?.op;
         let mut trial =
             self.client.watched(|| Ok(Trial::of(op, &catalog, &System, privileges.role)))?;
         trial.add_dependencies(&catalog, objects.iter().copied());

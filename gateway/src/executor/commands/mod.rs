@@ -94,7 +94,7 @@ impl Executor {
             Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
             Kind::Channel(command) => self.channel(command),
             Kind::Noted(done, why) => Ok(self.noted(done, why)),
-            Kind::CreateStatistics(name) => self.create_statistics(name),
+            Kind::CreateStatistics(name, _) => self.create_statistics(name),
             Kind::LockTable(lock) => {
                 Box::pin(self.lock_tables(lock, &prepared.statement.text)).await
             }

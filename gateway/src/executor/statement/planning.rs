@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::names::Names;
 use quorate_planner::catalog::policies::Viewer;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::parse::Statement;
+use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{Prepared, Settings};
 use quorate_planner::types::PgType;
 
@@ -57,8 +58,15 @@ impl StatementPlanner<'_> {
 
     /// Resolves the names in a command. An unknown schema may be new, so the catalog is then
     /// refreshed.
-    pub(crate) async fn looked_up(&mut self, statement: Statement) -> Result<Statement, SqlError> {
-        match statement.clone().looked_up(&self.txn.catalog(), &self.options.path) {
+    pub(crate) async fn resolve_names(
+        &mut self,
+        statement: &mut Statement,
+    ) -> Result<(), SqlError> {
+        if statement.kind == StatementKind::Plan {
+            return Ok(());
+        }
+        let written = statement.kind.clone();
+        match statement.kind.resolve_names(Names::new(&self.txn.catalog(), &self.options.path)) {
             Err(error)
                 if error.sqlstate == SqlState::INVALID_SCHEMA_NAME
                     && self.txn.may_change_catalog() =>
@@ -66,7 +74,8 @@ impl StatementPlanner<'_> {
                 self.gateway.catalog().refresh().await?;
                 self.txn.catch_up();
                 self.update_path();
-                statement.looked_up(&self.txn.catalog(), &self.options.path)
+                statement.kind = written;
+                statement.kind.resolve_names(Names::new(&self.txn.catalog(), &self.options.path))
             }
             other => other,
         }

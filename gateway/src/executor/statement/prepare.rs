@@ -70,7 +70,7 @@ impl Executor {
         }
         self.update_plan_settings(&statement);
         let (found_in, mut settled) = (Arc::downgrade(&self.txn.catalog()), None);
-        statement = self.planner().looked_up(statement).await?;
+        self.planner().resolve_names(&mut statement).await?;
         let param_types = param_types.to_vec();
         let mut latest = None;
         let (plan, columns) = match &statement.kind {

@@ -43,7 +43,7 @@ pub struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// For a statement that is read before its catalog is known: every schema counts as existing,
+    /// For a text without a catalog: every schema counts as existing,
     /// and an unqualified name is in `public`.
     pub const UNKNOWN: Self = Self { catalog: None, path: &[] };
 
@@ -57,37 +57,95 @@ impl<'a> Names<'a> {
         self.catalog
     }
 
-    /// The qualified name of an existing object, by the parts of the name that a statement has.
+    /// The existing relation or type that these parts name.
     ///
     /// # Errors
     /// `3F000` for a schema that does not exist.
     pub fn existing(self, parts: &[String]) -> SqlResult<QualifiedName> {
-        match parts {
-            [name] => Ok(self.in_path(name, |catalog, name| {
-                catalog.is_taken(name) || catalog.user_type(name).is_some()
-            })),
-            [schema, name] if schema == TEMPORARY => {
-                self.created_temporary(std::slice::from_ref(name))
-            }
-            [schema, name] | [_, schema, name] => match self.catalog {
-                Some(catalog) if !catalog.has_schema(schema) => Err(no_schema(schema)),
-                _ => Ok(QualifiedName::new(schema, name)),
-            },
-            _ => Err(SqlError::syntax("improper qualified name (too many dotted names)")),
+        self.resolve(&syntax::written(parts)?)
+    }
+
+    /// Like [`Self::existing`], for a written name.
+    pub fn resolve(self, name: &QualifiedName) -> SqlResult<QualifiedName> {
+        let exists = |catalog: &CatalogSnapshot, name: &QualifiedName| {
+            catalog.is_taken(name) || catalog.user_type(name).is_some()
+        };
+        match (name.schema(), self.catalog) {
+            _ if name.is_unqualified() => Ok(self.in_path(name.local(), exists)),
+            (TEMPORARY, _) => self.created(name),
+            (schema, Some(catalog)) if !catalog.has_schema(schema) => Err(no_schema(schema)),
+            _ => Ok(name.clone()),
         }
     }
 
-    /// The qualified names that the name of a routine may stand for. As in PostgreSQL, a temporary
-    /// routine needs its schema.
+    /// Like [`Self::routines`], for the parts of a name.
+    pub fn of_routine(self, parts: &[String]) -> SqlResult<Vec<QualifiedName>> {
+        self.routines(&syntax::written(parts)?)
+    }
+
+    /// Like [`Self::collation`], for the parts of a name.
+    pub fn of_collation(self, parts: &[String]) -> SqlResult<QualifiedName> {
+        self.collation(&syntax::written(parts)?)
+    }
+
+    /// The routines that a written name may stand for. As in PostgreSQL, a temporary routine needs
+    /// its schema.
+    pub fn routines(self, name: &QualifiedName) -> SqlResult<Vec<QualifiedName>> {
+        if !name.is_unqualified() || self.catalog.is_none() {
+            return self.resolve(name).map(|name| vec![name]);
+        }
+        let schemas = self.path.iter().filter(|schema| !is_temporary(schema));
+        Ok(schemas.map(|schema| name.with_schema(schema)).collect())
+    }
+
+    /// The collation that a written name stands for.
+    pub fn collation(self, name: &QualifiedName) -> SqlResult<QualifiedName> {
+        match name.is_unqualified() {
+            true => {
+                Ok(self
+                    .in_path(name.local(), |catalog, name| catalog.collation_named(name).is_some()))
+            }
+            false => self.resolve(name),
+        }
+    }
+
+    /// The name that a new object gets for a written one. Without a catalog, the schema of a
+    /// temporary object is [`TEMPORARY`] itself.
     ///
     /// # Errors
-    /// As [`Self::existing`].
-    pub fn of_routine(self, parts: &[String]) -> SqlResult<Vec<QualifiedName>> {
-        let ([name], Some(_)) = (parts, self.catalog) else {
-            return self.existing(parts).map(|name| vec![name]);
+    /// `3F000` for a schema that does not exist, `42501` for one of the system's, `42P16` for the
+    /// temporary schema of another session.
+    pub fn created(self, name: &QualifiedName) -> SqlResult<QualifiedName> {
+        let schema = match name.schema() {
+            _ if name.is_unqualified() && self.catalog.is_none() => PUBLIC,
+            _ if name.is_unqualified() => {
+                self.path.iter().find(|schema| !is_temporary(schema)).ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::INVALID_SCHEMA_NAME,
+                        "no schema has been selected to create in",
+                    )
+                })?
+            }
+            schema if is_temporary(schema) => return self.in_temporary_schema(name),
+            schema => schema,
         };
-        let schemas = self.path.iter().filter(|schema| !is_temporary(schema));
-        Ok(schemas.map(|schema| QualifiedName::new(schema, name)).collect())
+        match self.catalog.map(|catalog| catalog.has_schema(schema)) {
+            Some(false) => Err(no_schema(schema)),
+            Some(true) if SYSTEM_SCHEMAS.contains(&schema) => {
+                let message = format!("permission denied for schema {schema}");
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+            }
+            _ => Ok(name.with_schema(schema)),
+        }
+    }
+
+    fn in_temporary_schema(self, name: &QualifiedName) -> SqlResult<QualifiedName> {
+        let of_session = self.path.first().filter(|schema| is_temporary(schema));
+        if name.schema() != TEMPORARY && of_session.is_some_and(|schema| schema != name.schema()) {
+            let message = "cannot create relations in temporary schemas of other sessions";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        Ok(name.with_schema(of_session.map_or(TEMPORARY, String::as_str)))
     }
 
     fn in_path(
@@ -101,69 +159,6 @@ impl<'a> Names<'a> {
             Some(found) => found,
             None if self.path.iter().any(|schema| schema == PUBLIC) => QualifiedName::public(name),
             None => QualifiedName::unqualified(name),
-        }
-    }
-
-    /// The name of the collation that these parts name.
-    pub fn of_collation(self, parts: &[String]) -> SqlResult<QualifiedName> {
-        match parts {
-            [name] => {
-                Ok(self.in_path(name, |catalog, name| catalog.collation_named(name).is_some()))
-            }
-            _ => self.existing(parts),
-        }
-    }
-
-    /// The qualified name of a temporary object that is to be made. Without a catalog its schema is
-    /// [`TEMPORARY`] itself.
-    ///
-    /// # Errors
-    /// `42P16` with another schema.
-    pub fn created_temporary(self, parts: &[String]) -> SqlResult<QualifiedName> {
-        let of_session = self.path.first().filter(|schema| is_temporary(schema));
-        let refused = |message| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        let name = match parts {
-            [name] => name,
-            [schema, name] | [_, schema, name] if is_temporary(schema) => {
-                if schema != TEMPORARY && of_session.is_some_and(|ours| ours != schema) {
-                    return refused(
-                        "cannot create relations in temporary schemas of other sessions",
-                    );
-                }
-                name
-            }
-            _ => return refused("cannot create temporary relation in non-temporary schema"),
-        };
-        Ok(QualifiedName::new(of_session.map_or(TEMPORARY, String::as_str), name))
-    }
-
-    /// The qualified name of an object that is to be made.
-    ///
-    /// # Errors
-    /// `3F000` for a schema that does not exist, `42501` for one of the system's.
-    pub fn created(self, parts: &[String]) -> SqlResult<QualifiedName> {
-        let (schema, name) = match parts {
-            [name] if self.catalog.is_none() => (PUBLIC, name),
-            [name] => match self.path.iter().find(|schema| !is_temporary(schema)) {
-                Some(schema) => (schema.as_str(), name),
-                None => {
-                    let message = "no schema has been selected to create in";
-                    return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
-                }
-            },
-            [schema, _] | [_, schema, _] if is_temporary(schema) => {
-                return self.created_temporary(parts);
-            }
-            [schema, name] | [_, schema, name] => (schema.as_str(), name),
-            _ => return self.existing(parts),
-        };
-        match self.catalog.map(|catalog| catalog.has_schema(schema)) {
-            Some(false) => Err(no_schema(schema)),
-            Some(true) if SYSTEM_SCHEMAS.contains(&schema) => {
-                let message = format!("permission denied for schema {schema}");
-                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
-            }
-            _ => Ok(QualifiedName::new(schema, name)),
         }
     }
 }

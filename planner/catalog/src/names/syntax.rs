@@ -2,12 +2,12 @@
 
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::tokens::parser_error;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, Ident, ObjectName};
 use sqlparser::parser::Parser;
 
-use super::Names;
+use super::{Names, TEMPORARY, is_temporary};
 
 /// An identifier as it is looked up: in lower case unless quoted.
 pub fn folded(ident: &Ident) -> String {
@@ -29,14 +29,6 @@ pub fn object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<QualifiedNa
     names.existing(&parts(name)?)
 }
 
-/// The qualified name of an object that is to be made.
-///
-/// # Errors
-/// As [`Names::created`].
-pub fn new_object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<QualifiedName> {
-    names.created(&parts(name)?)
-}
-
 /// The qualified name of an object that a text names.
 pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<QualifiedName> {
     object_name(
@@ -47,4 +39,30 @@ pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<QualifiedName> {
             .map_err(parser_error)?,
         names,
     )
+}
+
+/// A name as it is written: unqualified unless it has a schema. A database before that is ignored.
+pub fn written(parts: &[String]) -> SqlResult<QualifiedName> {
+    match parts {
+        [name] => Ok(QualifiedName::unqualified(name)),
+        [schema, name] | [_, schema, name] => Ok(QualifiedName::new(schema, name)),
+        _ => Err(SqlError::syntax("improper qualified name (too many dotted names)")),
+    }
+}
+
+/// Like [`written`], for a syntax tree.
+pub fn written_name(name: &ObjectName) -> SqlResult<QualifiedName> {
+    written(&parts(name)?)
+}
+
+/// The written name of a relation that is declared temporary.
+pub fn written_temporary(name: &QualifiedName) -> SqlResult<QualifiedName> {
+    match name.schema() {
+        _ if name.is_unqualified() => Ok(name.with_schema(TEMPORARY)),
+        schema if is_temporary(schema) => Ok(name.clone()),
+        _ => {
+            let message = "cannot create temporary relation in non-temporary schema";
+            Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+        }
+    }
 }

@@ -9,17 +9,19 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::pseudo::Pseudo;
-use serde::{Deserialize, Serialize};
+use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
 use crate::ids::{ColumnId, ObjectId};
+use crate::names::Names;
+use crate::names::syntax::object_name;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::columns::{ColumnDef, DomainUse};
 use crate::types::undefined_type;
 use crate::types::written::NewType;
 
 /// A type as the statements on routines write it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum WrittenType {
     /// The name of a type or of a relation.
     Plain(NewType),
@@ -30,6 +32,29 @@ pub enum WrittenType {
 }
 
 impl WrittenType {
+    /// Looks up the written names.
+    pub fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
+        let ty = match self {
+            Self::Plain(ty) => ty,
+            Self::Pseudo(_) => return Ok(()),
+            Self::OfColumn(relation, _) => {
+                return names.resolve(relation).map(|name| *relation = name);
+            }
+        };
+        let Err(error) = ty.resolve_names(names) else { return Ok(()) };
+        // A routine may also take the rows of a view.
+        let NewType::Written(written) = ty else { return Err(error) };
+        let (element, array) = match &**written {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => (&**element, true),
+            plain => (plain, false),
+        };
+        let DataType::Custom(name, _) = element else { return Err(error) };
+        let name = object_name(name, names)?;
+        names.catalog().and_then(|catalog| catalog.row_type(&name)).ok_or(error)?;
+        *ty = NewType::Named { name, array };
+        Ok(())
+    }
+
     /// The type that is meant.
     ///
     /// # Errors
@@ -38,7 +63,9 @@ impl WrittenType {
         match self {
             Self::Pseudo(pseudo) => Ok(RoutineType::Pseudo(*pseudo)),
             Self::Plain(NewType::Known(ty)) => Ok(RoutineType::of(*ty)),
-            Self::Plain(ty @ NewType::Collated(..)) => Ok(RoutineType::of(ty.resolve(catalog)?.0)),
+            Self::Plain(ty @ (NewType::Collated(..) | NewType::Written(_))) => {
+                Ok(RoutineType::of(ty.resolve(catalog)?.0))
+            }
             Self::Plain(NewType::Named { name, array }) => {
                 let id = catalog.id_of_type(name).ok_or_else(|| undefined_type(name))?;
                 let ty = RoutineType::Defined { id, is_array: *array };
@@ -181,11 +208,12 @@ pub fn without_marks(sql: &str) -> String {
 }
 
 /// An existing routine as a statement names it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RoutineName {
     /// The parts of the name as they were written.
     pub written: Vec<String>,
-    /// The qualified names that it may stand for, in the order of the search path.
+    /// The qualified names that it may stand for, in the order of the search path. Until names are
+    /// resolved, the written one.
     pub candidates: Vec<QualifiedName>,
     /// The arguments, if they were written.
     pub arguments: Option<Vec<Argument<WrittenType>>>,
@@ -194,6 +222,26 @@ pub struct RoutineName {
 }
 
 impl RoutineName {
+    /// Looks up the written names. After `IF EXISTS`, the schema may be missing.
+    pub fn resolve_names(&mut self, names: Names<'_>, if_exists: bool) -> SqlResult<()> {
+        if let Some(name) = self.candidates.pop() {
+            self.candidates = match names.routines(&name) {
+                Err(_) if if_exists => Vec::new(),
+                found => found?,
+            };
+        }
+        let mut arguments = self.arguments.iter_mut().flatten();
+        match arguments.try_for_each(|argument| argument.ty.resolve_names(names)) {
+            // A built-in function may take types that no routine of a user can take.
+            Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
+                self.candidates.clear();
+                self.arguments = None;
+                Ok(())
+            }
+            resolved => resolved,
+        }
+    }
+
     /// The word of the statement.
     pub fn word(&self) -> &'static str {
         self.kind.map_or("routine", RoutineKind::word)

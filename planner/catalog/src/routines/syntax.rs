@@ -13,28 +13,15 @@ use super::lookup::{RoutineName, WrittenType};
 use super::{Argument, Mode, RoutineKind};
 use crate::names::Names;
 use crate::names::reader::Reader;
-use crate::names::syntax::object_name;
-use crate::types::syntax::new_type;
-use crate::types::written::NewType;
+use crate::names::syntax::written;
+use crate::types::written::written_data_type;
 
-/// An existing routine, with or without its arguments.
+/// The name of a routine, with its arguments if they follow.
 pub fn name(r: &mut Reader<'_>, kind: Option<RoutineKind>) -> SqlResult<RoutineName> {
-    name_if(r, kind, false)
-}
-
-/// Like [`name`]. After `IF EXISTS` the schema may be missing.
-pub fn name_if(
-    r: &mut Reader<'_>,
-    kind: Option<RoutineKind>,
-    if_exists: bool,
-) -> SqlResult<RoutineName> {
-    let written = r.parts()?;
-    let candidates = match r.names.of_routine(&written) {
-        Err(_) if if_exists => Vec::new(),
-        found => found?,
-    };
+    let parts = r.parts()?;
+    let candidates = vec![written(&parts)?];
     let has_arguments = r.peek().is_some_and(|next| next.token == Token::LParen);
-    let mut routine = RoutineName { written, candidates, arguments: None, kind };
+    let mut routine = RoutineName { written: parts, candidates, arguments: None, kind };
     let start = r.at;
     routine.arguments = match has_arguments.then(|| arguments(r)).transpose() {
         // A built-in function may take types that no routine of a user can take.
@@ -55,8 +42,10 @@ pub fn name_if(
 /// `42601`, `3F000`
 pub fn routine_named(text: &str, names: Names<'_>) -> SqlResult<RoutineName> {
     let tokens = tokenize(text)?;
-    let mut r = Reader::with_names(&tokens, text, names);
-    name(&mut r, None).and_then(|routine| r.end().map(|()| routine))
+    let mut r = Reader::new(&tokens, text);
+    let mut routine = name(&mut r, None)?;
+    r.end()?;
+    routine.resolve_names(names, false).map(|()| routine)
 }
 
 /// A list of arguments in brackets.
@@ -68,7 +57,7 @@ pub fn arguments(r: &mut Reader<'_>) -> SqlResult<Vec<Argument<WrittenType>>> {
     if tokens.windows(2).any(|it| is_word(it.first(), "order") && is_word(it.get(1), "by")) {
         return Err(SqlError::unsupported("an ordered-set aggregate"));
     }
-    let (mut list, mut all) = (Reader::with_names(tokens, r.text, r.names), Vec::new());
+    let (mut list, mut all) = (Reader::new(tokens, r.text), Vec::new());
     while !tokens.is_empty() && (all.is_empty() || list.take_token(&Token::Comma)) {
         let tokens = list.until_comma();
         let is_default =
@@ -77,7 +66,7 @@ pub fn arguments(r: &mut Reader<'_>) -> SqlResult<Vec<Argument<WrittenType>>> {
             Some(place) => (&tokens[..place], Some(r.text_of(&tokens[place + 1..]).to_owned())),
             None => (tokens, None),
         };
-        let argument = argument(&mut Reader::with_names(declared, r.text, r.names))?;
+        let argument = argument(&mut Reader::new(declared, r.text))?;
         all.push(Argument { default, ..argument });
     }
     list.end().map(|()| all)
@@ -114,7 +103,7 @@ pub fn written_type(r: &mut Reader<'_>) -> SqlResult<WrittenType> {
         let column = parts.pop().unwrap_or_default();
         return match parts.is_empty() {
             true => Err(SqlError::syntax("improper %TYPE reference (too few dotted names)")),
-            false => Ok(WrittenType::OfColumn(r.names.existing(&parts)?, column)),
+            false => Ok(WrittenType::OfColumn(written(&parts)?, column)),
         };
     }
     match parts.join(".").trim_start_matches("pg_catalog.") {
@@ -144,17 +133,5 @@ pub fn written_type(r: &mut Reader<'_>) -> SqlResult<WrittenType> {
     if r.take("array") {
         ty = DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(ty), None));
     }
-    let (element, array) = match &ty {
-        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => (&**element, true),
-        plain => (plain, false),
-    };
-    match (new_type(&ty, r.names), element) {
-        (Err(error), DataType::Custom(name, _)) => {
-            let name = object_name(name, r.names)?;
-            let is_row = r.names.catalog().is_some_and(|catalog| catalog.row_type(&name).is_some());
-            is_row.then_some(NewType::Named { name, array }).ok_or(error)
-        }
-        (ty, _) => ty,
-    }
-    .map(WrittenType::Plain)
+    written_data_type(&ty).map(WrittenType::Plain)
 }

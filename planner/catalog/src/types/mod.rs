@@ -3,7 +3,7 @@
 pub(crate) mod parts;
 pub mod rows;
 pub(crate) mod syntax;
-pub(crate) mod written;
+pub mod written;
 
 use quorate_types::array::element_of;
 use quorate_types::enums::EnumDef;

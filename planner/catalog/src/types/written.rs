@@ -7,16 +7,20 @@ use quorate_types::array::array_of;
 use quorate_types::collation::Collation;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
-use serde::{Deserialize, Serialize};
+use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
+use super::syntax::{new_type, pg_type};
 use super::{TypeDef, undefined_type};
 use crate::collations;
+use crate::names::Names;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::columns::DomainUse;
 
 /// A type as a statement names it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum NewType {
+    /// A name that may be a user's, until [`Self::resolve_names`] has looked it up.
+    Written(Box<DataType>),
     /// One of Quorate's own.
     Known(PgType),
     /// One that a user made, or its arrays.
@@ -36,7 +40,32 @@ impl From<PgType> for NewType {
     }
 }
 
+/// A type as it is written. SQL's own types need no catalog.
+pub fn written_data_type(ty: &DataType) -> SqlResult<NewType> {
+    let mut element = ty;
+    while let DataType::Array(ArrayElemTypeDef::SquareBracket(inner, _)) = element {
+        element = inner;
+    }
+    match element {
+        DataType::Custom(..) => Ok(NewType::Written(Box::new(ty.clone()))),
+        _ => pg_type(ty, Names::UNKNOWN).map(NewType::Known),
+    }
+}
+
 impl NewType {
+    /// Looks up the written names of the type and of its collation.
+    pub fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
+        match self {
+            Self::Written(ty) => *self = new_type(ty, names)?,
+            Self::Collated(base, collation) => {
+                base.resolve_names(names)?;
+                *collation = names.collation(collation)?;
+            }
+            Self::Known(_) | Self::Named { .. } => {}
+        }
+        Ok(())
+    }
+
     /// Adds a `COLLATE` clause.
     pub fn collate(&mut self, name: Option<QualifiedName>) {
         if let Some(name) = name {
@@ -50,6 +79,9 @@ impl NewType {
     /// `42704` if there is none of this name.
     pub fn resolve(&self, catalog: &CatalogSnapshot) -> SqlResult<(PgType, Option<Arc<TypeDef>>)> {
         match self {
+            Self::Written(ty) => {
+                Err(SqlError::internal(format!("the type {ty} was not looked up")))
+            }
             Self::Known(ty) => Ok((*ty, None)),
             Self::Collated(base, name) => {
                 let ((ty, def), collation) = (base.resolve(catalog)?, catalog.collation(name)?);

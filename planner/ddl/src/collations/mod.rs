@@ -6,6 +6,8 @@ pub mod syntax;
 
 use quorate_types::names::QualifiedName;
 
+use crate::names::Name;
+
 /// What `CREATE COLLATION` says.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum NewCollation {
@@ -39,6 +41,19 @@ pub enum CollationOp {
 }
 
 impl CollationOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        match self {
+            Self::Create { name, new: NewCollation::Like(other), .. } => {
+                vec![Name::New(name), Name::Collation { name: other, if_exists: false }]
+            }
+            Self::Create { name, .. } => vec![Name::New(name)],
+            Self::Drop { names, if_exists, .. } => names
+                .iter_mut()
+                .map(|name| Name::Collation { name, if_exists: *if_exists })
+                .collect(),
+        }
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &'static str {
         match self {

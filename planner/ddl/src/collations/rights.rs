@@ -1,13 +1,12 @@
 //! The rights that statements on collations need.
 
 use quorate_catalog::roles::Sort;
-use quorate_types::error::SqlResult;
 
 use super::CollationOp;
-use crate::rights::Checked;
+use crate::rights::Needs;
 
-impl Checked<'_> {
-    pub(crate) fn collation(&self, op: &CollationOp) -> SqlResult<()> {
+impl Needs<'_> {
+    pub(crate) fn collation(&mut self, op: &CollationOp) {
         match op {
             CollationOp::Create { name, .. } => self.creates(name),
             CollationOp::Drop { names, .. } => self.drops(Sort::Collation, names),

@@ -1,6 +1,5 @@
 //! `CREATE COLLATION`, `DROP COLLATION`, and `COLLATE` where sqlparser does not read it.
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_syntax::tokens::is_word;
 use quorate_types::collation::BYTEWISE;
@@ -24,9 +23,9 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         return Ok(Some(DdlOp::Collation(CollationOp::Drop { names, if_exists, cascade })));
     }
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
-    let name = r.new_relation(false)?;
+    let name = r.object()?;
     let new = match (r.take("from"), r.take_token(&Token::LParen)) {
-        (true, false) => NewCollation::Like(named(r)?),
+        (true, false) => NewCollation::Like(r.object()?),
         (false, true) => options(&tables::options::list(r, true)?)?,
         _ => return Err(r.error()),
     };
@@ -66,24 +65,17 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
     }
 }
 
-/// The name of a collation.
-fn named(r: &mut Reader<'_>) -> SqlResult<QualifiedName> {
-    let parts = r.parts()?;
-    r.names.of_collation(&parts)
-}
-
 /// Removes the `COLLATE` that follows a type, in a domain or in `ALTER COLUMN … TYPE`, and returns
 /// its name.
 pub(crate) fn take(
     tokens: &mut Vec<TokenWithSpan>,
     text: &str,
-    names: Names<'_>,
 ) -> SqlResult<Option<QualifiedName>> {
     let words = ["collate", "using", "check", "default"];
     let at = tokens.iter().position(|token| words.iter().any(|word| is_word(Some(token), word)));
     let Some(at) = at.filter(|at| is_word(tokens.get(*at), "collate")) else { return Ok(None) };
-    let mut r = Reader::with_names(&tokens[at + 1..], text, names);
-    let (name, length) = (named(&mut r)?, r.at);
+    let mut r = Reader::new(&tokens[at + 1..], text);
+    let (name, length) = (r.object()?, r.at);
     tokens.drain(at..=at + length);
     Ok(Some(name))
 }

@@ -26,7 +26,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
         };
     }
     if r.take("trigger") {
-        let (name, table) = triggers::syntax::named(r, false)?;
+        let (name, table) = triggers::syntax::named(r)?;
         let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
         return Ok(DdlOp::Trigger(TriggerOp {
             table,
@@ -35,7 +35,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
         }));
     }
     if r.take("policy") {
-        let (name, table) = triggers::syntax::named(r, false)?;
+        let (name, table) = triggers::syntax::named(r)?;
         let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
         let action = PolicyAction::Comment(name, text);
         return Ok(DdlOp::Policy(PolicyOp { table, if_exists: false, action }));

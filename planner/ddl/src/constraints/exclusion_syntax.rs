@@ -1,7 +1,6 @@
 //! `EXCLUDE` in `CREATE TABLE` and `ALTER TABLE`. Its parts are read as those of a `CREATE INDEX`.
 
 use quorate_catalog::indexes::Operator;
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::Reader;
 use quorate_syntax::print;
 use quorate_syntax::tokens::is_word;
@@ -24,7 +23,7 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
 /// Removes the exclusion constraints from a `CREATE TABLE` and returns them.
 pub fn take(
     tokens: &mut Vec<TokenWithSpan>,
-    (text, names): (&str, Names<'_>),
+    text: &str,
     parse: Parse<'_>,
 ) -> SqlResult<Vec<NewExclusion>> {
     let is_table = tokens.iter().take(5).any(|token| is_word(Some(token), "table"));
@@ -32,15 +31,14 @@ pub fn take(
     let Some(open) = open.filter(|_| is_table && is_word(tokens.first(), "create")) else {
         return Ok(Vec::new());
     };
-    let Some(list) = Reader::with_names(&tokens[open + 1..], text, names).until_closed() else {
+    let Some(list) = Reader::new(&tokens[open + 1..], text).until_closed() else {
         return Ok(Vec::new());
     };
-    let (mut r, mut all, mut kept) =
-        (Reader::with_names(list, text, names), Vec::new(), Vec::new());
+    let (mut r, mut all, mut kept) = (Reader::new(list, text), Vec::new(), Vec::new());
     while r.peek().is_some() {
         let element = r.until_comma();
         match begins(element) {
-            true => all.push(read(&mut Reader::with_names(element, text, names), parse)?),
+            true => all.push(read(&mut Reader::new(element, text), parse)?),
             false => kept.push(element),
         }
         r.advance();
@@ -82,8 +80,7 @@ pub(crate) fn read(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<NewExclusi
         return Err(SqlError::unsupported(format_args!("an exclusion constraint using {method}")));
     }
     let mut index = Vec::from(["CREATE", "INDEX", "ON", "t"].map(word));
-    let (mut list, mut operators) =
-        (Reader::with_names(bracketed(r)?, r.text, r.names), Vec::new());
+    let (mut list, mut operators) = (Reader::new(bracketed(r)?, r.text), Vec::new());
     while list.peek().is_some() {
         let element = list.until_comma();
         let with = element.iter().rposition(|it| is_word(Some(it), "with"));

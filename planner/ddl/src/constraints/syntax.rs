@@ -1,10 +1,8 @@
 //! Constraints from their syntax trees.
 
 use quorate_catalog::expressions::columns_in;
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::Reader;
-use quorate_catalog::names::syntax::folded;
-use quorate_catalog::object_name;
+use quorate_catalog::names::syntax::{folded, written_name};
 use quorate_catalog::tables::Action;
 use quorate_syntax::ddl_spelling::INCLUDED;
 use quorate_syntax::lacking::refuse_present;
@@ -61,7 +59,6 @@ pub(crate) fn new_check(
 pub(crate) fn foreign_key(
     key: &ast::ForeignKeyConstraint,
     column: Option<&str>,
-    names: Names<'_>,
 ) -> SqlResult<NewForeignKey> {
     #[rustfmt::skip]
     let ast::ForeignKeyConstraint {
@@ -83,7 +80,7 @@ pub(crate) fn foreign_key(
     Ok(NewForeignKey {
         name: name.as_ref().map(folded),
         columns: column.map_or_else(|| listed.collect(), |column| vec![column.to_owned()]),
-        parent: object_name(foreign_table, names)?,
+        parent: written_name(foreign_table)?,
         parent_columns: referred_columns.iter().map(folded).collect(),
         on_delete: action(on_delete),
         on_update: action(on_update),

@@ -11,6 +11,8 @@ use quorate_catalog::routines::RoutineKind;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_types::names::QualifiedName;
 
+use crate::names::Name;
+
 /// The role that executes a statement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Issuer {
@@ -103,6 +105,26 @@ pub enum AccessOp {
 }
 
 impl AccessOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        let routine = |name| Name::Routine { name, if_exists: false };
+        match self {
+            Self::Grant { on: Objects::Named(Sort::Schema | Sort::Database, _), .. }
+            | Self::Owner { sort: Sort::Schema | Sort::Database, .. } => Vec::new(),
+            Self::Grant { on: Objects::Named(_, names), .. } => Name::each(names, false),
+            Self::Grant { on: Objects::Routines(names), .. } => {
+                names.iter_mut().map(routine).collect()
+            }
+            Self::Owner { routine: Some(name), .. } => vec![routine(name)],
+            Self::Owner { sort: Sort::Collation, name, if_exists, .. } => {
+                vec![Name::Collation { name, if_exists: *if_exists }]
+            }
+            Self::Owner { name, if_exists, .. } => {
+                vec![Name::Existing { name, if_exists: *if_exists }]
+            }
+            Self::Grant { .. } | Self::Reassign { .. } => Vec::new(),
+        }
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {

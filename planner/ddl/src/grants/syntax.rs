@@ -141,7 +141,7 @@ fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
         }));
     }
     if let Some(kind) = routines::syntax::kind(r) {
-        return Ok(Some(Objects::Routines(routines::syntax::names(r, kind, false)?)));
+        return Ok(Some(Objects::Routines(routines::syntax::names(r, kind)?)));
     }
     if ["language", "large", "foreign", "tablespace", "parameter"].iter().any(|word| r.take(word)) {
         return Ok(None);

@@ -15,6 +15,8 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, Simple};
 
+use crate::names::Name;
+
 /// An expression over the columns of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct NewExpression {
@@ -204,6 +206,15 @@ pub enum IndexOp {
 }
 
 impl IndexOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        match self {
+            Self::Create(NewIndex { table: name, .. }) | Self::Rebuild { index: name, .. } => {
+                vec![Name::required(name)]
+            }
+            Self::Drop { names, if_exists, .. } => Name::each(names, *if_exists),
+        }
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_catalog::partitions::keys::is_copy_of;
 use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef};
@@ -87,7 +86,7 @@ fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
     let damaged = || SqlError::corrupt(format!("the definition of {} is damaged", index.name));
     let noted = index.noted.as_ref().ok_or_else(damaged)?;
     let text = format!("CREATE INDEX ON t {}", noted.sql);
-    let parsed = from_tree(&tokenize(&text)?, &text, Names::UNKNOWN)?;
+    let parsed = from_tree(&tokenize(&text)?, &text)?;
     let Some(DdlOp::Index(IndexOp::Create(mut new))) = parsed else { return Err(damaged()) };
     let names = noted.columns.iter().map(|id| table.column(*id).map(|own| own.name.as_str()));
     new.rename_columns(&names.collect::<Option<Vec<_>>>().ok_or_else(damaged)?)?;

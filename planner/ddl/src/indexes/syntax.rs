@@ -2,9 +2,7 @@
 
 use quorate_catalog::expressions::columns_in;
 use quorate_catalog::indexes::Method;
-use quorate_catalog::names::Names;
-use quorate_catalog::names::syntax::folded;
-use quorate_catalog::object_name;
+use quorate_catalog::names::syntax::{folded, written_name};
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::column_name;
 use quorate_syntax::print::ToSql;
@@ -39,7 +37,7 @@ fn part(column: &IndexColumn) -> SqlResult<NewPart> {
 }
 
 /// The index that a statement makes.
-pub(crate) fn new_index(create: &ast::CreateIndex, names: Names<'_>) -> SqlResult<NewIndex> {
+pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
     // The storage parameters and options of other databases change no result.
     #[rustfmt::skip]
     let ast::CreateIndex {
@@ -59,12 +57,12 @@ pub(crate) fn new_index(create: &ast::CreateIndex, names: Names<'_>) -> SqlResul
         only: *concurrently,
         name: name
             .as_ref()
-            .map(|name| object_name(name, names))
+            .map(|name| written_name(name))
             .transpose()?
             .map(|name| name.local().to_owned()),
         if_not_exists: *if_not_exists,
         unique: *unique,
-        table: object_name(table_name, names)?,
+        table: written_name(table_name)?,
         parts,
         include: include.iter().map(folded).collect(),
         predicate: predicate.as_ref().map(expression),

@@ -15,7 +15,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         return Ok(None);
     }
     let if_exists = verb == "drop" && r.take_all(&["if", "exists"]);
-    let (name, table) = triggers::syntax::named(r, if_exists)?;
+    let (name, table) = triggers::syntax::named(r)?;
     let action = match verb {
         "create" => {
             let (is_restrictive, command) = (r.take("as") && is_restrictive(r)?, command(r)?);

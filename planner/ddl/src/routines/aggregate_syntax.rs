@@ -24,7 +24,7 @@ impl<'r, 'a> Clauses<'r, 'a> {
     fn read(r: &'r mut Reader<'a>) -> SqlResult<Self> {
         let is_open = r.take_token(&Token::LParen);
         let tokens = is_open.then(|| r.until_closed()).flatten().ok_or_else(|| r.error())?;
-        let (mut list, mut all) = (Reader::with_names(tokens, r.text, r.names), Vec::new());
+        let (mut list, mut all) = (Reader::new(tokens, r.text), Vec::new());
         while all.is_empty() || list.take_token(&Token::Comma) {
             let name = list.name()?;
             list.take_token(&Token::Eq);
@@ -43,7 +43,7 @@ impl<'r, 'a> Clauses<'r, 'a> {
         let place = self.all.iter().position(|(name, _)| name == clause);
         let value = |place| {
             let (_, tokens) = self.all.remove(place);
-            let mut r = Reader::with_names(tokens, self.reader.text, self.reader.names);
+            let mut r = Reader::new(tokens, self.reader.text);
             read(&mut r).and_then(|value| r.end().map(|()| value))
         };
         place.map(value).transpose()
@@ -87,7 +87,7 @@ fn base_type(r: &mut Reader<'_>) -> SqlResult<Option<Argument<WrittenType>>> {
 
 /// What follows `CREATE AGGREGATE`.
 pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine> {
-    let (name, start) = (r.new_object()?, r.at);
+    let (name, start) = (r.object()?, r.at);
     let has_list = r.take_token(&Token::LParen) && r.until_closed().is_some() && r.peek().is_some();
     r.at = start;
     let listed = has_list.then(|| arguments(r)).transpose()?;

@@ -12,6 +12,8 @@ use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
 use quorate_catalog::routines::{Argument, BodyForm, Language, Parallel, RoutineKind, Volatility};
 use quorate_types::names::QualifiedName;
 
+use crate::names::Name;
+
 /// A clause that `CREATE FUNCTION` and `ALTER FUNCTION` both take.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Property {
@@ -96,6 +98,26 @@ pub enum RoutineOp {
 }
 
 impl RoutineOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        let required = |name| Name::Routine { name, if_exists: false };
+        match self {
+            Self::Create(NewRoutine { name, arguments, result, aggregate, .. }) => {
+                let mut names = vec![Name::New(name)];
+                let types = arguments.iter_mut().map(|argument| &mut argument.ty).chain(result);
+                names.extend(types.map(Name::Declared));
+                if let Some(NewAggregate { state, step, finish, .. }) = aggregate.as_deref_mut() {
+                    names.push(Name::Declared(state));
+                    names.extend(finish.iter_mut().chain([step]).map(required));
+                }
+                names
+            }
+            Self::Alter(name, _) | Self::Comment(name, _) => vec![required(name)],
+            Self::Drop { names, if_exists, .. } => {
+                names.iter_mut().map(|name| Name::Routine { name, if_exists: *if_exists }).collect()
+            }
+        }
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &'static str {
         let (tags, kind) = match self {

@@ -1,65 +1,64 @@
 //! The rights that statements on routines need.
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::roles::privileges::lacks;
-use quorate_catalog::roles::{On, Sort, not_owner};
+use quorate_catalog::roles::{On, not_owner};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::routines::lookup::{RoutineName, WrittenType};
-use quorate_types::error::SqlResult;
 
-use super::{Property, RoutineAlteration, RoutineOp};
-use crate::rights::Checked;
+use super::{NewRoutine, Property, RoutineAlteration, RoutineOp};
+use crate::rights::{Needs, Right};
 
-impl Checked<'_> {
-    fn owns_routine(&self, def: &RoutineDef) -> SqlResult<()> {
-        self.names(Sort::Routine, &def.name)?;
-        match self.access.has_rights_of(self.who, self.access.owner(On::Object(def.id))) {
-            true => Ok(()),
-            false => Err(not_owner(def.kind.word(), def.name.local())),
+impl Needs<'_> {
+    fn owns_routine(&mut self, def: &RoutineDef) {
+        self.names(&def.name);
+        self.any_of(
+            [Right::Owns(On::Object(def.id))],
+            not_owner(def.kind.word(), def.name.local()),
+        );
+    }
+
+    pub(crate) fn owns_named(&mut self, name: &RoutineName) {
+        if let Ok(def) = name.find(self.catalog) {
+            self.owns_routine(def);
         }
     }
 
-    /// A routine that does not exist is reported when the statement is applied.
-    pub(crate) fn owns_named(&self, name: &RoutineName) -> SqlResult<()> {
-        name.find(self.catalog).map_or(Ok(()), |def| self.owns_routine(def))
+    fn creates_routine(&mut self, new: &NewRoutine) {
+        self.creates(&new.name);
+        for ty in new.arguments.iter().map(|argument| &argument.ty).chain(&new.result) {
+            if let WrittenType::Plain(ty) = ty {
+                self.uses(ty);
+            }
+        }
+        let Ok(def) = new.definition(self.catalog, ObjectId(u64::MAX)) else { return };
+        def.support_functions().for_each(|function| self.calls(function));
+        if let Some(replaced) = self.catalog.routine_by_id(def.id) {
+            self.owns_routine(replaced);
+        }
     }
 
-    pub(crate) fn routine(&self, op: &RoutineOp) -> SqlResult<()> {
+    pub(crate) fn routine(&mut self, op: &RoutineOp) {
+        let catalog = self.catalog;
         if op.clone().properties_mut().contains(&Property::Leakproof(true)) {
-            return lacks("only superuser can define a leakproof function");
+            self.superuser("only superuser can define a leakproof function");
         }
         match op {
-            RoutineOp::Create(new) => {
-                self.creates(&new.name)?;
-                for ty in new.arguments.iter().map(|argument| &argument.ty).chain(&new.result) {
-                    if let WrittenType::Plain(ty) = ty {
-                        self.uses(ty)?;
-                    }
-                }
-                let Ok(def) = new.definition(self.catalog, ObjectId(u64::MAX)) else {
-                    return Ok(());
-                };
-                def.support_functions().try_for_each(|function| self.calls(function))?;
-                let replaced = self.catalog.routine_by_id(def.id);
-                replaced.map_or(Ok(()), |def| self.owns_routine(def))
-            }
+            RoutineOp::Create(new) => self.creates_routine(new),
             RoutineOp::Alter(name, alteration) => {
-                let Ok(def) = name.find(self.catalog) else { return Ok(()) };
-                self.owns_routine(def)?;
+                let Ok(def) = name.find(catalog) else { return };
+                self.owns_routine(def);
                 match alteration {
                     RoutineAlteration::Rename(_) => self.creates(&def.name),
-                    RoutineAlteration::SetSchema(to) => self.creates(&def.name.with_schema(to)),
-                    RoutineAlteration::Set(_) => Ok(()),
+                    RoutineAlteration::SetSchema(schema) => {
+                        self.creates(&def.name.with_schema(schema))
+                    }
+                    RoutineAlteration::Set(_) => {}
                 }
             }
             RoutineOp::Drop { names, .. } => {
-                let mut found = names.iter().filter_map(|name| name.find(self.catalog).ok());
-                found.try_for_each(|def| {
-                    let schema = def.name.schema();
-                    self.owns_routine(def).or_else(|error| {
-                        self.owns_unqualified(Sort::Schema, schema).map_err(|_| error)
-                    })
-                })
+                for def in names.iter().filter_map(|name| name.find(catalog).ok()) {
+                    self.unless_owner_of(def.name.schema(), |needs| needs.owns_routine(def));
+                }
             }
             RoutineOp::Comment(name, _) => self.owns_named(name),
         }

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_catalog::routines::lookup::RoutineName;
-use quorate_catalog::routines::syntax::{arguments, name, name_if, written_type};
+use quorate_catalog::routines::syntax::{arguments, name, written_type};
 use quorate_catalog::routines::{
     Argument, BodyForm, Language, Mode, Parallel, RoutineKind, Volatility,
 };
@@ -56,7 +56,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         ("alter", Some(kind)) => RoutineOp::Alter(name(r, kind)?, alteration(r)?),
         ("drop", Some(kind)) => {
             let if_exists = r.take_all(&["if", "exists"]);
-            let names = names(r, kind, if_exists)?;
+            let names = names(r, kind)?;
             RoutineOp::Drop { names, if_exists, cascade: !r.take("restrict") && r.take("cascade") }
         }
         _ => return Ok(None),
@@ -65,14 +65,10 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 }
 
 /// A list of existing routines.
-pub(crate) fn names(
-    r: &mut Reader<'_>,
-    kind: Option<RoutineKind>,
-    if_exists: bool,
-) -> SqlResult<Vec<RoutineName>> {
-    let mut all = vec![name_if(r, kind, if_exists)?];
+pub(crate) fn names(r: &mut Reader<'_>, kind: Option<RoutineKind>) -> SqlResult<Vec<RoutineName>> {
+    let mut all = vec![name(r, kind)?];
     while r.take_token(&Token::Comma) {
-        all.push(name_if(r, kind, if_exists)?);
+        all.push(name(r, kind)?);
     }
     Ok(all)
 }
@@ -98,7 +94,7 @@ fn redundant() -> SqlError {
 }
 
 fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<NewRoutine> {
-    let (name, mut arguments) = (r.new_object()?, arguments(r)?);
+    let (name, mut arguments) = (r.object()?, arguments(r)?);
     let (mut result, mut returns_set) = (None, false);
     if kind == RoutineKind::Function
         && !is_word(r.tokens.get(r.at + 1), "null")

@@ -2,26 +2,24 @@
 
 use quorate_catalog::databases::MAIN;
 use quorate_catalog::roles::{Rights, Sort, denied};
-use quorate_types::error::SqlResult;
 
 use super::SchemaOp;
-use crate::rights::Checked;
+use crate::rights::{Needs, Right};
 
-impl Checked<'_> {
-    pub(crate) fn schema(&self, op: &SchemaOp) -> SqlResult<()> {
+impl Needs<'_> {
+    pub(crate) fn schema(&mut self, op: &SchemaOp) {
         match op {
             SchemaOp::Create { owner, .. } => {
-                owner.iter().try_for_each(|name| self.gives_to(name))?;
-                let on = self.catalog.database();
-                let rights = self.access.rights(self.who, on, Sort::Database);
-                let name = self.catalog.home().as_deref().unwrap_or(MAIN);
-                match rights.has(Rights::CREATE) {
-                    true => Ok(()),
-                    false => Err(denied("database", name)),
-                }
+                owner.iter().for_each(|name| self.gives_to(name));
+                let right =
+                    Right::Privileges(self.catalog.database(), Sort::Database, Rights::CREATE);
+                self.any_of(
+                    [right],
+                    denied("database", self.catalog.home().as_deref().unwrap_or(MAIN)),
+                );
             }
             SchemaOp::Drop { names, .. } => {
-                names.iter().try_for_each(|name| self.owns_unqualified(Sort::Schema, name))
+                names.iter().for_each(|name| self.owns_unqualified(Sort::Schema, name))
             }
             SchemaOp::Rename(name, _) | SchemaOp::Comment(name, _) => {
                 self.owns_unqualified(Sort::Schema, name)

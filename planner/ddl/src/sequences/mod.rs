@@ -7,6 +7,8 @@ pub mod syntax;
 use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
 
+use crate::names::Name;
+
 /// The sequence options of a statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct SequenceOptions {
@@ -65,6 +67,17 @@ pub enum SequenceOp {
 }
 
 impl SequenceOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        let (name, options) = match self {
+            Self::Create { name, options, .. } => (Name::New(name), options),
+            Self::Alter { name, if_exists, options } => {
+                (Name::Existing { name, if_exists: *if_exists }, options)
+            }
+            Self::Drop { names, if_exists, .. } => return Name::each(names, *if_exists),
+        };
+        std::iter::once(name).chain(options.names()).collect()
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {
@@ -72,5 +85,12 @@ impl SequenceOp {
             Self::Alter { .. } => "ALTER SEQUENCE",
             Self::Drop { .. } => "DROP SEQUENCE",
         }
+    }
+}
+
+impl SequenceOptions {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        let owner = self.owner.iter_mut().flatten().map(|(table, _)| Name::required(table));
+        self.name.iter_mut().map(Name::New).chain(owner).collect()
     }
 }

@@ -1,25 +1,23 @@
 //! The rights that statements on sequences need.
 
 use quorate_catalog::roles::Sort;
-use quorate_types::error::SqlResult;
 
-use super::{SequenceOp, SequenceOptions};
-use crate::rights::Checked;
+use super::SequenceOp;
+use crate::rights::Needs;
 
-impl Checked<'_> {
-    pub(crate) fn sequence(&self, op: &SequenceOp) -> SqlResult<()> {
-        match op {
+impl Needs<'_> {
+    pub(crate) fn sequence(&mut self, op: &SequenceOp) {
+        let options = match op {
             SequenceOp::Create { name, options, .. } => {
-                self.creates(name).and(self.owns_sequence_table(options))
+                self.creates(name);
+                options
             }
             SequenceOp::Alter { name, options, .. } => {
-                self.owns(Sort::Sequence, name).and(self.owns_sequence_table(options))
+                self.owns(Sort::Sequence, name);
+                options
             }
-            SequenceOp::Drop { names, .. } => self.drops(Sort::Sequence, names),
-        }
-    }
-
-    fn owns_sequence_table(&self, options: &SequenceOptions) -> SqlResult<()> {
-        options.owner.iter().flatten().try_for_each(|(table, _)| self.owns(Sort::Table, table))
+            SequenceOp::Drop { names, .. } => return self.drops(Sort::Sequence, names),
+        };
+        options.owner.iter().flatten().for_each(|(table, _)| self.owns(Sort::Table, table));
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn more_options(
 ) -> SqlResult<SequenceOptions> {
     loop {
         if r.take("as") {
-            options.ty = Some(type_named(&r.name()?, r.names)?);
+            options.ty = Some(type_named(&r.name()?, Names::UNKNOWN)?);
         } else if r.take("increment") {
             r.take("by");
             options.increment = Some(number(r)?);
@@ -62,7 +62,7 @@ pub(crate) fn more_options(
         } else if r.take("cycle") {
             options.cycle = Some(true);
         } else if r.take_all(&["sequence", "name"]) {
-            options.name = Some(r.new_object()?);
+            options.name = Some(r.object()?);
         } else if r.take_all(&["owned", "by"]) {
             if r.take("none") {
                 options.owner = Some(None);
@@ -96,7 +96,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         }
         _ => {
             let if_exists = r.take_all(&["if", "exists"]);
-            let name = r.object_if(if_exists)?;
+            let name = r.object()?;
             if r.take("rename") || r.take("set") || r.take("owner") {
                 return Ok(None);
             }
@@ -111,7 +111,6 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 pub fn take_identities(
     tokens: &mut Vec<TokenWithSpan>,
     text: &str,
-    names: Names<'_>,
 ) -> SqlResult<Vec<SequenceOptions>> {
     let mut found = Vec::new();
     let mut at = 1;
@@ -125,10 +124,10 @@ pub fn take_identities(
             found.push(SequenceOptions::default());
             continue;
         }
-        let mut reader = Reader::with_names(&tokens[at..], text, names);
+        let mut reader = Reader::new(&tokens[at..], text);
         reader.take_token(&Token::LParen);
         let inside = reader.until_closed().map(<[TokenWithSpan]>::to_vec).unwrap_or_default();
-        let mut reader = Reader::with_names(&inside, text, names);
+        let mut reader = Reader::new(&inside, text);
         found.push(options(&mut reader)?);
         reader.end()?;
         tokens.drain(at..(at + inside.len() + 2).min(tokens.len()));

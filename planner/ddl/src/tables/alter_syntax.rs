@@ -1,10 +1,9 @@
 //! `ALTER` of tables, views, indexes and sequences, action by action. Those that sqlparser lacks
 //! are read from their tokens.
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
-use quorate_catalog::names::syntax::folded;
-use quorate_catalog::{new_type, object_name};
+use quorate_catalog::names::syntax::{folded, written_name};
+use quorate_catalog::types::written::written_data_type;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
@@ -34,7 +33,7 @@ fn last_name(name: &ast::ObjectName) -> String {
     name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
 }
 
-pub(crate) fn alter_table(alter: &ast::AlterTable, names: Names<'_>) -> SqlResult<DdlOp> {
+pub(crate) fn alter_table(alter: &ast::AlterTable) -> SqlResult<DdlOp> {
     #[rustfmt::skip]
     let ast::AlterTable {
         name, if_exists, only, operations, location: None, on_cluster: None, table_type: None,
@@ -42,10 +41,10 @@ pub(crate) fn alter_table(alter: &ast::AlterTable, names: Names<'_>) -> SqlResul
     } = alter else {
         return Err(SqlError::unsupported("this form of ALTER TABLE"));
     };
-    let table = object_name(name, names)?;
+    let table = written_name(name)?;
     let mut alterations: Vec<_> = only.then_some(Alteration::Only).into_iter().collect();
     for operation in operations {
-        alteration(&table, operation, &mut alterations, names)?;
+        alteration(&table, operation, &mut alterations)?;
     }
     Ok(DdlOp::Table(TableOp::Alter { table, if_exists: *if_exists, alterations }))
 }
@@ -54,14 +53,13 @@ fn alteration(
     table: &QualifiedName,
     operation: &AlterTableOperation,
     out: &mut Vec<Alteration>,
-    names: Names<'_>,
 ) -> SqlResult<()> {
     use AlterTableOperation as Op;
     let cascades = |how: &Option<_>| *how == Some(ast::DropBehavior::Cascade);
     out.push(match operation {
         Op::AddColumn { if_not_exists, column_def, column_position: None, column_keyword: _ } => {
             let mut keys = Keys::of(table);
-            let column = new_column(column_def, &mut keys, names)?;
+            let column = new_column(column_def, &mut keys)?;
             let if_not_exists = *if_not_exists;
             let (value, computed) = (None, false);
             let unique = keys.uniques.len() + usize::from(keys.primary.is_some());
@@ -101,7 +99,7 @@ fn alteration(
             }
             TableConstraint::UniqueUsingIndex(key) => Alteration::UseIndex(use_index(key, false)?),
             TableConstraint::ForeignKey(key) => {
-                Alteration::AddForeignKey(foreign_key(key, None, names)?, *not_valid)
+                Alteration::AddForeignKey(foreign_key(key, None)?, *not_valid)
             }
             other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
         },
@@ -110,7 +108,7 @@ fn alteration(
             let cascade = cascades(drop_behavior);
             Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
         }
-        Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op, names)?,
+        Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op)?,
         // There is no logical replication.
         Op::ReplicaIdentity { identity: _ } => Alteration::Nothing,
         other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
@@ -118,20 +116,16 @@ fn alteration(
     Ok(())
 }
 
-fn alter_column(
-    column: String,
-    op: &AlterColumnOperation,
-    names: Names<'_>,
-) -> SqlResult<Alteration> {
+fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alteration> {
     Ok(match op {
         AlterColumnOperation::SetNotNull => Alteration::SetNullable(column, false),
         AlterColumnOperation::DropNotNull => Alteration::SetNullable(column, true),
         AlterColumnOperation::SetDefault { value } => {
-            Alteration::SetDefault(column, Some(default_of(value, names)))
+            Alteration::SetDefault(column, Some(default_of(value)))
         }
         AlterColumnOperation::DropDefault => Alteration::SetDefault(column, None),
         AlterColumnOperation::SetDataType { data_type, using, had_set: _ } => {
-            let ty = new_type(data_type, names)?;
+            let ty = written_data_type(data_type)?;
             Alteration::SetType(column, ty, using.as_ref().map(ToSql::to_sql))
         }
         // The options of the sequence are read before the parser runs.
@@ -161,7 +155,7 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     let Some(kind) = kinds.into_iter().find(|kind| r.take_all(kind)) else { return Ok(None) };
     let if_exists = r.take_all(&["if", "exists"]);
     let only = r.take("only");
-    let name = r.object_if(if_exists)?;
+    let name = r.object()?;
     r.take_token(&Token::Mul);
     if kind == ["table"]
         && let Some(op) = of_partition(r, &name, if_exists)?
@@ -178,10 +172,7 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
                 && exclusion_syntax::begins(&r.tokens[from + 1..]) =>
             {
                 r.at = from + 1;
-                let new = exclusion_syntax::read(
-                    &mut Reader::with_names(r.until_comma(), r.text, r.names),
-                    parse,
-                )?;
+                let new = exclusion_syntax::read(&mut Reader::new(r.until_comma(), r.text), parse)?;
                 alterations.push(Alteration::AddExclusion(Box::new(new)));
             }
             None => {
@@ -239,7 +230,7 @@ fn parsed(
     let head = head.map(|token| TokenWithSpan::new(token, r.tokens[0].span));
     let mut action = r.until_comma().to_vec();
     let retypes = is_word(action.first(), "alter");
-    let collation = retypes.then(|| collations::syntax::take(&mut action, r.text, r.names));
+    let collation = retypes.then(|| collations::syntax::take(&mut action, r.text));
     let collation = collation.transpose()?.flatten();
     match parse(&[&head, &action[..]].concat())? {
         Some(DdlOp::Table(TableOp::Alter { mut alterations, .. })) => {

@@ -1,7 +1,6 @@
 //! `CREATE TABLE … (LIKE other INCLUDING …)`: copies the columns and selected properties of another
 //! table.
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::generated::free_name;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
 use quorate_catalog::{
@@ -217,7 +216,7 @@ fn taken_over(source: &TableDef, id: ColumnId, table: &mut TableDef) -> ColumnId
 }
 
 /// Removes the `LIKE` clauses from a statement and returns them.
-pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str, names: Names<'_>) -> SqlResult<Vec<Like>> {
+pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Like>> {
     let mut likes = Vec::new();
     let create = is_word(tokens.first(), "create");
     let table = tokens.iter().take(5).any(|token| is_word(Some(token), "table"));
@@ -227,7 +226,7 @@ pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str, names: Names<'_>) -> Sq
     let mut begins = true;
     while at < tokens.len() {
         if begins && is_word(tokens.get(at), "like") {
-            let mut r = Reader::with_names(&tokens[at + 1..], text, names);
+            let mut r = Reader::new(&tokens[at + 1..], text);
             let source = r.object()?;
             let including = including(&mut r)?;
             likes.push(Like { source, at: columns, including });

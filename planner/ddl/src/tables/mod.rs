@@ -7,6 +7,7 @@ pub mod bind;
 pub mod change;
 pub mod copying;
 pub(crate) mod like;
+mod names;
 pub mod options;
 mod rights;
 pub mod sharding;

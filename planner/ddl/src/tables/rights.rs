@@ -1,81 +1,75 @@
 //! The rights that statements on tables need.
 
-use quorate_catalog::roles::privileges::{Need, check_needs};
+use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::roles::{Rights, Sort};
-use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 
 use super::options::TableOptions;
 use super::sharding::ShardOptions;
 use super::{Alteration, TableOp};
 use crate::constraints::foreign_keys::{NewForeignKey, truncated};
-use crate::rights::Checked;
+use crate::rights::Needs;
 use crate::statement::DdlOp;
 
-impl Checked<'_> {
-    pub(crate) fn table(&self, op: &TableOp) -> SqlResult<()> {
+impl Needs<'_> {
+    pub(crate) fn table(&mut self, op: &TableOp) {
         match op {
             TableOp::Create {
                 name, columns, foreign_keys, likes, partition_of, options, ..
             } => {
-                self.creates(name).and(self.joins(&options.sharding))?;
-                columns.iter().try_for_each(|column| self.uses(&column.ty))?;
-                foreign_keys.iter().try_for_each(|key| self.refers(key))?;
-                likes.iter().try_for_each(|like| self.may(&like.source, Rights::SELECT))?;
-                partition_of.iter().try_for_each(|of| self.owns(Sort::Table, &of.0))
+                self.creates(name);
+                self.joins(&options.sharding);
+                columns.iter().for_each(|column| self.uses(&column.ty));
+                foreign_keys.iter().for_each(|key| self.refers(key));
+                likes.iter().for_each(|like| self.may(&like.source, Rights::SELECT));
+                partition_of.iter().for_each(|of| self.owns(Sort::Table, &of.0));
             }
             TableOp::Drop { names, .. } => self.drops(Sort::Table, names),
             TableOp::Truncate { names, cascade, .. } => {
                 // Other errors are reported when the truncation is applied.
                 let all = truncated(self.catalog, names, *cascade, &mut Default::default());
                 let all = all.unwrap_or_else(|_| names.clone());
-                all.iter().try_for_each(|name| self.truncates(name, &all))
+                all.iter().for_each(|name| self.truncates(name, &all));
             }
             TableOp::SetOptions { table, options, .. } => self.sets_options(table, options),
             TableOp::Alter { table, alterations, .. }
             | TableOp::AlterRelation { name: table, alterations, .. } => {
-                self.alters_table(table, alterations)
+                self.owns_index(table);
+                // A default partition is scanned for rows that belong to another partition.
+                if !alterations.contains(&Alteration::LookAtBound) {
+                    self.owns(Sort::Table, table);
+                }
+                alterations.iter().for_each(|alteration| self.alters(table, alteration));
             }
         }
     }
 
-    fn refers(&self, key: &NewForeignKey) -> SqlResult<()> {
-        let Some(parent) = self.catalog.table(&key.parent) else { return Ok(()) };
-        let columns = match key.parent_columns.is_empty() {
-            true => parent
-                .indexes
-                .iter()
-                .filter(|own| parent.is_primary_key(own))
-                .flat_map(|own| &own.columns)
-                .map(|own| own.column)
-                .collect(),
-            false => key
-                .parent_columns
+    fn refers(&mut self, key: &NewForeignKey) {
+        let Some(parent) = self.catalog.table(&key.parent) else { return };
+        let columns = if key.parent_columns.is_empty() {
+            let primary = parent.indexes.iter().filter(|index| parent.is_primary_key(index));
+            primary.flat_map(|index| &index.columns).map(|part| part.column).collect()
+        } else {
+            key.parent_columns
                 .iter()
                 .filter_map(|name| Some(parent.column_named(name)?.id))
-                .collect(),
+                .collect()
         };
-        check_needs(
-            self.catalog,
-            self.who,
-            &[Need::of(parent.id, Rights::REFERENCES, Some(columns))],
-        )
+        self.as_in_query(Need::of(parent.id, Rights::REFERENCES, Some(columns)));
     }
 
     /// The privilege on a table covers the partitions that are truncated with it.
-    fn truncates(&self, name: &QualifiedName, all: &[QualifiedName]) -> SqlResult<()> {
-        let parent = self
-            .catalog
+    fn truncates(&mut self, name: &QualifiedName, all: &[QualifiedName]) {
+        let catalog = self.catalog;
+        let parent = catalog
             .table(name)
-            .and_then(|own| self.catalog.table_by_id(own.partition_of.as_ref()?.parent));
-        if parent.is_some_and(|own| all.contains(&own.name)) {
-            Ok(())
-        } else {
-            self.may(name, Rights::TRUNCATE)
+            .and_then(|table| catalog.table_by_id(table.partition_of.as_ref()?.parent));
+        if !parent.is_some_and(|parent| all.contains(&parent.name)) {
+            self.may(name, Rights::TRUNCATE);
         }
     }
 
-    fn alters(&self, table: &QualifiedName, alteration: &Alteration) -> SqlResult<()> {
+    fn alters(&mut self, table: &QualifiedName, alteration: &Alteration) {
         match alteration {
             Alteration::Attach(parent, _) | Alteration::Detach(parent) => {
                 self.owns(Sort::Table, parent)
@@ -91,29 +85,20 @@ impl Checked<'_> {
             {
                 self.sets_options(table, options)
             }
-            _ => Ok(()),
+            _ => {}
         }
     }
 
     /// The tables of a shard group share their ranges, so joining needs the rights of their owners.
-    pub(crate) fn joins(&self, options: &ShardOptions) -> SqlResult<()> {
-        options.members(self.catalog).try_for_each(|member| self.owns(Sort::Table, &member.name))
+    pub(crate) fn joins(&mut self, options: &ShardOptions) {
+        options.members(self.catalog).for_each(|member| self.owns(Sort::Table, &member.name));
     }
 
-    fn sets_options(&self, name: &QualifiedName, options: &TableOptions) -> SqlResult<()> {
-        self.owns(Sort::Table, name)?;
+    fn sets_options(&mut self, name: &QualifiedName, options: &TableOptions) {
+        self.owns(Sort::Table, name);
         let places = options.replicas.is_some() || options.constraints.is_some();
-        let Some(table) = self.catalog.table(name).filter(|_| places) else { return Ok(()) };
+        let Some(table) = self.catalog.table(name).filter(|_| places) else { return };
         let group = table.group().and_then(|group| group.name.as_deref());
-        table.fellows(self.catalog, group).try_for_each(|it| self.owns(Sort::Table, &it.name))
-    }
-
-    fn alters_table(&self, table: &QualifiedName, alterations: &[Alteration]) -> SqlResult<()> {
-        self.owns_index(table)?;
-        // A default partition is scanned for rows that belong to another partition.
-        if !alterations.contains(&Alteration::LookAtBound) {
-            self.owns(Sort::Table, table)?;
-        }
-        alterations.iter().try_for_each(|alteration| self.alters(table, alteration))
+        table.fellows(self.catalog, group).for_each(|fellow| self.owns(Sort::Table, &fellow.name));
     }
 }

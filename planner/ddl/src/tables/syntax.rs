@@ -2,17 +2,16 @@
 
 use std::ops::ControlFlow;
 
-use quorate_catalog::expressions::rename_sequences;
-use quorate_catalog::names::Names;
-use quorate_catalog::names::syntax::{folded, new_object_name, parts};
-use quorate_catalog::{DefaultExpr, new_type, object_name, object_named};
+use quorate_catalog::DefaultExpr;
+use quorate_catalog::names::syntax::{folded, written_name, written_temporary};
+use quorate_catalog::types::written::written_data_type;
 use quorate_syntax::ddl_spelling::NULLS_EQUAL;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::walk;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::names::{PUBLIC, QualifiedName};
+use quorate_types::names::QualifiedName;
 use sqlparser::ast::{self, ColumnOption, DataType, GeneratedAs, TableConstraint};
 
 use super::like::{Including, Like};
@@ -24,7 +23,7 @@ use crate::constraints::{NewCheck, NewKey};
 use crate::partitions::syntax::{bound_of, partitioning};
 use crate::statement::DdlOp;
 
-pub(crate) fn truncate(truncate: &ast::Truncate, names: Names<'_>) -> SqlResult<DdlOp> {
+pub(crate) fn truncate(truncate: &ast::Truncate) -> SqlResult<DdlOp> {
     // A missing table is an error even with `IF EXISTS`, which PostgreSQL lacks.
     #[rustfmt::skip]
     let ast::Truncate {
@@ -34,7 +33,7 @@ pub(crate) fn truncate(truncate: &ast::Truncate, names: Names<'_>) -> SqlResult<
     };
     let (mut tables, mut only) = (Vec::new(), Vec::new());
     for ast::TruncateTableTarget { name, only: is_only, has_asterisk: _ } in table_names {
-        let name = object_name(name, names)?;
+        let name = written_name(name)?;
         only.extend(is_only.then(|| name.clone()));
         tables.push(name);
     }
@@ -81,11 +80,11 @@ fn check_form(create: &ast::CreateTable) -> SqlResult<()> {
     ])
 }
 
-pub(crate) fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlResult<DdlOp> {
+pub(crate) fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
     check_form(create)?;
     let name = match create.temporary {
-        true => names.created_temporary(&parts(&create.name)?)?,
-        false => new_object_name(&create.name, names)?,
+        true => written_temporary(&written_name(&create.name)?)?,
+        false => written_name(&create.name)?,
     };
     let on_commit = match create.on_commit {
         None | Some(ast::OnCommit::PreserveRows) => None,
@@ -99,7 +98,7 @@ pub(crate) fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlRe
     let mut columns = Vec::new();
     let mut keys = Keys::of(&name);
     for column in &create.columns {
-        columns.push(new_column(column, &mut keys, names)?);
+        columns.push(new_column(column, &mut keys)?);
     }
     for constraint in &create.constraints {
         match constraint {
@@ -109,7 +108,7 @@ pub(crate) fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlRe
             TableConstraint::Unique(key) => {
                 keys.uniques.push(unique_key(key)?);
             }
-            TableConstraint::ForeignKey(key) => keys.foreign.push(foreign_key(key, None, names)?),
+            TableConstraint::ForeignKey(key) => keys.foreign.push(foreign_key(key, None)?),
             TableConstraint::Check(check) => {
                 keys.checks.push(new_check(None, check)?);
             }
@@ -120,7 +119,7 @@ pub(crate) fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlRe
     let mut likes = Vec::new();
     let partition_of = match (&create.partition_of, &create.for_values) {
         (Some(parent), Some(bound)) => {
-            let source = object_name(parent, names)?;
+            let source = written_name(parent)?;
             // Rows get identities from the table.
             let including = Including { identity: false, comments: false, ..Including::ALL };
             likes.push(Like { source: source.clone(), at: 0, including });
@@ -176,15 +175,10 @@ impl Keys {
     }
 }
 
-/// A default expression, with sequence names qualified by their schema.
-pub(super) fn default_of(expr: &ast::Expr, names: Names<'_>) -> DefaultExpr {
+/// A default expression.
+pub(super) fn default_of(expr: &ast::Expr) -> DefaultExpr {
     let mut expr = expr.clone();
-    rename_sequences(&mut expr, |text| {
-        let name = object_named(text, names).ok()?;
-        let is_there = names.catalog().map(|catalog| catalog.sequence(&name).is_some());
-        let elsewhere = name.schema() != PUBLIC && is_there == Some(true);
-        elsewhere.then(|| name.sql())
-    });
+
     let _: ControlFlow<()> = walk::expressions_mut(&mut expr, |part| {
         if let ast::Expr::Function(call) = part
             && let [ast::ObjectNamePart::Identifier(name)] = call.name.0.as_mut_slice()
@@ -223,17 +217,13 @@ fn serial(ty: &DataType) -> Option<PgType> {
     }
 }
 
-pub(super) fn new_column(
-    column: &ast::ColumnDef,
-    keys: &mut Keys,
-    names: Names<'_>,
-) -> SqlResult<NewColumn> {
+pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<NewColumn> {
     let ast::ColumnDef { name, data_type, options } = column;
     let (name, serial) = (folded(name), serial(data_type));
     let mut new = NewColumn {
         ty: match serial {
             Some(ty) => ty.into(),
-            None => new_type(data_type, names)?,
+            None => written_data_type(data_type)?,
         },
         nullable: true,
         default: None,
@@ -246,15 +236,13 @@ pub(super) fn new_column(
         match option {
             ColumnOption::Null => {}
             ColumnOption::NotNull => new.nullable = false,
-            ColumnOption::Collation(name) => {
-                new.ty.collate(Some(names.of_collation(&parts(name)?)?))
-            }
+            ColumnOption::Collation(name) => new.ty.collate(Some(written_name(name)?)),
             // A `COLLATE` after the default belongs to the column.
             ColumnOption::Default(ast::Expr::Collate { expr, collation }) => {
-                new.default = Some(default_of(expr, names));
-                new.ty.collate(Some(names.of_collation(&parts(collation)?)?));
+                new.default = Some(default_of(expr));
+                new.ty.collate(Some(written_name(collation)?));
             }
-            ColumnOption::Default(expr) => new.default = Some(default_of(expr, names)),
+            ColumnOption::Default(expr) => new.default = Some(default_of(expr)),
             ColumnOption::PrimaryKey(key) => {
                 let columns = vec![name.clone()];
                 keys.primary(NewKey { name: constraint, columns, ..primary_key(key)? })?;
@@ -282,7 +270,7 @@ pub(super) fn new_column(
                 }
             }
             ColumnOption::ForeignKey(key) => {
-                let mut key = foreign_key(key, Some(&name), names)?;
+                let mut key = foreign_key(key, Some(&name))?;
                 key.name = constraint.or(key.name);
                 keys.foreign.push(key);
             }

@@ -11,6 +11,8 @@ use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::triggers::{Enabled, TriggerDef};
 use quorate_types::names::QualifiedName;
 
+use crate::names::Name;
+
 /// A statement on the triggers of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TriggerOp {
@@ -62,6 +64,14 @@ pub struct NewTrigger {
 }
 
 impl TriggerOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        let mut names = vec![Name::Existing { name: &mut self.table, if_exists: self.if_exists }];
+        if let TriggerAction::Create(new) = &mut self.action {
+            names.push(Name::Routine { name: &mut new.function, if_exists: false });
+        }
+        names
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &'static str {
         match self.action {

@@ -1,32 +1,33 @@
 //! The rights that statements on triggers need.
 
 use quorate_catalog::TableDef;
-use quorate_catalog::roles::privileges::lacks;
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_catalog::triggers::Enabled;
-use quorate_types::error::SqlResult;
 
 use super::{Switched, TriggerAction, TriggerOp};
-use crate::rights::Checked;
+use crate::rights::Needs;
 
-impl Checked<'_> {
-    pub(crate) fn trigger(&self, op: &TriggerOp) -> SqlResult<()> {
+impl Needs<'_> {
+    pub(crate) fn trigger(&mut self, op: &TriggerOp) {
+        let catalog = self.catalog;
         if let TriggerAction::Enable(Switched::All, enabled) = op.action
-            && let Some(table) = self.catalog.table(&op.table)
+            && let Some(table) = catalog.table(&op.table)
         {
             // The owner could enable all triggers in release 0.1.0.
-            let is_affected = |it: &std::sync::Arc<TableDef>| match enabled {
-                Enabled::Never => self.catalog.has_foreign_keys(it),
-                _ => it.rules.skips_foreign_keys,
+            let is_affected = |table: &std::sync::Arc<TableDef>| match enabled {
+                Enabled::Never => catalog.has_foreign_keys(table),
+                _ => table.rules.skips_foreign_keys,
             };
-            if self.catalog.with_partitions(table).iter().any(is_affected) {
-                return lacks("permission denied: only a superuser can switch foreign keys");
+            if catalog.with_partitions(table).iter().any(is_affected) {
+                self.superuser("permission denied: only a superuser can switch foreign keys");
             }
         }
         let TriggerAction::Create(new) = &op.action else {
             return self.owns(Sort::Table, &op.table);
         };
-        self.may(&op.table, Rights::TRIGGER)?;
-        new.function.find(self.catalog).map_or(Ok(()), |def| self.calls(def.id))
+        self.may(&op.table, Rights::TRIGGER);
+        if let Ok(def) = new.function.find(catalog) {
+            self.calls(def.id);
+        }
     }
 }

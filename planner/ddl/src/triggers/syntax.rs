@@ -19,10 +19,10 @@ fn expect(r: &mut Reader<'_>, words: &[&str]) -> SqlResult<()> {
 }
 
 /// `name ON table`
-pub(crate) fn named(r: &mut Reader<'_>, if_exists: bool) -> SqlResult<(String, QualifiedName)> {
+pub(crate) fn named(r: &mut Reader<'_>) -> SqlResult<(String, QualifiedName)> {
     let name = r.name()?;
     expect(r, &["on"])?;
-    Ok((name, r.object_if(if_exists)?))
+    Ok((name, r.object()?))
 }
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
@@ -35,7 +35,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let (table, action) = if verb == "create" {
         create(r, replaces, is_constraint)?
     } else {
-        let (name, table) = named(r, if_exists)?;
+        let (name, table) = named(r)?;
         match verb {
             "drop" => {
                 let _ = r.take("cascade") || r.take("restrict");
@@ -114,7 +114,7 @@ fn function(r: &mut Reader<'_>) -> SqlResult<(RoutineName, Vec<String>)> {
             _ => r.string().or_else(|_| r.name())?,
         });
     }
-    let candidates = r.names.of_routine(&written)?;
+    let candidates = vec![quorate_catalog::names::syntax::written(&written)?];
     Ok((
         RoutineName {
             written,

@@ -12,6 +12,7 @@ use quorate_types::enums::Side;
 use quorate_types::names::QualifiedName;
 
 use crate::constraints::NewCheck;
+use crate::names::Name;
 
 /// What a `CREATE TYPE` or `CREATE DOMAIN` makes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -119,6 +120,26 @@ pub enum TypeOp {
 }
 
 impl TypeOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        let (name, types) = match self {
+            Self::Create { name, kind: NewKind::Enum(_) } => (Name::New(name), Vec::new()),
+            Self::Create { name, kind: NewKind::Domain { ty, .. } } => (Name::New(name), vec![ty]),
+            Self::Create { name, kind: NewKind::Composite(fields) } => {
+                (Name::New(name), fields.iter_mut().map(|(_, ty)| ty).collect())
+            }
+            Self::Alter { name, alteration: TypeAlteration::Fields(changes), .. } => {
+                let types = changes.iter_mut().filter_map(|change| match change {
+                    FieldChange::Add(_, ty) | FieldChange::SetType(_, ty) => Some(ty),
+                    FieldChange::Drop(..) => None,
+                });
+                (Name::required(name), types.collect())
+            }
+            Self::Alter { name, .. } => (Name::required(name), Vec::new()),
+            Self::Drop { names, mode } => return Name::each(names, mode.if_exists),
+        };
+        std::iter::once(name).chain(types.into_iter().map(Name::Type)).collect()
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {

@@ -1,19 +1,20 @@
 //! The rights that statements on types need.
 
 use quorate_catalog::roles::Sort;
-use quorate_types::error::SqlResult;
 
 use super::{TypeAlteration, TypeOp};
-use crate::rights::Checked;
+use crate::rights::Needs;
 
-impl Checked<'_> {
-    pub(crate) fn user_type(&self, op: &TypeOp) -> SqlResult<()> {
+impl Needs<'_> {
+    pub(crate) fn user_type(&mut self, op: &TypeOp) {
         match op {
             TypeOp::Create { name, .. } => self.creates(name),
-            TypeOp::Alter { name, alteration: TypeAlteration::SetSchema(to), .. } => {
-                self.owns(Sort::Type, name).and(self.creates(&name.with_schema(to)))
+            TypeOp::Alter { name, alteration, .. } => {
+                self.owns(Sort::Type, name);
+                if let TypeAlteration::SetSchema(schema) = alteration {
+                    self.creates(&name.with_schema(schema));
+                }
             }
-            TypeOp::Alter { name, .. } => self.owns(Sort::Type, name),
             TypeOp::Drop { names, .. } => self.drops(Sort::Type, names),
         }
     }

@@ -1,10 +1,10 @@
 //! Reads the statements on types and domains.
 
-use quorate_catalog::names::Names;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
-use quorate_catalog::names::syntax::{folded, new_object_name};
+use quorate_catalog::names::syntax::{folded, written, written_name};
 use quorate_catalog::routines::lookup::WrittenType;
-use quorate_catalog::{DefaultExpr, new_type, object_name, routines};
+use quorate_catalog::types::written::written_data_type;
+use quorate_catalog::{DefaultExpr, routines};
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
@@ -27,12 +27,12 @@ use crate::statement::DdlOp;
 use crate::tables::alter_syntax::alter_table;
 
 /// The operation of an `ALTER` or of a statement on types; `None` if it is another one.
-pub(crate) fn type_statement(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
+pub(crate) fn type_statement(statement: &Statement) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
-        Statement::AlterTable(alter) => alter_table(alter, names)?,
+        Statement::AlterTable(alter) => alter_table(alter)?,
         Statement::CreateType { name, representation } => DdlOp::Type(TypeOp::Create {
-            name: new_object_name(name, names)?,
-            kind: kind_of(representation.as_ref(), names)?,
+            name: written_name(name)?,
+            kind: kind_of(representation.as_ref())?,
         }),
         Statement::AlterType(ast::AlterType { name, operation }) => {
             let alteration = match operation {
@@ -53,11 +53,7 @@ pub(crate) fn type_statement(statement: &Statement, names: Names<'_>) -> SqlResu
                     }),
                 },
             };
-            DdlOp::Type(TypeOp::Alter {
-                name: object_name(name, names)?,
-                alteration,
-                domain: false,
-            })
+            DdlOp::Type(TypeOp::Alter { name: written_name(name)?, alteration, domain: false })
         }
         _ => return Ok(None),
     }))
@@ -65,7 +61,7 @@ pub(crate) fn type_statement(statement: &Statement, names: Names<'_>) -> SqlResu
 
 /// `CREATE DOMAIN`, from the tokens after these words: what follows the name is what a column has,
 /// with an `AS` between.
-pub fn create_domain(mut tokens: Vec<TokenWithSpan>, names: Names<'_>) -> SqlResult<DdlOp> {
+pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
     let word = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
         _ => String::new(),
@@ -101,17 +97,14 @@ pub fn create_domain(mut tokens: Vec<TokenWithSpan>, names: Names<'_>) -> SqlRes
             other => return Err(SqlError::unsupported(format_args!("{other} of a domain"))),
         }
     }
-    let ty = new_type(&column.data_type, names)?;
+    let ty = written_data_type(&column.data_type)?;
     let kind = NewKind::Domain { ty, nullable, default, checks };
     let parts: Vec<String> = schema.into_iter().chain([folded(&column.name)]).collect();
-    Ok(DdlOp::Type(TypeOp::Create { name: names.created(&parts)?, kind }))
+    Ok(DdlOp::Type(TypeOp::Create { name: written(&parts)?, kind }))
 }
 
 /// What `CREATE TYPE` makes.
-fn kind_of(
-    representation: Option<&UserDefinedTypeRepresentation>,
-    names: Names<'_>,
-) -> SqlResult<NewKind> {
+fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<NewKind> {
     match representation {
         Some(UserDefinedTypeRepresentation::Enum { labels }) => {
             Ok(NewKind::Enum(labels.iter().map(|label| label.value.clone()).collect()))
@@ -121,7 +114,7 @@ fn kind_of(
                 let ast::UserDefinedTypeCompositeAttributeDef { name, data_type, collation } =
                     attribute;
                 refuse_present(&[(collation.is_some(), "COLLATE on a field")])?;
-                Ok((folded(name), new_type(data_type, names)?))
+                Ok((folded(name), written_data_type(data_type)?))
             });
             fields.collect::<SqlResult<_>>().map(NewKind::Composite)
         }

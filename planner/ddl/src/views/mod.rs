@@ -12,6 +12,7 @@ use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
 
 use self::options::ViewOptions;
+use crate::names::Name;
 use crate::tables::options::{OnCommit, TableOptions};
 
 /// The query of a statement that makes something of it.
@@ -102,6 +103,14 @@ pub enum ViewOp {
 }
 
 impl ViewOp {
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        match self {
+            Self::Create(new) => vec![Name::New(&mut new.name)],
+            Self::Drop { names, if_exists, .. } => Name::each(names, *if_exists),
+            Self::Refresh { name, .. } => vec![Name::required(name)],
+        }
+    }
+
     /// The command's tag.
     pub fn tag(&self) -> &str {
         match self {

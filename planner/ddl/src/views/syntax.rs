@@ -2,8 +2,8 @@
 //! Their queries are kept as they were written.
 
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::names::is_temporary;
 use quorate_catalog::names::reader::{ReadObjects, Reader};
-use quorate_catalog::names::{Names, is_temporary};
 use quorate_catalog::views::CheckOption;
 use quorate_syntax::tokens::{is_word, text_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -189,11 +189,7 @@ fn names(r: &mut Reader<'_>) -> Option<Vec<String>> {
 }
 
 /// `SELECT … INTO name …`; `None` if that is not what the tokens are.
-pub fn select_into(
-    tokens: &[TokenWithSpan],
-    text: &str,
-    names: Names<'_>,
-) -> SqlResult<Option<DdlOp>> {
+pub fn select_into(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<DdlOp>> {
     let mut depth = 0;
     let mut found = None;
     for (at, token) in tokens.iter().enumerate() {
@@ -213,7 +209,7 @@ pub fn select_into(
         }
     }
     let Some(at) = found else { return Ok(None) };
-    let mut r = Reader::with_names(&tokens[at + 1..], text, names);
+    let mut r = Reader::new(&tokens[at + 1..], text);
     let temporary = r.take("temporary") || r.take("temp");
     r.take("unlogged");
     r.take("table");

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_catalog::kv::Span;
 use quorate_catalog::names::{Names, public_alone};
+use quorate_catalog::roles::FIRST;
 use quorate_catalog::tables::empty::HIDDEN_KEY;
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnId, IndexId, IndexState, TableDef, Work, describe_key,
@@ -14,7 +15,7 @@ use quorate_catalog::{
 use quorate_ddl::tables::TableOp;
 use quorate_ddl::tables::options::TableOptions;
 use quorate_ddl::types::{DropMode, TypeOp};
-use quorate_ddl::{DdlOp, Step, syntax};
+use quorate_ddl::{BoundDdl, DdlOp, Step, syntax};
 use quorate_proto::{Feature, Timestamp};
 use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
@@ -44,8 +45,9 @@ impl Store {
             Parser::parse_sql(&PostgreSqlDialect {}, sql).expect("valid syntax").remove(0);
         let code = |e: SqlError| e.sqlstate.to_string();
         let catalog = Arc::new(self.catalog());
-        let op = syntax::ddl_op(&statement, Names::new(&catalog, &public_alone()));
-        self.apply(&op.map_err(code)?.expect("DDL"))
+        let mut op = syntax::ddl_op(&statement).map_err(code)?.expect("DDL");
+        op.resolve_names(Names::new(&catalog, &public_alone())).map_err(code)?;
+        self.apply(&op)
     }
 
     fn apply(&mut self, op: &DdlOp) -> Result<CatalogChange, String> {
@@ -383,4 +385,19 @@ fn notices_have_the_states_that_postgres_gives_them() {
     });
     let change = alter.direct_change(&store.catalog(), &mut || 0, NOW).expect("skipped");
     assert_eq!(change.notices[0].sqlstate, SqlState::SUCCESSFUL_COMPLETION);
+}
+
+#[test]
+fn a_bound_statement_refuses_another_object_of_its_name() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("made");
+    let name = QualifiedName::public("t");
+    let op = DdlOp::Table(TableOp::Drop { names: vec![name], if_exists: true, cascade: false });
+    let bound = BoundDdl::new(op, &store.catalog(), FIRST);
+    store.run("alter table t add b int").expect("altered");
+    bound.check(&store.catalog()).expect("it is the same table");
+    store.run("drop table t").expect("dropped");
+    bound.check(&store.catalog()).expect("the statement reports that it is gone");
+    store.run("create table t (a int)").expect("made again");
+    assert_eq!(bound.check(&store.catalog()).expect_err("replaced").sqlstate.code(), "40001");
 }

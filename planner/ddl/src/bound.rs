@@ -1,0 +1,61 @@
+//! A statement that is bound to the ids of its objects and to the rights that its role needs.
+
+use quorate_catalog::store::impact::schema_changed;
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
+
+use crate::names::Name;
+use crate::rights::{Needs, Requirement};
+use crate::statement::DdlOp;
+
+/// A statement, or one part of it, that is ready to be applied.
+#[derive(Debug, Clone)]
+pub struct BoundDdl {
+    /// The statement, with resolved names and texts.
+    pub op: DdlOp,
+    /// The role that runs it.
+    pub role: ObjectId,
+    /// The relations and types that it names. An index has the id of its table.
+    targets: Vec<(QualifiedName, ObjectId)>,
+    requirements: Vec<Requirement>,
+    /// The stamp of the catalog that it was bound in.
+    bound_in: (u64, u64),
+}
+
+fn id_of(catalog: &CatalogSnapshot, name: &QualifiedName) -> Option<ObjectId> {
+    catalog.id_of_type(name).or_else(|| Some(catalog.index(name)?.0.id))
+}
+
+impl BoundDdl {
+    /// Binds a statement whose names are resolved.
+    pub fn new(mut op: DdlOp, catalog: &CatalogSnapshot, role: ObjectId) -> Self {
+        let target = |name: Name<'_>| match name {
+            Name::Existing { name, .. } => Some((name.clone(), id_of(catalog, name)?)),
+            _ => None,
+        };
+        let targets = op.names().into_iter().filter_map(target).collect();
+        let requirements = Needs::of(catalog, role, |needs| needs.statement(&op));
+        Self { op, role, targets, requirements, bound_in: catalog.stamp() }
+    }
+
+    /// Checks that the statement may be applied to a catalog, which may be newer than the one that
+    /// it was bound in.
+    ///
+    /// # Errors
+    /// `42501` if the role lacks a right; `40001` if a name now stands for another object.
+    pub fn check(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
+        let check = |need: &Requirement| need.check(catalog, self.role);
+        if catalog.stamp() == self.bound_in {
+            return self.requirements.iter().try_for_each(check);
+        }
+        let is_replaced = |(name, id): &(QualifiedName, ObjectId)| {
+            id_of(catalog, name).is_some_and(|now| now != *id)
+        };
+        if self.targets.iter().any(is_replaced) {
+            return Err(schema_changed());
+        }
+        // The statement may reach more objects now, for example by `CASCADE`.
+        Needs::of(catalog, self.role, |needs| needs.statement(&self.op)).iter().try_for_each(check)
+    }
+}
