@@ -1,7 +1,8 @@
 //! Jobs: work whose duration grows with table size, which operators can list, pause and cancel.
 //!
 //! A job runs in one task of one gateway. Between two pieces of work it calls `step`, where it
-//! waits while it is paused and fails once it is canceled; it holds no row locks there.
+//! waits while it is paused and fails once it is canceled. Outside a transaction block, it holds
+//! no row locks there.
 
 use std::collections::BTreeMap;
 use std::future::Future;

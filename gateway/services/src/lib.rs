@@ -2,6 +2,7 @@
 //!
 //! * [`cluster`]: requests about nodes, ranges and the cluster's format.
 //! * [`jobs`]: long-running work that operators can pause and cancel.
+//! * [`bulk`]: the loop over existing rows that such work shares.
 //! * [`sequences`]: reserved sequence values.
 //! * [`schema`]: this gateway's copy of the catalog, and schema changes.
 //! * [`statistics`]: gathers, stores and loads table statistics.
@@ -15,6 +16,7 @@
 )]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+pub mod bulk;
 pub mod cluster;
 pub mod config;
 pub mod jobs;

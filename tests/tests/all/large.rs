@@ -275,3 +275,19 @@ async fn a_load_without_key_locks_still_finds_every_duplicate() {
     assert_eq!(refusal(&loader, "COMMIT").await, "23505");
     assert_eq!(count(&other, "t").await, 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rewrite_in_a_block_is_a_job_that_obeys_the_timeout() {
+    let database = Database::create().await;
+    let client = connect(&database.url(0)).await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    run(&client, "INSERT INTO t SELECT g, g FROM generate_series(1, 5000) g").await;
+    run(&client, "BEGIN; ALTER TABLE t ALTER v TYPE text USING 'in a block ' || v; COMMIT").await;
+    let finished = "(SHOW JOBS) j WHERE description LIKE 'ALTER TABLE%' AND rows = 5000";
+    assert!(count(&client, finished).await > 0);
+    run(&client, "BEGIN; INSERT INTO t SELECT -g, 'new' FROM generate_series(1, 5000) g").await;
+    run(&client, "SET LOCAL statement_timeout = 1").await;
+    assert_eq!(refusal(&client, "ALTER TABLE t ALTER v TYPE int USING length(v)").await, "57014");
+    run(&client, "ROLLBACK").await;
+    assert_eq!(count(&client, "t WHERE v LIKE 'in a block %'").await, 5000);
+}

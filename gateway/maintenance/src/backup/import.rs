@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use async_trait::async_trait;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -13,7 +14,10 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::parse::Restored;
 use quorate_planner::plan::Planner;
+use quorate_planner::stored_rows::backfill::Backfill;
 use quorate_proto::{Feature, Timestamp};
+use quorate_services::bulk::sources::InMemory;
+use quorate_services::bulk::{self, Page, Sink, Transformation};
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
@@ -33,9 +37,8 @@ use super::{PARALLEL, Summary, is_retryable};
 
 /// The rows and index entries at which a commit in parts (rule B2) gets no more.
 const COMMIT_WRITES: usize = 100_000;
-/// The most bytes of a batch of rows, unless a single row is larger.
-const TXN_BYTES: usize = 1 << 20;
-/// The most rows of a batch.
+
+/// The most tokens of a transaction.
 const TXN_ROWS: usize = 2_000;
 /// How often a transaction is attempted when it conflicts with others.
 const ATTEMPTS_MAX: usize = 20;
@@ -289,26 +292,14 @@ impl Import {
         let prefix = prefix_of(table);
         let (catalog, _) = self.catalog.beside(&table.name);
         let backfill = self.restores.planner.backfill(table, &catalog)?;
-        let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
-        let (mut left, mut writes) = (rows, Vec::new());
-        while !left.is_empty() {
-            let (now, later) = left.split_at(batch(left));
-            left = later;
-            let rows: Vec<(Bytes, Bytes)> = now
-                .iter()
-                .map(|(key, value)| (restored_key(table, &prefix, key), value.clone()))
-                .collect();
-            // The upgrade builds a stale index after the restore.
-            for index in table.indexes[1..].iter().filter(|index| !index.stale) {
-                writes.extend(backfill.entries(None, index, &rows, &txn).await?);
-            }
-            writes.extend(rows.into_iter().map(|(key, value)| WriteOp::put(key, value)));
-            if left.is_empty() || writes.len() >= COMMIT_WRITES {
-                self.commit(std::mem::take(&mut writes)).await?;
-            }
-            self.written.fetch_add(now.len() as u64, Ordering::Relaxed);
-            quorate_services::jobs::step(now.len()).await?;
-        }
+        let keyed =
+            rows.iter().map(|(key, value)| (restored_key(table, &prefix, key), value.clone()));
+        let rows = Vec::from_iter(keyed);
+        let kv = &self.restores.kv;
+        let mut source = InMemory { rows: &rows, txn: Arc::new(Txn::begin(kv.clone(), true)) };
+        let mut sink = LargeCommits { kv, writes: Vec::new() };
+        let count = bulk::run(&mut source, &WithEntries { table, backfill }, &mut sink).await?;
+        self.written.fetch_add(count as u64, Ordering::Relaxed);
         Ok(())
     }
 
@@ -326,22 +317,6 @@ impl Import {
         let info = file.clone();
         let read = runtime::compute(move || files::rows(&info, &bytes)).await;
         read.map_err(|e| SqlError::internal(e.to_string()))?
-    }
-
-    /// Commits writes to keys that no other transaction writes, so a retry simply overwrites an
-    /// attempt with an unknown outcome.
-    async fn commit(&self, writes: Vec<WriteOp>) -> Result<(), SqlError> {
-        let mut attempt = 1;
-        loop {
-            let txn = Txn::begin(self.restores.kv.clone(), true);
-            for write in &writes {
-                txn.write(WriteOp { must_be_absent: false, ..write.clone() })?;
-            }
-            match txn.commit_writes().await {
-                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
-                done => return done,
-            }
-        }
     }
 
     /// Writes the commit tokens that do not exist yet, so that a transaction repeated by its token
@@ -372,16 +347,6 @@ impl Import {
     }
 }
 
-/// How many of these rows form a batch: at least one.
-fn batch(rows: &[(Bytes, Bytes)]) -> usize {
-    let mut bytes = 0;
-    let fits = rows.iter().take(TXN_ROWS).take_while(|(key, value)| {
-        bytes += key.len() + value.len();
-        bytes <= TXN_BYTES
-    });
-    fits.count().max(1)
-}
-
 /// The key for one in a backup. In a group, that still has the id of the table's old storage.
 fn restored_key(table: &TableDef, prefix: &Bytes, rest: &[u8]) -> Bytes {
     let key = with_prefix(prefix, rest);
@@ -393,4 +358,56 @@ fn with_prefix(prefix: &Bytes, rest: &[u8]) -> Bytes {
     key.put_slice(prefix);
     key.put_slice(rest);
     key.freeze()
+}
+
+/// Restored rows with the entries of their indexes.
+struct WithEntries<'a> {
+    table: &'a TableDef,
+    backfill: Backfill,
+}
+
+#[async_trait]
+impl Transformation for WithEntries<'_> {
+    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
+        let mut writes = Vec::new();
+        // The upgrade builds a stale index after the restore.
+        for index in self.table.indexes[1..].iter().filter(|index| !index.stale) {
+            writes.extend(self.backfill.entries(None, index, &page.rows, &page.reader()).await?);
+        }
+        writes
+            .extend(page.rows.iter().map(|(key, value)| WriteOp::put(key.clone(), value.clone())));
+        Ok(writes)
+    }
+}
+
+/// Commits writes to keys that no other transaction writes, so a retry simply overwrites an attempt
+/// with an unknown outcome.
+struct LargeCommits<'a> {
+    kv: &'a Arc<KvClient>,
+    writes: Vec<WriteOp>,
+}
+
+#[async_trait]
+impl Sink for LargeCommits<'_> {
+    fn add(&mut self, _: &Page, write: WriteOp) -> Result<(), SqlError> {
+        self.writes.push(WriteOp { must_be_absent: false, ..write });
+        Ok(())
+    }
+
+    async fn end_page(&mut self, _: &Page) -> Result<(), SqlError> {
+        if self.writes.len() >= COMMIT_WRITES { self.finish().await } else { Ok(()) }
+    }
+
+    async fn finish(&mut self) -> Result<(), SqlError> {
+        let writes = std::mem::take(&mut self.writes);
+        let mut attempt = 1;
+        loop {
+            let txn = Txn::begin(self.kv.clone(), true);
+            writes.iter().try_for_each(|write| txn.write(write.clone()))?;
+            match txn.commit_writes().await {
+                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                done => return done,
+            }
+        }
+    }
 }

@@ -4,27 +4,27 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
+use bytes::Bytes;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, ObjectId, TableDef, Work};
 use quorate_planner::ddl::tables::work::finished;
 use quorate_planner::error::{Cause, SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Unread, WriteOp};
+use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
-use quorate_planner::stored_rows::backfill::{Backfill, Copying, Page, violation};
+use quorate_planner::stored_rows::backfill::{Backfill, Copying, violation};
 use quorate_planner::types::FormatSettings;
-use quorate_proto::Feature;
-use quorate_txn::injected_bugs::Bug;
 
 use super::catalog::CatalogStore;
 use super::online_fill::OnlineFill;
+use crate::bulk::sinks::{IntoReader, OneCommit};
+use crate::bulk::sources::{Reader, Scan};
+use crate::bulk::{self, Page, Transformation};
 use crate::cluster::Cluster;
 use crate::sequences::Sequences;
 use crate::{jobs, sequences};
-
-/// The number of rows that are read at a time.
-const ROWS: u64 = 2_000;
 
 pub(super) fn rows_of(table: &TableDef) -> Unread {
     Unread::new(table.row_spans())
@@ -40,7 +40,7 @@ fn building(table: &TableDef, work: Work) -> impl Iterator<Item = &IndexDef> {
 }
 
 /// Rewords a duplicate key error as `ALTER TABLE` reports it.
-pub(super) fn cannot_be_unique(mut error: SqlError) -> SqlError {
+fn cannot_be_unique(mut error: SqlError) -> SqlError {
     let (Some(index), Some(Cause::DuplicateKey(key))) = (&error.constraint, &error.cause) else {
         return error;
     };
@@ -69,21 +69,41 @@ impl From<ObjectId> for Author {
     }
 }
 
-/// What is written for existing rows.
-enum Source<'a> {
-    /// The rows under a new definition.
-    Table(&'a Copying, &'a Arc<SessionValues>),
-    /// The entries of an index.
-    Index(&'a Backfill, &'a CatalogSnapshot, &'a IndexDef),
+/// The rows of a table under its new definition.
+struct Rewriting {
+    copying: Copying,
+    session: Arc<SessionValues>,
 }
 
-impl Source<'_> {
-    async fn entries(&self, rows: &Page, txn: Arc<dyn KvTxn>) -> Result<Vec<WriteOp>, SqlError> {
-        match *self {
-            Self::Table(copying, session) => copying.entries(rows, &txn, session).await,
-            Self::Index(backfill, catalog, index) => {
-                backfill.entries(Some(catalog), index, rows, &txn).await
-            }
+#[async_trait]
+impl Transformation for Rewriting {
+    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
+        self.copying.entries(&page.rows, &page.reader(), &self.session).await
+    }
+
+    fn explain(&self, error: SqlError, _: Option<&Bytes>) -> SqlError {
+        cannot_be_unique(error)
+    }
+}
+
+/// The entries of an index.
+pub(super) struct Indexing {
+    backfill: Backfill,
+    pub catalog: Arc<CatalogSnapshot>,
+    pub index: IndexDef,
+}
+
+#[async_trait]
+impl Transformation for Indexing {
+    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
+        self.backfill.entries(Some(&self.catalog), &self.index, &page.rows, &page.reader()).await
+    }
+
+    fn explain(&self, error: SqlError, key: Option<&Bytes>) -> SqlError {
+        match key.filter(|_| error.sqlstate == SqlState::UNIQUE_VIOLATION) {
+            // The committed catalog may not have the index yet.
+            Some(key) => violation(Some(&self.catalog), &self.index, key),
+            None => cannot_be_unique(error),
         }
     }
 }
@@ -114,16 +134,6 @@ impl Backfiller {
         })
     }
 
-    /// What makes the entries of a table's new indexes.
-    pub(super) fn backfill(
-        &self,
-        table: &Arc<TableDef>,
-        catalog: &Arc<CatalogSnapshot>,
-    ) -> Result<Backfill, SqlError> {
-        let backfill = self.planner.backfill(table, catalog)?;
-        backfill.check_calls().map(|()| backfill.within_format_of(self.cluster.clone()))
-    }
-
     /// The session values for evaluating expressions over rows.
     fn values(&self, catalog: &Arc<CatalogSnapshot>, author: Author) -> Arc<SessionValues> {
         let Author { role, style } = author;
@@ -138,143 +148,104 @@ impl Backfiller {
         })
     }
 
-    /// The plan for rewriting a table's rows, and the catalog after the rewrite.
-    fn copying(
-        &self,
-        catalog: &CatalogSnapshot,
-        table: &TableDef,
-        work: Work,
-    ) -> Result<(Copying, Arc<CatalogSnapshot>), SqlError> {
-        let done = Arc::new(finished(catalog, work, self.kv.clock().now())?);
-        let new = done.table_by_id(table.id).ok_or_else(gone)?;
-        Ok((self.planner.copying(table, new, &done)?, done))
-    }
-
-    /// Does the pending work of a change for its author, or for the table's owner if the author is
-    /// unknown.
-    pub(crate) async fn run(&self, work: Work, author: Option<Author>) -> Result<(), SqlError> {
-        let catalog = self.catalog.current().around(work.table());
-        let table = catalog.table_by_id(work.table()).ok_or_else(gone)?.clone();
-        let author = author.unwrap_or_else(|| catalog.access().owner(On::Object(table.id)).into());
-        let txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv.clone(), true)) };
-        if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
-            let (copying, done) = self.copying(&catalog, &table, work)?;
-            self.copy_rows(&self.values(&done, author), &copying, rows_of(before)).await?;
-            return self
-                .planner
-                .look_at_rows(&table, &done, txn(), (author.role, author.style))
-                .await;
-        }
-        self.planner.look_at_rows(&table, &catalog, txn(), (author.role, author.style)).await?;
-        for index in building(&table, work) {
-            match index.state {
-                IndexState::WriteOnly => {
-                    OnlineFill::new(&self.kv, self, &catalog, (&table, index))?.fill_all().await?;
-                }
-                // Another builder was faster.
-                IndexState::Public | IndexState::Withdrawn => {}
-                _ => {
-                    let reader = || Arc::new(Txn::begin(self.kv.clone(), true));
-                    self.write_index(&catalog, (&table, index), reader).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes what `source` makes of each page of rows. `reader` gives the transaction that reads
-    /// a page. All pages share one commit.
-    async fn write_pages(
-        &self,
-        (rows, reader): (Unread, impl Fn() -> Arc<Txn>),
-        source: &Source<'_>,
-    ) -> Result<(), SqlError> {
-        jobs::phase("reading rows");
-        // A fixed snapshot holds back the safe point, which the commit must not be below (S1).
-        let (mut left, writer) = (rows, Txn::begin_fixed(self.kv.clone()));
-        while let Some(span) = left.pop() {
-            let txn = reader();
-            let page =
-                txn.scan(ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) }).await?;
-            left.resume(page.resume);
-            jobs::step(page.rows.len()).await?;
-            for mut entry in source.entries(&page.rows, txn).await? {
-                entry.must_be_absent &= !Bug::LoadUntested.is_injected();
-                writer.write(entry).map_err(cannot_be_unique)?;
-            }
-            if !left.is_empty() {
-                self.cluster.require(Feature::Parts).await?;
-            }
-        }
-        jobs::phase("writing");
-        jobs::unless_canceled(writer.commit_writes()).await.map_err(cannot_be_unique)
-    }
-
-    async fn copy_rows(
-        &self,
-        session: &Arc<SessionValues>,
-        copying: &Copying,
-        rows: Unread,
-    ) -> Result<(), SqlError> {
-        let reader = || Arc::new(Txn::begin(self.kv.clone(), true));
-        self.write_pages((rows, reader), &Source::Table(copying, session)).await
-    }
-
-    /// Writes the index entries of all rows that `reader` sees.
-    pub(super) async fn write_index(
+    /// What makes the entries of an index.
+    pub(super) fn indexing(
         &self,
         catalog: &Arc<CatalogSnapshot>,
-        (table, index): (&Arc<TableDef>, &IndexDef),
-        reader: impl Fn() -> Arc<Txn>,
-    ) -> Result<(), SqlError> {
-        let source = Source::Index(&self.backfill(table, catalog)?, catalog, index);
-        self.write_pages((rows_of(table), reader), &source).await
+        table: &Arc<TableDef>,
+        index: IndexDef,
+    ) -> Result<Indexing, SqlError> {
+        let backfill = self.planner.backfill(table, catalog)?;
+        backfill.check_calls()?;
+        let backfill = backfill.within_format_of(self.cluster.clone());
+        Ok(Indexing { backfill, catalog: catalog.clone(), index })
     }
 
-    /// Like [`Self::run`] within a transaction, for a table without other writers.
-    pub(crate) async fn fill_in_block(
+    /// Writes what a transformation makes of a table's rows, in a commit of its own.
+    pub(super) async fn write_all(
         &self,
-        txn: &Arc<Txn>,
+        table: &TableDef,
+        reader: Reader<'_>,
+        transformation: &dyn Transformation,
+    ) -> Result<(), SqlError> {
+        jobs::phase("reading rows");
+        let mut source = Scan { left: rows_of(table), reader };
+        bulk::run(&mut source, transformation, &mut OneCommit::new(&self.kv, &self.cluster))
+            .await
+            .map(drop)
+    }
+
+    /// Does the pending work of a committed change for its author, or for the table's owner if the
+    /// author is unknown.
+    pub(crate) async fn run(&self, work: Work, author: Option<Author>) -> Result<(), SqlError> {
+        let catalog = self.catalog.current().around(work.table());
+        let owner = || catalog.access().owner(On::Object(work.table())).into();
+        self.fill(None, &catalog, work, author.unwrap_or_else(owner)).await
+    }
+
+    /// Does the work of a change. Within the transaction of a `block`, the table has no other
+    /// writers.
+    pub(crate) async fn fill(
+        &self,
+        block: Option<&Arc<Txn>>,
         catalog: &Arc<CatalogSnapshot>,
         work: Work,
         author: Author,
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
-        let reads: Arc<dyn KvTxn> = txn.clone();
+        let reader = block.map_or(Reader::Newest(&self.kv), Reader::In);
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
-            let (copying, done) = self.copying(catalog, table, work)?;
-            let session = self.values(&done, author);
-            let mut left = rows_of(before);
-            while let Some(span) = left.pop() {
-                let page = txn.scan(ScanRequest::all(span)).await?;
-                left.resume(page.resume);
-                for entry in copying.entries(&page.rows, &reads, &session).await? {
-                    txn.write(entry).map_err(cannot_be_unique)?;
-                }
-            }
-            return self
-                .planner
-                .look_at_rows(table, &done, reads, (author.role, author.style))
-                .await;
+            let done = Arc::new(finished(catalog, work, self.kv.clock().now())?);
+            let new = done.table_by_id(table.id).ok_or_else(gone)?;
+            let copying = self.planner.copying(table, new, &done)?;
+            let rewriting = Rewriting { copying, session: self.values(&done, author) };
+            self.write(before, reader, &rewriting).await?;
+            return self.validate(table, &done, reader, author).await;
         }
-        self.planner
-            .look_at_rows(table, catalog, reads.clone(), (author.role, author.style))
-            .await?;
-        let backfill = self.backfill(table, catalog)?;
+        self.validate(table, catalog, reader, author).await?;
         for index in building(table, work) {
-            let mut left = rows_of(table);
-            while let Some(span) = left.pop() {
-                let page = txn.scan(ScanRequest::all(span)).await?;
-                left.resume(page.resume);
-                for entry in backfill.entries(Some(catalog), index, &page.rows, &reads).await? {
-                    let key = entry.key.clone();
-                    txn.write(entry).map_err(|error| match error.sqlstate {
-                        SqlState::UNIQUE_VIOLATION => violation(Some(catalog), index, &key),
-                        _ => error,
-                    })?;
+            match (index.state, block) {
+                (IndexState::WriteOnly, None) => {
+                    OnlineFill::new(&self.kv, self, catalog, table, index)?.fill_all().await?;
+                }
+                // Another builder was faster.
+                (IndexState::Public | IndexState::Withdrawn, None) => {}
+                _ => {
+                    self.write(table, reader, &self.indexing(catalog, table, index.clone())?)
+                        .await?
                 }
             }
         }
         Ok(())
+    }
+
+    /// Like [`Self::write_all`], but the writes for rows that a block reads are part of the block.
+    async fn write(
+        &self,
+        table: &TableDef,
+        reader: Reader<'_>,
+        transformation: &dyn Transformation,
+    ) -> Result<(), SqlError> {
+        if let Reader::Newest(_) = reader {
+            return self.write_all(table, reader, transformation).await;
+        }
+        jobs::phase("reading rows");
+        bulk::run(&mut Scan { left: rows_of(table), reader }, transformation, &mut IntoReader)
+            .await
+            .map(drop)
+    }
+
+    /// Checks the rows against the new constraints.
+    async fn validate(
+        &self,
+        table: &Arc<TableDef>,
+        catalog: &Arc<CatalogSnapshot>,
+        reader: Reader<'_>,
+        author: Author,
+    ) -> Result<(), SqlError> {
+        jobs::phase("validating");
+        let checks =
+            self.planner.look_at_rows(table, catalog, reader.txn(), (author.role, author.style));
+        jobs::unless_canceled(checks).await
     }
 }

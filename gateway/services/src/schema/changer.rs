@@ -65,7 +65,7 @@ impl Drop for Unfinished {
 }
 
 /// The description of a change in `SHOW JOBS`.
-fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
+pub(super) fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
     let Some(table) = catalog.table_by_id(work.table()) else { return String::new() };
 
     match work {
@@ -77,12 +77,16 @@ fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
 }
 
 /// The row of a change in `pg_stat_progress_create_index`, if it builds an index.
-fn index_build(catalog: &CatalogSnapshot, work: Work, locker: &Locker) -> Option<IndexProgress> {
+pub(super) fn index_build(
+    catalog: &CatalogSnapshot,
+    work: Work,
+    session: u64,
+) -> Option<IndexProgress> {
     let Work::Index(table, id) = work else { return None };
     let table = catalog.table_by_id(table)?;
     let index = table.index(id)?;
     Some(IndexProgress {
-        session: locker.locks.session(),
+        session,
         command: if index.replaces.is_some() { "REINDEX" } else { "CREATE INDEX" },
         table: table.id.oid(),
         index: table.index_oid(index),
@@ -265,7 +269,7 @@ impl SchemaChanger {
         author: Option<Author>,
         locker: &Locker,
     ) -> Result<Option<SqlError>, SqlError> {
-        if let Some(build) = index_build(&self.catalog.current(), work, locker) {
+        if let Some(build) = index_build(&self.catalog.current(), work, locker.locks.session()) {
             self.jobs.builds_index(build);
         }
         jobs::phase("waiting for writers");

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::databases::scopes::kept_in;
@@ -17,12 +18,14 @@ use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, sharding,
 };
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn as _, ScanRequest, Unread, WriteOp};
+use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
-use crate::jobs;
+use crate::bulk::sinks::IntoReader;
+use crate::bulk::sources::{Reader, Scan};
+use crate::bulk::{self, Page, Transformation};
 use crate::sequences::sequence_state;
 
 /// The definition of a template's table that its copy starts from (rule D8).
@@ -34,6 +37,17 @@ fn copied(table: &TableDef) -> Result<TableDef, SqlError> {
     })
 }
 
+/// The rows and index entries of a table under the keys of its copy.
+struct Adopting<'a>(&'a TableDef);
+
+#[async_trait]
+impl Transformation for Adopting<'_> {
+    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
+        let rows = page.rows.iter();
+        Ok(rows.map(|(key, value)| WriteOp::put(self.0.adopted_key(key), value.clone())).collect())
+    }
+}
+
 impl SchemaChanger {
     /// Writes the rows of a new database from its template, and returns its definitions.
     ///
@@ -41,7 +55,7 @@ impl SchemaChanger {
     /// `3D000` if the template does not exist.
     pub(crate) async fn copied_database(
         &self,
-        txn: &Txn,
+        txn: &Arc<Txn>,
         (whole, creation): (&Arc<CatalogSnapshot>, &CatalogChange),
         (from, to): (&str, &str),
     ) -> Result<Vec<WriteOp>, SqlError> {
@@ -86,15 +100,9 @@ impl SchemaChanger {
         for (old, new) in before.iter().zip(&tables) {
             let indexes = old.indexes.iter().map(|index| index.id).chain([IndexId::PRIMARY]);
             let indexes = BTreeSet::from_iter(indexes).into_iter();
-            let mut left = Unread::new(indexes.flat_map(|id| old.index_spans(id)).collect());
-            while let Some(span) = left.pop() {
-                let page = txn.scan(ScanRequest::all(span)).await?;
-                left.resume(page.resume);
-                jobs::step(page.rows.len()).await?;
-                for (key, value) in page.rows {
-                    txn.write(WriteOp::put(new.adopted_key(&key), value))?;
-                }
-            }
+            let left = Unread::new(indexes.flat_map(|id| old.index_spans(id)).collect());
+            bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &Adopting(new), &mut IntoReader)
+                .await?;
         }
         Ok(writes)
     }

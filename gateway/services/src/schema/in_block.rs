@@ -20,7 +20,7 @@ use quorate_planner::types::FormatSettings;
 
 use super::backfill::Author;
 use super::block_commit::Recorded;
-use super::changer::SchemaChanger;
+use super::changer::{SchemaChanger, describe, index_build};
 use super::holds::{Holds, Releases};
 use super::operation::Operation;
 use super::pins::Pin;
@@ -130,6 +130,8 @@ impl PendingSchema {
 pub struct Block<'a> {
     /// The transaction.
     pub txn: &'a Arc<Txn>,
+    /// The session's process id.
+    pub session: u64,
     /// The transaction's pin.
     pub pin: &'a Pin,
     /// The schema changes so far.
@@ -250,14 +252,20 @@ impl SchemaChanger {
         }
         let is_alone = block.holds.count() == 0 && !pending.is_shared(id);
         let txn = if is_alone { block.txn.clone() } else { Arc::new(block.txn.seeing_now()) };
-        match self.backfiller.fill_in_block(&txn, &catalog, work, author).await {
-            // The scan has met a write that may have preceded it.
-            Err(error) if is_online && error.sqlstate == SqlState::SERIALIZATION_FAILURE => {
-                let txn = Arc::new(block.txn.seeing_now_for_sure().await);
-                self.backfiller.fill_in_block(&txn, &catalog, work, author).await?;
+        let fill = async {
+            if let Some(build) = index_build(&catalog, work, block.session) {
+                self.jobs.builds_index(build);
             }
-            done => done?,
-        }
+            match self.backfiller.fill(Some(&txn), &catalog, work, author).await {
+                // The scan has met a write that may have preceded it.
+                Err(error) if is_online && error.sqlstate == SqlState::SERIALIZATION_FAILURE => {
+                    let txn = Arc::new(block.txn.seeing_now_for_sure().await);
+                    self.backfiller.fill(Some(&txn), &catalog, work, author).await
+                }
+                done => done,
+            }
+        };
+        self.jobs.run(describe(&catalog, work), fill).await?;
         let finish = Operation::Step(Step::Finish(work));
         let (done, inputs) = self.apply(&finish, &built).await?;
         pending.add(block.txn, Recorded::new(finish, &built, inputs, &done), &done)?;

@@ -19,8 +19,9 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::backfill::{gone, rows_of};
 use super::changer::SchemaChanger;
-use super::online_fill::{OnlineFill, Repair};
+use super::online_fill::OnlineFill;
 use super::step_locks::Locker;
+use crate::bulk::sources::Reader;
 
 impl SchemaChanger {
     /// Turns the build of an index into a load, if its table is large or an earlier load was
@@ -58,17 +59,17 @@ impl SchemaChanger {
         let catalog = self.catalog.current().around(work.table());
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         let Work::Index(_, id) = work else { return Err(gone()) };
-        let index = (table, table.index(id).ok_or_else(gone)?);
-        let fill = OnlineFill::new(&self.kv, &self.backfiller, &catalog, index)?;
+        let index = table.index(id).ok_or_else(gone)?;
+        let fill = OnlineFill::new(&self.kv, &self.backfiller, &catalog, table, index)?;
         // The snapshot stays readable, and the changes since then known, for as long as this lives.
         let snapshot = Arc::new(Txn::begin_fixed(self.kv.clone()));
-        self.backfiller.write_index(&catalog, (table, &fill.index), || snapshot.clone()).await?;
+        self.backfiller.write_all(table, Reader::In(&snapshot), &fill.indexing).await?;
         self.advance(work, locker).await?;
         if !Bug::StaleEntriesKept.is_injected() {
-            fill.repair(snapshot.read_ts(), Repair::RemoveStale(&snapshot)).await?;
+            fill.remove_stale(&snapshot).await?;
         }
         self.advance(work, locker).await?;
-        fill.repair(snapshot.read_ts(), Repair::AddMissing).await?;
+        fill.add_missing(snapshot.read_ts()).await?;
         // A duplicate that one transaction has inserted and deleted is not among the changes.
         match fill.is_complete().await? {
             true => Ok(()),

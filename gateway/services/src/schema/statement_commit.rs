@@ -4,6 +4,8 @@
 //! and the commit validates that copy (rule D9). If that attempt commits nothing, for whatever
 //! reason, the change waits for its turn and is computed from the newest catalog.
 
+use std::sync::Arc;
+
 use quorate_kvclient::Txn;
 use quorate_kvclient::intent::Intent;
 use quorate_kvclient::table_locks::TableLocks;
@@ -56,7 +58,7 @@ impl SchemaChanger {
         let mut last = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
             let copy = self.catalog.committed();
-            let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
+            let txn = Arc::new(take_turn(&Txn::begin(self.kv.clone(), true), 0).await?);
             let newest = copy.updated(&txn).await?;
             let catalog = operation.scope(&newest.catalog);
             let (mut change, _) = self.apply(operation, &catalog).await?;

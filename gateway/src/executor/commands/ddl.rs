@@ -376,11 +376,12 @@ impl Executor {
             open.txn.lock_before_writing();
         }
         let style = self.settings.style();
+        let session = self.txn.locks.session();
         let (notices, changed) = match &mut self.txn.state {
             State::Block(open) | State::Implicit(open) => {
                 let Open { txn, pin, schema: pending, holds, .. } = &mut **open;
                 let releases = &self.releases;
-                let block = Block { txn, pin, pending, holds, releases };
+                let block = Block { txn, session, pin, pending, holds, releases };
                 Box::pin(self.gateway.schema.change_in_block(block, bound, style)).await?
             }
             State::Idle | State::Failed(_) => {
