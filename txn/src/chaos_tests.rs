@@ -10,20 +10,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, TxnId, pb};
 
 use self::clock::{ANY_OFFSET, SharedClock};
 use self::oracle::Oracle;
 use self::readers::Reader;
 use crate::clock::Hlc;
 use crate::config::{LEASE_WAIT, MAX_CLOCK_OFFSET, TXN_FLOOR_LAG, TXN_TTL};
+use crate::coordinator::parts::PartsCoordinator;
 use crate::coordinator::{Coordinator, Outcome, Plan};
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
 use crate::leader::{Admission, LeaderState, ReadSet, ReadStart, Ticket, Window};
 use crate::recovery::{AbandonedTxn, Recovery};
 use crate::state::TxnMeta;
-use crate::step::{Action, CallId, Group, Input, TimerId};
+use crate::step::{Action, CallId, GatewayResult, GatewayTask, Group, Input, TimerId};
 use crate::testing::MemView;
 
 struct Rng(u64);
@@ -48,15 +50,28 @@ type MachineNo = usize;
 
 enum Machine {
     Commit(Coordinator),
+    InParts(PartsCoordinator, parts::Unsent),
     /// A recovery, and the call that waits for it.
     Recover(Recovery, Option<(MachineNo, CallId)>),
     Dead,
+}
+
+impl Machine {
+    /// The transaction that it commits.
+    fn txn(&self) -> Option<&TxnMeta> {
+        match self {
+            Self::Commit(m) => Some(m.txn()),
+            Self::InParts(m, _) => Some(m.txn()),
+            Self::Recover(..) | Self::Dead => None,
+        }
+    }
 }
 
 impl std::fmt::Display for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Commit(m) => write!(f, "{m}"),
+            Self::InParts(m, _) => write!(f, "{m:?}"),
             Self::Recover(m, _) => write!(f, "{m}"),
             Self::Dead => f.write_str("dead"),
         }
@@ -130,6 +145,8 @@ struct World {
     held: Vec<(Duration, Message)>,
     /// A request that must wait does so, instead of being retried.
     patient: bool,
+    /// Some transactions commit in parts.
+    has_parts: bool,
 }
 
 /// Ended versions are kept this long. Some transactions have read before that.
@@ -137,25 +154,6 @@ const VERSIONS_KEPT: Duration = Duration::from_millis(300);
 
 /// Every key there is.
 const KEYS: [&[u8]; 6] = [b"a", b"b", b"c", b"d", b"e", b"f"];
-
-fn error(kind: Kind) -> pb::range_response::Body {
-    pb::range_response::Body::Error(pb::RangeError::new(kind, "chaos"))
-}
-
-fn keys_of(body: &pb::range_request::Body, key: &Bytes) -> Vec<Bytes> {
-    use pb::range_request::Body;
-    match body {
-        Body::Prepare(m) => m.writes.iter().map(|w| w.key.clone()).collect(),
-        Body::Commit(m) => {
-            let checks = m.checks.iter().map(|c| c.start.clone());
-            m.writes.iter().map(|w| w.key.clone()).chain(checks).collect()
-        }
-        Body::Resolve(m) => m.keys.clone(),
-        Body::Verdict(m) => m.resolve.iter().cloned().chain([key.clone()]).collect(),
-        Body::Check(m) => m.checks.iter().map(|c| c.start.clone()).collect(),
-        _ => vec![key.clone()],
-    }
-}
 
 impl World {
     fn new(seed: u64) -> Self {
@@ -196,6 +194,7 @@ impl World {
             unheard,
             held: Vec::new(),
             patient: false,
+            has_parts: false,
         }
     }
 
@@ -268,7 +267,8 @@ impl World {
             TxnMeta { id: TxnId(id), anchor: writes[0].key.clone(), commit_start: self.clock() };
         let plan = Plan { txn, writes, checks, lock_owner: None, who: None };
         self.plans.insert(plan.txn.id, plan.clone());
-        self.machines.push(Machine::Commit(Coordinator::new(plan)));
+        let coordinator = self.coordinator_for(plan);
+        self.machines.push(coordinator);
         self.input(self.machines.len() - 1, Input::Start);
     }
 
@@ -277,6 +277,7 @@ impl World {
         while let Some((machine, input)) = queue.pop_front() {
             let actions = match &mut self.machines[machine] {
                 Machine::Commit(m) => m.step(self.now, input),
+                Machine::InParts(m, _) => m.step(self.now, input),
                 Machine::Recover(m, _) => m.step(self.now, input),
                 Machine::Dead => Vec::new(),
             };
@@ -315,11 +316,11 @@ impl World {
                     (record.anchor.clone(), pb::range_request::Body::DropRecord(record));
                 self.messages.push(Message::Request(machine, CallId::NOBODYS, key, body));
             }
+            Action::Gateway(task) => {
+                queue.extend(self.serve(machine, task).map(|result| (machine, result)))
+            }
             Action::Answer(outcome) => {
-                let Machine::Commit(m) = &self.machines[machine] else {
-                    panic!("only a coordinator answers a client");
-                };
-                let id = m.txn().id;
+                let id = self.machines[machine].txn().expect("only a coordinator answers").id;
                 if let Outcome::Committed(ts) = outcome {
                     // The clock of a coordinator's node may be ahead, too.
                     let ahead = Duration::from_millis(self.rng.below(240) as u64);
@@ -349,165 +350,6 @@ impl World {
                 }
             }
         }
-    }
-
-    fn handle(
-        &mut self,
-        machine: MachineNo,
-        call: CallId,
-        key: &Bytes,
-        body: pb::range_request::Body,
-    ) -> Option<pb::range_response::Body> {
-        use pb::range_request::Body;
-        use pb::range_response::Body as Answer;
-        let carried = self.clock();
-        let (range, now) = (self.range_of(key), self.now);
-        let range = &mut self.ranges[range];
-        range.clock.observe(carried, now);
-        let ts = range.clock.now(now);
-        // The answer, whenever it comes, carries no less.
-        let observed = self.hlc.observe(ts, Timestamp::from_duration(now), ANY_OFFSET);
-        observed.expect("skews are within the limit");
-        if !keys_of(&body, key).iter().all(|k| range.contains(k)) {
-            return Some(error(Kind::StaleRoute(pb::StaleRoute::default())));
-        }
-        let (view, leader) = (&range.view, &mut range.leader);
-        let clock = &mut || ts;
-        let again =
-            self.patient.then(|| Message::Request(machine, call, key.clone(), body.clone()));
-        let admission = match body {
-            Body::Prepare(m) => leader.admit_prepare(&m, &view.floors, view, clock, self.now),
-            Body::Commit(m) => leader.admit_commit(&m, &view.floors, view, clock),
-            Body::Lookup(m) => {
-                let txn = m.txn.as_ref().and_then(TxnMeta::from_pb).expect("a look-up has one");
-                let record = view.records.get(&(txn.anchor.clone(), txn.id));
-                let answer = leader.lookup(&txn, record, self.now);
-                return Some(answer.map_or_else(Answer::Error, Answer::Lookup));
-            }
-            Body::Check(m) => {
-                return Some(match leader.check(&m, &view.floors, view).expect("memory reads") {
-                    ReadStart::Clear(_) => Answer::Check(pb::CheckResponse {}),
-                    ReadStart::Wait(waiting) => Answer::Error(waiting.give_up()),
-                    ReadStart::Refuse(why) => Answer::Error(why),
-                });
-            }
-            Body::Hint(m) => {
-                let _ = leader.hint(&m);
-                return None;
-            }
-            Body::Heartbeat(m) => {
-                let id = TxnId::from_bytes(&m.txn_id).expect("16 bytes");
-                let _ = leader.heartbeat(id, self.now);
-                return None;
-            }
-            other => Ok(Admission::Propose { ticket: Ticket(0), body: command(other) }),
-        };
-        match admission.expect("memory reads") {
-            Admission::Propose { ticket, body } => {
-                let ticket = (ticket != Ticket(0)).then_some(ticket);
-                range.propose(body, ticket, (machine, call));
-                None
-            }
-            Admission::Answer(answer) => Some(answer),
-            Admission::Wait(waiting) => match again {
-                Some(again) => {
-                    self.held.push((self.now, again));
-                    None
-                }
-                None => Some(Answer::Error(waiting.give_up())),
-            },
-            Admission::ClockBehind { .. } => {
-                Some(error(Kind::Unavailable(pb::Unavailable { retry_after_ms: 1 })))
-            }
-        }
-    }
-
-    fn apply_one(&mut self, at: usize) {
-        let range = &mut self.ranges[at];
-        if let Some(entry) = range.log.pop_front() {
-            let (term, version) = entry.of;
-            if (term != range.leader.term() && !Bug::TermUnheeded.is_injected())
-                || (version != range.version && !Bug::EpochUnheeded.is_injected())
-            {
-                entry.ticket.map(|ticket| range.leader.release(ticket));
-                let stale = error(Kind::StaleRoute(pb::StaleRoute::default()));
-                let (machine, call) = entry.asker;
-                return self.messages.push(Message::Answer(machine, call, stale));
-            }
-            let applied = range.view.run(&entry.body).expect("no invariant is broken");
-            self.oracle.note(&applied.mutations);
-            range.leader.applied(entry.ticket, &applied.mutations, self.now);
-            let (machine, call) = entry.asker;
-            self.messages.push(Message::Answer(machine, call, applied.answer));
-        }
-    }
-
-    fn change_leader(&mut self, at: usize) {
-        // What was replicated is applied by the new leader before it serves; the rest is lost.
-        let keep = self.rng.below(self.ranges[at].log.len() + 1);
-        for _ in 0..keep {
-            self.apply_one(at);
-        }
-        let handed_over = self.rng.percent(40);
-        let clock = SharedClock::new(&mut self.rng);
-        let keep_astray = self.rng.percent(50);
-        self.nodes += 1;
-        let range = &mut self.ranges[at];
-        let lost = std::mem::take(&mut range.log);
-        if keep_astray {
-            self.astray.extend(lost);
-        }
-        range.node = self.nodes;
-        let (max_read_ts, handed_clock) = if handed_over {
-            // L2's exception: the new leader observes the old one's clock.
-            let handed = range.clock.now(self.now);
-            clock.observe(handed, self.now);
-            (range.leader.give_up(), Some(handed))
-        } else {
-            // L3: the physical clock at the end of the wait, plus the greatest offset.
-            if !Bug::LeaderWithoutWait.is_injected() {
-                self.now += LEASE_WAIT;
-            }
-            (clock.physical(self.now).bound_after(MAX_CLOCK_OFFSET), None)
-        };
-        let locks = range.view.locks.clone();
-        range.clock = clock;
-        range.leader = LeaderState::new(range.leader.term() + 1, self.now);
-        range.leader.rebuild(locks);
-        range.leader.ready(max_read_ts, handed_clock);
-        if self.rng.percent(50) {
-            self.begin_to_read(at);
-        }
-    }
-
-    fn split(&mut self) {
-        let key = Bytes::copy_from_slice(&[b'b' + self.rng.below(5) as u8]);
-        self.split_at(key);
-    }
-
-    fn split_at(&mut self, key: Bytes) {
-        let at = self.range_of(&key);
-        if self.ranges[at].start == key {
-            return;
-        }
-        // What is left in the log stands behind the split.
-        let before = self.rng.below(self.ranges[at].log.len() + 1);
-        for _ in 0..before {
-            self.apply_one(at);
-        }
-        let left = &mut self.ranges[at];
-        let view = left.view.split_off(&key);
-        left.leader.split_off(&key);
-        let mut leader = LeaderState::new(1, self.now);
-        leader.rebuild(view.locks.clone());
-        let handed = left.clock.now(self.now);
-        leader.ready(left.leader.max_read_ts(), Some(handed));
-        let end = std::mem::replace(&mut left.end, key.clone());
-        left.version += 1;
-        let (log, clock, node) = (VecDeque::new(), left.clock.clone(), left.node);
-        let version = left.version;
-        let right = Range { node, version, start: key, end, view, leader, log, clock };
-        self.ranges.insert(at + 1, right);
     }
 
     fn step(&mut self) {
@@ -568,13 +410,16 @@ impl World {
             self.read();
         }
         self.read_now();
+        if self.has_parts {
+            self.give_up_early();
+        }
         if self.rng.percent(10) {
             self.read_closed();
         }
         match self.rng.below(1000) {
             0..8 => {
                 let n = self.rng.below(self.machines.len());
-                if matches!(self.machines[n], Machine::Commit(_)) {
+                if self.machines[n].txn().is_some() {
                     self.machines[n] = Machine::Dead;
                     self.timers.retain(|(m, _), _| *m != n);
                 }
@@ -656,6 +501,24 @@ impl World {
         }
     }
 
+    fn run(mut self) -> BTreeMap<TxnId, Outcome> {
+        let mut id = 0;
+        for step in 0..1500 {
+            if step % 60 == 0 {
+                id += 1;
+                // Some read long ago and will conflict.
+                let ago = if self.rng.percent(30) { 1500 } else { 0 };
+                let read_at = Timestamp::from_duration(self.now - Duration::from_millis(ago));
+                self.begin_txn(id, read_at);
+            }
+            self.step();
+            self.disturb();
+        }
+        self.settle();
+        self.check();
+        self.outcomes
+    }
+
     /// No more faults: everything ends, then sweeps finish what is left of the dead.
     fn settle(&mut self) {
         self.calm = true;
@@ -707,41 +570,8 @@ fn keys_of_command(body: &pb::command::Body) -> Option<Vec<Bytes>> {
     Some(writes.iter().map(|write| write.key.clone()).collect())
 }
 
-fn command(body: pb::range_request::Body) -> pb::command::Body {
-    use pb::command::Body as To;
-    use pb::range_request::Body as From;
-    match body {
-        From::Verdict(m) => {
-            To::Verdict(pb::VerdictCommand { txn: m.txn, verdict: m.verdict, resolve: m.resolve })
-        }
-        From::Close(m) => To::Close(pb::CloseCommand { txn: m.txn, key: m.key, record: m.record }),
-        From::Resolve(m) => {
-            To::Resolve(pb::ResolveCommand { txn_id: m.txn_id, keys: m.keys, verdict: m.verdict })
-        }
-        From::DropRecord(m) => {
-            To::DropRecord(pb::DropRecordCommand { txn_id: m.txn_id, anchor: m.anchor })
-        }
-        other => panic!("not replicated: {other:?}"),
-    }
-}
-
 fn run(seed: u64) -> BTreeMap<TxnId, Outcome> {
-    let mut world = World::new(seed);
-    let mut id = 0;
-    for step in 0..1500 {
-        if step % 60 == 0 {
-            id += 1;
-            // Some read long ago and will conflict.
-            let ago = if world.rng.percent(30) { 1500 } else { 0 };
-            let read_at = Timestamp::from_duration(world.now - Duration::from_millis(ago));
-            world.begin_txn(id, read_at);
-        }
-        world.step();
-        world.disturb();
-    }
-    world.settle();
-    world.check();
-    world.outcomes
+    World::new(seed).run()
 }
 
 proptest! {
@@ -769,6 +599,8 @@ fn chaos_commits_and_aborts_and_repeats() {
 mod clock;
 mod contention;
 mod oracle;
+mod parts;
 #[cfg(feature = "injected-bugs")]
 mod plants;
+mod ranges;
 mod readers;

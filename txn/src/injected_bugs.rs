@@ -135,6 +135,8 @@ pub enum Bug {
     DecisionsOverlooked,
     /// B4: readers can push a transaction that is sealed.
     SealUnheeded,
+    /// B4: the commit timestamp is chosen without regard to the pushes of readers.
+    PushesForgotten,
     /// I2: an index keeps the entries of rows that changed while it was loaded.
     StaleEntriesKept,
     /// I3: a range clears a dropped table at once, and leaves its safe point where it was.

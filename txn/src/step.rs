@@ -76,6 +76,42 @@ pub enum Input {
     /// The answer to [`Action::Clear`]: the verdict, once the lock is gone, or `None` while the
     /// transaction is undecided.
     Cleared(CallId, Option<Verdict>),
+    /// The result of an [`Action::Gateway`].
+    Gateway(GatewayResult),
+}
+
+/// What a commit in parts asks of its gateway. A task has one result, unless it says otherwise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GatewayTask {
+    /// Read the next writes, in the order of their keys.
+    NextPart,
+    /// Make sure that the catalog pin is valid and that the clock was never off.
+    CheckPin {
+        /// Whether a lapsed pin may be renewed.
+        may_renew: bool,
+    },
+    /// Read the clock once it has passed a timestamp.
+    ReadClock {
+        /// That timestamp.
+        above: Timestamp,
+    },
+    /// No verdict of commit can be admitted any more. This has no result.
+    ReleaseHold,
+}
+
+/// The result of a [`GatewayTask`].
+#[derive(Debug, Clone, PartialEq)]
+pub enum GatewayResult {
+    /// The next part, which is not empty.
+    Part(Vec<pb::Write>),
+    /// The parts have ended, and these checks are left.
+    NoMoreParts(Vec<pb::ReadCheck>),
+    /// The pin and the clock are in order.
+    Pinned,
+    /// The clock's reading.
+    Time(Timestamp),
+    /// The task has failed, or the client no longer waits.
+    Failed,
 }
 
 /// What the driver is to do.
@@ -120,6 +156,8 @@ pub enum Action {
     /// Remove the keys from the anchor's record at any later time: every lock is confirmed resolved
     /// (rule P4), and nothing waits for it.
     DropLater(pb::DropRecordRequest),
+    /// Do a task of the gateway.
+    Gateway(GatewayTask),
     /// Answer the client. Comes once. Before acknowledging a commit, wait until the physical clock
     /// has passed its timestamp (T4).
     Answer(crate::coordinator::Outcome),
@@ -198,6 +236,7 @@ impl fmt::Display for Action {
                 write!(f, "{call} clear {} wait={wait}", Pretty(&lock.key))
             }
             Self::DropLater(record) => write!(f, "drop later {}", Pretty(&record.anchor)),
+            Self::Gateway(task) => write!(f, "gateway {task:?}"),
             Self::Answer(outcome) => write!(f, "answer {outcome}"),
             Self::Recovered(Some(verdict)) => write!(f, "recovered {verdict}"),
             Self::Recovered(None) => f.write_str("undecided"),
@@ -264,6 +303,10 @@ impl<W> Calls<W> {
 
     pub fn get(&self, id: CallId) -> Option<&W> {
         self.open.get(&id).map(|(work, _)| work)
+    }
+
+    pub fn get_mut(&mut self, id: CallId) -> Option<&mut W> {
+        self.open.get_mut(&id).map(|(work, _)| work)
     }
 
     pub fn remove(&mut self, id: CallId) -> Option<W> {

@@ -26,7 +26,7 @@ use quorate_txn::coordinator::{AbortReason, Coordinator, Outcome, Plan};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::recovery::{AbandonedTxn, Recovery};
 use quorate_txn::state::{TxnMeta, Verdict};
-use quorate_txn::step::{Action, CallId, Group, Input, TimerId};
+use quorate_txn::step::{Action, CallId, GatewayResult, GatewayTask, Group, Input, TimerId};
 use quorate_types::error::{SqlError, SqlState};
 
 use super::costs::{Counters, add_micros};
@@ -75,8 +75,21 @@ pub enum Committed {
 }
 
 /// A step machine of `quorate-txn`.
-trait Machine: Send + 'static {
+pub(crate) trait Machine: Send + 'static {
+    /// Whether the requests of one step to one node share a call.
+    const SHARES_CALLS: bool = true;
+
     fn step(&mut self, now: Duration, input: Input) -> Vec<Action>;
+
+    /// Since when it waits for an answer, if that is not since its start.
+    fn waiting_since(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Begins a task of the gateway, and returns its result if it has one.
+    fn serve(&self, _task: GatewayTask) -> Option<BoxFuture<'static, GatewayResult>> {
+        None
+    }
 }
 
 impl Machine for Coordinator {
@@ -92,14 +105,14 @@ impl Machine for Recovery {
 }
 
 /// The point at which driving a machine stopped.
-enum Reached {
+pub(crate) enum Reached {
     Answer(Outcome),
     Recovered(Option<Verdict>),
     Done,
 }
 
 /// A machine with its pending calls and timers.
-struct Driver<M> {
+pub(crate) struct Driver<M> {
     kv: Arc<KvClient>,
     machine: M,
     pending: FuturesUnordered<BoxFuture<'static, Vec<Input>>>,
@@ -118,7 +131,7 @@ struct Driver<M> {
 }
 
 impl<M: Machine> Driver<M> {
-    fn new(kv: Arc<KvClient>, mut machine: M) -> Self {
+    pub fn new(kv: Arc<KvClient>, mut machine: M) -> Self {
         let began = kv.clock().monotonic();
         let todo = machine.step(began, Input::Start);
         let (pending, timers) = (FuturesUnordered::new(), BTreeMap::new());
@@ -127,7 +140,7 @@ impl<M: Machine> Driver<M> {
     }
 
     /// Drives the machine until it has a result to report.
-    async fn run(&mut self) -> Reached {
+    pub async fn run(&mut self) -> Reached {
         loop {
             if let Some(reached) = self.carry_out() {
                 return reached;
@@ -147,7 +160,15 @@ impl<M: Machine> Driver<M> {
         let mut actions = std::mem::take(&mut self.todo).into_iter();
         for action in actions.by_ref() {
             match action {
-                Action::Send { call, key, body } => sends.push((call, Outgoing { key, body })),
+                Action::Send { call, key, body } if M::SHARES_CALLS => {
+                    sends.push((call, Outgoing { key, body }))
+                }
+                Action::Send { call, key, body } => self.send(vec![(call, Outgoing { key, body })]),
+                Action::Gateway(task) => {
+                    if let Some(result) = self.machine.serve(task) {
+                        self.pending.push(Box::pin(async { vec![Input::Gateway(result.await)] }));
+                    }
+                }
                 Action::SetTimer { timer, at } => {
                     self.timers.insert(timer, at);
                 }
@@ -192,7 +213,8 @@ impl<M: Machine> Driver<M> {
         self.ranges += asked as u64;
         self.rounds += u64::from(sends.iter().any(|(_, request)| replicates(&request.body)));
         let sends = self.attach_hints(sends);
-        let (kv, began) = (self.kv.clone(), self.began);
+        let kv = self.kv.clone();
+        let began = self.machine.waiting_since().unwrap_or(self.began);
         let (calls, requests): (Vec<CallId>, Vec<Outgoing>) = sends.into_iter().unzip();
         self.pending.push(Box::pin(async move {
             let mut inputs = Vec::with_capacity(calls.len());
@@ -313,7 +335,7 @@ impl<M: Machine> Driver<M> {
     }
 
     /// Drives the remaining steps. Returns whether the transaction turned out to be alive.
-    async fn finish(mut self) -> bool {
+    pub async fn finish(mut self) -> bool {
         let mut is_alive = false;
         loop {
             match self.run().await {

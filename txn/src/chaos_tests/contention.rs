@@ -46,7 +46,7 @@ impl World {
             _ => return,
         };
         let txn = txn.and_then(TxnMeta::from_pb).expect("whoever decides says for whom");
-        let commits = |machine: &Machine| matches!(machine, Machine::Commit(m) if *m.txn() == txn);
+        let commits = |machine: &Machine| machine.txn().is_some_and(|running| running.id == txn.id);
         let by_another = matches!(self.machines[*sender], Machine::Recover(..));
         let alive = self.machines.iter().any(commits) && !self.outcomes.contains_key(&txn.id);
         assert!(!(by_another && alive), "{} is closed by another and lives", txn.id);
@@ -58,6 +58,7 @@ pub(super) fn run_kindly(seed: u64) -> usize {
     let mut world = World::new(seed);
     world.calm = true;
     world.patient = true;
+    world.has_parts = seed % 4 == 3;
     let (mut begun, mut step) = (Vec::new(), 0);
     while (begun.len() as u128) < COUNT || world.outcomes.len() < begun.len() {
         if step % STEPS_BETWEEN == 0 && (begun.len() as u128) < COUNT {

@@ -1,6 +1,7 @@
 //! Injected bugs that this world must find: see `docs/simulator.md`.
 
 use super::contention::run_kindly;
+use super::parts::run_with_parts;
 use super::run;
 use crate::injected_bugs::Bug;
 
@@ -36,10 +37,21 @@ fn planted_mistakes_are_found() {
     assert_eq!(unseen_of(plants, |seed| drop(run(seed))), []);
 }
 
+#[test]
+fn planted_mistakes_of_commits_in_parts_are_found() {
+    let plants: [Planted; 3] = [
+        ("B2", &[Bug::PartsOverlooked], 500),
+        ("B4", &[Bug::SealUnheeded], 500),
+        ("B4", &[Bug::PushesForgotten], 500),
+    ];
+    assert_eq!(unseen_of(plants, |seed| drop(run_with_parts(seed))), []);
+}
+
 /// Without a mistake the same seeds find nothing.
 #[test]
 fn nothing_is_found_where_nothing_is_planted() {
     (0..3000).for_each(|seed| drop(run(seed)));
+    (0..1000).for_each(|seed| drop(run_with_parts(seed)));
 }
 
 /// Of two rules that guard one another, either is enough here.

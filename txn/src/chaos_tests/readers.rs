@@ -29,8 +29,20 @@ impl World {
         let span = KeySpan { start: range.start.clone(), end: range.end.clone() };
         let one = [key];
         let what = if whole { ReadSet::Span(&span) } else { ReadSet::Keys(&one) };
-        let start = range.leader.begin_read(what, Window::exactly(ts), None);
-        let ReadStart::Clear(decided) = start else { return };
+        let mut pushed = Vec::new();
+        let decided = loop {
+            match self.ranges[at].leader.begin_read_past(what, Window::exactly(ts), None, &pushed) {
+                ReadStart::Clear(decided) => break decided,
+                ReadStart::Refuse(pb::RangeError { kind: Some(Kind::Locked(lock)), .. })
+                    if lock.is_part
+                        && let Some(id) = self.push(&lock, ts) =>
+                {
+                    pushed.push(id)
+                }
+                ReadStart::Refuse(_) | ReadStart::Wait(_) => return,
+            }
+        };
+        let range = &self.ranges[at];
         for key in KEYS.map(Bytes::from_static) {
             if one[0] == key || (whole && range.contains(&key)) {
                 let value = range.view.read_through(&key, ts, &decided);

@@ -25,6 +25,7 @@
 //!   which counts for nothing: its minimum is not the verdict's.
 
 mod finish;
+pub mod parts;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,8 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, TxnId, pb};
 
 use crate::config::{
     ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, FINISH_DEADLINE, HEARTBEAT_INTERVAL, HINT_TIME,
@@ -88,6 +90,12 @@ impl fmt::Display for Outcome {
             Self::Unknown => f.write_str("unknown"),
         }
     }
+}
+
+/// Only the older transaction waits (P13).
+fn may_wait(txn: &TxnMeta, lock: &pb::Locked) -> bool {
+    let holder = lock.txn.as_ref().and_then(TxnMeta::from_pb);
+    holder.is_some_and(|holder| txn.age() < holder.age())
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -201,6 +209,7 @@ impl Coordinator {
             Input::Failed { call } => out.extend(self.calls.pause(call, now)),
             Input::Timer(timer) => self.timer(now, timer, &mut out),
             Input::Cleared(call, verdict) => self.cleared(now, call, verdict, &mut out),
+            Input::Gateway(_) => {}
         }
         out
     }
@@ -389,7 +398,7 @@ impl Coordinator {
         }
         match (self.calls.get(call), &error.kind) {
             (Some(Work::Commit | Work::Prepare(_)), Some(Kind::Locked(lock))) => {
-                let wait = self.may_wait_for(lock);
+                let wait = may_wait(&self.plan.txn, lock);
                 let lock = lock.clone();
                 self.clearing.insert(call, (error, wait));
                 out.push(Action::Clear { call, lock, wait });
@@ -421,12 +430,6 @@ impl Coordinator {
     fn guesses(&self, call: CallId) -> bool {
         let commits = matches!(self.calls.get(call), Some(Work::Commit));
         commits && !self.many && !self.answered && Bug::AbortGuessed.is_injected()
-    }
-
-    /// P13: the older waits for the younger.
-    fn may_wait_for(&self, lock: &pb::Locked) -> bool {
-        let holder = lock.txn.as_ref().and_then(TxnMeta::from_pb);
-        holder.is_some_and(|holder| self.plan.txn.age() < holder.age())
     }
 
     fn cleared(

@@ -20,8 +20,10 @@ mod abandoned_txn;
 use std::fmt;
 use std::time::Duration;
 
+pub use abandoned_txn::AbandonedTxn;
 use bytes::Bytes;
-use quorate_proto::{Timestamp, pb, pb::range_request::Body};
+use quorate_proto::pb::range_request::Body;
+use quorate_proto::{Timestamp, pb};
 
 use crate::apply::close::Closed;
 use crate::config::{
@@ -30,8 +32,6 @@ use crate::config::{
 };
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Calls, Input, Repeat, TimerId, repeat_after};
-
-pub use abandoned_txn::AbandonedTxn;
 
 #[derive(Debug, Clone, PartialEq)]
 enum Work {
@@ -128,7 +128,7 @@ impl Recovery {
             Input::Failed { call } => out.extend(self.calls.pause(call, now)),
             Input::Timer(TimerId::Retry(call)) => self.send(call, &mut out),
             Input::Timer(TimerId::Deadline | TimerId::GiveUp) => self.give_up(&mut out),
-            Input::Timer(TimerId::Heartbeat) | Input::Cleared(..) => {}
+            Input::Timer(TimerId::Heartbeat) | Input::Cleared(..) | Input::Gateway(_) => {}
         }
         while let Some(work) = self.calls.turn(PARTS_AT_ONCE) {
             self.add_and_send(work, &mut out);

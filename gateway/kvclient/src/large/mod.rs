@@ -4,7 +4,6 @@
 mod commit;
 mod parts;
 mod pushes;
-mod ranges;
 
 use parking_lot::Mutex;
 use quorate_proto::pb;

@@ -6,7 +6,7 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use quorate_proto::pb;
 use quorate_txn::keys::{SYSTEM_TAG, before_columns};
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 
 use super::Limits;
 use crate::intent::absorb;
@@ -38,6 +38,15 @@ impl Parts {
         Self { writes: writes.peekable(), limits, key_checks, span_checks }
     }
 
+    /// The first key of the next part.
+    pub fn first_key(&mut self) -> SqlResult<&[u8]> {
+        match self.writes.peek() {
+            Some(Ok(write)) => Ok(&write.key),
+            Some(Err(error)) => Err(error.clone()),
+            None => Err(SqlError::internal("a commit without writes")),
+        }
+    }
+
     /// The next part; empty after the last one.
     pub fn next(&mut self) -> SqlResult<Vec<pb::Write>> {
         let (mut part, mut bytes) = (Vec::<pb::Write>::new(), 0);
@@ -57,7 +66,8 @@ impl Parts {
     }
 
     /// The checks that are left after the last part.
-    pub fn into_checks(self) -> Vec<pb::ReadCheck> {
-        self.key_checks.into_values().flatten().chain(self.span_checks).collect()
+    pub fn take_checks(&mut self) -> Vec<pb::ReadCheck> {
+        let of_keys = std::mem::take(&mut self.key_checks).into_values().flatten();
+        of_keys.chain(self.span_checks.drain(..)).collect()
     }
 }

@@ -129,7 +129,7 @@ fn with_labels(
     Ok(EnumType::of(labels))
 }
 
-/// Stored values were validated by the earlier steps ([`crate::DdlOp::steps`]).
+/// Stored values were validated by the earlier steps.
 fn alter_domain(
     name: &QualifiedName,
     domain: &mut DomainDef,

@@ -1,0 +1,218 @@
+//! The requests of a commit in parts. Each is repeated until its range gives a final answer.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_proto::pb::prepare_response::Outcome as Prepared;
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::pb::range_request::Body as Request;
+use quorate_proto::pb::range_response::Body as Reply;
+use quorate_proto::{Timestamp, TxnId, pb};
+
+use super::PartsCoordinator;
+use super::preparing::leading;
+use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
+use crate::coordinator::{AbortReason, may_wait};
+use crate::state::{TxnMeta, Verdict};
+use crate::step::{Action, CallId, Group, TimerId, repeat_after};
+
+#[derive(Debug)]
+pub(super) enum Work {
+    /// Finds out whether a new part begins in the range of a key.
+    Locate(Bytes, Vec<pb::Write>),
+    /// Tries once to start a range at a key, and then sends the part. If that fails, the range
+    /// splits later by its size.
+    Split(Bytes, Vec<pb::Write>),
+    /// Locks writes. The pieces that were cut off them follow.
+    Prepare {
+        writes: Vec<pb::Write>,
+        rest: Vec<Vec<pb::Write>>,
+    },
+    Seal,
+    Check(Vec<pb::ReadCheck>, Timestamp),
+    Verdict(Verdict),
+    Resolve(Bytes, Verdict),
+}
+
+#[derive(Debug)]
+pub(super) struct Call {
+    pub work: Work,
+    pub since: Duration,
+    /// The error that has named a lock in the way, while that is cleared.
+    pub blocked_by: Option<pb::RangeError>,
+}
+
+impl PartsCoordinator {
+    fn call(&self, work: Work) -> Call {
+        Call { work, since: self.now, blocked_by: None }
+    }
+
+    pub(super) fn begin(&mut self, work: Work) {
+        let call = self.calls.add(self.call(work));
+        self.attempt(call);
+    }
+
+    /// Begins the work when it is its turn.
+    pub(super) fn queue(&mut self, work: Work) {
+        self.calls.wait(self.call(work));
+    }
+
+    pub(super) fn attempt(&mut self, call: CallId) {
+        let Some(Call { work, .. }) = self.calls.get(call) else { return };
+        let route = |keys, checks| Action::Route { call, keys, checks };
+        let send = |key: &Bytes, body| Action::Send { call, key: key.clone(), body };
+        let txn = &self.plan.txn;
+        self.actions.push(match work {
+            Work::Locate(key, writes) => route(vec![key.clone(), writes[0].key.clone()], vec![]),
+            Work::Prepare { writes, .. } => {
+                route(writes.iter().map(|write| write.key.clone()).collect(), Vec::new())
+            }
+            Work::Check(checks, _) => route(Vec::new(), checks.clone()),
+            Work::Split(key, _) => {
+                let split = pb::SplitRequest { key: Bytes::copy_from_slice(key), by_itself: true };
+                send(key, Request::Split(split))
+            }
+            Work::Seal => {
+                let keys = self.first_keys.iter().cloned().collect();
+                send(&txn.anchor, Request::Seal(pb::SealRequest { txn: Some(txn.to_pb()), keys }))
+            }
+            Work::Verdict(verdict) => {
+                let verdict = Some(verdict.to_pb());
+                let request =
+                    pb::VerdictRequest { txn: Some(txn.to_pb()), verdict, resolve: vec![] };
+                send(&txn.anchor, Request::Verdict(request))
+            }
+            Work::Resolve(key, verdict) => {
+                let request = pb::ResolveRequest {
+                    txn_id: txn.id.to_bytes(),
+                    keys: vec![key.clone()],
+                    verdict: Some(verdict.to_pb()),
+                };
+                send(key, Request::Resolve(request))
+            }
+        });
+    }
+
+    pub(super) fn routed(&mut self, call: CallId, groups: Vec<Group>) {
+        match self.calls.get_mut(call).map(|open| &mut open.work) {
+            Some(_) if groups.is_empty() => self.pause(call),
+            Some(Work::Locate(_, writes)) => {
+                let writes = std::mem::take(writes);
+                self.calls.remove(call);
+                self.located(writes, &groups);
+            }
+            Some(Work::Prepare { writes, rest }) => {
+                let beyond = writes.split_off(leading(writes, &groups));
+                rest.extend(Some(beyond).filter(|piece| !piece.is_empty()));
+                let writes = writes.clone();
+                self.send_prepare(call, writes);
+            }
+            Some(Work::Check(checks, upto)) if groups.len() == 1 => {
+                let key = checks[0].start.clone();
+                let request = pb::CheckRequest {
+                    txn_id: self.plan.txn.id.to_bytes(),
+                    upto: upto.0,
+                    checks: checks.clone(),
+                    pushed: Vec::new(),
+                };
+                self.actions.push(Action::Send { call, key, body: Request::Check(request) });
+            }
+            Some(&mut Work::Check(_, upto)) => {
+                self.calls.remove(call);
+                groups.into_iter().for_each(|group| self.queue(Work::Check(group.checks, upto)));
+            }
+            Some(Work::Split(..) | Work::Seal | Work::Verdict(_) | Work::Resolve(..)) | None => {}
+        }
+    }
+
+    fn send_prepare(&mut self, call: CallId, writes: Vec<pb::Write>) {
+        let key = Bytes::copy_from_slice(&writes[0].key);
+        self.first_keys.insert(key.clone());
+        let has_record = key == self.plan.txn.anchor;
+        let record = if has_record { pb::RecordKind::Preparing } else { pb::RecordKind::NoRecord };
+        let request = pb::PrepareRequest {
+            txn: Some(self.plan.txn.to_pb()),
+            writes,
+            record: i32::from(record),
+            keys: Vec::new(),
+            lock_owner: self.plan.lock_owner.map(TxnId::to_bytes).unwrap_or_default(),
+            who: self.plan.who.clone(),
+            is_part: true,
+        };
+        self.actions.push(Action::Send { call, key, body: Request::Prepare(request) });
+    }
+
+    pub(super) fn replied(&mut self, call: CallId, reply: Reply) {
+        if let Reply::Error(error) = reply {
+            return self.refused(call, error);
+        }
+        let Some(Call { work, .. }) = self.calls.remove(call) else { return };
+        match (work, reply) {
+            (Work::Split(_, writes), _) => self.send_part(writes, true),
+            (
+                Work::Prepare { rest, .. },
+                Reply::Prepare(pb::PrepareResponse { outcome: Some(Prepared::MinCommitTs(ts)) }),
+            ) => self.prepared(Timestamp(ts), rest),
+            (Work::Seal, Reply::Seal(sealed)) => self.sealed(Timestamp(sealed.max_read_ts)),
+            (Work::Check(_, commit_ts), Reply::Check(_)) => self.commit_if_checked(commit_ts),
+            (
+                Work::Verdict(_),
+                Reply::Verdict(pb::VerdictResponse { verdict: Some(stands), .. }),
+            ) => {
+                self.decided(Verdict::from_pb(&stands));
+            }
+            (Work::Resolve(_, verdict), Reply::Resolve(_)) => self.end_if_resolved(verdict),
+            // A prepare has met a verdict, and nothing but an abort can have decided.
+            _ => self.fail(AbortReason::Recovered),
+        }
+    }
+
+    fn refused(&mut self, call: CallId, error: pb::RangeError) {
+        let Some(open) = self.calls.get_mut(call) else { return };
+        match (&open.work, &error.kind) {
+            (Work::Prepare { .. }, Some(Kind::Locked(lock))) => {
+                let wait = may_wait(&self.plan.txn, lock);
+                self.actions.push(Action::Clear { call, lock: lock.clone(), wait });
+                open.blocked_by = Some(error);
+            }
+            (Work::Split(..), _) => self.pause(call),
+            _ if repeat_after(&error).is_some() => self.pause(call),
+            (_, Some(Kind::Refused(_))) => self.fail(AbortReason::Recovered),
+            _ => self.fail(AbortReason::Error(Box::new(error))),
+        }
+    }
+
+    /// An attempt has had no final answer.
+    pub(super) fn pause(&mut self, call: CallId) {
+        if let Some(Call { work: Work::Split(_, writes), .. }) = self.calls.get_mut(call) {
+            let writes = std::mem::take(writes);
+            self.calls.remove(call);
+            return self.send_part(writes, true);
+        }
+        self.actions.extend(self.calls.pause(call, self.now));
+    }
+
+    pub(super) fn cleared(&mut self, call: CallId, verdict: Option<Verdict>) {
+        let Some(open) = self.calls.get_mut(call) else { return };
+        let Some(error) = open.blocked_by.take() else { return };
+        open.since = self.now;
+        match &error.kind {
+            _ if verdict.is_some() => self.attempt(call),
+            Some(Kind::Locked(lock)) if may_wait(&self.plan.txn, lock) => {
+                self.set_timer(TimerId::Retry(call), self.now + RETRY_PAUSE_MAX);
+            }
+            _ => self.fail(AbortReason::Error(Box::new(error))),
+        }
+    }
+
+    /// Keeps the transaction alive (P11). A heartbeat that is lost is followed by the next one.
+    pub(super) fn heartbeat(&mut self) {
+        if self.is_undecided() {
+            let TxnMeta { id, anchor, .. } = &self.plan.txn;
+            let request = pb::HeartbeatRequest { txn_id: id.to_bytes(), anchor: anchor.clone() };
+            let body = Request::Heartbeat(request);
+            self.actions.push(Action::Send { call: self.calls.id(), key: anchor.clone(), body });
+            self.set_timer(TimerId::Heartbeat, self.now + HEARTBEAT_INTERVAL);
+        }
+    }
+}

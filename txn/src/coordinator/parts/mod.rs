@@ -1,0 +1,266 @@
+//! Commits a transaction in parts (rules B2 and B4): a step machine like [`super::Coordinator`],
+//! which gets its writes from the gateway one part at a time.
+//!
+//! 1. The first part creates an *open* record. The others follow, a few at a time.
+//! 2. The seal ends the pushes of readers, and the commit timestamp is chosen above them.
+//! 3. The gateway's catalog pin and clock are checked, and then the reads up to that timestamp.
+//! 4. The verdict is replicated, and the parts are resolved.
+//!
+//! # Invariants
+//! * Only the verdict of step 4 commits: a recovery aborts a preparing record (P9). Any earlier
+//!   failure is therefore a definite abort (P8).
+//! * The gateway keeps its hold until that verdict can no longer be admitted.
+//! * A part is cut at the bounds of ranges, and never joined again.
+
+mod calls;
+mod preparing;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_proto::{Timestamp, TxnId, pb};
+
+use self::calls::{Call, Work};
+use self::preparing::Load;
+use super::{AbortReason, Outcome};
+use crate::config::{
+    HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PART_KEYS_MAX, PARTS_AT_ONCE, SETTLE_PAUSE_MAX,
+};
+use crate::injected_bugs::Bug;
+use crate::keys::{SystemClass, system_prefix};
+use crate::state::{TxnMeta, Verdict};
+use crate::step::{Action, Calls, GatewayResult, GatewayTask, Input, TimerId};
+
+/// What a commit in parts knows when it begins.
+#[derive(Debug, Clone)]
+pub struct PartsPlan {
+    /// The transaction. Its anchor is the first key of its first part.
+    pub txn: TxnMeta,
+    /// The owner of the transaction's row locks, if it may have any.
+    pub lock_owner: Option<TxnId>,
+    /// The writer, for diagnostics.
+    pub who: Option<pb::LockOwner>,
+    /// A range is split before the next part when it has got so many bytes.
+    pub split_bytes: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Phase {
+    Preparing,
+    /// All parts have their locks. A lapsed pin is renewed while readers can still push.
+    Pinning,
+    Sealing,
+    Checking(Timestamp),
+    /// The verdict of commit may have arrived.
+    Committing,
+    /// No verdict of commit was sent.
+    Aborting,
+    /// The client was told that the outcome is unknown. The anchor is asked until it has a verdict,
+    /// or has dropped the record.
+    Settling,
+    Resolving(Verdict),
+    Done,
+}
+
+/// The machine. See the module for its invariants.
+#[derive(Debug)]
+pub struct PartsCoordinator {
+    plan: PartsPlan,
+    phase: Phase,
+    calls: Calls<Call>,
+    load: Load,
+    /// The first key of every part that was sent: the keys at which locks may stand.
+    first_keys: BTreeSet<Bytes>,
+    /// The least timestamp at which all parts may be committed.
+    least_commit_ts: Timestamp,
+    /// What was read and must not have changed (P9).
+    checks: Vec<pb::ReadCheck>,
+    /// What the client is told once the parts are gone, so that it does not meet them.
+    outcome: Option<Outcome>,
+    /// The time of the current step, and its actions.
+    now: Duration,
+    actions: Vec<Action>,
+}
+
+impl PartsCoordinator {
+    /// A machine for this plan.
+    pub fn new(plan: PartsPlan) -> Self {
+        Self {
+            load: Load::new(plan.txn.anchor.clone()),
+            plan,
+            phase: Phase::Preparing,
+            calls: Calls::default(),
+            first_keys: BTreeSet::new(),
+            least_commit_ts: Timestamp::ZERO,
+            checks: Vec::new(),
+            outcome: None,
+            now: Duration::ZERO,
+            actions: Vec::new(),
+        }
+    }
+
+    /// The transaction.
+    pub fn txn(&self) -> &TxnMeta {
+        &self.plan.txn
+    }
+
+    /// When the oldest unanswered request was first sent. A wait for a lock does not count. The
+    /// commit has no overall deadline, so [`TimerId::Deadline`] means that this request has failed.
+    pub fn waiting_since(&self) -> Option<Duration> {
+        let sent = self.calls.works().filter(|(_, call)| call.blocked_by.is_none());
+        sent.map(|(_, call)| call.since).min()
+    }
+
+    /// Takes an input at monotonic time `now` and returns the next actions.
+    pub fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
+        let waited_since = self.waiting_since();
+        self.now = now;
+        match input {
+            _ if self.phase == Phase::Done => return Vec::new(),
+            Input::Start => self.set_timer(TimerId::Heartbeat, now + HEARTBEAT_INTERVAL),
+            Input::Gateway(result) => self.gateway_answered(result),
+            Input::Routed(call, groups) => self.routed(call, groups),
+            Input::Reply(call, body) => self.replied(call, body),
+            Input::Failed { call } => self.pause(call),
+            Input::Cleared(call, verdict) => self.cleared(call, verdict),
+            Input::Timer(TimerId::Retry(call)) => self.attempt(call),
+            Input::Timer(TimerId::Heartbeat) => self.heartbeat(),
+            Input::Timer(TimerId::Deadline) if waited_since.is_some() => {
+                self.fail(AbortReason::Deadline);
+            }
+            Input::Timer(TimerId::Deadline | TimerId::GiveUp) => {}
+        }
+        if self.phase == Phase::Preparing {
+            self.go_on_preparing();
+        }
+        while let Some(call) = self.calls.turn(PARTS_AT_ONCE) {
+            self.begin(call.work);
+        }
+        if let Some(since) = self.waiting_since().filter(|since| Some(*since) != waited_since) {
+            self.set_timer(TimerId::Deadline, since + LARGE_COMMIT_DEADLINE);
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    fn set_timer(&mut self, timer: TimerId, at: Duration) {
+        self.actions.push(Action::SetTimer { timer, at });
+    }
+
+    fn ask(&mut self, task: GatewayTask) {
+        self.actions.push(Action::Gateway(task));
+    }
+
+    fn is_undecided(&self) -> bool {
+        !matches!(self.phase, Phase::Aborting | Phase::Settling | Phase::Resolving(_) | Phase::Done)
+    }
+
+    fn gateway_answered(&mut self, result: GatewayResult) {
+        match (result, self.phase) {
+            (GatewayResult::Part(writes), Phase::Preparing) => self.got_part(writes),
+            (GatewayResult::NoMoreParts(checks), Phase::Preparing) => {
+                self.checks = checks;
+                self.load.end();
+            }
+            (GatewayResult::Pinned, Phase::Pinning) => {
+                self.phase = Phase::Sealing;
+                self.begin(Work::Seal);
+            }
+            (GatewayResult::Time(commit_ts), Phase::Sealing) => {
+                self.phase = Phase::Checking(commit_ts);
+                // A barrier that ends without this gateway ends after this check, so its readers
+                // meet a sealed record. A renewal would wait for a sealed part in the catalog.
+                let catalog = system_prefix(SystemClass::Catalog);
+                let may_renew = !self.first_keys.iter().any(|key| key.starts_with(&catalog));
+                self.ask(GatewayTask::CheckPin { may_renew });
+            }
+            (GatewayResult::Pinned, Phase::Checking(commit_ts)) => {
+                for checks in std::mem::take(&mut self.checks).chunks(PART_KEYS_MAX) {
+                    self.queue(Work::Check(checks.to_vec(), commit_ts));
+                }
+                self.commit_if_checked(commit_ts);
+            }
+            (GatewayResult::Failed, _) if self.is_undecided() => self.fail(AbortReason::Recovered),
+            _ => {}
+        }
+    }
+
+    fn sealed(&mut self, max_read_ts: Timestamp) {
+        let pushed_to =
+            if Bug::PushesForgotten.is_injected() { Timestamp::ZERO } else { max_read_ts };
+        self.ask(GatewayTask::ReadClock { above: pushed_to.max(self.least_commit_ts) });
+    }
+
+    fn commit_if_checked(&mut self, commit_ts: Timestamp) {
+        if self.calls.is_empty() {
+            self.phase = Phase::Committing;
+            self.begin(Work::Verdict(Verdict::Committed(commit_ts)));
+        }
+    }
+
+    /// A request was refused for good, or was not answered in time.
+    fn fail(&mut self, reason: AbortReason) {
+        self.calls.clear();
+        let is_unreachable = reason == AbortReason::Deadline;
+        match self.phase {
+            Phase::Preparing | Phase::Pinning | Phase::Sealing | Phase::Checking(_) => {
+                self.phase = Phase::Aborting;
+                self.outcome = Some(Outcome::Aborted(reason));
+                self.ask(GatewayTask::ReleaseHold);
+                if is_unreachable {
+                    self.answer();
+                }
+            }
+            Phase::Committing => {
+                self.phase = Phase::Settling;
+                self.calls.pause_max = SETTLE_PAUSE_MAX;
+                self.actions.push(Action::Answer(Outcome::Unknown));
+            }
+            Phase::Settling if is_unreachable => {}
+            Phase::Aborting if !is_unreachable => return self.decided(Verdict::Aborted),
+            // What is left is for the sweeps of the ranges.
+            Phase::Aborting | Phase::Settling | Phase::Resolving(_) | Phase::Done => {
+                return self.end();
+            }
+        }
+        self.begin(Work::Verdict(Verdict::Aborted));
+    }
+
+    /// The verdict that stands at the anchor is known.
+    fn decided(&mut self, verdict: Verdict) {
+        if self.phase == Phase::Committing {
+            self.outcome = Some(match verdict {
+                Verdict::Committed(commit_ts) => Outcome::Committed(commit_ts),
+                Verdict::Aborted => Outcome::Aborted(AbortReason::Recovered),
+            });
+        }
+        self.phase = Phase::Resolving(verdict);
+        self.ask(GatewayTask::ReleaseHold);
+        for key in std::mem::take(&mut self.first_keys) {
+            self.queue(Work::Resolve(key, verdict));
+        }
+        self.end_if_resolved(verdict);
+    }
+
+    fn end_if_resolved(&mut self, verdict: Verdict) {
+        if !self.calls.is_empty() {
+            return;
+        }
+        if verdict != Verdict::Aborted {
+            let TxnMeta { id, anchor, .. } = &self.plan.txn;
+            let record = pb::DropRecordRequest { txn_id: id.to_bytes(), anchor: anchor.clone() };
+            self.actions.push(Action::DropLater(record));
+        }
+        self.end();
+    }
+
+    fn answer(&mut self) {
+        self.actions.extend(self.outcome.take().map(Action::Answer));
+    }
+
+    fn end(&mut self) {
+        self.answer();
+        self.phase = Phase::Done;
+        self.actions.push(Action::Done);
+    }
+}

@@ -1,0 +1,110 @@
+//! Sends the parts, a few at a time, and splits a range that has got many of them (rule I1).
+
+use bytes::Bytes;
+use quorate_proto::{Timestamp, pb};
+
+use super::calls::Work;
+use super::{PartsCoordinator, Phase};
+use crate::config::PARTS_AT_ONCE;
+use crate::keys::Bucket;
+use crate::step::{GatewayTask, Group};
+
+/// The part that is sent next.
+#[derive(Debug)]
+enum Next {
+    NotAsked,
+    /// The gateway reads it, or its range is looked up or split.
+    Awaited,
+    /// Its range is split once the parts in flight have their locks: a split would refuse them.
+    BehindSplit(Vec<pb::Write>),
+    /// The last part was sent.
+    None,
+}
+
+/// How far the parts have been sent.
+#[derive(Debug)]
+pub(super) struct Load {
+    next: Next,
+    /// Whether the first part has its locks, and so the record exists.
+    is_open: bool,
+    /// A key of the range that gets the parts now, and the bytes that it has got.
+    range_key: Bytes,
+    range_bytes: usize,
+}
+
+impl Load {
+    pub fn new(anchor: Bytes) -> Self {
+        Self { next: Next::NotAsked, is_open: false, range_key: anchor, range_bytes: 0 }
+    }
+
+    pub fn end(&mut self) {
+        self.next = Next::None;
+    }
+}
+
+impl PartsCoordinator {
+    pub(super) fn go_on_preparing(&mut self) {
+        let in_flight = self.calls.works().count();
+        let room = if self.load.is_open { PARTS_AT_ONCE } else { 1 };
+        match &mut self.load.next {
+            Next::NotAsked if in_flight < room => {
+                self.load.next = Next::Awaited;
+                self.ask(GatewayTask::NextPart);
+            }
+            Next::BehindSplit(writes) if in_flight == 0 => {
+                let writes = std::mem::take(writes);
+                let first_key = &writes[0].key;
+                let at = Bucket::of(first_key).map_or_else(|| first_key.clone(), Bucket::start);
+                self.load.next = Next::Awaited;
+                self.begin(Work::Split(at, writes));
+            }
+            Next::None if in_flight == 0 => {
+                self.phase = Phase::Pinning;
+                self.ask(GatewayTask::CheckPin { may_renew: true });
+            }
+            Next::NotAsked | Next::Awaited | Next::BehindSplit(_) | Next::None => {}
+        }
+    }
+
+    pub(super) fn got_part(&mut self, writes: Vec<pb::Write>) {
+        self.begin(Work::Locate(self.load.range_key.clone(), writes));
+    }
+
+    /// A new part lies in the range of the one before it if `groups` is a single one.
+    pub(super) fn located(&mut self, writes: Vec<pb::Write>, groups: &[Group]) {
+        if groups.len() == 1 && self.load.range_bytes >= self.plan.split_bytes {
+            self.load.next = Next::BehindSplit(writes);
+        } else {
+            self.send_part(writes, groups.len() > 1);
+        }
+    }
+
+    /// Sends a new part, which may be the first of its range.
+    pub(super) fn send_part(&mut self, writes: Vec<pb::Write>, begins_range: bool) {
+        if begins_range {
+            self.load.range_key = Bytes::copy_from_slice(&writes[0].key);
+            self.load.range_bytes = 0;
+        }
+        let sizes = writes.iter().map(|write| write.key.len() + write.value.len());
+        self.load.range_bytes += sizes.sum::<usize>();
+        self.load.next = Next::NotAsked;
+        self.begin(Work::Prepare { writes, rest: Vec::new() });
+    }
+
+    /// Some writes have their lock. `rest` are the pieces that were cut off them, the last first.
+    pub(super) fn prepared(&mut self, min_commit_ts: Timestamp, mut rest: Vec<Vec<pb::Write>>) {
+        self.least_commit_ts = self.least_commit_ts.max(min_commit_ts);
+        self.load.is_open = true;
+        if let Some(writes) = rest.pop() {
+            self.begin(Work::Prepare { writes, rest });
+        }
+    }
+}
+
+/// The number of writes that lie in the range of the first one.
+pub(super) fn leading(writes: &[pb::Write], groups: &[Group]) -> usize {
+    let common = |group: &Group| {
+        group.keys.iter().zip(writes).take_while(|(key, write)| **key == write.key).count()
+    };
+    groups.iter().map(common).max().unwrap_or_default().max(1)
+}
