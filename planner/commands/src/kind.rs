@@ -120,7 +120,8 @@ pub enum StatementKind {
     Reindex(Reindex),
     /// A command that only sends a notice: the tag to return, and the notice.
     Noted(String, Box<SqlError>),
-    /// `CREATE STATISTICS`, which keeps nothing: a name in the schema of the new object. The name is that of its table unless the flag is set.
+    /// `CREATE STATISTICS`, which keeps nothing: a name in the schema of the new object. The name
+    /// is that of its table unless the flag is set.
     CreateStatistics(QualifiedName, bool),
     /// `LOCK TABLE`
     LockTable(LockTable),

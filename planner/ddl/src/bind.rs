@@ -124,7 +124,7 @@ pub(crate) fn settle_default(
 }
 
 impl DdlOp {
-    /// The statement with its texts in their stored form, and with what the binder finds out of them.
+    /// The statement with its texts in their stored form, and with what the binder has found.
     pub fn bind(&self, build: &Build<'_>) -> SqlResult<Self> {
         let mut op = self.checked_against_partitions(build.catalog)?;
         match &mut op {

@@ -125,3 +125,46 @@ async fn a_cancelled_refresh_opens_no_schema() {
     text(&user, "RESET statement_timeout").await;
     assert_eq!(refusal(&user, "TABLE closed.secret").await, "42501");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renamed_database_keeps_its_objects_and_rights() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    text(&admin, "CREATE ROLE renamer").await;
+    text(&admin, "CREATE DATABASE first_name OWNER renamer").await;
+    text(&admin, "CREATE DATABASE taken_name").await;
+    text(&admin, "ALTER DATABASE first_name SET app.kept = 'yes'").await;
+    let inside = session_in(&database, "first_name").await;
+    let objects = "CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('calm');
+        CREATE TABLE app.t (id serial PRIMARY KEY, mood app.mood UNIQUE DEFAULT 'calm');
+        CREATE VIEW v AS SELECT id || ' ' || mood AS line FROM app.t;
+        CREATE FUNCTION f() RETURNS text RETURN (SELECT line FROM v);
+        INSERT INTO app.t DEFAULT VALUES";
+    text(&inside, objects).await;
+    let rename = "ALTER DATABASE first_name RENAME TO second_name";
+    assert_eq!(refusal(&inside, rename).await, "0A000");
+    assert_eq!(refusal(&admin, rename).await, "55006");
+    drop(inside);
+    for (statement, state) in [
+        ("ALTER DATABASE first_name RENAME TO taken_name", "42P04"),
+        ("ALTER DATABASE first_name RENAME TO postgres", "42P04"),
+        ("ALTER DATABASE no_name RENAME TO second_name", "3D000"),
+    ] {
+        assert_eq!(refusal(&admin, statement).await, state, "{statement}");
+    }
+    text(&admin, "SET ROLE renamer").await;
+    assert_eq!(refusal(&admin, rename).await, "42501", "without CREATEDB");
+    text(&admin, "RESET ROLE; ALTER ROLE renamer CREATEDB; SET ROLE renamer").await;
+    assert_eq!(refusal(&admin, "ALTER DATABASE taken_name RENAME TO other").await, "42501");
+    text(&admin, rename).await;
+    let listed =
+        "SELECT string_agg(datname || ' ' || pg_get_userbyid(datdba), ',') FROM pg_database
+        WHERE datname IN ('first_name', 'second_name')";
+    assert_eq!(text(&admin, listed).await, "second_name renamer");
+    let inside = session_in(&database, "second_name").await;
+    assert_eq!(
+        text(&inside, "SELECT f() || ' ' || current_setting('app.kept')").await,
+        "1 calm yes"
+    );
+    assert_eq!(text(&inside, "INSERT INTO app.t (mood) VALUES (NULL) RETURNING id > 1").await, "t");
+}

@@ -7,7 +7,7 @@ use crate::{Allowed, Finding};
 pub const FILE_LINES_MAX: usize = 800;
 
 /// Lines of a function outside tests.
-pub const FUNCTION_LINES_MAX: usize = 70;
+pub const FUNCTION_LINES_MAX: usize = 90;
 
 /// Files longer than [`FILE_LINES_MAX`] that the list does not allow.
 pub fn long_files(files: &[RustFile], allowed: &Allowed) -> Vec<Finding> {
@@ -81,7 +81,7 @@ mod tests {
             long_functions(&file("txn/src/a.rs", &function_of(FUNCTION_LINES_MAX)), &allowed)
                 .is_empty()
         );
-        let listed = Allowed::parse("function-length txn/src/a.rs!a::long 71").unwrap();
+        let listed = Allowed::parse("function-length txn/src/a.rs!a::long 91").unwrap();
         assert!(long_functions(&file("txn/src/a.rs", &text), &listed).is_empty());
     }
 

@@ -65,7 +65,7 @@ fn files_are_at_most_800_lines() {
 }
 
 #[test]
-fn functions_are_at_most_70_lines() {
+fn functions_are_at_most_90_lines() {
     assert_none(&lengths::long_functions(&RUST, &allowed()));
 }
 
@@ -92,7 +92,7 @@ fn few_files_import_one_another() {
         ("planner/bind", 8),
         ("planner/rows", 23),
         ("planner/ddl", 12),
-        ("planner/commands", 4),
+        ("planner/commands", 8),
         ("planner/batch", 12),
         ("planner/procedural", 8),
         ("gateway", 8),

@@ -1,7 +1,9 @@
 //! Schema changes as a session issues them, and the clean-up of its temporary tables.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
 use quorate_planner::catalog::names::{Names, is_temporary};
@@ -29,7 +31,7 @@ use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
-use quorate_proto::Feature;
+use quorate_proto::{Feature, pb};
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
 use quorate_services::schema::password;
@@ -41,6 +43,9 @@ use crate::executor::rows::Params;
 use crate::executor::settings::defs::ROLE;
 use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::transaction::{Open, State};
+
+/// How long a rename of a database waits for its sessions to end, as in PostgreSQL.
+const LEAVING_TIME: Duration = Duration::from_secs(5);
 
 /// Whether a statement with these parts runs as in a block: its parts must be atomic, or it
 /// validates constraints, which needs no separate first part.
@@ -102,6 +107,10 @@ impl Executor {
         if let DdlOp::Database(database) = op {
             self.restrictions().outside_a_block(op.tag())?;
             self.refuse_own(database)?;
+            if let DatabaseOp::Rename { name, to } = database {
+                bound.check(&self.txn.catalog())?;
+                Box::pin(self.wait_until_unused(name, to)).await?;
+            }
         }
         if op.temporary().is_some() {
             self.restriction.check_lasting("create temporary table")?;
@@ -266,14 +275,44 @@ impl Executor {
         Ok(self.noted("CREATE STATISTICS", &notice))
     }
 
-    /// Refuses to drop the session's database, and to create or drop the first database.
+    /// A session knows its database by name, so a rename waits for those of the old name to end. It
+    /// also waits for those of a dropped database of the new name, which would get in unchecked.
+    async fn wait_until_unused(&self, name: &str, to: &str) -> Result<(), SqlError> {
+        let is_free = self.txn.catalog().database_named(to).is_err();
+        let deadline = self.gateway.kv().clock().monotonic() + LEAVING_TIME;
+        loop {
+            let nodes = self.gateway.sessions.ask_all(pb::SessionsRequest::default()).await;
+            let mut used =
+                nodes.iter().flat_map(|node| &node.sessions).map(|session| &session.database);
+            let Some(used) = used.find(|used| *used == name || is_free && *used == to) else {
+                return Ok(());
+            };
+            if self.gateway.kv().clock().monotonic() > deadline {
+                let message = format!("database \"{used}\" is being accessed by other users");
+                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+            }
+            runtime::pause(LEAVING_TIME / 50).await;
+        }
+    }
+
+    /// Refuses to drop or rename the session's database and the first one, and to reuse the name of
+    /// the first one.
     fn refuse_own(&self, op: &DatabaseOp) -> Result<(), SqlError> {
         let first = |name: &str| name == self.gateway.database() || name == "postgres";
         let error = |state, message: String| Err(SqlError::new(state, message));
         match op {
-            DatabaseOp::Create { name, .. } if first(name) => {
+            DatabaseOp::Create { name, .. } | DatabaseOp::Rename { to: name, .. }
+                if first(name) =>
+            {
                 let message = format!("database \"{name}\" already exists");
                 error(SqlState::DUPLICATE_DATABASE, message)
+            }
+            DatabaseOp::Rename { name, .. } if *name == self.client.database => error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                String::from("current database cannot be renamed"),
+            ),
+            DatabaseOp::Rename { name, .. } if first(name) => {
+                Err(SqlError::unsupported("renaming the first database"))
             }
             DatabaseOp::Drop { name, .. } if *name == self.client.database => {
                 let message = String::from("cannot drop the currently open database");

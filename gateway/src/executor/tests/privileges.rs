@@ -91,6 +91,7 @@ const DENIED: &str = "SELECT * FROM t
     ALTER ROLE nobody SUPERUSER
     ALTER SYSTEM RESET hba
     ALTER DATABASE quorate SET search_path = mine
+    DROP OWNED BY quorate
     ALTER ROLE quorate IN DATABASE quorate RESET ALL
     GRANT SELECT ON t TO nobody
     COMMENT ON TABLE t IS ''";

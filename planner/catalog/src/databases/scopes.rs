@@ -79,6 +79,13 @@ impl CatalogSnapshot {
         public.filter_map(|def| def.name.database.as_deref())
     }
 
+    /// The definitions that the whole catalog has in a database other than the first.
+    pub fn definitions_in(&self, database: &str) -> impl Iterator<Item = Definition> {
+        let objects =
+            self.objects().filter(move |object| object.name().database() == Some(database));
+        objects.map(|object| object.definition())
+    }
+
     /// All databases with their oids, beginning with one's own.
     pub fn numbered_databases<'a>(&'a self, own: &'a str) -> Vec<(u32, &'a str)> {
         let others = self.other_databases.iter().map(|(name, _)| name.as_str());

@@ -1,6 +1,7 @@
-//! Creates and drops databases.
+//! Creates, renames and drops databases.
 
 use quorate_catalog::databases::missing;
+use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::schemas::SchemaDef;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
@@ -9,6 +10,10 @@ use quorate_types::names::{PUBLIC, SchemaName};
 
 use super::DatabaseOp;
 use crate::schemas;
+
+fn exists(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"))
+}
 
 impl DatabaseOp {
     /// Applies the statement to the whole catalog. The caller adds the contents of the template.
@@ -21,13 +26,22 @@ impl DatabaseOp {
         match self {
             Self::Create { name, warnings, .. } => {
                 if whole.databases().any(|known| known == name) {
-                    let message = format!("database \"{name}\" already exists");
-                    return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+                    return Err(exists(name));
                 }
                 let warning = |text: &String| SqlError::new(SqlState::WARNING, text.as_str());
                 change.notices.extend(warnings.iter().map(warning));
                 let name = SchemaName::in_database(Some(name), PUBLIC);
                 change.writes.push(codec::put_schema(&SchemaDef { id, name, comment: None })?);
+                Ok(())
+            }
+            Self::Rename { name, .. } if whole.databases().all(|known| known != name) => {
+                Err(missing(name))
+            }
+            Self::Rename { to, .. } if whole.definitions_in(to).next().is_some() => Err(exists(to)),
+            Self::Rename { name, to } => {
+                let writes = whole.definitions_in(name).map(|definition| definition.put());
+                change.writes =
+                    kept_in(&Some(to.as_str().into()), writes.collect::<SqlResult<_>>()?)?;
                 Ok(())
             }
             Self::Drop { name, if_exists } => {

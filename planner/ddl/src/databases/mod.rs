@@ -1,4 +1,4 @@
-//! Databases: `CREATE` and `DROP`.
+//! Databases: `CREATE`, `RENAME` and `DROP`.
 
 mod change;
 mod rights;
@@ -18,6 +18,13 @@ pub enum DatabaseOp {
         /// The warnings about options that are not obeyed.
         warnings: Vec<String>,
     },
+    /// `ALTER DATABASE … RENAME TO`
+    Rename {
+        /// The database's name.
+        name: String,
+        /// Its new name.
+        to: String,
+    },
     /// `DROP DATABASE`
     Drop {
         /// The database's name.
@@ -32,6 +39,7 @@ impl DatabaseOp {
     pub fn tag(&self) -> &'static str {
         match self {
             Self::Create { .. } => "CREATE DATABASE",
+            Self::Rename { .. } => "ALTER DATABASE",
             Self::Drop { .. } => "DROP DATABASE",
         }
     }

@@ -22,6 +22,14 @@ impl Needs<'_> {
                     );
                 }
             }
+            DatabaseOp::Rename { name, .. } if catalog.database_named(name).is_ok() => {
+                self.any_of(owns(name), not_owner("database", name));
+                self.any_of(
+                    [Right::CreatesDatabases],
+                    refusal("permission denied to rename database"),
+                );
+            }
+            DatabaseOp::Rename { .. } => {}
             DatabaseOp::Drop { name, .. } => self.any_of(owns(name), not_owner("database", name)),
         }
     }

@@ -1,4 +1,4 @@
-//! `CREATE DATABASE` and `DROP DATABASE`.
+//! `CREATE DATABASE`, `ALTER DATABASE … RENAME` and `DROP DATABASE`.
 
 use quorate_catalog::names::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -7,15 +7,17 @@ use sqlparser::tokenizer::Token;
 use super::DatabaseOp;
 use crate::statement::DdlOp;
 
-/// The statement after `CREATE` or `DROP`; `None` if it is about something else.
+/// The statement after its first word; `None` if it is about something else.
 pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
-    if !matches!(verb, "create" | "drop") || !r.take("database") {
+    if !matches!(verb, "create" | "alter" | "drop") || !r.take("database") {
         return Ok(None);
     }
     let if_exists = verb == "drop" && r.take_all(&["if", "exists"]);
     let name = r.name()?;
     let op = match verb {
         "create" => create(name, r)?,
+        "alter" if r.take_all(&["rename", "to"]) => DatabaseOp::Rename { name, to: r.name()? },
+        "alter" => return Ok(None),
         _ => {
             // Sessions connected to the database find it empty from then on.
             r.take("with");

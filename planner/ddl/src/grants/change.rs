@@ -10,6 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::defaults::Alteration;
+use super::owned::drop_owned;
 use super::{AccessOp, Issuer, Objects, defaults};
 use crate::routines::change::built_in_notice;
 
@@ -61,6 +62,7 @@ impl AccessOp {
                 let all = std::iter::once(on).chain(sequences);
                 all.into_iter().try_for_each(|on| give(access, on, owner, change))
             }
+            Self::DropOwned { roles, cascade } => drop_owned(catalog, roles, *cascade, change),
             Self::Reassign { from, to } => {
                 let to = access.expect_role(to)?.id;
                 for from in from {
@@ -231,7 +233,12 @@ fn revoke_from(
 }
 
 /// Transfers an object to a new owner. The old owner's grants remain, in the new owner's name.
-fn give(access: &Access, on: On, owner: ObjectId, change: &mut CatalogChange) -> SqlResult<()> {
+pub(super) fn give(
+    access: &Access,
+    on: On,
+    owner: ObjectId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
     let mut def = access.row_of(on);
     let before = std::mem::replace(&mut def.owner, owner);
     let columns = def.columns.iter_mut().flat_map(|(_, grants)| grants);

@@ -3,6 +3,7 @@
 use quorate_catalog::roles::defaults::{change_entry, has_old_defaults, id_of};
 use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{DefaultGrant, DefaultPrivileges, Grant, On, RoleDef, Scope, Sort};
+use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -136,7 +137,8 @@ pub(super) fn forget_dropped_schemas(
         deleted.any(|write| codec::object_in(&write.key) == Some(id))
     };
     if known.defaults.iter().any(is_dropped) {
-        let mut row = catalog.access().row_of(catalog.database());
+        // The change may have written the same row.
+        let mut row = after(catalog, change)?.access().row_of(catalog.database());
         row.defaults.retain(|entry| !is_dropped(entry));
         change.writes.push(codec::put_access(&row)?);
     }

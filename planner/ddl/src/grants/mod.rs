@@ -1,7 +1,8 @@
-//! Privileges and owners: `GRANT`, `REVOKE`, `OWNER TO` and `REASSIGN OWNED`.
+//! Privileges and owners: `GRANT`, `REVOKE`, `OWNER TO`, `REASSIGN OWNED` and `DROP OWNED`.
 
 pub mod change;
 pub(crate) mod defaults;
+mod owned;
 mod rights;
 pub mod syntax;
 
@@ -102,6 +103,13 @@ pub enum AccessOp {
         /// The new owner.
         to: String,
     },
+    /// `DROP OWNED`
+    DropOwned {
+        /// The owners.
+        roles: Vec<String>,
+        /// `CASCADE`
+        cascade: bool,
+    },
 }
 
 impl AccessOp {
@@ -121,7 +129,7 @@ impl AccessOp {
             Self::Owner { name, if_exists, .. } => {
                 vec![Name::Existing { name, if_exists: *if_exists }]
             }
-            Self::Grant { .. } | Self::Reassign { .. } => Vec::new(),
+            Self::Grant { .. } | Self::Reassign { .. } | Self::DropOwned { .. } => Vec::new(),
         }
     }
 
@@ -133,6 +141,7 @@ impl AccessOp {
             Self::Grant { .. } => "GRANT",
             Self::Owner { tag, .. } => tag,
             Self::Reassign { .. } => "REASSIGN OWNED",
+            Self::DropOwned { .. } => "DROP OWNED",
         }
     }
 
@@ -147,6 +156,7 @@ impl AccessOp {
             }
             Self::Owner { to, .. } => vec![to],
             Self::Reassign { from, to } => from.iter_mut().chain([to]).collect(),
+            Self::DropOwned { roles, .. } => roles.iter_mut().collect(),
         }
     }
 

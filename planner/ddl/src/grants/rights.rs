@@ -41,6 +41,14 @@ impl Needs<'_> {
                     self.gives_database(on, to);
                 }
             }
+            AccessOp::DropOwned { roles, .. } => {
+                for role in roles.iter().filter_map(|name| catalog.access().role_named(name)) {
+                    self.any_of(
+                        [Right::MayBecome(role.id)],
+                        refusal("permission denied to drop objects"),
+                    );
+                }
+            }
             AccessOp::Reassign { from, to } => {
                 from.iter().chain([to]).for_each(|name| self.gives_to(name));
                 for def in

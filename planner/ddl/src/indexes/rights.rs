@@ -10,7 +10,7 @@ impl Needs<'_> {
         match op {
             IndexOp::Create(new) => {
                 self.owns(Sort::Table, &new.table);
-                // The index of a partition follows from that of its parent, whose schema alone counts.
+                // For the index of a partition, only the schema of its parent counts.
                 if !new.only {
                     self.creates(&new.table);
                 }

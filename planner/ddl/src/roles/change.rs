@@ -260,7 +260,7 @@ fn drop_role(
             format!("role \"{name}\" cannot be dropped because some objects depend on it");
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(uses.join("\n"))
-            .with_hint("REASSIGN OWNED gives its objects to others, REVOKE takes its rights."));
+            .with_hint("REASSIGN OWNED gives its objects to others, DROP OWNED drops the rest."));
     }
     let stays = |other: &&Arc<RoleDef>| !dropped.contains(&other.name);
     let is_member = |other: &&Arc<RoleDef>| other.member_of.iter().any(|m| m.of == role.id);

@@ -13,8 +13,8 @@ impl Needs<'_> {
         self.catalog.access().role_named(name).is_some_and(|role| role.can.superuser)
     }
 
-    /// Changing a role. `CREATEROLE` does not allow changing superusers. With `by_itself`, the role may
-    /// do it too.
+    /// Changing a role. `CREATEROLE` does not allow changing superusers. With `by_itself`, the role
+    /// may do it too.
     fn changes_role(&mut self, name: &str, by_itself: bool) {
         if self.is_superuser(name) {
             self.superuser(CHANGES_SUPERUSER);

@@ -169,7 +169,7 @@ pub(crate) enum ColumnBasis<'a> {
 }
 
 impl<'a> ColumnBasis<'a> {
-    /// Those of a catalog, by id.
+    /// The types and collations of a catalog, by id.
     pub fn all(catalog: &'a CatalogSnapshot) -> Vec<Self> {
         let types = catalog.types().map(|def| Self::Type(def));
         let mut all =

@@ -202,11 +202,11 @@ impl DdlOp {
 /// What a change may do to the fields of composite types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FieldEffect {
-    /// It alters a table or a type, and leaves every field where it is.
+    /// The statement alters a table or a type, and leaves every field where it is.
     KeepsFields,
-    /// It may add or drop fields. Later parts of the statement convert the stored values.
+    /// The statement may add or drop fields. Its later parts convert the stored values.
     MovesFields,
-    /// It reaches the fields only as dependents, and converts no values.
+    /// The statement reaches the fields only as dependents, and converts no values.
     Cascades,
 }
 

@@ -7,5 +7,6 @@ mod hba;
 mod options;
 mod roles;
 mod row;
+mod search_path;
 mod sequences;
 mod sharding;

@@ -208,7 +208,7 @@ impl Table {
     }
 
     /// Joins the adjacent gaps that precede a new span, and those that follow it. The newest gap
-    /// stays apart until then: a joined gap has the later epoch, and running reads could not use it.
+    /// stays apart until then: a joined gap has the later epoch, and running reads cannot use it.
     fn join_around(&mut self, span: &KeySpan) {
         let second_below = |table: &Self| {
             let below = table.by_start.range::<[u8], _>((Unbounded, Excluded(&span.start[..])));

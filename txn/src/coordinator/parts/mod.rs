@@ -56,8 +56,8 @@ enum Phase {
     Committing,
     /// No verdict of commit was sent.
     Aborting,
-    /// The client was told that the outcome is unknown. The anchor is asked until it has a verdict,
-    /// or has dropped the record.
+    /// The client has received "unknown". The anchor is asked until it has a verdict, or has
+    /// dropped the record.
     Settling,
     Resolving(Verdict),
     Done,
@@ -76,7 +76,7 @@ pub struct PartsCoordinator {
     least_commit_ts: Timestamp,
     /// What was read and must not have changed (P9).
     checks: Vec<pb::ReadCheck>,
-    /// What the client is told once the parts are gone, so that it does not meet them.
+    /// The answer for the client, who gets it when the parts are gone and cannot be in its way.
     outcome: Option<Outcome>,
     /// The time of the current step, and its actions.
     now: Duration,

@@ -1,0 +1,223 @@
+//! `DROP OWNED`: drops what some roles own in a database, and revokes what they were granted there.
+
+use std::collections::BTreeSet;
+
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::roles::defaults::change_entry;
+use quorate_catalog::roles::grants::take_grant;
+use quorate_catalog::roles::{AccessDef, FIRST, Grant, On, Rights};
+use quorate_catalog::store::change::{after, changed};
+use quorate_catalog::store::codec;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, Link, ObjectId, TableDef};
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
+
+use super::change::give;
+use crate::apply::unused_ids;
+use crate::collations::CollationOp;
+use crate::routines::RoutineOp;
+use crate::schemas::SchemaOp;
+use crate::sequences::SequenceOp;
+use crate::statement::DdlOp;
+use crate::tables::TableOp;
+use crate::types::{DropMode, TypeOp};
+use crate::views::ViewOp;
+
+/// The statement, with the catalog that its steps so far have left.
+struct Removal<'a> {
+    roles: Vec<ObjectId>,
+    left: CatalogSnapshot,
+    change: &'a mut CatalogChange,
+}
+
+pub(super) fn drop_owned(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let roles = names.iter().map(|name| Ok(catalog.access().expect_role(name)?.id));
+    let roles: Vec<ObjectId> = roles.collect::<SqlResult<_>>()?;
+    if roles.contains(&FIRST) {
+        let message = format!(
+            "cannot drop objects owned by role {} because they are required by the database system",
+            catalog.access().name_of(FIRST)
+        );
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+    }
+    let mut removal = Removal { roles, left: catalog.clone(), change };
+    removal.drop_objects()?;
+    removal.report_dependents(catalog, cascade)?;
+    removal.leave_policies()?;
+    removal.revoke()
+}
+
+impl Removal<'_> {
+    fn owns(&self, id: ObjectId) -> bool {
+        self.roles.contains(&self.left.access().owner(On::Object(id)))
+    }
+
+    fn owned<'n>(
+        &self,
+        objects: impl Iterator<Item = (ObjectId, &'n QualifiedName)>,
+    ) -> Vec<QualifiedName> {
+        objects.filter(|(id, _)| self.owns(*id)).map(|(_, name)| name.clone()).collect()
+    }
+
+    fn add(&mut self, step: CatalogChange) -> SqlResult<()> {
+        if step.work.is_some() {
+            return Err(SqlError::unsupported("DROP OWNED of a type that a primary key uses"));
+        }
+        self.left = after(&self.left, &step)?;
+        let version_key = codec::put_version(0).key;
+        self.change.writes.extend(step.writes.into_iter().filter(|write| write.key != version_key));
+        self.change.garbage.extend(step.garbage);
+        self.change.sequences.extend(step.sequences);
+        self.change.tables.extend(step.tables);
+        Ok(())
+    }
+
+    fn run(&mut self, op: &DdlOp) -> SqlResult<()> {
+        for part in op.parts(&self.left)? {
+            self.add(part.direct_change(&self.left, &mut unused_ids(), Timestamp::ZERO)?)?;
+        }
+        Ok(())
+    }
+
+    /// Drops each kind of object with `CASCADE`, since the objects may depend on each other.
+    fn drop_objects(&mut self) -> SqlResult<()> {
+        let if_exists = false;
+        let cascade = true;
+        let names = self.owned(self.left.views().map(|def| (def.id, &def.name)));
+        self.run(&DdlOp::View(ViewOp::Drop { names, if_exists, cascade, materialized: false }))?;
+        let stored = self.left.linked_tables(Link::Materialized);
+        let names = self.owned(stored.map(|def| (def.id, &def.name)));
+        self.run(&DdlOp::View(ViewOp::Drop { names, if_exists, cascade, materialized: true }))?;
+        let names = self.owned(self.left.tables().map(|def| (def.id, &def.name)));
+        self.run(&DdlOp::Table(TableOp::Drop { names, if_exists, cascade }))?;
+        self.drop_routines()?;
+        let names = self.owned(self.left.sequences().map(|def| (def.id, &def.name)));
+        self.run(&DdlOp::Sequence(SequenceOp::Drop { names, if_exists, cascade }))?;
+        let names = self.owned(self.left.types().map(|def| (def.id, &def.name)));
+        let mode = DropMode { if_exists: true, domain: false, cascade };
+        self.run(&DdlOp::Type(TypeOp::Drop { names, mode }))?;
+        let names = self.owned(self.left.collations().map(|def| (def.id, &def.name)));
+        self.run(&DdlOp::Collation(CollationOp::Drop { names, if_exists, cascade }))?;
+        let schemas = self.left.schemas().filter(|def| self.owns(def.id));
+        let names = schemas.map(|def| def.name.local.clone()).collect();
+        self.run(&DdlOp::Schema(SchemaOp::Drop { names, if_exists, cascade }))
+    }
+
+    /// Routines are dropped by id, because a name does not identify one.
+    fn drop_routines(&mut self) -> SqlResult<()> {
+        let owned = self.left.routines().filter(|def| self.owns(def.id));
+        let writes = owned.map(|def| WriteOp::delete(codec::routine_key(def.id))).collect();
+        let mut step = CatalogChange { writes, ..CatalogChange::default() };
+        let op = RoutineOp::Drop { names: Vec::new(), if_exists: false, cascade: true };
+        DdlOp::Routine(op).drop_dependents(&self.left, &mut step)?;
+        self.add(step)
+    }
+
+    /// Names the objects of other roles that were dropped, or have lost a part.
+    fn report_dependents(&mut self, before: &CatalogSnapshot, cascade: bool) -> SqlResult<()> {
+        let goes_anyway = |id: ObjectId| {
+            let holder = before.sequence_by_id(id).and_then(|def| def.owner);
+            let table = before.table_by_id(holder.map_or(id, |(table, _)| table));
+            let mut parents = table.into_iter().flat_map(|table| before.ancestors(table));
+            self.owns(id) || parents.any(|parent| self.owns(parent.id))
+        };
+        let written = self.change.writes.iter().filter_map(|write| codec::object_in(&write.key));
+        let dependents = BTreeSet::from_iter(written.filter(|id| !goes_anyway(*id)));
+        let described = |id: ObjectId| {
+            let stays = self.left.name_by_id(id).is_some();
+            format!("{}{}", if stays { "a part of " } else { "" }, before.described(id))
+        };
+        let dependents = Vec::from_iter(dependents.into_iter().map(described));
+        if !dependents.is_empty() && !cascade {
+            let message = "cannot drop desired object(s) because other objects depend on them";
+            let lines = dependents.iter().map(|what| format!("{what} depends on them"));
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(Vec::from_iter(lines).join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        for what in dependents {
+            let message = format!("drop cascades to {what}");
+            self.change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+        Ok(())
+    }
+
+    /// A policy that loses its last role is dropped: without roles it would apply to everybody.
+    fn leave_policies(&mut self) -> SqlResult<()> {
+        for table in self.left.linked_tables(Link::Policies) {
+            let mut left = TableDef::clone(table);
+            left.rules.policies.retain_mut(|policy| {
+                let is_for_everybody = policy.roles.is_empty();
+                policy.roles.retain(|role| !self.roles.contains(role));
+                is_for_everybody || !policy.roles.is_empty()
+            });
+            if left != **table {
+                changed(left, self.change)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Revokes the privileges on what is left of this database, and on all databases.
+    fn revoke(&mut self) -> SqlResult<()> {
+        let database = self.left.database();
+        let public = On::Public(self.left.database_id(self.left.home().as_deref()));
+        let owner = self.left.access().owner(database);
+        // The schema `public` exists without being created, so it is never dropped.
+        if self.roles.contains(&self.left.access().owner(public)) && !self.roles.contains(&owner) {
+            let mut step = CatalogChange::default();
+            give(self.left.access(), public, owner, &mut step)?;
+            self.add(step)?;
+        }
+        let is_here = |on: On| match on {
+            On::Object(id) => {
+                self.left.name_by_id(id).is_some() || self.left.schema_by_id(id).is_some()
+            }
+            On::Public(_) => on == public,
+            On::Database(_) => true,
+        };
+        for def in self.left.access().objects().filter(|def| is_here(def.on)) {
+            let mut left = AccessDef::clone(def);
+            let of_columns = left.columns.iter_mut().map(|(_, grants)| grants);
+            for grants in left.grants.iter_mut().chain(of_columns) {
+                self.take_grants(grants, def.owner);
+            }
+            left.columns.retain(|(_, grants)| !grants.is_empty());
+            if def.on == database {
+                left.defaults.retain(|entry| !self.roles.contains(&entry.maker));
+                for entry in left.defaults.clone() {
+                    let key = (entry.maker, entry.scope, entry.sort);
+                    change_entry(&mut left.defaults, key, |grants| {
+                        self.take_grants(grants, entry.maker)
+                    });
+                }
+            }
+            if left != **def {
+                self.change.writes.push(codec::put_access(&left)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Revokes the grants to and by the roles, and those that depend on them. Owners keep theirs.
+    fn take_grants(&self, grants: &mut Vec<Grant>, owner: ObjectId) {
+        let is_named = |role: ObjectId| role != owner && self.roles.contains(&role);
+        for grant in grants.clone() {
+            if grant.to.is_some_and(is_named) || is_named(grant.by) {
+                // With `CASCADE` it cannot fail.
+                drop(take_grant(
+                    grants,
+                    owner,
+                    &Grant { options: Rights::default(), ..grant },
+                    true,
+                ));
+            }
+        }
+    }
+}
