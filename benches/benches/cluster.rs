@@ -48,8 +48,8 @@ fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os("QUORATE_BIN") {
         return path.into();
     }
-    let own = std::env::current_exe().expect("a process knows its program");
-    own.ancestors().nth(2).expect("benchmarks are built into a folder").join("quorate")
+    let program = std::env::current_exe().expect("a process knows its program");
+    program.ancestors().nth(2).expect("benchmarks are built into a folder").join("quorate")
 }
 
 async fn connected(url: &str) -> Client {

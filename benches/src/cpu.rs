@@ -1,9 +1,10 @@
 //! CPU time of the servers, read from `/proc`: each process named, its children that ended, and
 //! its living descendants (PostgreSQL runs a process for each session).
 
-use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fs;
+
+use serde::Serialize;
 
 /// Clock ticks in a second as `/proc` counts them: `USER_HZ`, 100 on every Linux platform we meet.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -112,14 +113,14 @@ mod tests {
 
     #[test]
     fn a_busy_process_uses_time_and_a_dead_one_is_named() {
-        let own = std::process::id();
+        let pid = std::process::id();
         let gone = u32::MAX;
-        let before = sample(&[own, gone]);
+        let before = sample(&[pid, gone]);
         let mut sum = 0_u64;
         // Work until the kernel has charged us at least one tick more.
         let report = loop {
             sum = (0..1_000_000_u64).fold(sum, |a, b| a.wrapping_mul(31).wrapping_add(b));
-            let report = difference(&before, &sample(&[own, gone]), 10).expect("pids were named");
+            let report = difference(&before, &sample(&[pid, gone]), 10).expect("pids were named");
             if report.seconds > 0.0 {
                 break report;
             }

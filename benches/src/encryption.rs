@@ -47,7 +47,7 @@ pub struct Encryption {
     /// The authorities to trust.
     root: Option<PathBuf>,
     /// The client's certificate and its key.
-    own: Option<(PathBuf, PathBuf)>,
+    client_files: Option<(PathBuf, PathBuf)>,
     /// `channel_binding`, if it was given.
     binding: Option<ChannelBinding>,
 }
@@ -182,7 +182,7 @@ impl Encryption {
         let found = Self {
             named_mode: named.as_deref().map(mode).transpose()?,
             root: root.map(PathBuf::from),
-            own: certificate.zip(key).map(|(crt, key)| (crt.into(), key.into())),
+            client_files: certificate.zip(key).map(|(crt, key)| (crt.into(), key.into())),
             binding: bound.as_deref().map(binding).transpose()?,
         };
         let address = match (is_url, rest.is_empty()) {
@@ -218,8 +218,10 @@ impl Encryption {
     pub fn complete_from(&mut self, dir: &Path, user: &str) {
         let pair = |name: &str| (dir.join(format!("{name}.crt")), dir.join(format!("{name}.key")));
         let mut known = [pair(&format!("client.{user}")), pair(x509::NODE)].into_iter();
-        self.own =
-            self.own.take().or_else(|| known.find(|(crt, key)| crt.exists() && key.exists()));
+        self.client_files = self
+            .client_files
+            .take()
+            .or_else(|| known.find(|(crt, key)| crt.exists() && key.exists()));
         if *self.named_mode.get_or_insert(Mode::VerifyFull) >= Mode::VerifyCa {
             self.root.get_or_insert_with(|| dir.join("ca.crt"));
         }
@@ -283,7 +285,7 @@ impl Encryption {
             .map_err(|e| e.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
-        let Some((crt, key)) = &self.own else { return Ok(builder.with_no_client_auth()) };
+        let Some((crt, key)) = &self.client_files else { return Ok(builder.with_no_client_auth()) };
         let failed = |path: &Path, why: String| format!("{}: {why}", path.display());
         let chain = CertificateDer::pem_file_iter(crt).and_then(Iterator::collect);
         let chain = chain.map_err(|e| failed(crt, e.to_string()))?;
@@ -303,14 +305,14 @@ struct Verifier {
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Some(signed) = &self.signed else { return Ok(ServerCertVerified::assertion()) };
-        match signed.verify_server_cert(own, between, name, ocsp, now) {
+        match signed.verify_server_cert(certificate, between, name, ocsp, now) {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.by_name => Ok(ServerCertVerified::assertion()),
@@ -321,21 +323,21 @@ impl ServerCertVerifier for Verifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, own, signed, algorithms)
+        verify_tls12_signature(message, certificate, signed, algorithms)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, own, signed, algorithms)
+        verify_tls13_signature(message, certificate, signed, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

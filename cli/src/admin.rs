@@ -168,10 +168,11 @@ async fn status(addr: &str) -> Result<pb::StatusResponse, AdminError> {
         }),
         ..Default::default()
     };
-    let reply = RemoteNode::new(addr).call(call).await.map_err(|error| match tls::own() {
-        None => AdminError::Open(error),
-        Some(_) => AdminError::Call(error),
-    })?;
+    let reply =
+        RemoteNode::new(addr).call(call).await.map_err(|error| match tls::node_certs() {
+            None => AdminError::Open(error),
+            Some(_) => AdminError::Call(error),
+        })?;
     match reply.node.and_then(|n| n.body) {
         Some(node_response::Body::Status(status)) => Ok(status),
         Some(node_response::Body::Error(e)) => Err(AdminError::Refused(e.message)),
@@ -184,7 +185,7 @@ async fn status(addr: &str) -> Result<pb::StatusResponse, AdminError> {
 
 async fn gather(addr: &str) -> Result<Seen, AdminError> {
     let first = status(addr).await?;
-    let own = first.node.as_ref().map_or(0, |n| n.node_id);
+    let first_id = first.node.as_ref().map_or(0, |n| n.node_id);
     let mut infos: BTreeMap<u64, pb::NodeInfo> =
         first.nodes.iter().map(|n| (n.node_id, n.clone())).collect();
     if let Some(node) = &first.node {
@@ -193,8 +194,8 @@ async fn gather(addr: &str) -> Result<Seen, AdminError> {
     let mut first = Some(first);
     let mut nodes = Vec::new();
     for (id, info) in infos {
-        let answer = match first.take_if(|_| id == own) {
-            Some(own) => Ok(own),
+        let answer = match first.take_if(|_| id == first_id) {
+            Some(status_here) => Ok(status_here),
             None => {
                 let answer = status(&info.rpc_addr).await.map_err(|e| e.to_string());
                 answer.and_then(|answer| of_node(id, answer))
@@ -202,7 +203,7 @@ async fn gather(addr: &str) -> Result<Seen, AdminError> {
         };
         nodes.push((info, answer));
     }
-    Ok(Seen { named: own, nodes })
+    Ok(Seen { named: first_id, nodes })
 }
 
 /// Returns the status if it comes from node `id`; another node may have taken its address.
@@ -374,9 +375,10 @@ pub fn node_json(
         Ok(status) => {
             value["up"] = true.into();
             value["release"] = status.version.clone().into();
-            value["commit"] = Some(status.commit.clone()).filter(|it| !it.is_empty()).into();
+            value["commit"] =
+                Some(status.commit.clone()).filter(|commit| !commit.is_empty()).into();
             value["format"] = status.format.into();
-            value["max_format"] = Some(status.format_max).filter(|it| *it != 0).into();
+            value["max_format"] = Some(status.format_max).filter(|format| *format != 0).into();
             value["disk_used"] = status.disk_used.into();
             value["disk_free"] = status.disk_free.into();
             value["uptime_ms"] = status.uptime_ms.into();

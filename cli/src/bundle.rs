@@ -147,7 +147,10 @@ pub async fn write(seen: &Seen, path: &Path, certs_dir: Option<&Path>) -> Result
         value
     });
     let named = seen.nodes.iter().find(|(node, _)| node.node_id == seen.named);
-    let url = format!("postgres://quorate@{}/quorate", named.map_or("", |it| &it.0.sql_addr));
+    let url = format!(
+        "postgres://quorate@{}/quorate",
+        named.map_or("", |named_node| &named_node.0.sql_addr)
+    );
     let mut bundle = reports(&Server::parse(&url, certs_dir).map_err(AdminError::Refused)?).await;
     let missing = bundle.iter().filter(|(_, rows)| rows.is_string());
     let missing = Vec::from_iter(missing.map(|(name, _)| name.as_str())).join(", ");

@@ -106,7 +106,7 @@ fn current_hosts(dir: &Path) -> Result<Vec<String>, CertError> {
     if !path.exists() {
         return Ok(Vec::new());
     }
-    Ok(parse_file(&path)?.into_iter().take(1).flat_map(|own| own.hosts).collect())
+    Ok(parse_file(&path)?.into_iter().take(1).flat_map(|certificate| certificate.hosts).collect())
 }
 
 /// The hosts for a new certificate of nodes: those of `--host`, or else those of the current one.
@@ -211,7 +211,8 @@ fn authority(dir: &Path, renewed_days: Option<i64>) -> Result<Issuer<'static, Ke
 fn needs_renewal(authority: &Path, days: i64) -> bool {
     let needed = (OffsetDateTime::now_utc() + Duration::days(days)).unix_timestamp();
     let found = parse_file(authority).unwrap_or_default();
-    matches!(&found[..], [own] if own.name.as_deref() == Some(AUTHORITY) && own.not_after < needed)
+    let [only] = &found[..] else { return false };
+    only.name.as_deref() == Some(AUTHORITY) && only.not_after < needed
 }
 
 /// A certificate and its key, in files of this name.

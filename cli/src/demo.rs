@@ -162,19 +162,19 @@ fn node_config(
     network: &Arc<LocalNetwork>,
     clock: Arc<dyn PhysicalClock>,
 ) -> Result<NodeConfig, ServeError> {
-    let own = folder.join(format!("node{number}"));
-    std::fs::create_dir_all(&own)?;
+    let node_folder = folder.join(format!("node{number}"));
+    std::fs::create_dir_all(&node_folder)?;
     // The start mode matters only for an empty directory.
     let start = if number == 1 { Start::Bootstrap } else { Start::Join(Vec::new()) };
     let mut config = NodeConfig::new(
-        Storage::Folder(own.clone()),
+        Storage::Folder(node_folder.clone()),
         start,
         format!("in-process:{number}"),
         clock,
         Arc::new(Programs::default()),
     );
     config.network = Network::InProcess(network.clone());
-    config.reserve = Reserve::Ballast { path: own.join("ballast"), bytes: BALLAST_BYTES };
+    config.reserve = Reserve::Ballast { path: node_folder.join("ballast"), bytes: BALLAST_BYTES };
     config.workers = 1;
     Ok(config)
 }

@@ -51,7 +51,8 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
-        let (source, target) = (from.join(&name), to.join(&name));
+        let source = from.join(&name);
+        let target = to.join(&name);
         let is_table = source.extension().is_some_and(|extension| extension == "sst");
         if source.is_dir() {
             copy_folder(&source, &target)?;
@@ -82,7 +83,8 @@ fn copy_node(from: &Path, to: &Path) -> Result<(NodeId, OpenDisk), ExportError> 
     let renamed = Identity { cluster_id: process::random_id(), ..identity };
     renamed.store(&log).map_err(OpenError::Log)?;
     let engine = RocksEngine::open(&to.join("rows"), RocksConfig::default());
-    let (engine, dir) = (Arc::new(engine.map_err(OpenError::Engine)?), to.join("snapshots"));
+    let engine = Arc::new(engine.map_err(OpenError::Engine)?);
+    let dir = to.join("snapshots");
     Ok((renamed.node_id, OpenDisk { engine, log: Arc::new(log), dir }))
 }
 
@@ -100,21 +102,28 @@ pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
     let parent = args.work_dir.unwrap_or_else(std::env::temp_dir);
     let copy = tempfile::Builder::new().prefix("quorate-export-").tempdir_in(parent)?;
     let (id, disk) = copy_node(&args.data_dir, copy.path())?;
-    let (storage, network) = (Storage::Open(disk), LocalNetwork::new());
-    let (clock, programs) = (clock::of_this_process(), Arc::new(Programs::default()));
+    let storage = Storage::Open(disk);
+    let network = LocalNetwork::new();
+    let clock = clock::of_this_process();
+    let programs = Arc::new(Programs::default());
     let mut config = NodeConfig::new(storage, Start::Restart, "export", clock, programs);
     config.network = Network::InProcess(network.clone());
     let node = Node::open(config.clone()).await?;
     let dial: Arc<Dial> = Arc::new(move |node: &pb::NodeInfo| network.node(NodeId(node.node_id)));
     let recovery = Recovery::survey(&pb::NodeInfo { node_id: id.0, ..node.info() }, dial).await?;
-    let (preview, lost) = (recovery.preview(), recovery.silent());
+    let preview = recovery.preview();
+    let lost = recovery.silent();
     let is_missing = |range: &pb::RecoveredRange| {
-        range.source.is_none() && range.descriptor.as_ref().is_some_and(|it| !it.start.is_empty())
+        range.source.is_none()
+            && range.descriptor.as_ref().is_some_and(|descriptor| !descriptor.start.is_empty())
     };
     let catalog = catalog_span();
     let has_definitions = |range: &pb::RecoveredRange| {
         let mut all = range.descriptor.iter();
-        all.any(|it| it.start < catalog.end && (it.end.is_empty() || catalog.start < it.end))
+        all.any(|descriptor| {
+            descriptor.start < catalog.end
+                && (descriptor.end.is_empty() || catalog.start < descriptor.end)
+        })
     };
     let mut missing = preview.ranges.iter().filter(|range| is_missing(range));
     let refusal = match missing.clone().any(has_definitions) {

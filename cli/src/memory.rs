@@ -59,9 +59,9 @@ mod tests {
 
     #[test]
     fn the_least_limit_of_the_control_groups_and_the_machine_applies() {
-        let (own, above) = ("sys/fs/cgroup/a/b/memory.max", "sys/fs/cgroup/a/memory.max");
-        assert_eq!(available_with("0::/a/b\n", &[(own, "max\n")]), Some(1_024_000));
-        assert_eq!(available_with("0::/a/b\n", &[(own, "900\n"), (above, "700\n")]), Some(700));
+        let (inner, above) = ("sys/fs/cgroup/a/b/memory.max", "sys/fs/cgroup/a/memory.max");
+        assert_eq!(available_with("0::/a/b\n", &[(inner, "max\n")]), Some(1_024_000));
+        assert_eq!(available_with("0::/a/b\n", &[(inner, "900\n"), (above, "700\n")]), Some(700));
         assert_eq!(available_with("0::/\n", &[("sys/fs/cgroup/memory.max", "500\n")]), Some(500));
         let (old, groups) =
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "5:cpu:/\n4:memory:/a\n");

@@ -246,7 +246,8 @@ impl Serving {
             process::spawn(quorate_gateway::monitor::rates::sample(gateway.clone())),
         ];
         if let Some(listener) = listeners.http {
-            let console = listeners.console.map(|it| quorate_console::routes(gateway.clone(), it));
+            let console =
+                listeners.console.map(|config| quorate_console::routes(gateway.clone(), config));
             let http =
                 quorate_gateway::http::serve(listener, gateway.clone(), node.clone(), console);
             others.push(process::spawn(http));

@@ -28,7 +28,7 @@ fn announce(serving: &Serving, rpc_addr: &str, http_addr: Option<&str>) {
     say!("sql: {}", serving.url());
     say!("rpc: {rpc_addr}");
     if let Some(addr) = http_addr {
-        let scheme = if tls::own().is_none() { "http" } else { "https" };
+        let scheme = if tls::node_certs().is_none() { "http" } else { "https" };
         say!("http: {scheme}://{addr}/");
     }
 }

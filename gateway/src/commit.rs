@@ -91,7 +91,7 @@ impl Gateway {
         if let Some(HeldLocks { tables, advisory_checks, .. }) = locks {
             // After the start is chosen: a later fence refuses the commit (rule P6).
             tables.check()?;
-            tables.guard(&mut intent, base.map(|it| it.catalog.version() + 1));
+            tables.guard(&mut intent, base.map(|committed| committed.catalog.version() + 1));
             intent.checks.extend(advisory_checks);
         }
         let anchor = intent.anchor.clone();

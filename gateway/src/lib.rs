@@ -43,7 +43,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::MAINTENANCE_INTERVAL;
+use executor::contention::Contention;
 use futures::future::BoxFuture;
+use monitor::cancel::CancelRegistry;
+use monitor::sessions::ClusterSessions;
+pub use monitor::{audit, http};
+use notifications::Notifications;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, runtime};
@@ -51,6 +57,8 @@ use quorate_maintenance::backup::{
     Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules,
 };
 use quorate_maintenance::consistency::{self, Checker};
+/// The first database.
+pub use quorate_planner::catalog::databases::MAIN as DATABASE;
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_proto::{Connector, Timestamp, tls};
@@ -58,26 +66,15 @@ use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::abandoned::Orphans;
 use quorate_services::schema::builds::Builds;
+pub use quorate_services::schema::catalog;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
 use quorate_services::schema::key_names::CatalogNames;
 use quorate_services::sequences::Sequences;
 use quorate_services::statistics::Analyzer;
 use quorate_txn::clock::NodeClock;
-use tokio_util::task::AbortOnDropHandle;
-
-use config::MAINTENANCE_INTERVAL;
-use executor::contention::Contention;
-use monitor::cancel::CancelRegistry;
-use monitor::sessions::ClusterSessions;
-use notifications::Notifications;
 use shutdown::Stop;
-
-pub use monitor::{audit, http};
-pub use quorate_services::schema::catalog;
-
-/// The first database.
-pub use quorate_planner::catalog::databases::MAIN as DATABASE;
+use tokio_util::task::AbortOnDropHandle;
 
 /// A node's gateway: the services that its sessions share.
 pub struct Gateway {
@@ -140,7 +137,7 @@ impl Gateway {
         let schema =
             SchemaChanger::new(&kv, &catalog, &planner, &cluster, &builds, &jobs, &sequences);
         let schedules = Schedules::new(&kv, &cluster);
-        let cancels = CancelRegistry::new(kv.sender().connector().own());
+        let cancels = CancelRegistry::new(kv.sender().connector().this_node());
         let markers = RestoreMarkers::new(&kv, &builds);
         Arc::new(Self {
             notifications: Notifications::new(&kv),
@@ -243,7 +240,7 @@ impl Gateway {
 
     /// Whether the cluster admits every client without authentication, with all rights.
     pub fn is_open(&self) -> bool {
-        tls::own().is_none_or(|certs| certs.is_open())
+        tls::node_certs().is_none_or(|certs| certs.is_open())
     }
 
     /// The name of the first database.

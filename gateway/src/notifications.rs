@@ -162,7 +162,9 @@ pub struct Listener {
 impl Listener {
     /// Creates a listener without channels.
     pub fn new(home: DatabaseName, activity: Arc<Activity>) -> Arc<Self> {
-        let (channels, waiting, woken) = (Mutex::default(), Mutex::default(), Notify::new());
+        let channels = Mutex::default();
+        let waiting = Mutex::default();
+        let woken = Notify::new();
         Arc::new(Self { home, activity, channels, waiting, woken })
     }
 
@@ -258,7 +260,11 @@ impl Notifications {
     fn listeners(&self) -> Vec<Arc<Listener>> {
         let mut listeners = self.listeners.lock();
         listeners.retain(|listener| listener.strong_count() > 0);
-        listeners.iter().filter_map(Weak::upgrade).filter(|own| !own.has_no_channels()).collect()
+        listeners
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|listener| !listener.has_no_channels())
+            .collect()
     }
 
     /// Reads the new notifications and delivers them.
@@ -271,7 +277,8 @@ impl Notifications {
         let served = self.asked.load(Ordering::SeqCst);
         let began = self.kv.clock().monotonic();
         let txn = Txn::begin(self.kv.clone(), false);
-        let (mut there, mut left) = (HashSet::new(), Some(span()));
+        let mut there = HashSet::new();
+        let mut left = Some(span());
         let mut new = Vec::new();
         while let Some(span) = left {
             let page = txn.scan(ScanRequest::all(span)).await?;

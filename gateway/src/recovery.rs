@@ -27,11 +27,11 @@ impl Gateway {
             self.ready().await?;
             let catalog = self.catalog.refresh().await?;
             let tables = catalog.tables().flat_map(|table| [table.id, table.storage_id.unmarked()]);
-            let others = (catalog.sequences().map(|it| it.id))
-                .chain(catalog.views().map(|it| it.id))
-                .chain(catalog.types().map(|it| it.id))
+            let others = (catalog.sequences().map(|sequence| sequence.id))
+                .chain(catalog.views().map(|view| view.id))
+                .chain(catalog.types().map(|def| def.id))
                 .chain(catalog.collations().map(|def| def.id))
-                .chain(catalog.routines().map(|it| it.id));
+                .chain(catalog.routines().map(|routine| routine.id));
             let is_recovered = |keys: &Span| {
                 let meets = |span: &Span| span.end.is_empty() || keys.start < span.end;
                 spans.iter().any(|span| span.start < keys.end && meets(span))
@@ -40,8 +40,8 @@ impl Gateway {
             let unknown =
                 self.schema.account_for_unknown_storage(&*self.markers, has_lost_definitions);
             let unknown = unknown.await?;
-            let (largest, mut count) =
-                (tables.chain(others).map(|id| id.0).fold(unknown, u64::max), 1);
+            let largest = tables.chain(others).map(|id| id.0).fold(unknown, u64::max);
+            let mut count = 1;
             while let Some(behind) = largest.checked_sub(self.cluster.allocate_ids(count).await?) {
                 count = behind + 1;
             }
@@ -65,21 +65,25 @@ impl Gateway {
     ) -> Result<Option<i64>, SqlError> {
         let Some((table, column)) = sequence.owner.and_then(|(table, column)| {
             let table = catalog.table_by_id(table)?;
-            Some((table, table.columns.iter().find(|it| it.id == column && it.ty.is_integer())?))
+            Some((
+                table,
+                table.columns.iter().find(|known| known.id == column && known.ty.is_integer())?,
+            ))
         }) else {
             return Ok(None);
         };
         let database = table.name.database().unwrap_or(self.database());
         let function = if sequence.increment > 0 { "max" } else { "min" };
-        let (column, table) =
-            (identifier_sql(&column.name), table.name.without_database().sql_with_schema());
-        let (min, max) = (sequence.min, sequence.max);
+        let column = identifier_sql(&column.name);
+        let table = table.name.without_database().sql_with_schema();
+        let min = sequence.min;
+        let max = sequence.max;
         let query = format!(
             "SELECT pg_catalog.{function}({column}) FROM {table} \
              WHERE {column} BETWEEN {min} AND {max}"
         );
         match LocalSession::of_first_user(self, database)?.query(&query).await {
-            Ok(found) => Ok(found.rows.iter().flatten().flatten().find_map(|it| it.parse().ok())),
+            Ok(found) => Ok(found.rows.iter().flatten().flatten().find_map(|row| row.parse().ok())),
             // For example, the temporary table of a session that is gone.
             Err(error) if error.sqlstate.code().starts_with(['0', '3', '4']) => {
                 tracing::warn!(%error, table, "a sequence was not compared with its column");

@@ -43,7 +43,8 @@ fn print(text: &str) -> bool {
             return false;
         }
     };
-    let (db, mut passed) = (MemDb::new(), true);
+    let db = MemDb::new();
+    let mut passed = true;
     for statement in statements {
         println!("> {}", statement.text.trim());
         match block_on(db.run(&statement.text)) {

@@ -63,7 +63,8 @@ impl Sample {
     /// # Errors
     /// A stored value is damaged.
     pub fn finish(self) -> SqlResult<TableStatistics> {
-        let (rows, calls) = (self.sampler.rows_read as f64, self.sampler.pages as f64);
+        let rows = self.sampler.rows_read as f64;
+        let calls = self.sampler.pages as f64;
         style::with(FormatSettings::default(), || self.gatherer.finish(rows, calls))
     }
 }

@@ -16,10 +16,9 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::error::CallError;
 use crate::one_task::OneTask;
-use crate::pb;
 use crate::pb::node_client::NodeClient;
 use crate::service::NodeService;
-use crate::tls;
+use crate::{pb, tls};
 
 /// How long a connection attempt may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,8 +61,9 @@ struct Link {
 
 mod parking {
     //! The calls of one connection that wait for their answer.
-    use super::{HashMap, oneshot, pb};
     use std::sync::Mutex;
+
+    use super::{HashMap, oneshot, pb};
 
     #[derive(Default)]
     pub struct Waiters(Mutex<Option<HashMap<u64, oneshot::Sender<pb::Reply>>>>);
@@ -181,7 +181,7 @@ impl RemoteNode {
 }
 
 async fn link_to(addr: String) -> io::Result<TokioIo<tls::Link>> {
-    tls::link::to_node(&addr, tls::own()).await.map(TokioIo::new)
+    tls::link::to_node(&addr, tls::node_certs()).await.map(TokioIo::new)
 }
 
 /// Batches the calls that are queued when the connection is ready into one frame, up to a size

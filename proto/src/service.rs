@@ -154,7 +154,7 @@ pub trait Connector: Send + Sync + 'static {
     fn nodes(&self) -> Vec<crate::NodeId>;
 
     /// The node in this process whose clock the caller uses, if there is one.
-    fn own(&self) -> Option<crate::NodeId> {
+    fn this_node(&self) -> Option<crate::NodeId> {
         None
     }
 

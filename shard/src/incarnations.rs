@@ -44,7 +44,7 @@ pub enum Missing {
 #[derive(Debug)]
 pub struct Incarnations {
     /// Oldest first. The last one is the current incarnation, with the number at which it began.
-    own: Vec<pb::FolderLife>,
+    own_lives: Vec<pb::FolderLife>,
     numbered: AtomicU64,
     durable: AtomicU64,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
@@ -69,13 +69,13 @@ impl Incarnations {
                 .map(|reported| reported.lives)
                 .map_err(|e| LogError::Damaged(format!("lives: {e}")))
         };
-        let mut own = log.meta(OWN_KEY).map(lives).transpose()?.unwrap_or_default();
+        let mut own_lives = log.meta(OWN_KEY).map(lives).transpose()?.unwrap_or_default();
         let reached = reached(log);
-        if let Some(last) = own.last_mut() {
+        if let Some(last) = own_lives.last_mut() {
             last.batches = last.batches.max(reached);
         }
-        own.push(pb::FolderLife { nonce, batches: reached });
-        own.drain(..own.len().saturating_sub(INCARNATIONS_MAX));
+        own_lives.push(pb::FolderLife { nonce, batches: reached });
+        own_lives.drain(..own_lives.len().saturating_sub(INCARNATIONS_MAX));
         let mut peers = BTreeMap::new();
         for (key, value) in log.meta_with_prefix(PEERS_PREFIX) {
             if let Some(node) = key.get(PEERS_PREFIX.len()..).and_then(|id| id.try_into().ok()) {
@@ -84,14 +84,14 @@ impl Incarnations {
             }
         }
         let mut batch = LogBatch::new();
-        let reported = pb::FolderLives { lives: own.clone(), ..pb::FolderLives::default() };
+        let reported = pb::FolderLives { lives: own_lives.clone(), ..pb::FolderLives::default() };
         batch.put_meta(OWN_KEY, reported.encode_to_vec());
         log.append(&mut batch)?;
         let (numbered, durable) = (AtomicU64::new(reached), AtomicU64::new(reached));
         let banned = pb::Ids::decode(log.meta(BANNED_KEY).unwrap_or_default());
         let banned = banned.map_err(|e| LogError::Damaged(format!("banned nodes: {e}")))?;
         let banned = BTreeSet::from_iter(banned.ids).into();
-        Ok(Self { own, numbered, durable, peers: Mutex::new(peers), banned })
+        Ok(Self { own_lives, numbered, durable, peers: Mutex::new(peers), banned })
     }
 
     /// Refuses these nodes from now on, also after a restart (rule U1).
@@ -131,13 +131,13 @@ impl Incarnations {
 
     /// The current incarnation, with its progress so far.
     pub fn current(&self) -> pb::FolderLife {
-        let life = self.own.last().copied().unwrap_or_default();
+        let life = self.own_lives.last().copied().unwrap_or_default();
         pb::FolderLife { batches: self.durable.load(Ordering::SeqCst), ..life }
     }
 
     /// All incarnations, to be reported to peers.
     pub fn all(&self) -> Vec<pb::FolderLife> {
-        let mut all = self.own.clone();
+        let mut all = self.own_lives.clone();
         all.pop();
         all.push(self.current());
         all
@@ -328,19 +328,19 @@ mod tests {
 
     #[test]
     fn peer_incarnations_survive_a_crash() {
-        let (log, own) = (MemLog::new(), MemLog::new());
+        let (log, second_log) = (MemLog::new(), MemLog::new());
         let other = Incarnations::begin(&log, 1).expect("in memory");
         let copy = log.after_crash();
         append(&other, &log, 0);
-        let peer = Incarnations::begin(&own, 99).expect("in memory");
+        let peer = Incarnations::begin(&second_log, 99).expect("in memory");
         assert_eq!(peer.observe(NODE, &reported(&other)), Ok(()));
         let mut batch = LogBatch::new();
         peer.save(&mut batch);
-        own.append(&mut batch).expect("in memory");
+        second_log.append(&mut batch).expect("in memory");
         peer.save(&mut batch);
         assert!(batch.is_empty(), "nothing is new");
-        own.crash();
-        let peer = Incarnations::begin(&own, 100).expect("in memory");
+        second_log.crash();
+        let peer = Incarnations::begin(&second_log, 100).expect("in memory");
         let restored = Incarnations::begin(&copy, 2).expect("in memory");
         assert_eq!(peer.observe(NODE, &reported(&restored)), Err(Missing::Later));
     }

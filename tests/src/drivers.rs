@@ -474,7 +474,11 @@ pub async fn many_idle_sessions_all_work(url: &str, count: usize) {
         clients.push(session(url).await);
     }
     let answers = join_all(clients.iter().map(|client| client.query_one("SELECT 1", &[]))).await;
-    assert!(answers.iter().all(Result::is_ok), "{:?}", answers.iter().find(|it| it.is_err()));
+    assert!(
+        answers.iter().all(Result::is_ok),
+        "{:?}",
+        answers.iter().find(|answer| answer.is_err())
+    );
 }
 
 /// Concurrent single statements on one row all succeed, and no update is lost. (PostgreSQL promises
@@ -517,8 +521,8 @@ pub async fn blocks_on_one_row_all_succeed(url: &str, level: &str) {
         run(&client, &format!("SET default_transaction_isolation = '{level}'")).await;
         let add = "UPDATE one_block SET v = v + $1 WHERE id = 0";
         let add = client.prepare(add).await.expect("it is prepared");
-        let own = "INSERT INTO one_block VALUES ($1, $2) RETURNING id, v";
-        let own = client.prepare(own).await.expect("it is prepared");
+        let sql = "INSERT INTO one_block VALUES ($1, $2) RETURNING id, v";
+        let insert = client.prepare(sql).await.expect("it is prepared");
         for i in 0..EACH {
             let id = i32::try_from(1 + n * EACH + i).expect("it is small");
             run(&client, "BEGIN").await;
@@ -528,7 +532,7 @@ pub async fn blocks_on_one_row_all_succeed(url: &str, level: &str) {
                 run(&client, &format!("SELECT v FROM one_block WHERE id = {id}")).await;
             } else {
                 assert_eq!(client.execute(&add, &[&1i32]).await.expect("it is updated"), 1);
-                let rows = client.query(&own, &[&id, &7i32]).await.expect("it is inserted");
+                let rows = client.query(&insert, &[&id, &7i32]).await.expect("it is inserted");
                 assert_eq!(rows[0].get::<_, i32>(0), id);
             }
             run(&client, "COMMIT").await;

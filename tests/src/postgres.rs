@@ -85,7 +85,7 @@ impl Drop for Postgres {
 pub fn program(name: &str) -> Option<PathBuf> {
     let installed = programs().map(|folder| folder.join(name)).filter(|program| program.exists());
     // Debian has the clients in a package of their own.
-    installed.or_else(|| Some(PathBuf::from("/usr/bin").join(name)).filter(|own| own.exists()))
+    installed.or_else(|| Some(PathBuf::from("/usr/bin").join(name)).filter(|path| path.exists()))
 }
 
 /// The folder of `initdb` and `postgres`.

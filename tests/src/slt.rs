@@ -147,9 +147,10 @@ impl SltDb {
 
     /// Takes a table out of its group if an error asks for that. Returns whether it did.
     async fn unshard(&mut self, sql: &str, reply: &Reply) -> Result<bool, SltError> {
-        let is_about_key = reply.error.as_ref().is_some_and(|it| it.message().contains(" shard"));
+        let is_about_key =
+            reply.error.as_ref().is_some_and(|error| error.message().contains(" shard"));
         let table = sql.strip_prefix("ALTER TABLE ").or_else(|| sql.strip_prefix("alter table "));
-        let table = table.and_then(|it| it.split_whitespace().next());
+        let table = table.and_then(|rest| rest.split_whitespace().next());
         let Some(table) = table.filter(|_| is_about_key) else { return Ok(false) };
         Ok(self.answer(&format!("ALTER TABLE {table} RESET (shard_key)")).await?.error.is_none())
     }
@@ -176,7 +177,9 @@ impl AsyncDB for SltDb {
             }
             match self.answer(sql).await? {
                 // The statement was in a block, which only its file can repeat.
-                again if again.error.as_ref().is_some_and(|it| it.sqlstate() == "25P02") => break,
+                again if again.error.as_ref().is_some_and(|error| error.sqlstate() == "25P02") => {
+                    break;
+                }
                 again => reply = again,
             }
         }

@@ -1,7 +1,8 @@
 //! Tests of the encodings of the state.
 
-use super::*;
 use proptest::prelude::*;
+
+use super::*;
 
 fn bytes() -> impl Strategy<Value = Bytes> {
     proptest::collection::vec(prop_oneof![Just(0u8), Just(0xff), any::<u8>()], 0..10)
@@ -35,10 +36,10 @@ fn record() -> impl Strategy<Value = Record> {
         Just(RecordState::Aborted),
         Just(RecordState::Refused),
     ];
-    (state, ts(), any::<Vec<u8>>()).prop_map(|(state, commit_start, it)| Record {
+    (state, ts(), any::<Vec<u8>>()).prop_map(|(state, commit_start, receipt)| Record {
         state,
         commit_start,
-        receipt: it.into(),
+        receipt: receipt.into(),
     })
 }
 

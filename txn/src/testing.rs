@@ -115,7 +115,7 @@ impl StateView for MemView {
         Ok(self
             .history
             .iter()
-            .any(|((own, end), found)| own == key && found.start <= ts && ts < *end))
+            .any(|((ended, end), found)| ended == key && found.start <= ts && ts < *end))
     }
 
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
@@ -153,9 +153,9 @@ impl StateView for MemView {
     fn first_foreign_lock(
         &self,
         span: &KeySpan,
-        own: TxnId,
+        txn: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError> {
-        let lock = self.locks.iter().find(|(key, lock)| span.contains(key) && lock.txn.id != own);
+        let lock = self.locks.iter().find(|(key, lock)| span.contains(key) && lock.txn.id != txn);
         Ok(lock.map(|(key, lock)| (key.clone(), lock.clone())))
     }
 

@@ -32,7 +32,7 @@ struct Known<'a> {
     /// The values appended since that read.
     since: Vec<Value>,
     /// All values that the transaction appended.
-    own: Vec<Value>,
+    written: Vec<Value>,
 }
 
 /// Own appends are seen, at the end; two reads of a list are equal but for them, or, where each
@@ -44,11 +44,11 @@ fn internal(transaction: &Transaction, level: Isolation, found: &mut Vec<Finding
             Op::Append(key, value) => {
                 let known = known.entry(*key).or_default();
                 known.since.push(*value);
-                known.own.push(*value);
+                known.written.push(*value);
             }
             Op::Read(key, values) => {
                 let known = known.entry(*key).or_default();
-                let own_seen = values.ends_with(&known.own);
+                let own_seen = values.ends_with(&known.written);
                 let agrees = match (known.last, level) {
                     (None, _) => true,
                     (Some(last), Isolation::ReadCommitted) => values.starts_with(last),
@@ -62,8 +62,8 @@ fn internal(transaction: &Transaction, level: Isolation, found: &mut Vec<Finding
                     if let Some(last) = known.last {
                         explanation += &format!(" after {}", list(last));
                     }
-                    if !known.own.is_empty() {
-                        explanation += &format!(", having appended {}", list(&known.own));
+                    if !known.written.is_empty() {
+                        explanation += &format!(", having appended {}", list(&known.written));
                     }
                     found.push(Finding { anomaly: Anomaly::Internal, explanation });
                 }

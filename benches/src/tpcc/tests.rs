@@ -1,8 +1,9 @@
 //! TPC-C against a real PostgreSQL: conditions hold after load and run, and each fires.
 
+use clap::Parser;
+
 use super::*;
 use crate::local_postgres::LocalPostgres;
-use clap::Parser;
 
 #[derive(Parser)]
 struct Cli {
@@ -130,7 +131,10 @@ async fn conditions_hold_after_load_and_run_and_each_fires_on_broken_data() {
 
     let report = run(args(&server, &["--no-load", "--rate", "10"])).await.expect("runs");
     let kinds = &report.run.as_ref().expect("was measured").kinds;
-    assert!((1..=20).contains(&kinds.iter().map(|it| it.committed).sum::<u64>()), "{report}");
+    assert!(
+        (1..=20).contains(&kinds.iter().map(|report| report.committed).sum::<u64>()),
+        "{report}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

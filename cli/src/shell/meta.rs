@@ -321,11 +321,11 @@ async fn edit(
     let set = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
     let editor = ["PSQL_EDITOR", "EDITOR", "VISUAL"].into_iter().find_map(set);
     let editor = editor.unwrap_or_else(|| String::from("vi"));
-    let own = tempfile::Builder::new().suffix(".sql").tempfile();
-    let own =
-        own.map_err(|source| ShellError::Input { name: "a temporary file".into(), source })?;
+    let created = tempfile::Builder::new().suffix(".sql").tempfile();
+    let temporary =
+        created.map_err(|source| ShellError::Input { name: "a temporary file".into(), source })?;
     let path = match file {
-        "" => own.path().to_owned(),
+        "" => temporary.path().to_owned(),
         file => file.into(),
     };
     if file.is_empty() {

@@ -86,7 +86,7 @@ pub(crate) async fn identity(
     headers: HeaderMap,
 ) -> Answer {
     let (gateway, (user, _)) = (&console.gateway, console.caller(&headers, &peer)?);
-    let node = gateway.kv().sender().connector().own().map(|node| node.0);
+    let node = gateway.kv().sender().connector().this_node().map(|node| node.0);
     let version = env!("CARGO_PKG_VERSION");
     Ok(Json(json!({ "user": user, "open": gateway.is_open(), "node": node, "version": version })))
 }

@@ -134,8 +134,12 @@ impl<M: Machine> Driver<M> {
     pub fn new(kv: Arc<KvClient>, mut machine: M) -> Self {
         let began = kv.clock().monotonic();
         let todo = machine.step(began, Input::Start);
-        let (pending, timers) = (FuturesUnordered::new(), BTreeMap::new());
-        let (calls, ranges, rounds, times_off) = (0, 0, 0, None);
+        let pending = FuturesUnordered::new();
+        let timers = BTreeMap::new();
+        let calls = 0;
+        let ranges = 0;
+        let rounds = 0;
+        let times_off = None;
         Self { kv, machine, pending, timers, todo, calls, ranges, rounds, times_off, began }
     }
 
@@ -249,7 +253,8 @@ impl<M: Machine> Driver<M> {
         let (hints, sends): (Vec<_>, Vec<_>) =
             sends.into_iter().partition(|(call, _)| *call == CallId::NOBODYS);
         let called: Vec<_> = sends.iter().map(|(_, request)| node_of(request)).collect();
-        let (mut together, mut alone) = (Vec::new(), Vec::new());
+        let mut together = Vec::new();
+        let mut alone = Vec::new();
         for (call, hint) in hints {
             match node_of(&hint) {
                 Some(node) if called.contains(&Some(node)) => together.push((call, hint)),
@@ -415,8 +420,9 @@ impl KvClient {
         }
         let Intent { id, anchor, mut writes, mut checks, start, lock_owner, who, .. } = intent;
         since_first_read(&mut writes, &mut checks);
-        let (counters, hold, rows) =
-            (intent.counters, intent.hold, super::written::rows_in(&writes));
+        let counters = intent.counters;
+        let hold = intent.hold;
+        let rows = super::written::rows_in(&writes);
         if let Some(at) = writes.iter().position(|w| w.key == anchor) {
             writes.swap(0, at);
         }
@@ -524,7 +530,8 @@ impl KvClient {
             let Ok(route) = self.sender().route(&key).await else {
                 return Vec::new();
             };
-            let following = std::iter::from_fn(|| keys.next_if(|it| covers(&route.range, it)));
+            let following =
+                std::iter::from_fn(|| keys.next_if(|next_key| covers(&route.range, next_key)));
             let group = groups.entry(route.range.start.clone()).or_default();
             group.keys.extend([key].into_iter().chain(following));
         }

@@ -126,7 +126,7 @@ impl Txn {
     pub(crate) fn get_copied(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> Option<()> {
         for key in keys {
             let (copy, read_ts) = self.copy_of(key, &[])?;
-            let written = self.written(|it| it.get(key)).ok()?;
+            let written = self.written(|written| written.get(key)).ok()?;
             values.push(written.unwrap_or_else(|| copy.get(key).cloned()));
             self.remember(read_ts, |reads| reads.add_keys([key.clone()])).then_some(())?;
         }
@@ -139,7 +139,7 @@ impl Txn {
     pub(crate) fn scan_copy(&self, scan: &ScanRequest) -> SqlResult<Option<ScanPage>> {
         let Span { start, end } = scan.span.clone();
         let Some((copy, read_ts)) = self.copy_of(&start, &end) else { return Ok(None) };
-        if self.written(|it| it.touches(&scan.span))? {
+        if self.written(|written| written.touches(&scan.span))? {
             return Ok(None);
         }
         let all = &copy.rows[copy.place_of(&start)..copy.place_of(&end)];

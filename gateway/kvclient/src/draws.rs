@@ -136,7 +136,7 @@ impl KvClient {
         if rules.is_none() && unused_count == 0 {
             return queues.remove(key).and(None);
         }
-        let sharing = queue.waiting.iter().take_while(|it| Some(it.rules) == rules).count();
+        let sharing = queue.waiting.iter().take_while(|waiter| Some(waiter.rules) == rules).count();
         let waiters = Vec::from_iter(queue.waiting.drain(..sharing));
         let count = waiters.iter().fold(0, |count, waiter| waiter.count.saturating_add(count));
         let key = key.clone();
@@ -148,7 +148,9 @@ impl KvClient {
             let mut rest = match self.call_counter(request).await {
                 Ok(drawn) => drawn,
                 Err(error) => {
-                    waiters.into_iter().for_each(|it| drop(it.answer.send(Err(error.clone()))));
+                    waiters
+                        .into_iter()
+                        .for_each(|waiter| drop(waiter.answer.send(Err(error.clone()))));
                     continue;
                 }
             };

@@ -37,7 +37,8 @@ fn describe_change(kv: &KvClient, change: &Change) -> String {
     let row = kv.name(&change.key);
     match &change.writer {
         Some(writer) => {
-            let (session, wrote) = (session(writer), String::from_utf8_lossy(&writer.statement));
+            let session = session(writer);
+            let wrote = String::from_utf8_lossy(&writer.statement);
             format!("{row} was changed by {session}, whose last write was: {wrote}")
         }
         None => format!("{row} was changed"),
@@ -59,7 +60,8 @@ fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
 /// `40001` for an event that may precede the transaction, when the read timestamp cannot advance.
 pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
     let message = "could not serialize access: a row changed within the clock uncertainty window";
-    let (event, why) = (describe_change(kv, event), stuck_because(kv, stuck));
+    let event = describe_change(kv, event);
+    let why = stuck_because(kv, stuck);
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
         .with_detail(format!("{event}. The transaction cannot read at a later time: {why}."))
         .with_hint("The transaction might succeed if retried.")
@@ -166,7 +168,7 @@ fn session(who: &pb::LockOwner) -> String {
 fn describe_owner(who: &pb::LockOwner) -> String {
     // Where roles are enforced, the values in another session's statement must stay hidden.
     let statement = String::from_utf8_lossy(&who.statement);
-    let statement = match quorate_proto::tls::own() {
+    let statement = match quorate_proto::tls::node_certs() {
         Some(_) => quorate_syntax::fingerprint::without_values(&statement),
         None => statement.into_owned(),
     };
@@ -206,7 +208,8 @@ pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -
 
 /// Adds to the error of an interrupted statement the lock it was waiting for.
 pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
-    let (row, ms) = (kv.name(&wait.key), wait.waited.as_millis());
+    let row = kv.name(&wait.key);
+    let ms = wait.waited.as_millis();
     let error = match wait.blockers.as_slice() {
         [] => error.with_detail(format!("It waited for {ms} ms. {row} was to be locked.")),
         who => {
@@ -239,7 +242,8 @@ pub fn overtaken(kv: &KvClient, row: &Change, waited: Duration, stuck: Option<&S
         let why = stuck_because(kv, stuck);
         format!(" The transaction cannot go on at a later time: {why}.")
     });
-    let (changed, ms) = (describe_change(kv, row), waited.as_millis());
+    let changed = describe_change(kv, row);
+    let ms = waited.as_millis();
     conflict(kv, &row.key).with_detail(format!("{changed}. Its lock was got after {ms} ms.{why}"))
 }
 
@@ -283,7 +287,8 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
             lock_lost(format!("{} is no longer locked by this session.", kv.name(&busy.key)))
         }
         Some(Kind::Busy(busy)) => {
-            let (row, who) = (kv.name(&busy.key), people(&busy.blockers));
+            let row = kv.name(&busy.key);
+            let who = people(&busy.blockers);
             let detail = format!("{row} is held or queued for by {who}.");
             conflict(kv, &busy.key).with_detail(detail)
         }
@@ -293,7 +298,8 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
         )
         .with_hint("The transaction might succeed if retried."),
         Some(Kind::TooOld(old)) => {
-            let (now, oldest) = (kv.clock().physical(), Timestamp(old.floor));
+            let now = kv.clock().physical();
+            let oldest = Timestamp(old.floor);
             let ago = now.to_duration().saturating_sub(oldest.to_duration()).as_secs();
             too_old().with_detail(format!(
                 "Versions of more than {ago} seconds ago are not kept here any more."

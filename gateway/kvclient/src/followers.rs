@@ -105,8 +105,9 @@ impl KvClient {
     /// while the leader is unresponsive.
     fn follower(&self, route: &Route) -> Option<NodeId> {
         let range = &route.range;
-        let (leader, own) = (NodeId(route.leader_node_id), self.sender.connector().own());
-        if own == Some(leader) {
+        let (leader, this_node) =
+            (NodeId(route.leader_node_id), self.sender.connector().this_node());
+        if this_node == Some(leader) {
             return None;
         }
         let now = self.clock().monotonic();
@@ -114,8 +115,8 @@ impl KvClient {
             *node != leader && self.followers.may_answer(range.range_id, *node, now)
         };
         let mut others = range.replicas.iter().map(|r| NodeId(r.node_id)).filter(may);
-        match others.clone().find(|node| own == Some(*node)) {
-            Some(own) => Some(own),
+        match others.clone().find(|node| this_node == Some(*node)) {
+            Some(local) => Some(local),
             None if self.sender.health.is_suspect(leader) => {
                 others.find(|node| !self.sender.health.is_suspect(*node))
             }

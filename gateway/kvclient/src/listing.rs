@@ -93,7 +93,7 @@ impl KvClient {
         waiting_only: bool,
         limit: Duration,
     ) -> Option<Vec<pb::RowLock>> {
-        let without_tables = self.sender().connector().own() == Some(node);
+        let without_tables = self.sender().connector().this_node() == Some(node);
         let request = pb::ListLocksRequest { waiting_only, limit: LISTED_MAX, without_tables };
         let request = node_request::Body::ListLocks(request);
         let call = self.sender().call(node, Vec::new(), Some(request), limit);

@@ -39,7 +39,7 @@ impl LocalRange {
 impl Sender {
     /// The range of a key, if this node leads it and its clock is not off (rule T3).
     pub(crate) fn local_range(&self, key: &[u8]) -> Option<LocalRange> {
-        let (route, this_node) = (self.cached_route(key)?, self.connector().own()?);
+        let (route, this_node) = (self.cached_route(key)?, self.connector().this_node()?);
         let is_off = matches!(self.clock().standing(), Standing::Off { .. });
         if route.leader_node_id != this_node.0 || is_off {
             return None;
@@ -63,7 +63,7 @@ impl Txn {
         let observed = self.snapshot.observed.of_this_node();
         let mut stored = 0;
         for key in keys {
-            values.push(match self.written(|it| it.get(key)).ok()? {
+            values.push(match self.written(|written| written.get(key)).ok()? {
                 Some(value) => value,
                 None if self.locks.is_unshared(key) => None,
                 None => {

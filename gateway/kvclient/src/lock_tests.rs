@@ -54,7 +54,7 @@ async fn a_lock_is_given_up_until_a_leader_has_heard_it() {
 async fn a_lock_that_somebody_else_has_got_is_missed() {
     let (_, kv) = cluster();
     write(&kv, &["a"], "0").await.unwrap();
-    let (own, other, keys) = (Locks::new(&kv), Locks::new(&kv), [Bytes::from("a")]);
+    let (held, other, keys) = (Locks::new(&kv), Locks::new(&kv), [Bytes::from("a")]);
     let wanted = Wanted {
         purpose: Default::default(),
         strength: LockStrength::Update,
@@ -64,9 +64,9 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
         who: pb::LockOwner::default(),
         held_before: false,
     };
-    own.lock(&keys, &wanted).await.unwrap();
+    held.lock(&keys, &wanted).await.unwrap();
     let forget = async || {
-        let owner_id = own.owner().unwrap().to_bytes();
+        let owner_id = held.owner().unwrap().to_bytes();
         let unlock = pb::UnlockRequest {
             owner_id,
             keys: keys.to_vec(),
@@ -77,11 +77,11 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
         assert!(kv.sender().round(vec![request], ATTEMPT_TIMEOUT).await[0].is_ok());
     };
     forget().await;
-    assert_eq!(own.confirm(&wanted.who).await, None);
+    assert_eq!(held.confirm(&wanted.who).await, None);
     other.lock(&keys, &wanted).await.unwrap_err();
     forget().await;
     other.lock(&keys, &wanted).await.unwrap();
-    assert_eq!(own.confirm(&wanted.who).await, Some(keys[0].clone()));
-    own.release_keys(&keys);
-    assert_eq!(own.confirm(&wanted.who).await, None, "it has nothing to miss");
+    assert_eq!(held.confirm(&wanted.who).await, Some(keys[0].clone()));
+    held.release_keys(&keys);
+    assert_eq!(held.confirm(&wanted.who).await, None, "it has nothing to miss");
 }

@@ -24,8 +24,8 @@ pub struct Observed {
 impl Observed {
     /// The observations of a transaction that has just chosen its read timestamp from the clock of
     /// node `own`.
-    pub fn since(own: Option<NodeId>, read_ts: Timestamp) -> Self {
-        Self { this_node: own.map(|node| (node, read_ts)), ..Self::default() }
+    pub fn since(this_node: Option<NodeId>, read_ts: Timestamp) -> Self {
+        Self { this_node: this_node.map(|node| (node, read_ts)), ..Self::default() }
     }
 
     /// The reading of this node's clock; zero if there is none.

@@ -129,7 +129,7 @@ impl Txn {
             if requests.is_empty() { Vec::new() } else { self.read_round(requests).await? };
         let (mut answers, mut pages) = (answers.into_iter(), Vec::with_capacity(scans.len()));
         for (scan, asked) in scans.into_iter().zip(asked) {
-            let page = match asked.and_then(|own| Some((own, answers.next()?))) {
+            let page = match asked.and_then(|question| Some((question, answers.next()?))) {
                 Some(((clipped, read_ts), Ok(range_response::Body::Scan(page)))) => {
                     self.accept_page(&scan, (page, clipped, read_ts))?
                 }

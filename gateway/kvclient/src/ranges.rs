@@ -51,7 +51,9 @@ impl RangeCache {
         let (first, _) =
             self.by_start.range::<[u8], _>((Unbounded, Included(start))).next_back()?;
         let (mut next, mut leader) = (start, None);
-        for route in self.by_start.range::<Bytes, _>(first..).map(|it| it.1).take(COMPARED_MAX) {
+        for route in
+            self.by_start.range::<Bytes, _>(first..).map(|entry| entry.1).take(COMPARED_MAX)
+        {
             let node = route.leader_node_id;
             if !covers(&route.range, next) || node == 0 || *leader.get_or_insert(node) != node {
                 return None;

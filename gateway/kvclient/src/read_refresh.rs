@@ -39,7 +39,7 @@ impl Txn {
             runtime::pause(wait).await;
         }
         add_micros(&self.counters.clock_wait_us, clock.monotonic().saturating_sub(began));
-        self.own.lock().deferred = Some(all_before);
+        self.state.lock().deferred = Some(all_before);
     }
 
     /// Declares that the client had sent the first statement by this reading of the physical clock.
@@ -60,7 +60,7 @@ impl Txn {
     /// Its snapshot has no uncertainty once the maximum clock offset has passed (rule R2).
     #[must_use]
     pub fn start_again(&self) -> Self {
-        self.own.lock().begun = false;
+        self.state.lock().begun = false;
         let again = self.next_attempt();
         again.was_asked_at(self.begun);
         again
@@ -104,10 +104,10 @@ impl Txn {
 
     /// Forgets the commit checks of the current statement, and returns the isolation level.
     fn forget_statement(&self) -> IsolationLevel {
-        let mut own = self.own.lock();
-        let before = own.locked_before;
-        own.locked.truncate(before);
-        own.isolation
+        let mut state = self.state.lock();
+        let before = state.locked_before;
+        state.locked.truncate(before);
+        state.isolation
     }
 
     /// Advances the read timestamp past an event if everything read so far is unchanged up to

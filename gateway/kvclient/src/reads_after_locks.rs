@@ -21,31 +21,31 @@ impl Own {
 impl Txn {
     /// Makes this a transaction of the session with these grants.
     pub fn follow_grants(&self, grants: &std::sync::Arc<Grants>) {
-        self.own.lock().grants = Some(grants.clone());
+        self.state.lock().grants = Some(grants.clone());
     }
 
     /// Records whether a statement or a setting has named the isolation level.
     pub fn set_level_chosen(&self, is_chosen: bool) {
-        self.own.lock().is_level_chosen = is_chosen;
+        self.state.lock().is_level_chosen = is_chosen;
     }
 
     /// Whether a statement or a setting has named the isolation level.
     pub fn is_level_chosen(&self) -> bool {
-        self.own.lock().is_level_chosen
+        self.state.lock().is_level_chosen
     }
 
     pub(crate) fn note_grant(&self) {
-        self.own.lock().grants.iter().for_each(|grants| grants.note(self.kv.clock()));
+        self.state.lock().grants.iter().for_each(|grants| grants.note(self.kv.clock()));
     }
 
     /// The last grant, if the transaction's reads must not be older than it.
     pub fn heeded_grant(&self) -> Option<Timestamp> {
-        Some(self.own.lock().heeded_grant()).filter(|grant| *grant > self.begun)
+        Some(self.state.lock().heeded_grant()).filter(|grant| *grant > self.begun)
     }
 
     /// Makes everything uncertain that was committed between the snapshot and the last grant.
     pub fn heed_grants(&self) {
-        self.heed_grants_of(&self.own.lock());
+        self.heed_grants_of(&self.state.lock());
     }
 
     pub(crate) fn heed_grants_of(&self, state: &Own) {

@@ -58,7 +58,9 @@ pub async fn compute<T: Send + 'static>(
 /// it next waits.
 pub fn release_worker() {
     let runtime = tokio::runtime::Handle::try_current();
-    if runtime.is_ok_and(|own| own.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread) {
+    if runtime
+        .is_ok_and(|handle| handle.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread)
+    {
         // The worker returns to this thread unless the new one has taken it by then.
         tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(2)));
     }

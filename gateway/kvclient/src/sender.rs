@@ -144,7 +144,7 @@ impl Sender {
             requests,
             node: to_node.map(|body| pb::NodeRequest { body: Some(body) }),
             direct: false,
-            from_node: self.connector.own().map_or(0, |node| node.0),
+            from_node: self.connector.this_node().map_or(0, |node| node.0),
             relay: false,
             traceparent: String::new(),
             known_format: quorate_proto::NEWEST_FORMAT,
@@ -157,7 +157,7 @@ impl Sender {
             why: String::from("its address is not known"),
         })?;
         self.metrics.calls.fetch_add(1, Ordering::Relaxed);
-        if self.connector().own() != Some(node) {
+        if self.connector().this_node() != Some(node) {
             self.metrics.remote_calls.fetch_add(1, Ordering::Relaxed);
         }
         let span = child_span!(
@@ -243,7 +243,7 @@ impl Sender {
     pub fn remote_route(&self, key: &[u8]) -> Option<Route> {
         let route = self.cached_route(key)?;
         let leader = NodeId(route.leader_node_id);
-        let is_remote = leader.0 != 0 && Some(leader) != self.connector.own();
+        let is_remote = leader.0 != 0 && Some(leader) != self.connector.this_node();
         (is_remote && !self.health.is_suspect(leader)).then_some(route)
     }
 
@@ -361,7 +361,7 @@ impl Sender {
     ) -> Option<range_response::Body> {
         let observed = observed?;
         let local = self.local_range(&request.key)?;
-        observed.put_into(self.connector.own()?, &mut request.body);
+        observed.put_into(self.connector.this_node()?, &mut request.body);
         local.answer(&request.body)
     }
 

@@ -179,7 +179,7 @@ impl Snapshot {
     }
 
     /// A snapshot at the current time, from the clock of node `own` if there is one.
-    pub fn now(clock: &NodeClock, own: Option<NodeId>) -> Self {
+    pub fn now(clock: &NodeClock, this_node: Option<NodeId>) -> Self {
         let read_ts = clock.now();
         let uncertain_upto = read_ts.bound_after(clock.max_offset());
         Self {
@@ -192,7 +192,7 @@ impl Snapshot {
                 changed: BTreeSet::new(),
                 pushed: BTreeMap::new(),
             }),
-            observed: Observed::since(own, read_ts),
+            observed: Observed::since(this_node, read_ts),
             past: None,
             right: None,
             stood: AtomicBool::new(false),

@@ -35,7 +35,7 @@ impl KvClient {
     /// Describes the owner of a statement's locks for other sessions.
     pub fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
         pb::LockOwner {
-            node_id: info.origin.or(self.sender().connector().own()).map_or(0, |node| node.0),
+            node_id: info.origin.or(self.sender().connector().this_node()).map_or(0, |node| node.0),
             began: began.0,
             application: errors::shortened(&info.application).into(),
             statement: errors::shortened(&info.statement).into(),

@@ -17,12 +17,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+pub use lending::{Borrowed, Loan};
 use parking_lot::Mutex;
 use quorate_catalog::kv::{KvTxn, LockStrength, RowLock, Span};
 use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::memory::{Charge, Ledger};
+pub use reuse::Ended;
+use reuse::renew;
 
 use super::active_readers::Reader;
 use super::buffer::{SpilledWrites, View, WriteBuffer};
@@ -35,9 +38,6 @@ use super::snapshot::{ReadRight, Snapshot};
 use super::statement_info::StatementInfo;
 use super::{KvClient, errors};
 use crate::runtime;
-pub use lending::{Borrowed, Loan};
-pub use reuse::Ended;
-use reuse::renew;
 
 /// An open transaction. Reads of one statement may run in parallel.
 ///
@@ -52,7 +52,7 @@ pub struct Txn {
     pub(super) begun: Timestamp,
     /// How often the node's clock had been off when the transaction began.
     pub(super) times_off: u64,
-    pub(super) own: Arc<Mutex<Own>>,
+    pub(super) state: Arc<Mutex<Own>>,
     pub(super) locks: Arc<Locks>,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) current: Arc<Current>,
@@ -206,14 +206,14 @@ impl Txn {
     pub fn begin_at(kv: Arc<KvClient>, explicit: bool, isolation: IsolationLevel) -> Self {
         // Read before the clock, so that a fault detected in between also covers this reading.
         let times_off = kv.clock().times_off();
-        let snapshot = Snapshot::now(kv.clock(), kv.sender().connector().own());
+        let snapshot = Snapshot::now(kv.clock(), kv.sender().connector().this_node());
         let begun = kv.clock().physical();
-        let own = Own::new(&kv, explicit, isolation);
+        let state = Own::new(&kv, explicit, isolation);
         Self {
             id: TxnId(runtime::random_u128()),
             begun,
             times_off,
-            own: Arc::new(Mutex::new(own)),
+            state: Arc::new(Mutex::new(state)),
             locks: Arc::new(Locks::new(&kv)),
             snapshot: Arc::new(snapshot),
             current: Arc::default(),
@@ -226,8 +226,8 @@ impl Txn {
 
     /// Turns the transaction into a block that includes its earlier work.
     pub fn becomes_block(&self) {
-        let mut own = self.own.lock();
-        (own.locking, own.in_block) = (true, true);
+        let mut state = self.state.lock();
+        (state.locking, state.in_block) = (true, true);
     }
 
     /// The handle for the next statement. The first statement takes a new snapshot, and under READ
@@ -251,29 +251,30 @@ impl Txn {
         let clock = self.kv.clock();
         // Read before the clock, as when the transaction begins.
         let times_off = clock.times_off();
-        let mut own = self.own.lock();
-        own.locked_before = own.locked.count();
-        let first = !std::mem::replace(&mut own.begun, true);
-        let each = own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none();
+        let mut state = self.state.lock();
+        state.locked_before = state.locked.count();
+        let first = !std::mem::replace(&mut state.begun, true);
+        let each = state.isolation == IsolationLevel::ReadCommitted && state.as_of.is_none();
         if first || each {
-            let snapshot = match own.as_of {
+            let snapshot = match state.as_of {
                 Some(timestamp) => Snapshot::historical(timestamp, clock),
-                None => Snapshot::now(clock, self.kv.sender().connector().own()),
+                None => Snapshot::now(clock, self.kv.sender().connector().this_node()),
             };
-            renew(&mut self.snapshot, snapshot.read_by(own.right.clone()));
+            renew(&mut self.snapshot, snapshot.read_by(state.right.clone()));
         } else {
             self.snapshot.times.lock().next_statement();
-            self.heed_grants_of(&own);
+            self.heed_grants_of(&state);
         }
-        if let Some(all_before) = own.deferred.filter(|_| first) {
+        if let Some(all_before) = state.deferred.filter(|_| first) {
             self.snapshot.has_seen(all_before);
         }
         let times = self.snapshot.times.lock();
         // Historical versions are held only when they are read, since many statements read nothing.
-        if first && own.as_of.is_none() {
-            own.reader = Some(self.kv.running.enter(times.read_ts));
+        if first && state.as_of.is_none() {
+            state.reader = Some(self.kv.running.enter(times.read_ts));
         }
-        let (number, row_locks_before) = (times.statements, self.locks.mark());
+        let number = times.statements;
+        let row_locks_before = self.locks.mark();
         renew(&mut self.current, Current::new(info, number, row_locks_before));
         self.frozen = None;
         if first {
@@ -285,7 +286,7 @@ impl Txn {
     pub(super) fn duplicate(&self) -> Self {
         Self {
             kv: self.kv.clone(),
-            own: self.own.clone(),
+            state: self.state.clone(),
             locks: self.locks.clone(),
             snapshot: self.snapshot.clone(),
             current: self.current.clone(),
@@ -303,13 +304,13 @@ impl Txn {
 
     /// Whether the next statement takes a new snapshot.
     pub fn takes_snapshot(&self) -> bool {
-        let own = self.own.lock();
-        !own.begun || own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none()
+        let state = self.state.lock();
+        !state.begun || state.isolation == IsolationLevel::ReadCommitted && state.as_of.is_none()
     }
 
     /// Makes future snapshots use the catalog of this right.
     pub fn use_catalog(&self, right: impl ReadRight + 'static) {
-        self.own.lock().right = Some(Arc::new(right));
+        self.state.lock().right = Some(Arc::new(right));
     }
 
     /// The handle for restarting the statement, if a row changed between its read and its lock. The
@@ -363,7 +364,7 @@ impl Txn {
     /// As for any lock; `40001` if a row was changed since it was read.
     pub async fn lock_written(&self) -> Result<(), SqlError> {
         let mut writes = {
-            let state = self.own.lock();
+            let state = self.state.lock();
             SpilledWrites::merged(state.buffer.spilled_writes(), state.buffer.to_writes())
         };
         self.lock_before_writing();
@@ -408,11 +409,11 @@ impl Txn {
     #[must_use]
     pub fn replacement(&self, keep_locks: bool) -> Self {
         let (isolation, as_of, in_block) = {
-            let own = self.own.lock();
-            (own.isolation, own.as_of, own.in_block)
+            let state = self.state.lock();
+            (state.isolation, state.as_of, state.in_block)
         };
         let replacement = Self::begin_at(self.kv.clone(), in_block, isolation);
-        replacement.own.lock().as_of = as_of;
+        replacement.state.lock().as_of = as_of;
         replacement.set_level_chosen(self.is_level_chosen());
         match keep_locks {
             true => self.locks.doubt(),
@@ -426,23 +427,23 @@ impl Txn {
     /// # Errors
     /// `25001` if a statement has already run.
     pub fn set_isolation(&self, isolation: IsolationLevel) -> Result<(), SqlError> {
-        let mut own = self.own.lock();
-        if own.begun && own.isolation != isolation {
+        let mut state = self.state.lock();
+        if state.begun && state.isolation != isolation {
             let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
-        own.isolation = isolation;
+        state.isolation = isolation;
         Ok(())
     }
 
     /// The isolation level.
     pub fn isolation(&self) -> IsolationLevel {
-        self.own.lock().isolation
+        self.state.lock().isolation
     }
 
     /// Whether the transaction has run a statement.
     pub fn has_begun(&self) -> bool {
-        self.own.lock().begun
+        self.state.lock().begun
     }
 
     /// Makes the transaction read this historical timestamp; it cannot write afterwards.
@@ -450,18 +451,18 @@ impl Txn {
     /// # Errors
     /// `25001` if a statement has already run.
     pub fn set_as_of(&self, timestamp: Timestamp) -> Result<(), SqlError> {
-        let mut own = self.own.lock();
-        if own.begun && own.as_of != Some(timestamp) {
+        let mut state = self.state.lock();
+        if state.begun && state.as_of != Some(timestamp) {
             let message = "AS OF SYSTEM TIME must be set before any query of the transaction";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
-        own.as_of = Some(timestamp);
+        state.as_of = Some(timestamp);
         Ok(())
     }
 
     /// The historical timestamp that the transaction reads, if any.
     pub fn as_of(&self) -> Option<Timestamp> {
-        self.own.lock().as_of
+        self.state.lock().as_of
     }
 
     /// The number of row locks acquired so far, for [`Self::unlock_since`].
@@ -516,7 +517,7 @@ impl Txn {
 
     /// Whether a commit has anything to do.
     pub fn has_writes(&self) -> bool {
-        !self.own.lock().buffer.is_empty()
+        !self.state.lock().buffer.is_empty()
     }
 
     /// Whether the transaction has written to a span.
@@ -524,25 +525,25 @@ impl Txn {
     /// # Errors
     /// Its spilled writes cannot be read.
     pub fn has_written(&self, span: &Span) -> Result<bool, SqlError> {
-        self.own.lock().buffer.written().touches(span)
+        self.state.lock().buffer.written().touches(span)
     }
 
     /// The approximate size of the commit.
     pub fn written_bytes(&self) -> usize {
-        self.own.lock().bytes()
+        self.state.lock().bytes()
     }
 
     /// The input of the commit; `None` if nothing was written. Rows that were only locked or read
     /// then need no check, because a read-only transaction serializes at its snapshot.
     pub fn intent(&self) -> Option<Intent> {
-        let own = self.own.lock();
-        let anchor = own.buffer.anchor()?.clone();
-        let mut checks = own.locked.checks();
+        let state = self.state.lock();
+        let anchor = state.buffer.anchor()?.clone();
+        let mut checks = state.locked.checks();
         // A lock that the transaction has released again, for example at a savepoint, is not lost.
         for check in checks.iter_mut().filter(|check| check.held.is_some()) {
             check.held.take_if(|_| !self.locks.holds(&check.start));
         }
-        if own.isolation == IsolationLevel::Serializable {
+        if state.isolation == IsolationLevel::Serializable {
             // All reads must be unchanged at commit, so that the transaction serializes there.
             let times = self.snapshot.times.lock();
             checks.extend(times.checks());
@@ -550,13 +551,13 @@ impl Txn {
         Some(Intent {
             id: self.id,
             anchor,
-            writes: own.buffer.to_writes(),
-            spilled: own.buffer.spilled_writes(),
-            bytes: own.bytes(),
+            writes: state.buffer.to_writes(),
+            spilled: state.buffer.spilled_writes(),
+            bytes: state.bytes(),
             checks,
             start: None,
             lock_owner: self.locks.owner(),
-            who: own.writer.as_ref().and_then(|statement| {
+            who: state.writer.as_ref().and_then(|statement| {
                 let info = &statement.info;
                 (!info.statement.is_empty()).then(|| self.kv.who(self.begun, info))
             }),
@@ -564,18 +565,18 @@ impl Txn {
             counters: self.counters.clone(),
             hold: None,
             right: None,
-            receipt: own.receipt.clone(),
+            receipt: state.receipt.clone(),
         })
     }
 
     /// Makes the commit store a receipt (rule G4).
     pub fn commit_with(&self, receipt: crate::tickets::Receipt) {
-        self.own.lock().receipt = Some(Box::new(receipt));
+        self.state.lock().receipt = Some(Box::new(receipt));
     }
 
     /// The first key that the transaction has written.
     pub fn first_written(&self) -> Option<Bytes> {
-        self.own.lock().buffer.anchor().cloned()
+        self.state.lock().buffer.anchor().cloned()
     }
 
     /// Rule T3: a clock that was off may have given this transaction a future timestamp. Later
@@ -592,9 +593,9 @@ impl Txn {
 
     /// Retains the versions at this timestamp from now on, if they still exist.
     pub(super) fn hold_versions(&self, timestamp: Timestamp) {
-        let mut own = self.own.lock();
-        if own.reader.is_none() {
-            own.reader = Some(self.kv.running.enter(timestamp));
+        let mut state = self.state.lock();
+        if state.reader.is_none() {
+            state.reader = Some(self.kv.running.enter(timestamp));
         }
     }
 

@@ -47,7 +47,9 @@ impl KvClient {
             };
             let all = requests.iter().map(outgoing).collect();
             let answers = self.sender().round(all, ATTEMPT_TIMEOUT).await;
-            for (mut request, _) in requests.into_iter().zip(answers).filter(|it| it.1.is_err()) {
+            for (mut request, _) in
+                requests.into_iter().zip(answers).filter(|attempt| attempt.1.is_err())
+            {
                 match request.all_upto.is_empty() {
                     true => left.keys.append(&mut request.keys),
                     false => left.spans.push((request.keys.swap_remove(0), request.all_upto)),

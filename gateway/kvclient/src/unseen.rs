@@ -18,8 +18,8 @@ impl Txn {
     /// validated, because no other transaction changes them.
     #[must_use]
     pub fn seeing_now(&self) -> Self {
-        let right = self.own.lock().right.clone();
-        let snapshot = Snapshot::now(self.kv.clock(), self.kv.sender().connector().own());
+        let right = self.state.lock().right.clone();
+        let snapshot = Snapshot::now(self.kv.clock(), self.kv.sender().connector().this_node());
         let same = self.with_info(self.current.info.clone());
         Self { snapshot: Arc::new(snapshot.read_by(right)), sees_now: true, ..same }
     }

@@ -7,13 +7,13 @@ use super::txn::Txn;
 impl Txn {
     /// A handle of the current statement that does not see what is written from now on.
     pub(super) fn snapshot_of_writes(&self) -> Self {
-        let view = self.frozen.clone().unwrap_or_else(|| self.own.lock().buffer.view());
+        let view = self.frozen.clone().unwrap_or_else(|| self.state.lock().buffer.view());
         Self { frozen: Some(view), ..self.duplicate() }
     }
 
     /// Calls a function with the transaction's writes as this handle sees them.
     pub(super) fn written<T>(&self, look: impl FnOnce(Written<'_>) -> T) -> T {
-        look(self.own.lock().buffer.seen_by(self.frozen.as_ref()))
+        look(self.state.lock().buffer.seen_by(self.frozen.as_ref()))
     }
 }
 

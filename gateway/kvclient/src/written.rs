@@ -15,7 +15,8 @@ pub struct Written(Mutex<BTreeMap<u64, u64>>);
 pub(super) fn rows_in(writes: &[pb::Write]) -> Vec<(u64, u64)> {
     let index = |write: &pb::Write| table_and_index(&write.key);
     let rows = |same: &[pb::Write]| {
-        let (storage, _) = index(&same[0]).filter(|(_, own)| *own == IndexId::PRIMARY.0)?;
+        let (storage, _) =
+            index(&same[0]).filter(|(_, index_id)| *index_id == IndexId::PRIMARY.0)?;
         Some((storage, same.len() as u64))
     };
     writes.chunk_by(|a, b| index(a) == index(b)).filter_map(rows).collect()

@@ -122,7 +122,7 @@ impl Jobs {
         let count = jobs.last_key_value().map_or(1, |(last, _)| last + 1);
         let job_id = job.node_id * PER_NODE + count % PER_NODE;
         let job = Arc::new(watch::Sender::new(pb::Job { job_id, ..job }));
-        jobs.retain(|own, job| own + REMEMBERED as u64 > count || is_live(&job.borrow()));
+        jobs.retain(|job_id, job| job_id + REMEMBERED as u64 > count || is_live(&job.borrow()));
         jobs.insert(count, job.clone());
         Running(job)
     }
@@ -153,7 +153,7 @@ impl Jobs {
         description: String,
         work: impl Future<Output = Result<T, SqlError>>,
     ) -> Result<T, SqlError> {
-        let node_id = self.cluster.connector().own().map_or(1, |node| node.0);
+        let node_id = self.cluster.connector().this_node().map_or(1, |node| node.0);
         let began = self.kv.clock().physical().0;
         let running = self.begin(pb::Job { node_id, description, began, ..pb::Job::default() });
         let ended = CURRENT.scope(running.0.clone(), Box::pin(work)).await;

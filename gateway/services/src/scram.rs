@@ -75,9 +75,9 @@ impl Proof {
     /// every node.
     fn of_nobody(secret: &str, name: &str) -> Self {
         static OWN: LazyLock<[u8; NONCE_BYTES]> = LazyLock::new(|| {
-            let mut own = [0; NONCE_BYTES];
-            SystemRandom::new().fill(&mut own).expect("the system gives random numbers");
-            own
+            let mut nonce = [0; NONCE_BYTES];
+            SystemRandom::new().fill(&mut nonce).expect("the system gives random numbers");
+            nonce
         });
         let secret = if secret.is_empty() { &OWN[..] } else { secret.as_bytes() };
         let secret = hmac::Key::new(hmac::HMAC_SHA256, secret);
@@ -120,8 +120,8 @@ pub fn is_empty(password: &str) -> bool {
     let proof = Proof::parse(password);
     let proof = proof.filter(|proof| proof.iterations.get() <= ITERATIONS_TESTED_MAX);
     password.is_empty()
-        || proof.is_some_and(|own| {
-            Proof::derive("", own.salt, own.iterations).stored_key == own.stored_key
+        || proof.is_some_and(|proof| {
+            Proof::derive("", proof.salt, proof.iterations).stored_key == proof.stored_key
         })
 }
 
@@ -195,9 +195,11 @@ impl Exchange {
         if nonce.is_empty() || !nonce.bytes().all(plain) {
             return Err(malformed());
         }
-        let mut own = [0; NONCE_BYTES];
-        SystemRandom::new().fill(&mut own).map_err(|_| SqlError::internal("no random numbers"))?;
-        let nonce = format!("{nonce}{}", base64(&own));
+        let mut random = [0; NONCE_BYTES];
+        SystemRandom::new()
+            .fill(&mut random)
+            .map_err(|_| SqlError::internal("no random numbers"))?;
+        let nonce = format!("{nonce}{}", base64(&random));
         let known = kept.and_then(Proof::parse);
         let is_somebody = known.is_some();
         let proof = known.unwrap_or_else(|| Proof::of_nobody(secret, name));
@@ -264,8 +266,8 @@ mod tests {
         };
         let mut client = ScramSha256::new(password.as_ref(), binding);
         let mechanism = if bound { BOUND } else { PLAIN };
-        let own = (mechanism, bound.then_some(Binding(hash)));
-        let exchange = Exchange::begin(("ann", kept, ""), own, client.message());
+        let offer = (mechanism, bound.then_some(Binding(hash)));
+        let exchange = Exchange::begin(("ann", kept, ""), offer, client.message());
         let exchange = exchange.map_err(|error| error.to_string())?;
         client.update(exchange.challenge().as_bytes()).map_err(|error| error.to_string())?;
         let done = exchange.finish(client.message()).map_err(|error| error.to_string())?;

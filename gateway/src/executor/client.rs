@@ -75,10 +75,15 @@ impl Client {
     }
 
     /// Adopts the process id and the activity row under which the session was registered.
-    pub(super) fn register(&mut self, gateway: &Gateway, own: &Registration, addresses: Addresses) {
+    pub(super) fn register(
+        &mut self,
+        gateway: &Gateway,
+        registration: &Registration,
+        addresses: Addresses,
+    ) {
         self.addresses = addresses;
-        self.backend_pid = own.pid;
-        self.activity = own.activity.clone();
+        self.backend_pid = registration.pid;
+        self.activity = registration.activity.clone();
         self.interrupts = interrupts(gateway, &self.activity);
         self.activity.start(
             addresses.client,
@@ -106,7 +111,9 @@ impl Client {
     /// Writes the last statement to the audit log.
     pub(super) fn audit(&self, settings: &SessionSettings, error: Option<&SqlError>) {
         let seen = self.activity.row(self.backend_pid);
-        let (user, role, database) = (&self.user, self.role_name(settings), &self.database);
+        let user = &self.user;
+        let role = self.role_name(settings);
+        let database = &self.database;
         let event =
             Event { user, role, database, from: seen.address, statement: Some(&seen.text), error };
         event.record(self.clock.physical());

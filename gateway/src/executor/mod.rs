@@ -218,8 +218,8 @@ impl Executor {
     }
 
     /// Makes the session visible to others under its registration.
-    pub fn registered(&mut self, own: &Registration, addresses: Addresses) {
-        self.client.register(&self.gateway, own, addresses);
+    pub fn registered(&mut self, registration: &Registration, addresses: Addresses) {
+        self.client.register(&self.gateway, registration, addresses);
         let interrupts = Some(self.client.interrupts.clone() as Arc<dyn Interrupt>);
         self.txn.locks = TableLocks::new(self.gateway.kv(), self.advisory.session(), interrupts);
         self.client.activity.set_lock_session(self.advisory.session());

@@ -48,12 +48,13 @@ pub(super) fn begin_session(
     hello: &Hello,
     settings: &mut SessionSettings,
 ) -> Result<Vec<SqlError>, SqlError> {
-    let (access, own) = (catalog.access(), role_id(catalog, &hello.user, gateway.is_open()));
-    if !access.rights(own, catalog.database(), Sort::Database).has(Rights::CONNECT) {
+    let access = catalog.access();
+    let login_role = role_id(catalog, &hello.user, gateway.is_open());
+    if !access.rights(login_role, catalog.database(), Sort::Database).has(Rights::CONNECT) {
         return Err(denied("database", &hello.database)
             .with_detail("User does not have CONNECT privilege."));
     }
-    let role = access.role(own).filter(|role| role.name == hello.user);
+    let role = access.role(login_role).filter(|role| role.name == hello.user);
     if let Some(most) = role.filter(|role| !role.can.superuser).and_then(|role| role.sessions_max) {
         let sessions = gateway.cancels.activities();
         let open = sessions.iter().filter(|(_, activity)| activity.has_user(&hello.user)).count();
@@ -65,9 +66,9 @@ pub(super) fn begin_session(
     let privileges = Privileges {
         catalog: catalog.clone(),
         newer: None,
-        login: own,
-        own,
-        role: own,
+        login: login_role,
+        session_user: login_role,
+        role: login_role,
         is_open: gateway.is_open(),
     };
     let mut left_out = Vec::new();
@@ -79,13 +80,14 @@ pub(super) fn begin_session(
             privileges.check_role(name, value).and_then(|()| settings.set_at_start(name, value));
         left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
     }
-    for (name, value) in hello.settings.iter().filter(|it| !it.0.eq_ignore_ascii_case(SESSION_USER))
+    for (name, value) in
+        hello.settings.iter().filter(|setting| !setting.0.eq_ignore_ascii_case(SESSION_USER))
     {
         privileges.check_setting(name, value)?;
         settings.set_at_start(name, value)?;
     }
     let acting = settings.cached().role.as_ref().map(|name| role_id(catalog, name, false));
-    settings.set_superuser(access.is_superuser(acting.unwrap_or(own)));
+    settings.set_superuser(access.is_superuser(acting.unwrap_or(login_role)));
     // The client receives all reported settings when the session begins.
     settings.take_changes();
     Ok(left_out)
@@ -101,7 +103,7 @@ pub(crate) struct Privileges {
     /// The role that the session logged in as.
     login: ObjectId,
     /// `session_user`
-    own: ObjectId,
+    session_user: ObjectId,
     /// The role that the session acts as.
     pub(super) role: ObjectId,
     /// Whether the cluster runs without authentication.
@@ -116,21 +118,31 @@ impl Privileges {
         settings: &SessionSettings,
         txn: &Transaction,
     ) -> Self {
-        let (catalog, is_open) = (txn.catalog(), gateway.is_open());
+        let catalog = txn.catalog();
+        let is_open = gateway.is_open();
         // A role that is renamed keeps its sessions.
         let known = client.role.filter(|id| catalog.access().role(*id).is_some());
         let login = known.unwrap_or_else(|| role_id(&catalog, &client.user, is_open));
-        Self { catalog, newer: txn.newer_catalog(), login, own: login, role: login, is_open }
-            .with(settings)
+        Self {
+            catalog,
+            newer: txn.newer_catalog(),
+            login,
+            session_user: login,
+            role: login,
+            is_open,
+        }
+        .with(settings)
     }
 
     /// The privileges of the same login with other settings.
     pub(super) fn with(self, settings: &SessionSettings) -> Self {
-        let (cached, id) = (settings.cached(), |name: &String| role_id(&self.catalog, name, false));
+        let cached = settings.cached();
+        let id = |name: &String| role_id(&self.catalog, name, false);
         let may_choose = self.catalog.access().is_superuser(self.login);
-        let own = cached.session_user.as_ref().filter(|_| may_choose).map_or(self.login, id);
-        let role = cached.role.as_ref().map_or(own, id);
-        Self { own, role, ..self }
+        let session_user =
+            cached.session_user.as_ref().filter(|_| may_choose).map_or(self.login, id);
+        let role = cached.role.as_ref().map_or(session_user, id);
+        Self { session_user, role, ..self }
     }
 
     /// Whether the current role is a superuser.
@@ -168,7 +180,7 @@ impl Privileges {
         };
         let may = |catalog: &Arc<CatalogSnapshot>| match is_user {
             true => role.id == self.login || catalog.access().is_superuser(self.login),
-            false => catalog.access().may_become(self.own, role.id),
+            false => catalog.access().may_become(self.session_user, role.id),
         };
         match may(&self.catalog) && self.newer.as_ref().is_none_or(may) {
             true => Ok(()),
@@ -203,7 +215,9 @@ impl Privileges {
 
     /// Returns an error without the row values that the role may not read.
     pub fn redact(&self, error: &SqlError) -> SqlError {
-        let (catalog, role, mut redacted) = (&self.catalog, self.role, error.clone());
+        let catalog = &self.catalog;
+        let role = self.role;
+        let mut redacted = error.clone();
         let access = catalog.access();
         let quotes_rows = ["23", "40", "44", "55P03", "57014"]
             .iter()
@@ -218,12 +232,14 @@ impl Privileges {
         let mut meant = catalog.tables().filter(is_meant).flat_map(|table| {
             let keys = table.foreign_keys.iter();
             let broken = keys.filter(|key| Some(&key.name) == error.constraint.as_ref());
-            let parents = catalog.ancestors(table).filter(|it| it.rules.has_row_security);
-            broken.map(|key| key.parent).chain([table.id]).chain(parents.map(|it| it.id))
+            let parents = catalog.ancestors(table).filter(|table| table.rules.has_row_security);
+            broken.map(|key| key.parent).chain([table.id]).chain(parents.map(|table| table.id))
         });
         let may_read = |id| {
             access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)
-                && catalog.table_by_id(id).is_none_or(|it| !catalog.has_row_security(it, role))
+                && catalog
+                    .table_by_id(id)
+                    .is_none_or(|table| !catalog.has_row_security(table, role))
         };
         if !meant.all(may_read) {
             redacted.detail = None;
@@ -281,7 +297,8 @@ impl Privileges {
             // The relations below a view need the rights of its owner.
             let role = view.map_or(role, |view| catalog.access().owner(On::Object(view)));
             let rights = catalog.access().rights(role, On::Object(id), Sort::Table);
-            let may = enough.iter().take(if exclusive { 3 } else { 5 }).any(|it| rights.has(*it));
+            let may =
+                enough.iter().take(if exclusive { 3 } else { 5 }).any(|needed| rights.has(*needed));
             // The newest catalog lacks a table that the transaction has made.
             match catalog.name_by_id(id).filter(|_| !may) {
                 None => Ok(()),
@@ -342,12 +359,16 @@ impl Privileges {
                 }
             }
             DdlOp::Access(access) => {
-                let (role, skips_missing) = (Some(self.role), self.is_open);
+                let role = Some(self.role);
+                let skips_missing = self.is_open;
                 access.issued_by(Issuer { role, skips_missing, has_database_defaults });
             }
             _ => {}
         }
-        op.name_current(catalog.access().name_of(self.role), catalog.access().name_of(self.own));
+        op.name_current(
+            catalog.access().name_of(self.role),
+            catalog.access().name_of(self.session_user),
+        );
         // Dumps from other clusters name roles that do not exist here.
         if self.is_open
             && let Some(owner) = op.owner()

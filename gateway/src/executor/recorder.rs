@@ -160,8 +160,9 @@ impl Recorder {
         self.gateway.cancels.statements.note_commit_in_ranges(&self.writers, || {
             let is_small = txn.written_bytes() <= ADVISED_BYTES_MAX;
             let writes = is_small.then(|| txn.intent())??.writes;
-            let writes =
-                writes.iter().map(|it| (&it.key[..], (!it.delete).then_some(&it.value[..])));
+            let writes = writes
+                .iter()
+                .map(|write| (&write.key[..], (!write.delete).then_some(&write.value[..])));
             Some(advise(catalog, &Vec::from_iter(writes)))
         });
     }

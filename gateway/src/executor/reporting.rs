@@ -22,7 +22,8 @@ impl ReportAccess for Gateway {
             let settings = vec![(String::from("search_path"), search_path)];
             let mut session = Executor::open(self, Hello { user: role, database, settings })?;
             let statement = session.split(&command)?.pop();
-            let statement = statement.filter(|it| reports::columns(&it.kind).is_some());
+            let statement =
+                statement.filter(|statement| reports::columns(&statement.kind).is_some());
             let statement = statement.ok_or_else(|| SqlError::internal("no SHOW command"))?;
             rows_of(session, statement).await
         })

@@ -88,7 +88,8 @@ impl Drop for Temporary {
         if self.in_use.is_none() {
             return;
         }
-        let (changer, op) = (self.changer.clone(), drop_schema(&self.schema));
+        let changer = self.changer.clone();
+        let op = drop_schema(&self.schema);
         let home = self.home.clone();
         spawn_if_running(async move {
             if let Err(error) = changer.change_as(op, Some(&home), FIRST).await {

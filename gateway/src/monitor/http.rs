@@ -82,7 +82,7 @@ pub fn serve(
             Router::new().route("/health", get(health)).route("/metrics", get(guarded_metrics));
         let app = app.with_state(Shared { gateway, node }).merge(console.unwrap_or_default());
         let service = app.into_make_service_with_connect_info::<Peer>();
-        let ended = match tls::own() {
+        let ended = match tls::node_certs() {
             None => axum::serve(listener, service).await,
             Some(certs) => match Incoming::new(listener, certs.clone(), Guests::All) {
                 Ok(incoming) => axum::serve(Encrypted(incoming), service).await,
@@ -97,7 +97,7 @@ pub fn serve(
 
 /// The token that a scraper without a certificate must send: `Authorization: Bearer …`.
 fn token() -> Option<String> {
-    let text = std::fs::read_to_string(tls::own()?.dir().join(TOKEN_FILE)).ok()?;
+    let text = std::fs::read_to_string(tls::node_certs()?.dir().join(TOKEN_FILE)).ok()?;
     Some(text.trim().to_owned()).filter(|token| !token.is_empty())
 }
 

@@ -142,8 +142,9 @@ impl Scrape {
         scrape.add(Ok(gateway.metrics.statements.clone()));
         scrape.add(Ok(gateway.metrics.commits.clone()));
         scrape.add(Ok(gateway.metrics.errors.clone()));
-        if let Some(certs) = tls::own() {
-            let expiry = certs.configs().validity.map(|own| (own.name, own.not_after as f64));
+        if let Some(certs) = tls::node_certs() {
+            let expiry =
+                certs.configs().validity.map(|validity| (validity.name, validity.not_after as f64));
             let help = "When a certificate in use expires, in seconds since 1970.";
             scrape.gauges("certificate_expiry_timestamp_seconds", help, "certificate", expiry);
         }
@@ -217,12 +218,12 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
+    use quorate_kvclient::testing::{FakeNode, OneNode, TestClock};
+    use quorate_services::schema::key_names::CatalogNames;
     use quorate_txn::clock::NodeClock;
     use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
     use super::*;
-    use quorate_kvclient::testing::{FakeNode, OneNode, TestClock};
-    use quorate_services::schema::key_names::CatalogNames;
 
     fn gateway() -> Arc<Gateway> {
         let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));

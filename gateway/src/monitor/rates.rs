@@ -36,8 +36,10 @@ impl Buckets {
     fn of(histogram: &Histogram) -> Self {
         let metric = histogram.metric();
         let all = metric.get_histogram();
-        let finite =
-            all.get_bucket().iter().map(|it| (it.get_upper_bound(), it.get_cumulative_count()));
+        let finite = all
+            .get_bucket()
+            .iter()
+            .map(|bucket| (bucket.get_upper_bound(), bucket.get_cumulative_count()));
         let buckets = finite.chain([(f64::INFINITY, all.get_sample_count())]);
         Self(buckets.map(|(bound, count)| (bound, count as f64)).collect())
     }
@@ -129,7 +131,10 @@ mod tests {
     fn a_quantile_is_interpolated_in_its_bucket() {
         let buckets = |[a, b, c]: [f64; 3]| Buckets(vec![(1.0, a), (3.0, b), (f64::INFINITY, c)]);
         let recent = buckets([7.0, 13.0, 15.0]).since(&buckets([5.0; 3]));
-        assert_eq!([0.1, 0.5, 1.0].map(|it| recent.quantile(it)), [500.0, 2e3, 3e3].map(Some));
+        assert_eq!(
+            [0.1, 0.5, 1.0].map(|share| recent.quantile(share)),
+            [500.0, 2e3, 3e3].map(Some)
+        );
         assert_eq!(buckets([0.0; 3]).quantile(0.5), None);
     }
 }

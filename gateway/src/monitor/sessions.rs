@@ -142,7 +142,7 @@ impl ClusterSessions {
         let tables = if request.table_usage { self.usage.all() } else { Vec::new() };
         let table = |(id, figures): (ObjectId, _)| pb::TableUsage { table_id: id.0, figures };
         let mut answer = pb::SessionsResponse {
-            node_id: self.cluster.connector().own().map_or(0, |node| node.0),
+            node_id: self.cluster.connector().this_node().map_or(0, |node| node.0),
             tables: tables.into_iter().map(table).collect(),
             samples: if request.samples { self.samples_here() } else { Vec::new() },
             ..Default::default()
@@ -217,7 +217,8 @@ impl ClusterSessions {
             }
         };
         let may_have_it = |node: &NodeId| {
-            Some(*node) != sender.connector().own() && pid.is_none_or(|pid| is_pid_of(pid, *node))
+            Some(*node) != sender.connector().this_node()
+                && pid.is_none_or(|pid| is_pid_of(pid, *node))
         };
         let others: Vec<NodeId> =
             sender.connector().nodes().into_iter().filter(may_have_it).collect();
@@ -233,7 +234,8 @@ impl ClusterSessions {
             Some((Locked::Object(_), _)) => "object",
             Some((Locked::Tuple(_), _)) | None => "transactionid",
         };
-        let events: BTreeMap<_, _> = waits.iter().map(|it| (session_of(it), event(it))).collect();
+        let events: BTreeMap<_, _> =
+            waits.iter().map(|lock| (session_of(lock), event(lock))).collect();
         all.iter_mut().for_each(|row| row.awaited_lock = events.get(&row.lock_session).copied());
         all
     }
@@ -277,7 +279,7 @@ impl ClusterSessions {
         let waiter = sessions.iter().find(|row| row.pid == pid).map(|row| row.lock_session);
         let waits = waits.iter().filter(|lock| Some(session_of(lock)) == waiter);
         let blockers: BTreeSet<u64> =
-            waits.flat_map(|it| &it.blockers).map(|it| it.session).collect();
+            waits.flat_map(|lock| &lock.blockers).map(|owner| owner.session).collect();
         sessions
             .iter()
             .filter(|row| blockers.contains(&row.lock_session))

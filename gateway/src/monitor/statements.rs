@@ -136,10 +136,10 @@ impl Statements {
             return key;
         }
         if all.len() >= KINDS_MAX {
-            let mut calls: Vec<i64> = all.values().map(|own| own.row.calls).collect();
+            let mut calls: Vec<i64> = all.values().map(|measured| measured.row.calls).collect();
             let (_, rare, _) = calls.select_nth_unstable(KINDS_MAX / 10);
             let rare = *rare;
-            all.retain(|_, own| own.row.calls > rare);
+            all.retain(|_, measured| measured.row.calls > rare);
         }
         let example = (long.is_none().then(|| text.clone()), search_path());
         let text = long.map_or_else(|| without_values(text), |text| format!("{text}…"));
@@ -196,14 +196,15 @@ impl Statements {
 
     /// The rows of `pg_stat_statements`.
     pub fn rows(&self) -> Vec<StatementRow> {
-        self.all.lock().values().map(|own| own.row.clone()).collect()
+        self.all.lock().values().map(|measured| measured.row.clone()).collect()
     }
 
     /// The statements that took longest in all, or once.
     pub fn costliest(&self) -> Vec<pb::StatementTotals> {
         let all = self.all.lock();
-        let mut sorted =
-            Vec::from_iter(all.values().filter(|it| it.row.calls > it.forwarded.calls));
+        let mut sorted = Vec::from_iter(
+            all.values().filter(|measured| measured.row.calls > measured.forwarded.calls),
+        );
         sorted.sort_unstable_by(|a, b| b.row.total.total_cmp(&a.row.total));
         let rest = sorted.get_mut(REPORTED_MAX..).unwrap_or_default();
         rest.sort_unstable_by(|a, b| b.row.most.total_cmp(&a.row.most));

@@ -132,7 +132,8 @@ pub(super) fn outgoing(encoding: TextEncoding, output: &mut BytesMut, start: usi
     }
     let recode = |text: &[u8], out: &mut BytesMut| {
         for c in String::from_utf8_lossy(text).chars() {
-            let bytes = encoding.encode(c.encode_utf8(&mut [0; 4])).map(|own| own.into_owned());
+            let bytes =
+                encoding.encode(c.encode_utf8(&mut [0; 4])).map(|encoded| encoded.into_owned());
             out.extend_from_slice(&bytes.unwrap_or_else(|_| vec![b'?']));
         }
         Ok(())

@@ -24,9 +24,10 @@ impl Lobby {
     /// Takes a slot; `None` if too many connections wait.
     pub fn enter(&self, from: IpAddr) -> Option<Seat> {
         let mut waiting = self.0.lock();
-        let (all, own) = (waiting.values().sum::<usize>(), waiting.get(&from).map_or(0, |n| *n));
-        (all < WAITING_MAX && own < WAITING_PER_ADDRESS_MAX).then(|| {
-            waiting.insert(from, own + 1);
+        let (all, of_address) =
+            (waiting.values().sum::<usize>(), waiting.get(&from).map_or(0, |n| *n));
+        (all < WAITING_MAX && of_address < WAITING_PER_ADDRESS_MAX).then(|| {
+            waiting.insert(from, of_address + 1);
             Seat(self.clone(), from)
         })
     }
@@ -35,8 +36,8 @@ impl Lobby {
 impl Drop for Seat {
     fn drop(&mut self) {
         let mut waiting = self.0.0.lock();
-        if let Some(own) = waiting.remove(&self.1).filter(|own| *own > 1) {
-            waiting.insert(self.1, own - 1);
+        if let Some(count) = waiting.remove(&self.1).filter(|count| *count > 1) {
+            waiting.insert(self.1, count - 1);
         }
     }
 }

@@ -211,13 +211,17 @@ impl Login {
             }
             let role = role.ok_or_else(|| refused(format!("role \"{user}\" does not exist")))?;
             may_log_in(&role)?;
-            let (user, database) = (user.clone(), database.clone());
+            let user = user.clone();
+            let database = database.clone();
             let hello = Hello { user: user.clone(), database: database.clone(), settings: vec![] };
             Session::open(gateway.clone(), hello)?;
             Ok(Self { user, database, role: (role.id, role.password.clone()), has_password })
         };
-        let (login, from) = (checking.await, Some(peer.address));
-        let (user, database, error) = (&user, &database, login.as_ref().err());
+        let login = checking.await;
+        let from = Some(peer.address);
+        let user = &user;
+        let database = &database;
+        let error = login.as_ref().err();
         Event { user, role: user, database, from, statement: None, error }
             .record(gateway.kv().clock().physical());
         login
@@ -225,7 +229,8 @@ impl Login {
 
     /// Whether the same credentials would admit this client now.
     pub fn is_valid(&self, gateway: &Gateway, peer: &Peer) -> bool {
-        let (names, from) = ((&*self.user, &*self.database), Some(peer.address.ip()));
+        let names = (&*self.user, &*self.database);
+        let from = Some(peer.address.ip());
         let needs_password = needs_password(gateway, names, from, peer.identity.clone());
         gateway.catalog().current().access().role_named(&self.user).is_some_and(|role| {
             let has_password = self.has_password && !has_expired(gateway, role);

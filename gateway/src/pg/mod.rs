@@ -16,13 +16,17 @@ pub mod wire;
 
 use std::sync::Arc;
 
+use connection::Connection;
 use futures::future::BoxFuture;
+use lobby::{Lobby, Seat};
+use login::Refusal;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::link::{begins_encrypted, encrypt_for_client};
 use quorate_proto::tls::{self, Link};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
+use wire::{Wire, WireError};
 
 use crate::Gateway;
 use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
@@ -33,10 +37,6 @@ use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
 use crate::shutdown::{Stage, Stopping};
-use connection::Connection;
-use lobby::{Lobby, Seat};
-use login::Refusal;
-use wire::{Wire, WireError};
 
 /// The most concurrent sessions; further clients get `53300`.
 pub const SESSIONS_MAX: usize = 10_000;
@@ -99,7 +99,7 @@ async fn begin(
     gateway: &Gateway,
 ) -> Result<Option<(Wire, Hello)>, (Option<Wire>, WireError)> {
     let lost = |error: std::io::Error| (None, error.into());
-    let link = match tls::own() {
+    let link = match tls::node_certs() {
         Some(certs) if begins_encrypted(&socket).await.map_err(lost)? => {
             let link = encrypt_for_client(socket, certs).await.map_err(lost)?;
             if !link.is_postgres() {

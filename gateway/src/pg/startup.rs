@@ -39,9 +39,9 @@ pub async fn receive(
         let lost = |error| (None, error);
         match message {
             PgWireFrontendMessage::SslNegotiation(SslNegotiationMetaMessage::PostgresSsl(_))
-                if !wire.is_encrypted() && tls::own().is_some() =>
+                if !wire.is_encrypted() && tls::node_certs().is_some() =>
             {
-                let Some(certs) = tls::own() else { return Ok(None) };
+                let Some(certs) = tls::node_certs() else { return Ok(None) };
                 wire = wire.encrypt(certs).await.map_err(lost)?;
             }
             PgWireFrontendMessage::SslNegotiation(_) if requests < ENCRYPTION_REQUESTS_MAX => {

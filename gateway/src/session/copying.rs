@@ -39,7 +39,8 @@ impl Session {
         let binary = options.format == FileFormat::Binary;
         out.put(Answer::CopyOut { columns: columns.len(), binary })?;
         let mut writer = RowWriter::new(options, columns);
-        let (mut line, mut count) = (Vec::new(), 0);
+        let mut line = Vec::new();
+        let mut count = 0;
         let text_format = self.executor.text_format(&rows.columns);
         writer.begin(&mut line);
         loop {

@@ -44,7 +44,8 @@ impl Session {
         self.replay = None;
         let alone = limit == usize::MAX && self.executor.txn.is_idle();
         let bound = (alone || self.block.is_some()).then(|| self.portals.bound(name)).flatten();
-        let repeats = alone && bound.as_ref().is_some_and(|it| self.may_repeat(it.prepared.kind()));
+        let repeats =
+            alone && bound.as_ref().is_some_and(|bound| self.may_repeat(bound.prepared.kind()));
         let bound = bound.filter(|_| repeats || self.block.is_some());
         let (before, mut retry) = (out.mark(), self.retry());
         self.can_repeat = repeats;

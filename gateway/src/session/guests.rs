@@ -96,7 +96,9 @@ impl Guests {
     ) -> Result<pb::StatementResponse, SqlError> {
         let found = {
             let mut idle = self.idle.lock();
-            idle.iter().rposition(|it| it.session == request.session).map(|at| idle.remove(at))
+            idle.iter()
+                .rposition(|stand_in| stand_in.session == request.session)
+                .map(|at| idle.remove(at))
         };
         let mut stand_in = match found {
             Some(stand_in) => stand_in,

@@ -155,11 +155,11 @@ impl Session {
     /// Adopts the registration by which others see and cancel the session.
     pub fn registered(
         &mut self,
-        own: &Registration,
+        registration: &Registration,
         addresses: quorate_planner::session::node::Addresses,
     ) {
-        self.executor.registered(own, addresses);
-        self.cancelled = own.cancelled.clone();
+        self.executor.registered(registration, addresses);
+        self.cancelled = registration.cancelled.clone();
     }
 
     /// The session's activity, as others see it.
@@ -500,7 +500,8 @@ impl Session {
         {
             return Ok(outcome);
         }
-        let (interrupts, cancelled) = (self.executor.client.interrupts.clone(), &self.cancelled);
+        let interrupts = self.executor.client.interrupts.clone();
+        let cancelled = &self.cancelled;
         let outcome = {
             let running = pin!(self.executor.run(prepared, params, situation));
             match prepared.decides_transaction() {
@@ -531,7 +532,8 @@ impl Session {
         destination: Destination,
         out: &impl Output,
     ) -> Result<Option<Outcome>, SqlError> {
-        let (interrupts, cancelled) = (self.executor.client.interrupts.clone(), &self.cancelled);
+        let interrupts = self.executor.client.interrupts.clone();
+        let cancelled = &self.cancelled;
         let interruption = async {
             let never = pin!(std::future::pending::<Result<Infallible, SqlError>>());
             let Err(error) = interruptible(never, (&interrupts, cancelled), out).await;

@@ -67,7 +67,7 @@ impl Session {
         out: &mut O,
     ) -> Result<bool, Failure> {
         let (before, held, logged) =
-            (out.mark(), self.held, self.block.as_ref().map(|it| it.mark()));
+            (out.mark(), self.held, self.block.as_ref().map(|log| log.mark()));
         let begun = self.executor.begin_tentative(writes.rows)?;
         (self.replay, self.is_tentative) = (None, true);
         let span = if trace::is_on() { self.span_named("pipeline", "") } else { Span::none() };

@@ -48,7 +48,7 @@ impl Session {
     }
 
     pub(super) fn span_named(&mut self, name: &'static str, text: &str) -> Span {
-        let node = self.executor.gateway.kv().sender().connector().own().map(|node| node.0);
+        let node = self.executor.gateway.kv().sender().connector().this_node().map(|node| node.0);
         let (user, database) = (&*self.executor.client.user, &*self.executor.client.database);
         let trace = self.trace.get_or_insert_with(|| {
             let transaction = match parent_in(text) {

@@ -128,7 +128,8 @@ impl Session {
         all: &[Statement],
         out: &mut O,
     ) -> Result<(), Failure> {
-        let (before, mut retry) = (out.mark(), self.retry());
+        let before = out.mark();
+        let mut retry = self.retry();
         loop {
             self.can_repeat = all.len() == 1;
             match self.run_all(all.to_vec(), out).await {

@@ -269,8 +269,8 @@ async fn changes_on_top_of_a_backup_make_the_later_moments() {
     assert_eq!(to.ok(last).await, ["2", "7"]);
     assert_eq!(to.refused("SELECT * FROM gone").await.sqlstate, SqlState::UNDEFINED_TABLE);
     // Another cluster's ids and timestamps are meaningless here.
-    let own = to.ok(&latest).await;
-    assert!(own[0].starts_with("3|"), "{own:?}");
+    let rows = to.ok(&latest).await;
+    assert!(rows[0].starts_with("3|"), "{rows:?}");
 }
 
 /// Rule Z2: with history, every timestamp between backups can be restored.

@@ -75,13 +75,13 @@ fn cluster(count: u64, known: &[u64]) -> Cluster {
 }
 
 fn gateway_of(
-    own: u64,
+    node_id: u64,
     nodes: &BTreeMap<u64, Arc<FakeNode>>,
     known: &[u64],
     clock: Arc<NodeClock>,
 ) -> Arc<Gateway> {
     let book = Book {
-        own: Some(NodeId(own)),
+        this_node: Some(NodeId(node_id)),
         nodes: nodes.iter().map(|(id, node)| (NodeId(*id), node.clone())).collect(),
         known: Mutex::new(known.iter().map(|id| NodeId(*id)).collect()),
     };

@@ -79,8 +79,9 @@ impl Engine for DataFusion {
         builder: &mut Builder<'_>,
         wanted: Option<Wanted>,
     ) -> SqlResult<Option<Boxed>> {
-        let limit =
-            wanted.filter(|own| own.is_exact).and_then(|own| usize::try_from(own.rows).ok());
+        let limit = wanted
+            .filter(|wanted| wanted.is_exact)
+            .and_then(|wanted| usize::try_from(wanted.rows).ok());
         let Some((logical, feeds)) = lower::lower(plan, builder, limit)? else { return Ok(None) };
         let (memory, batch_rows) = (QueryPool::shared(), Arc::new(BatchRows::default()));
         let stream = execute(

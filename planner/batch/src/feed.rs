@@ -112,7 +112,7 @@ impl Feed {
         self.last.extend(self.columns.iter().map(|(slot, _)| frame[*slot].clone()));
         let (size, arrays) = (
             std::mem::take(&mut self.size),
-            self.builders.drain(..).map(|mut own| own.finish()).collect(),
+            self.builders.drain(..).map(|mut builder| builder.finish()).collect(),
         );
         let batch = values::batch(&self.outlet.schema, arrays, size.0)?;
         let new =

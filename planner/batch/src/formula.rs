@@ -45,7 +45,7 @@ pub fn call(expr: &Expr, yields: Yield, args: Vec<df::Expr>) -> SqlResult<df::Ex
     let are_in_order =
         expr.args.iter().map(|arg| arg.as_column().map(|col| col.0)).eq([Some(0), Some(1)]);
     let operator = match (&expr.kind, yields) {
-        (Kind::Call(own), Yield::Value(_)) if are_in_order => Some(own.0.name),
+        (Kind::Call(function), Yield::Value(_)) if are_in_order => Some(function.0.name),
         _ => None,
     };
     let (formula, signature) = (

@@ -39,7 +39,7 @@ pub fn vectorized(name: &str, arrays: &[ArrayRef], ret: PgType, rows: usize) -> 
     match (done.ok()?, ret) {
         (done, PgType::Numeric(Some((precision, scale)))) => {
             let decimals =
-                done.as_primitive_opt::<Decimal128Type>().filter(|own| own.scale() == scale)?;
+                done.as_primitive_opt::<Decimal128Type>().filter(|array| array.scale() == scale)?;
             let decimals = decimals.clone().with_precision_and_scale(precision, scale).ok()?;
             decimals.validate_decimal_precision(precision).ok()?;
             Some(Arc::new(decimals))

@@ -54,8 +54,9 @@ impl Sampler {
         let batch = self.reader.page(&page)?;
         (self.rows_read, self.pages) = (self.rows_read + page.rows_read, self.pages + 1);
         self.left.resume(page.resume);
-        let row =
-            |row| batch.columns().iter().map(|own| values::cell(own, row).map(owned)).collect();
+        let row = |row| {
+            batch.columns().iter().map(|column| values::cell(column, row).map(owned)).collect()
+        };
         (0..batch.num_rows()).map(row).collect()
     }
 }

@@ -23,7 +23,7 @@ pub fn bare(mut expr: Expr) -> Expr {
 #[recursive::recursive]
 pub fn is_implied(wanted: &Expr, given: &[Expr]) -> bool {
     match wanted.kind {
-        _ if given.iter().any(|own| implies(own, wanted)) => true,
+        _ if given.iter().any(|expr| implies(expr, wanted)) => true,
         Kind::And => wanted.args.iter().all(|part| is_implied(part, given)),
         Kind::Or => wanted.args.iter().any(|part| is_implied(part, given)),
         _ => false,
@@ -33,7 +33,9 @@ pub fn is_implied(wanted: &Expr, given: &[Expr]) -> bool {
 fn implies(given: &Expr, wanted: &Expr) -> bool {
     match (&given.kind, &wanted.kind, wanted.args.as_slice()) {
         _ if given == wanted => true,
-        (Kind::Or, ..) => given.args.iter().all(|own| is_implied(wanted, &own.clone().conjuncts())),
+        (Kind::Or, ..) => {
+            given.args.iter().all(|expr| is_implied(wanted, &expr.clone().conjuncts()))
+        }
         (Kind::Compare(_), Kind::Not, [test]) if test.kind == Kind::IsNull => {
             given.args.contains(&test.args[0])
         }
@@ -41,7 +43,7 @@ fn implies(given: &Expr, wanted: &Expr) -> bool {
             given.args[0] == test.args[0]
         }
         (Kind::Compare(CompareOp::Eq) | Kind::In, Kind::In, [value, items @ ..]) => {
-            given.args[0] == *value && given.args[1..].iter().all(|own| items.contains(own))
+            given.args[0] == *value && given.args[1..].iter().all(|expr| items.contains(expr))
         }
         (Kind::Compare(has), Kind::Compare(needs), [value, limit]) if given.args[0] == *value => {
             bound_implies((*has, &given.args[1]), (*needs, limit)).unwrap_or(false)
@@ -52,12 +54,12 @@ fn implies(given: &Expr, wanted: &Expr) -> bool {
 
 /// Whether a comparison with one constant implies a comparison with another.
 fn bound_implies(
-    (has, own): (CompareOp, &Expr),
+    (has, bound): (CompareOp, &Expr),
     (needs, limit): (CompareOp, &Expr),
 ) -> Option<bool> {
     use CompareOp::{Eq, Ge, Gt, Le, Lt, Ne};
-    let value = |expr: &'_ Expr| expr.as_const().filter(|own| **own != Datum::Null).cloned();
-    let order = Comparator::of(own.ty, limit.ty)?.compare(&value(own)?, &value(limit)?).ok()?;
+    let value = |expr: &'_ Expr| expr.as_const().filter(|value| **value != Datum::Null).cloned();
+    let order = Comparator::of(bound.ty, limit.ty)?.compare(&value(bound)?, &value(limit)?).ok()?;
     Some(match (has, needs) {
         (Eq, _) | (Le, Le | Lt) | (Ge, Ge | Gt) => needs.holds(order),
         (Lt, Le | Lt | Ne) => order.is_le(),

@@ -245,6 +245,7 @@ pub fn fixed(expr: Expr, style: FormatSettings) -> Expr {
 /// equals no expression of a query.
 pub fn as_seen_with(mut expr: Expr, style: &FormatSettings) -> Expr {
     let Kind::Settings(stored) = &expr.kind else { return expr };
-    let agrees = read_by(&expr.args[0]).iter().all(|it| it.shown(stored) == it.shown(style));
+    let agrees =
+        read_by(&expr.args[0]).iter().all(|setting| setting.shown(stored) == setting.shown(style));
     if agrees { expr.args.remove(0) } else { expr }
 }

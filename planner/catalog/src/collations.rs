@@ -55,7 +55,9 @@ pub fn collated(ty: PgType, collation: Option<&Collation>) -> SqlResult<PgType> 
         (PgType::Array(element), _) => {
             Ok(Element::of(collated(element.ty(), collation)?).map_or(ty, PgType::Array))
         }
-        (base @ (PgType::Text | PgType::Varchar(_)), Some(it)) => Ok(Collated::of(base, it).ty()),
+        (base @ (PgType::Text | PgType::Varchar(_)), Some(collation)) => {
+            Ok(Collated::of(base, collation).ty())
+        }
         (base, None) if quorate_functions::cast::is_text(base) => Ok(base),
         (base, _) if quorate_functions::cast::is_text(base) => {
             Err(SqlError::unsupported(format_args!("a collation on the type {}", ty.sql_name())))

@@ -80,7 +80,7 @@ pub(crate) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
         while tables.is_empty() || r.take_token(&Token::Comma) {
             // The schema may be missing: the restore brings it back.
             let table = (Names::UNKNOWN.resolve(&r.object()?)?, new_name(r)?);
-            if tables.iter().any(|it: &(_, _)| it.0 == table.0 && *it != table) {
+            if tables.iter().any(|known: &(_, _)| known.0 == table.0 && *known != table) {
                 return Err(SqlError::syntax("a table can be restored under only one name"));
             }
             tables.push(table);

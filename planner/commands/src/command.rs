@@ -175,7 +175,8 @@ fn explained_execute(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         r.at = start + 1;
         return Ok(None);
     }
-    let (name, args) = (r.name()?, r.list()?);
+    let name = r.name()?;
+    let args = r.list()?;
     Ok(Some(StatementKind::Execute { name, args, explain }))
 }
 

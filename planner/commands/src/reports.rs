@@ -208,8 +208,8 @@ pub(crate) fn as_tables(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResul
             let kind = command::command(command, text);
             if kind.as_ref().is_ok_and(|kind| kind.as_ref().and_then(columns).is_some()) {
                 let name = Token::make_word(text_of(text, command), Some('"'));
-                let (table, span) =
-                    ([Token::make_word("pg_catalog", None), Token::Period, name], tokens[at].span);
+                let table = [Token::make_word("pg_catalog", None), Token::Period, name];
+                let span = tokens[at].span;
                 tokens.splice(at..=at + length, table.map(|token| TokenWithSpan { token, span }));
             } else if kind.is_ok() && tokens[at - 1].token != Token::Comma {
                 // Otherwise `show` may be a column: `SELECT a, (show OR b)`.

@@ -67,12 +67,14 @@ fn create(r: &mut Reader<'_>) -> SqlResult<ScheduleCommand> {
     if !r.take("into") {
         return Err(r.error());
     }
-    let (url, history) = (url(r)?, history(r)?);
+    let url = url(r)?;
+    let history = history(r)?;
     if !r.take("recurring") {
         return Err(r.error().with_hint("Say when: RECURRING '@daily', or as in a crontab."));
     }
     let recurring = time(r)?;
-    let (mut changes, mut full) = (true, None);
+    let mut changes = true;
+    let mut full = None;
     if r.take_all(&["full", "backup"]) {
         changes = !r.take("always");
         full = if changes { Some(time(r)?) } else { None };

@@ -63,7 +63,8 @@ impl<'a> Build<'a> {
 
     /// What gives texts their stored form.
     pub fn resolver(&self) -> Resolver<'a> {
-        let (context, author) = (self.context(), self.author);
+        let context = self.context();
+        let author = self.author;
         Resolver { context, renamed: None, simplify: &simplify, author, variables: None }
     }
 
@@ -98,9 +99,9 @@ impl<'a> Build<'a> {
         (sql, place): (&str, &'static str),
         not_immutable: &str,
     ) -> SqlResult<PgType> {
-        let own = self.plain().over_row(table, &[(sql, None)], place)?;
-        let value = &own.bound.1[0];
-        if own.has_moments || value.volatility() != Volatility::Immutable {
+        let definition = self.plain().over_row(table, &[(sql, None)], place)?;
+        let value = &definition.bound.1[0];
+        if definition.has_moments || value.volatility() != Volatility::Immutable {
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, not_immutable));
         }
         Ok(value.ty)

@@ -197,7 +197,8 @@ impl Search<'_> {
         for (part, needed) in self.remove_parts(&mut left, |part| matches!(part, Part::Trigger(_)))
         {
             let Part::Trigger(place) = part else { continue };
-            let (trigger, of) = (&view.rules.triggers[place].name, self.before.described(view.id));
+            let trigger = &view.rules.triggers[place].name;
+            let of = self.before.described(view.id);
             self.found.push((format!("trigger {trigger} on {of}"), needed));
         }
         change.writes.extend((left != *view).then(|| codec::put_view(&left)).transpose()?);

@@ -33,7 +33,8 @@ pub struct Trial {
 
 /// Whether a change only validates constraints, which writers already obey.
 pub fn only_validates(op: &DdlOp) -> bool {
-    let validates = |it: &Alteration| matches!(it, Alteration::Validate(_) | Alteration::Only);
+    let validates =
+        |alteration: &Alteration| matches!(alteration, Alteration::Validate(_) | Alteration::Only);
     let DdlOp::Table(TableOp::Alter { alterations, .. }) = op else { return false };
     alterations.iter().all(validates)
 }
@@ -76,7 +77,11 @@ impl Trial {
         }
         trial.error = tried.err();
         // A statement that fails or changes nothing may do otherwise after another one has ended.
-        if trial.error.as_ref().is_none_or(|it| it.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+        if trial
+            .error
+            .as_ref()
+            .is_none_or(|error| error.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE)
+        {
             let likes =
                 if let DdlOp::Table(TableOp::Create { likes, .. }) = op { &likes[..] } else { &[] };
             for source in likes.iter().filter_map(|like| catalog.id_of_relation(&like.source)) {
@@ -110,7 +115,8 @@ impl Trial {
         role: ObjectId,
     ) -> SqlResult<()> {
         BoundDdl::new(op.clone(), catalog, role).check(catalog)?;
-        let (mut ids, mut before) = (unused_ids(), catalog.clone());
+        let mut ids = unused_ids();
+        let mut before = catalog.clone();
         for part in op.parts(catalog)? {
             BoundDdl::new(part.clone(), &before, role).check(&before)?;
             let change = part.apply(&before, system, &mut ids, Timestamp::ZERO)?;

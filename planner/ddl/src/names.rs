@@ -1,5 +1,5 @@
 //! The names in a statement. The parser leaves them as they were written, and
-//! [`DdlOp::resolve_names`] looks them up once, along the session's search path.
+//! [`crate::DdlOp::resolve_names`] looks them up once, along the session's search path.
 
 use quorate_catalog::expressions::{parse, rename_sequences};
 use quorate_catalog::names::{Names, TEMPORARY};
@@ -8,8 +8,6 @@ use quorate_catalog::{DefaultExpr, NewType, object_named};
 use quorate_syntax::print::ToSql;
 use quorate_types::error::SqlResult;
 use quorate_types::names::{PUBLIC, QualifiedName};
-
-use crate::statement::DdlOp;
 
 /// A name in a statement, with what it stands for.
 pub(crate) enum Name<'s> {
@@ -47,7 +45,7 @@ impl<'s> Name<'s> {
         names.iter_mut().map(|name| Self::Existing { name, if_exists }).collect()
     }
 
-    fn resolve(self, names: Names<'_>) -> SqlResult<()> {
+    pub fn resolve(self, names: Names<'_>) -> SqlResult<()> {
         match self {
             Self::Existing { name, if_exists: true }
             | Self::Collation { name, if_exists: true }
@@ -74,35 +72,5 @@ fn qualify_sequences(default: &mut DefaultExpr, names: Names<'_>) {
     });
     if qualified != written {
         default.sql = qualified.to_sql();
-    }
-}
-
-impl DdlOp {
-    /// The names of objects in schemas that the statement has outside its SQL texts.
-    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
-        match self {
-            Self::Table(op) => op.names(),
-            Self::Index(op) => op.names(),
-            Self::View(op) => op.names(),
-            Self::Sequence(op) => op.names(),
-            Self::Type(op) => op.names(),
-            Self::Collation(op) => op.names(),
-            Self::Routine(op) => op.names(),
-            Self::Trigger(op) => op.names(),
-            Self::Policy(op) => {
-                vec![Name::Existing { name: &mut op.table, if_exists: op.if_exists }]
-            }
-            Self::Access(op) => op.names(),
-            Self::Comment { on, .. } => on.names(),
-            Self::Schema(_) | Self::Database(_) | Self::Role(_) => Vec::new(),
-        }
-    }
-
-    /// Resolves the written names.
-    ///
-    /// # Errors
-    /// `3F000` for a schema that does not exist; the errors of a type's name.
-    pub fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
-        self.names().into_iter().try_for_each(|name| name.resolve(names))
     }
 }

@@ -43,7 +43,9 @@ fn trials(
 ) -> SqlResult<Vec<DdlOp>> {
     let mut ops = Vec::new();
     for table in catalog.tables() {
-        for column in table.columns.iter().filter(|own| own.domain.is_some() && domain.is_of(own)) {
+        for column in
+            table.columns.iter().filter(|column| column.domain.is_some() && domain.is_of(column))
+        {
             let mut above = column.domain.iter().flat_map(|domain| domain.levels());
             let level = above.find(|level| level.is_array || level.oid == domain.id.oid());
             match alteration {
@@ -117,9 +119,10 @@ impl Alteration {
             Self::DropConstraint { name, .. } => {
                 // The key of a partition has a name of its own.
                 let name = match parent.index_named(name).filter(|key| key.constraint) {
-                    Some(key) if !has_name(parent, name) => {
-                        copy_in(partition, (parent, key)).filter(|it| it.constraint)?.name.local()
-                    }
+                    Some(key) if !has_name(parent, name) => copy_in(partition, (parent, key))
+                        .filter(|index| index.constraint)?
+                        .name
+                        .local(),
                     _ => Some(name).filter(|name| has_name(partition, name))?,
                 };
                 Self::DropConstraint { name: name.to_owned(), if_exists: true, cascade: false }
@@ -208,7 +211,8 @@ impl DdlOp {
             && !catalog.is_taken(&messages::shortened(name))
         {
             let added = exclusions.iter().cloned().map(Box::new).map(Alteration::AddExclusion);
-            let (table, alterations) = (name.clone(), added.collect());
+            let table = name.clone();
+            let alterations = added.collect();
             parts.push(Self::Table(TableOp::Alter { table, if_exists: false, alterations }));
         }
         let refitted = self.refitted(catalog)?.into_iter();
@@ -244,9 +248,11 @@ impl DdlOp {
         for table in catalog.tables().filter(|table| table.partition_of.is_none()) {
             let key = table.primary().columns.iter().filter_map(|part| table.column(part.column));
             for ColumnDef { name, .. } in key.filter(is_dropped) {
-                let (name, cascade) = (name.clone(), Some(Vec::new()));
+                let name = name.clone();
+                let cascade = Some(Vec::new());
                 let alterations = vec![Alteration::DropColumn { name, if_exists: true, cascade }];
-                let (table, if_exists) = (table.name.clone(), false);
+                let table = table.name.clone();
+                let if_exists = false;
                 let part = Self::Table(TableOp::Alter { table, if_exists, alterations });
                 parts.extend(part.cascaded(catalog));
                 parts.extend(part.with_partitions(catalog));
@@ -282,14 +288,15 @@ impl DdlOp {
         for alteration in alterations {
             if let Alteration::DropColumn { cascade: Some(views), .. } = alteration {
                 ops.extend(views.iter().map(|name| {
-                    let (names, materialized) = (vec![name.clone()], catalog.view(name).is_none());
+                    let names = vec![name.clone()];
+                    let materialized = catalog.view(name).is_none();
                     Self::View(ViewOp::Drop { names, if_exists: true, cascade: true, materialized })
                 }));
             }
             let keys = referring(catalog, table.id).filter(|(_, key)| match alteration {
-                Alteration::DropColumn { name, cascade: Some(_), .. } => {
-                    table.column_named(name).is_some_and(|own| key.parent_columns.contains(&own.id))
-                }
+                Alteration::DropColumn { name, cascade: Some(_), .. } => table
+                    .column_named(name)
+                    .is_some_and(|column| key.parent_columns.contains(&column.id)),
                 Alteration::DropConstraint { name, cascade: true, .. } => {
                     let index = key_index(table, &key.parent_columns);
                     index.is_some_and(|index| index.constraint && index.name.local() == name)
@@ -335,7 +342,8 @@ impl DdlOp {
                 vec![Self::Table(TableOp::Drop { names, if_exists: *if_exists, cascade: *cascade })]
             }
             Self::Table(TableOp::Truncate { names, only, restart, cascade }) => {
-                let (names, only) = (all(names), only.clone());
+                let names = all(names);
+                let only = only.clone();
                 vec![Self::Table(TableOp::Truncate {
                     names,
                     only,
@@ -346,9 +354,9 @@ impl DdlOp {
             Self::Index(IndexOp::Create(new)) if !new.only => {
                 let mut ops = vec![self.clone()];
                 ops.extend(inner(&new.table).into_iter().map(|table| {
-                    let mut own = new.clone();
-                    (own.table, own.name, own.only) = (table, None, true);
-                    Self::Index(IndexOp::Create(own))
+                    let mut copy = new.clone();
+                    (copy.table, copy.name, copy.only) = (table, None, true);
+                    Self::Index(IndexOp::Create(copy))
                 }));
                 ops
             }
@@ -383,7 +391,7 @@ fn alterations_of_partitions(
         return Vec::new();
     };
     let alter = |partition: &Arc<TableDef>| {
-        let of_partition = |it: &Alteration| it.of_partition(parent, partition);
+        let of_partition = |alteration: &Alteration| alteration.of_partition(parent, partition);
         let alterations = Vec::from_iter(alterations.iter().filter_map(of_partition));
         let table = Some(partition.name.clone()).filter(|_| !alterations.is_empty())?;
         Some(DdlOp::Table(TableOp::Alter { table, if_exists: false, alterations }))

@@ -60,7 +60,8 @@ impl Affected {
             let names = |all: &[ColumnDef]| -> Vec<_> {
                 all.iter().map(|column| (column.id, column.name.clone())).collect()
             };
-            let (old, new) = (names(&before.columns_by_id(id)), names(&columns));
+            let old = names(&before.columns_by_id(id));
+            let new = names(&columns);
             affected.words.extend((*known != name).then(|| known.local().to_owned()));
             affected.relations.extend((*known != name || old != new).then_some(id));
             affected.only_adds &= *known == name && new.starts_with(&old);
@@ -92,7 +93,8 @@ impl Affected {
 
 /// The views of a catalog, each after those that it reads.
 pub(crate) fn views_in_order(catalog: &CatalogSnapshot) -> Vec<Arc<ViewDef>> {
-    let (mut ordered, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut ordered = Vec::new();
+    let mut seen = BTreeSet::new();
     let mut stack: Vec<(&Arc<ViewDef>, bool)> = catalog.views().map(|view| (view, false)).collect();
     while let Some((view, is_ready)) = stack.pop() {
         if is_ready {
@@ -240,7 +242,8 @@ impl Following<'_> {
     }
 
     fn policies(&self, change: &mut CatalogChange) -> SqlResult<()> {
-        let (before, relations) = (self.build.catalog, &self.affected.relations);
+        let before = self.build.catalog;
+        let relations = &self.affected.relations;
         let names = Vec::from_iter(relations.iter().filter_map(|id| before.name_by_id(*id)));
         for table in self.renamed.linked_tables(Link::Policies) {
             let Some(old) = before.table_by_id(table.id) else { continue };

@@ -1,5 +1,5 @@
 //! The rights that a statement needs. Each kind of object lists them in its `rights`, by the ids of
-//! what the statement names, and [`Requirement::check`] alone decides whether a role has them.
+//! what the statement names, and `Requirement::check` alone decides whether a role has them.
 //!
 //! An object that does not exist needs no right: its absence is reported when the statement is
 //! applied.

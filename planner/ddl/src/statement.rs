@@ -1,6 +1,6 @@
 //! A statement that changes the catalog.
 
-use quorate_catalog::names::is_temporary;
+use quorate_catalog::names::{Names, is_temporary};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
@@ -10,6 +10,7 @@ use crate::comments::Commented;
 use crate::databases::DatabaseOp;
 use crate::grants::AccessOp;
 use crate::indexes::IndexOp;
+use crate::names::Name;
 use crate::policies::PolicyOp;
 use crate::roles::{CURRENT, RoleOp, SESSION};
 use crate::routines::RoutineOp;
@@ -60,6 +61,34 @@ pub enum DdlOp {
 }
 
 impl DdlOp {
+    /// The names of objects in schemas that the statement has outside its SQL texts.
+    pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
+        match self {
+            Self::Table(op) => op.names(),
+            Self::Index(op) => op.names(),
+            Self::View(op) => op.names(),
+            Self::Sequence(op) => op.names(),
+            Self::Type(op) => op.names(),
+            Self::Collation(op) => op.names(),
+            Self::Routine(op) => op.names(),
+            Self::Trigger(op) => op.names(),
+            Self::Policy(op) => {
+                vec![Name::Existing { name: &mut op.table, if_exists: op.if_exists }]
+            }
+            Self::Access(op) => op.names(),
+            Self::Comment { on, .. } => on.names(),
+            Self::Schema(_) | Self::Database(_) | Self::Role(_) => Vec::new(),
+        }
+    }
+
+    /// Resolves the written names.
+    ///
+    /// # Errors
+    /// `3F000` for a schema that does not exist; the errors of a type's name.
+    pub fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
+        self.names().into_iter().try_for_each(|name| name.resolve(names))
+    }
+
     /// The temporary object that the statement creates, and its `ON COMMIT` action.
     pub fn temporary(&self) -> Option<(&QualifiedName, Option<OnCommit>)> {
         let (name, on_commit) = match self {
@@ -110,7 +139,9 @@ impl DdlOp {
         let named = match self {
             Self::Role(op) => op.roles(),
             Self::Access(op) => op.roles(),
-            Self::Policy(op) => op.clauses_mut().into_iter().flat_map(|it| &mut it.roles).collect(),
+            Self::Policy(op) => {
+                op.clauses_mut().into_iter().flat_map(|clauses| &mut clauses.roles).collect()
+            }
             Self::Schema(SchemaOp::Create { name, owner, .. }) => {
                 std::iter::once(name).chain(owner).collect()
             }
@@ -167,12 +198,12 @@ impl DdlOp {
                 columns.iter_mut().filter_map(of_column).collect()
             }
             Self::Table(TableOp::Alter { alterations, .. }) => {
-                let own = alterations.iter_mut().filter_map(|alteration| match alteration {
+                let options = alterations.iter_mut().filter_map(|alteration| match alteration {
                     Alteration::AddColumn { column, .. } => of_column(column),
                     Alteration::AddIdentity(_, sequence) => Some(&mut sequence.options),
                     _ => None,
                 });
-                own.collect()
+                options.collect()
             }
             _ => Vec::new(),
         }
@@ -183,7 +214,7 @@ impl DdlOp {
         let is_ignored = match self {
             Self::Table(TableOp::Create { primary_key: Some(key), .. }) => key.ignores_deferral,
             Self::Table(TableOp::Alter { alterations, .. }) => {
-                alterations.iter().any(|it| match it {
+                alterations.iter().any(|alteration| match alteration {
                     Alteration::AddPrimaryKey(key) => key.ignores_deferral,
                     Alteration::UseIndex(key) => key.ignores_deferral,
                     _ => false,
@@ -198,7 +229,7 @@ impl DdlOp {
 }
 
 fn of_column(column: &mut NewColumn) -> Option<&mut SequenceOptions> {
-    let sequence = column.sequence.as_mut().filter(|own| own.identity.is_some());
+    let sequence = column.sequence.as_mut().filter(|sequence| sequence.identity.is_some());
     sequence.map(|sequence| &mut sequence.options)
 }
 

@@ -35,7 +35,8 @@ pub fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
             object_type, if_exists, names: objects, cascade, temporary, restrict: _, purge: _,
             table: _,
         } => {
-            let (if_exists, cascade) = (*if_exists, *cascade);
+let if_exists = *if_exists;
+let cascade = *cascade;
             match object_type {
                 _ if *temporary => return Err(SqlError::unsupported("DROP TEMPORARY")),
                 ObjectType::Table => {
@@ -82,7 +83,7 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
         return Ok(Some(op));
     }
     let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
-    op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
+    op.identity_options().into_iter().zip(identities).for_each(|(options, given)| *options = given);
     if let DdlOp::Table(TableOp::Create { likes: taken, exclusions, .. }) = &mut op {
         taken.extend(likes);
         *exclusions = excluding;

@@ -80,7 +80,8 @@ pub(crate) fn settings_notices(texts: &[String]) -> Vec<SqlError> {
     let notice = |sql: &String| {
         let whole = parse(sql).ok()?;
         let (expr, settings) = with_settings_parts(&whole)?;
-        let (expr, settings) = (deparse::expression(expr, Brackets::Needed), settings.join(", "));
+        let expr = deparse::expression(expr, Brackets::Needed);
+        let settings = settings.join(", ");
         let message = format!("{expr} depends on settings, and is always computed with {settings}");
         let hint = "A query uses such an index only in a session with the same settings. \
                     PostgreSQL refuses the expression.";

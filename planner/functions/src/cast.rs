@@ -139,7 +139,8 @@ fn convert_row(row: &[u8], from: RowType, to: RowType, explicit: bool) -> SqlRes
     if is_reshaped(from, to) {
         let def = from.def();
         let old = || def.fields.iter().zip(&fields);
-        let field = |(name, ty): &(String, PgType)| match old().find(|(it, _)| it.0 == *name) {
+        let field = |(name, ty): &(String, PgType)| match old().find(|(field, _)| field.0 == *name)
+        {
             Some((_, Datum::Null)) | None => Ok(Datum::Null),
             Some(((_, was), value)) if was == ty => Ok(value.clone()),
             Some(((_, was), value)) => convert(value, *was, *ty, explicit),

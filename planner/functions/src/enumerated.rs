@@ -10,15 +10,15 @@ use crate::registry::Registry;
 
 /// The types of a call; `None` if there is no such call.
 pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
-    let own = args.iter().map(|arg| arg.ty).find(|ty| matches!(ty, PgType::Enum(_)));
-    let Some(own) = own else { return Ok(None) };
-    let fits = args.iter().all(|arg| arg.ty == own || arg.ty == PgType::Unknown);
+    let found = args.iter().map(|arg| arg.ty).find(|ty| matches!(ty, PgType::Enum(_)));
+    let Some(enum_type) = found else { return Ok(None) };
+    let fits = args.iter().all(|arg| arg.ty == enum_type || arg.ty == PgType::Unknown);
     let ret = match (name, args.len()) {
-        ("enum_range", 1 | 2) => array_of(own)?,
-        ("enum_first" | "enum_last", 1) => own,
+        ("enum_range", 1 | 2) => array_of(enum_type)?,
+        ("enum_first" | "enum_last", 1) => enum_type,
         _ => return Ok(None),
     };
-    Ok(fits.then(|| Resolved { args: vec![own; args.len()], ret }))
+    Ok(fits.then(|| Resolved { args: vec![enum_type; args.len()], ret }))
 }
 
 pub(crate) fn define(all: &mut Registry) {
@@ -26,10 +26,10 @@ pub(crate) fn define(all: &mut Registry) {
 }
 
 fn labels(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let PgType::Enum(own) = call.types[0] else {
+    let PgType::Enum(enum_type) = call.types[0] else {
         return Err(SqlError::internal("an enumerated type is expected"));
     };
-    let places = || own.def().labels.iter().map(|(place, _)| *place);
+    let places = || enum_type.def().labels.iter().map(|(place, _)| *place);
     let end = match call.name {
         "enum_first" => places().next(),
         "enum_last" => places().next_back(),
@@ -47,7 +47,7 @@ fn labels(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         }
     };
     end.map(Datum::Int).ok_or_else(|| {
-        let message = format!("enum {} contains no values", own.def().name);
+        let message = format!("enum {} contains no values", enum_type.def().name);
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
     })
 }

@@ -70,11 +70,11 @@ const OPERATORS: &[(&str, &str)] = &[
 
 /// The operator a function stands for, as messages name it; empty for functions.
 pub fn operator_symbol(name: &str) -> &'static str {
-    OPERATORS.iter().find(|(own, _)| *own == name).map_or("", |(_, symbol)| symbol)
+    OPERATORS.iter().find(|(known, _)| *known == name).map_or("", |(_, symbol)| symbol)
 }
 
 /// The function that a binary operator stands for.
 pub fn operator_function(symbol: &str) -> Option<&'static str> {
-    let found = OPERATORS.iter().find(|(_, own)| *own == symbol).map(|(name, _)| *name);
+    let found = OPERATORS.iter().find(|(_, known)| *known == symbol).map(|(name, _)| *name);
     found.or((symbol == "^@").then_some("starts_with"))
 }

@@ -325,7 +325,9 @@ fn compare_key(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (Datum::Bytes(text), PgType::Jsonb) => {
             Datum::Bytes(Cow::Owned(quorate_types::json::key(text)?))
         }
-        (Datum::Bytes(value), PgType::Simple(own)) => Datum::Bytes(Cow::Owned(own.key(value))),
+        (Datum::Bytes(value), PgType::Simple(simple)) => {
+            Datum::Bytes(Cow::Owned(simple.key(value)))
+        }
         (value, ty @ PgType::Array(element)) => {
             Datum::Bytes(Cow::Owned(crate::arrays::array(value, ty)?.key(element.ty())?))
         }

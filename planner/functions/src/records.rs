@@ -19,14 +19,14 @@ fn name_in(arg: &Arg) -> SqlResult<&str> {
 /// The place and the type of a field.
 fn field(ty: PgType, name: &str) -> SqlResult<(usize, PgType)> {
     let shown = ty.sql_name();
-    let Some(own) = RowType::in_type(ty) else {
+    let Some(row_type) = RowType::in_type(ty) else {
         let message = format!(
             "column notation .{name} applied to type {shown}, which is not a composite type"
         );
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     };
-    let def = own.def();
-    let found = def.fields.iter().enumerate().find(|(_, (own, _))| own == name);
+    let def = row_type.def();
+    let found = def.fields.iter().enumerate().find(|(_, (field, _))| field == name);
     found.map(|(at, (_, ty))| (at, *ty)).ok_or_else(|| {
         let message = format!("column \"{name}\" not found in data type {shown}");
         SqlError::new(SqlState::UNDEFINED_COLUMN, message).about(Mention::Name, name)
@@ -38,7 +38,8 @@ pub fn assigned(value: &Arg, to: PgType) -> SqlResult<PgType> {
     if allowed(value.ty, to).is_some_and(|context| context <= Context::Assignment) {
         return Ok(to);
     }
-    let (to, from) = (to.sql_name(), value.ty.sql_name());
+    let to = to.sql_name();
+    let from = value.ty.sql_name();
     let message = format!("assignment requires type {to} but expression is of type {from}");
     Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
 }

@@ -219,8 +219,9 @@ impl Registry {
         let is = |(wanted, ty): (&PgType, &PgType)| {
             *wanted == ty.without_modifier() || *wanted == PgType::Text && ty.is_string()
         };
-        let fits =
-            |own: &Overload| own.args.len() == types.len() && own.args.iter().zip(types).all(is);
+        let fits = |overload: &Overload| {
+            overload.args.len() == types.len() && overload.args.iter().zip(types).all(is)
+        };
         let all = self.named(name);
         all.iter().find(|function| function.overload().is_some_and(fits)).or(all.first())
     }

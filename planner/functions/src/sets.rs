@@ -25,7 +25,7 @@ fn rows(values: Vec<Datum<'static>>) -> SqlResult<Rows> {
 
 pub(crate) fn define(all: &mut Registry) {
     let mut set = |definitions: &[&str], rule, code: Generator| {
-        definitions.iter().for_each(|own| all.define(*own, rule, &Code::Set(code)));
+        definitions.iter().for_each(|definition| all.define(*definition, rule, &Code::Set(code)));
     };
     for (ty, code) in [("int4", integers as Generator), ("int8", integers), ("numeric", numbers)] {
         let two = format!("generate_series({ty}, {ty}) {ty}");
@@ -85,13 +85,16 @@ fn of_arrays(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
 
 fn of_pairs(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     use PgType::{Json, Jsonb, Text};
-    let own = if name.starts_with("jsonb") { Jsonb } else { Json };
+    let json_type = if name.starts_with("jsonb") { Jsonb } else { Json };
     let (arg, ret) = match name {
         "pg_options_to_table" => (
             quorate_types::array::array_of(Text)?,
             pair(("option_name", Text), ("option_value", Text)),
         ),
-        _ => (own, pair(("key", Text), ("value", if name.ends_with("text") { Text } else { own }))),
+        _ => (
+            json_type,
+            pair(("key", Text), ("value", if name.ends_with("text") { Text } else { json_type })),
+        ),
     };
     let fits = matches!(args, [one] if one.ty == arg || one.ty == PgType::Unknown);
     Ok(fits.then(|| Resolved { args: vec![arg], ret }))
@@ -113,7 +116,8 @@ fn integers(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
 
 fn numbers(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
     let at = |i: usize, what: &str| {
-        let value = v.get(i).map_or(Ok(Numeric::of_int(1)), |own| number(own, call.types[i]))?;
+        let value =
+            v.get(i).map_or(Ok(Numeric::of_int(1)), |value| number(value, call.types[i]))?;
         let message = match value {
             Numeric::Finite { .. } => return Ok(value),
             Numeric::NaN => format!("{what} cannot be NaN"),
@@ -127,9 +131,11 @@ fn numbers(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
         Some(0) => return Err(zero_step()),
         _ => Ordering::Less,
     };
-    let next = move |value: &SqlResult<Numeric>| value.as_ref().ok().map(|own| own.add(&step));
-    let within =
-        move |own: &SqlResult<Numeric>| !own.as_ref().is_ok_and(|own| own.compare(&last) == beyond);
+    let next =
+        move |value: &SqlResult<Numeric>| value.as_ref().ok().map(|numeric| numeric.add(&step));
+    let within = move |next: &SqlResult<Numeric>| {
+        !next.as_ref().is_ok_and(|numeric| numeric.compare(&last) == beyond)
+    };
     let all = std::iter::successors(Some(Ok(first)), next).take_while(within);
     Ok(Box::new(all.map(|value| of_number(value?, PgType::Numeric(None)))))
 }
@@ -147,9 +153,9 @@ fn times(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
         Some(zone) => zone.add_interval(value, step),
         None => datetime::add_interval(value, step),
     };
-    let next = move |value: &SqlResult<i64>| value.as_ref().ok().map(|own| add(*own));
+    let next = move |value: &SqlResult<i64>| value.as_ref().ok().map(|last| add(*last));
     let within =
-        move |own: &SqlResult<i64>| !own.as_ref().is_ok_and(|own| own.cmp(&last) == beyond);
+        move |next: &SqlResult<i64>| !next.as_ref().is_ok_and(|number| number.cmp(&last) == beyond);
     let all = std::iter::successors(Some(Ok(first)), next).take_while(within);
     Ok(Box::new(all.map(|value| value.map(Datum::Int))))
 }
@@ -206,7 +212,7 @@ fn members(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
     let all = members.into_iter().map(|(key, node)| {
         let value = match (call.name.ends_with("text"), node.value) {
             (true, Json::Null) => Datum::Null,
-            (true, Json::String(own)) => of_string(own),
+            (true, Json::String(string)) => of_string(string),
             _ => of_string(&text[node.span.0..node.span.1]),
         };
         pack(call, &[of_string(key), value])
@@ -221,5 +227,5 @@ fn options(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
         pack(call, &[of_string(name.unwrap_or(option)), value.map_or(Datum::Null, of_string)])
     };
     let all = arrays::elements(&v[0], PgType::Text)?;
-    rows(all.iter().filter(|own| !own.is_null()).map(split).collect::<SqlResult<_>>()?)
+    rows(all.iter().filter(|value| !value.is_null()).map(split).collect::<SqlResult<_>>()?)
 }

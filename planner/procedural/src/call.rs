@@ -68,7 +68,8 @@ impl Activation {
             )
             .with_hint(hint));
         }
-        let (def, is_read_only) = (&call.def, outer.is_read_only || !call.is_volatile());
+        let def = &call.def;
+        let is_read_only = outer.is_read_only || !call.is_volatile();
         let (host, txn) = match host.refreshed() {
             Some((host, newer)) => (host, if is_read_only { txn } else { newer }),
             None => (host, txn),
@@ -116,7 +117,8 @@ pub fn call(
     args: Vec<Datum<'static>>,
     caller: &Run,
 ) -> BoxFuture<'static, SqlResult<Returned>> {
-    let (txn, outer) = (Arc::clone(&caller.txn), caller.nesting);
+    let txn = Arc::clone(&caller.txn);
+    let outer = caller.nesting;
     nested(async move {
         let mut activation = Activation::new(host, &call, txn, outer)?;
         let arguments = call.def.arguments.iter().zip(&mut activation.values);
@@ -138,13 +140,14 @@ pub fn call(
 
 /// The values of `TG_NAME` and the variables after it.
 fn about_trigger(Firing { trigger, event, .. }: &Firing) -> SqlResult<[Datum<'static>; 10]> {
-    let (def, schema, table) =
-        (&trigger.def, trigger.table.name.schema(), trigger.table.name.local());
+    let def = &trigger.def;
+    let schema = trigger.table.name.schema();
+    let table = trigger.table.name.local();
     let text = |text: &str| Datum::from(text.to_owned());
     let count = i32::try_from(def.arguments.len()).unwrap_or(i32::MAX);
     let arguments = PgArray {
         dimensions: vec![(count, 0)],
-        items: def.arguments.iter().map(|it| text(it)).collect(),
+        items: def.arguments.iter().map(|argument| text(argument)).collect(),
     };
     Ok([
         text(&def.name),
@@ -166,7 +169,8 @@ pub fn fire(
     firing: Firing,
     caller: &Run,
 ) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>> {
-    let (txn, outer) = (Arc::clone(&caller.txn), caller.nesting);
+    let txn = Arc::clone(&caller.txn);
+    let outer = caller.nesting;
     nested(async move {
         let call = firing
             .trigger
@@ -179,7 +183,8 @@ pub fn fire(
             .program
             .first_of_trigger
             .ok_or_else(|| SqlError::internal("no trigger function"))?;
-        let (about, [old, new]) = (about_trigger(&firing)?, firing.rows);
+        let about = about_trigger(&firing)?;
+        let [old, new] = firing.rows;
         activation.transition = firing.transition;
         let (rows, others) = activation.values[first..].split_at_mut(2);
         for (variable, row) in rows.iter_mut().zip([new, old]) {

@@ -36,8 +36,10 @@ fn type_of(
     call: &RoutineCall,
     host: &dyn Host,
 ) -> SqlResult<Declared> {
-    let (def, context) = (&call.def, host.context());
-    let (catalog, names) = (context.catalog, Names::new(context.catalog, context.path));
+    let def = &call.def;
+    let context = host.context();
+    let catalog = context.catalog;
+    let names = Names::new(context.catalog, context.path);
     Ok(match source {
         TypeSource::Argument(place) => {
             Declared::of(def.arguments[*place].ty, call.types[*place], catalog)
@@ -80,7 +82,8 @@ impl Compiled {
     /// # Errors
     /// `42601`
     pub fn new(call: &RoutineCall, host: &dyn Host) -> SqlResult<Self> {
-        let (def, catalog) = (Arc::clone(&call.def), host.context().catalog);
+        let def = Arc::clone(&call.def);
+        let catalog = host.context().catalog;
         let mut program = match def.language {
             Language::Sql => sql_body::compile(&def)?,
             Language::PlPgSql => parser::compile(&def)?,
@@ -99,8 +102,8 @@ impl Compiled {
             };
             declared.push(Declared { ty, domain });
         }
-        let (result, plans) =
-            (Declared::of(def.result, call.result, catalog), Plans::new(&program));
+        let result = Declared::of(def.result, call.result, catalog);
+        let plans = Plans::new(&program);
         let is_plain = program
             .variables
             .iter()

@@ -8,7 +8,8 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 /// # Errors
 /// `42704` if it has none.
 pub(crate) fn codes_of(name: &str) -> SqlResult<Vec<SqlState>> {
-    let all = include_str!("conditions.txt").split_whitespace().filter_map(|it| it.split_once('='));
+    let all =
+        include_str!("conditions.txt").split_whitespace().filter_map(|entry| entry.split_once('='));
     let codes: Vec<_> = all
         .filter(|(known, _)| *known == name)
         .filter_map(|(_, code)| SqlState::parse(code))

@@ -18,7 +18,8 @@ use crate::values::Content;
 impl Activation {
     /// The place of an instruction, as a line in the context of an error.
     fn context_of(&self, Instruction { line, what, .. }: &Instruction) -> String {
-        let (def, context) = (&self.compiled.def, self.host.context());
+        let def = &self.compiled.def;
+        let context = self.host.context();
         let name = match def.language {
             Language::Sql => {
                 return format!("SQL function \"{}\" statement {line}", def.name.local());
@@ -57,7 +58,7 @@ impl Activation {
             self.end_block(false).await?;
             let Op::Try(handlers) = &compiled.program.code[first].op else { continue };
             if let Some((_, handler)) =
-                handlers.conditions.iter().find(|(it, _)| catches(*it, error.sqlstate))
+                handlers.conditions.iter().find(|(state, _)| catches(*state, error.sqlstate))
             {
                 for (variable, text) in
                     (handlers.sqlstate..).zip([error.sqlstate.code(), &error.message])

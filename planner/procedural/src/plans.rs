@@ -180,10 +180,9 @@ impl Plan {
         limit: Option<i32>,
         host: &dyn Host,
     ) -> SqlResult<Self> {
-        let (binder, explains) = (
-            binder(host).with_variables(variables),
-            statement.text.get(..7).is_some_and(|it| it.eq_ignore_ascii_case("explain")),
-        );
+        let binder = binder(host).with_variables(variables);
+        let explains =
+            statement.text.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("explain"));
         let mut bound = match &statement.kind {
             _ if statement.as_of.is_some() => {
                 return Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine"));
@@ -211,14 +210,16 @@ impl Plan {
             return Err(SqlError::unsupported("WHERE CURRENT OF in a routine"));
         }
         if let (Body::Query(query), Some(rows)) = (&mut bound.body, limit) {
-            let (count, offset) = (Expr::int(rows), Expr::null(PgType::Int8));
+            let count = Expr::int(rows);
+            let offset = Expr::null(PgType::Int8);
             query.rel =
                 std::mem::take(&mut query.rel).then(Op::Limit { count, offset, ties: Vec::new() });
         }
-        let (inputs, columns) =
-            (std::mem::take(&mut bound.inputs), bound.results.take().map(Arc::from));
-        let (demands, calls, procedure) =
-            (Demands::of(&bound, host.context().catalog), bound.calls, bound.procedure.take());
+        let inputs = std::mem::take(&mut bound.inputs);
+        let columns = bound.results.take().map(Arc::from);
+        let demands = Demands::of(&bound, host.context().catalog);
+        let calls = bound.calls;
+        let procedure = bound.procedure.take();
         let plans = Variants::new(host.planning(), bound, &[], false)?;
         Ok(Self { inputs, demands, calls, work: Work::Statement { plans, columns, procedure } })
     }
@@ -299,7 +300,8 @@ impl Plans {
             return Ok(Arc::clone(plan));
         }
         let (plan, dependencies) = Dependencies::record(catalog, make);
-        let (plan, mut kept) = (Arc::new(plan?), self.queries[query].write());
+        let plan = Arc::new(plan?);
+        let mut kept = self.queries[query].write();
         kept.truncate(PLANS_MAX - 1);
         kept.insert(0, (Arc::clone(&plan), dependencies));
         Ok(plan)
@@ -316,7 +318,8 @@ impl Plans {
         }
         let make = || Plan::expression(binder(host).conversion(from, to)?);
         let (plan, dependencies) = Dependencies::record(catalog, make);
-        let (plan, mut all) = (Arc::new(plan?), self.conversions.write());
+        let plan = Arc::new(plan?);
+        let mut all = self.conversions.write();
         let kept = all.entry(from).or_default();
         kept.retain(|(known, _)| known != to);
         kept.push((to.clone(), (Arc::clone(&plan), dependencies)));

@@ -235,7 +235,8 @@ impl Program {
     /// A program without code, and the scope in which its arguments are visible.
     pub fn of_arguments(def: &RoutineDef, are_outputs_visible: bool) -> (Self, Scope) {
         let mut program = Self::default();
-        let (mut scope, mut number) = (program.add_name(None, def.name.local(), None), 0);
+        let mut scope = program.add_name(None, def.name.local(), None);
+        let mut number = 0;
         for (place, argument) in def.arguments.iter().enumerate() {
             program.add_variable(
                 argument.name.as_deref().unwrap_or_default(),

@@ -103,12 +103,17 @@ impl Activation {
     pub async fn add_value(&mut self, value: Option<QueryId>) -> SqlResult<()> {
         let compiled = Arc::clone(&self.compiled);
         if let Some(value) = value {
-            let wanted = Some(&compiled.result).filter(|it| RowType::in_type(it.ty).is_none());
+            let wanted =
+                Some(&compiled.result).filter(|declared| RowType::in_type(declared.ty).is_none());
             let value = self.evaluate(value, wanted).await?;
             return self.add_result(value).await;
         }
-        let outputs =
-            compiled.def.arguments.iter().zip(&self.values).filter(|(it, _)| it.mode.is_output());
+        let outputs = compiled
+            .def
+            .arguments
+            .iter()
+            .zip(&self.values)
+            .filter(|(argument, _)| argument.mode.is_output());
         let outputs = outputs
             .map(|(_, value)| Ok((value.datum(None)?, value.ty)))
             .collect::<SqlResult<Vec<_>>>()?;
@@ -121,7 +126,8 @@ impl Activation {
     }
 
     pub async fn return_variable(&mut self, variable: VariableId) -> SqlResult<()> {
-        let (value, wanted) = (&mut self.values[variable], &self.compiled.result);
+        let value = &mut self.values[variable];
+        let wanted = &self.compiled.result;
         if value.ty == wanted.ty && wanted.domain.is_none() {
             std::mem::swap(value, &mut self.result);
             return Ok(());
@@ -132,7 +138,8 @@ impl Activation {
 
     pub async fn return_query(&mut self, source: &Source) -> SqlResult<()> {
         let mut outcome = self.outcome(source, None, false).await?;
-        let (columns, wanted) = (outcome.columns(), self.compiled.result.ty);
+        let columns = outcome.columns();
+        let wanted = self.compiled.result.ty;
         let is_open = self.compiled.def.result == RoutineType::Pseudo(Pseudo::Record)
             && RowType::in_type(wanted).is_none();
         let row = if is_open { Some(record_of(&columns)?) } else { RowType::in_type(wanted) };

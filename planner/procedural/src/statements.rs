@@ -46,7 +46,8 @@ fn in_statement(error: SqlError, text: &str) -> SqlError {
 
 impl Activation {
     pub fn plan_of(&self, query: QueryId, limit: Option<i32>) -> SqlResult<Arc<Plan>> {
-        let (program, values) = (&self.compiled.program, &self.values);
+        let program = &self.compiled.program;
+        let values = &self.values;
         let sql = &program.queries[query];
         let visible = Visible { program, scope: sql.scope, values };
         self.plans.of(query, values, &*self.host, || {
@@ -89,8 +90,9 @@ impl Activation {
                 "query string argument of EXECUTE is null",
             )
         };
-        let (text, mut values, mut outcome) =
-            (self.text(*text).await?.ok_or_else(null)?, Vec::new(), Outcome::default());
+        let text = self.text(*text).await?.ok_or_else(null)?;
+        let mut values = Vec::new();
+        let mut outcome = Outcome::default();
         for value in using {
             let (value, ty) = self.evaluate(*value, None).await?;
             // As in PostgreSQL, a parameter has the default collation.
@@ -100,7 +102,9 @@ impl Activation {
             };
             values.push(Value::new(value, ty.uncollated())?);
         }
-        for statement in parse(&text)?.into_iter().filter(|it| it.kind != StatementKind::Empty) {
+        for statement in
+            parse(&text)?.into_iter().filter(|statement| statement.kind != StatementKind::Empty)
+        {
             outcome.count().await?;
             outcome = loop {
                 let using = Using(&values, &self.compiled.program);
@@ -151,7 +155,7 @@ impl Activation {
         source: &Source,
         destination: Option<&Destination>,
     ) -> SqlResult<()> {
-        let limit = destination.map(|it| if it.is_strict { 2 } else { 1 });
+        let limit = destination.map(|destination| if destination.is_strict { 2 } else { 1 });
         let plan = loop {
             let Source::Static(query) = source else { break None };
             let plan = self.plan_of(*query, limit).map_err(|error| self.planning_failed(error));
@@ -169,10 +173,8 @@ impl Activation {
                 return Err(SqlError::syntax("INTO used with a command that cannot return data"));
             }
             (Some(Destination { targets, is_strict }), _) => {
-                let (first, is_write) = (
-                    outcome.next().await?,
-                    plan.as_ref().is_some_and(|it| it.demands.command.is_some()),
-                );
+                let first = outcome.next().await?;
+                let is_write = plan.as_ref().is_some_and(|plan| plan.demands.command.is_some());
                 if first.is_none() && *is_strict {
                     return Err(SqlError::new(SqlState::NO_DATA_FOUND, "query returned no rows"));
                 }
@@ -208,8 +210,9 @@ impl Activation {
             return Ok(None);
         };
         let target = |(param, column): (&Option<usize>, &quorate_bind::tree::OutColumn)| {
-            let input = param.map(|param| plan.inputs[param]).filter(|it| {
-                it.field.is_none() && !self.compiled.program.variables[it.variable].is_constant
+            let input = param.map(|param| plan.inputs[param]).filter(|input| {
+                input.field.is_none()
+                    && !self.compiled.program.variables[input.variable].is_constant
             });
             input.map(|input| input.variable.into()).ok_or_else(|| SqlError::syntax(format!(
 "procedure parameter \"{}\" is an output parameter but corresponding argument is not \
@@ -284,7 +287,8 @@ impl Activation {
             }
             Work::Expression(_) => return Err(SqlError::internal("an expression as a statement")),
         };
-        let (demands, values) = (&plan.demands, using.unwrap_or(&self.values));
+        let demands = &plan.demands;
+        let values = using.unwrap_or(&self.values);
         let params = plan
             .inputs
             .iter()
@@ -302,7 +306,8 @@ impl Activation {
                 return Err(schema_changed());
             }
         }
-        let (txn, catalog) = (self.next_txn(), Arc::clone(self.host.context().catalog));
+        let txn = self.next_txn();
+        let catalog = Arc::clone(self.host.context().catalog);
         self.host.admit(demands, &*txn)?;
         let done = match effect {
             Some(_) => self.with_restarts(plans, txn, params).await,
@@ -329,9 +334,10 @@ impl Activation {
         mut txn: Arc<dyn KvTxn>,
         params: Vec<Datum<'static>>,
     ) -> Attempt {
-        let (mark, undo) =
-            (plans.first().planned().can_nest().then(|| txn.mark()), self.host.mark());
-        let (commands, mut restarts) = (self.host.commands_run(), 0);
+        let mark = plans.first().planned().can_nest().then(|| txn.mark());
+        let undo = self.host.mark();
+        let commands = self.host.commands_run();
+        let mut restarts = 0;
         let done = loop {
             let done = self.attempt(plans, Arc::clone(&txn), params.clone(), true).await;
             let may_restart =

@@ -46,7 +46,7 @@ pub struct Meter {
 
 impl Meter {
     pub(crate) fn start(actual: &Arc<Actual>, session: &Arc<dyn Session>) -> Self {
-        actual.change(|own| own.loops += 1);
+        actual.change(|counts| counts.loops += 1);
         let last = Mutex::new((session.clock_us(), false));
         Self { actual: Arc::clone(actual), session: Arc::clone(session), last }
     }
@@ -55,14 +55,14 @@ impl Meter {
     pub fn returned(&self, rows: u64) {
         let now = self.session.clock_us();
         let (before, has_rows) = std::mem::replace(&mut *self.last.lock(), (now, true));
-        self.actual.change(|own| {
-            (own.rows, own.total_us) = (own.rows + rows, own.total_us + now - before);
-            own.first_us += if has_rows { 0 } else { now - before };
+        self.actual.change(|counts| {
+            (counts.rows, counts.total_us) = (counts.rows + rows, counts.total_us + now - before);
+            counts.first_us += if has_rows { 0 } else { now - before };
         });
     }
 
     /// Counts rows that a scan has read.
     pub fn examined(&self, rows: u64) {
-        self.actual.change(|own| own.examined += rows);
+        self.actual.change(|counts| counts.examined += rows);
     }
 }

@@ -56,7 +56,8 @@ impl Demands {
         if before.stamp() == after.stamp() {
             return Ok(());
         }
-        let (mut left, mut seen) = (self.tables.clone(), std::collections::BTreeSet::new());
+        let mut left = self.tables.clone();
+        let mut seen = std::collections::BTreeSet::new();
         while let Some(id) = left.pop() {
             if !seen.insert(id) {
                 continue;

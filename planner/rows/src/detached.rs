@@ -51,9 +51,9 @@ impl Formula {
     pub fn new(expr: &Expr, columns: usize) -> SqlResult<Self> {
         let column =
             ColumnInfo { name: String::new(), ty: quorate_types::PgType::Unknown, domain: None };
-        let mut own = Detached::new(vec![column; columns]);
-        let (program, slots) = own.builder().program([expr])?;
-        Ok(Self { frame: own.frame, program, result: slots[0] })
+        let mut detached = Detached::new(vec![column; columns]);
+        let (program, slots) = detached.builder().program([expr])?;
+        Ok(Self { frame: detached.frame, program, result: slots[0] })
     }
 
     /// Sets the value of a column.

@@ -87,7 +87,8 @@ struct Loan {
 
 impl Drop for Loan {
     fn drop(&mut self) {
-        let Some(mut instance) = self.instance.take().filter(|own| !own.frame.is_spent) else {
+        let Some(mut instance) = self.instance.take().filter(|instance| !instance.frame.is_spent)
+        else {
             return;
         };
         let Instance { frame, root, writes, .. } = &mut *instance;
@@ -140,7 +141,8 @@ impl Executable {
                 None => triggers.push(bound.clone()),
             }
         }
-        let (planned, built) = (Arc::new(planned), AtomicU64::new(0));
+        let planned = Arc::new(planned);
+        let built = AtomicU64::new(0);
         let executable = Self { planned, pool: Mutex::default(), built, actions, triggers };
         executable.pool.lock().push(executable.build(false)?);
         Ok(Arc::new(executable))
@@ -160,8 +162,10 @@ impl Executable {
         let planned = &self.planned;
         let mut frame = Frame::new(planned.columns.len(), planned.params);
         let mut builder = Builder::new(&mut frame, planned, counts);
-        let shared = planned.ctes.iter().map(|own| {
-            own.as_ref().map_or(Ok(Shared::default()), |query| Shared::new(&mut builder, query))
+        let shared = planned.ctes.iter().map(|selection| {
+            selection
+                .as_ref()
+                .map_or(Ok(Shared::default()), |query| Shared::new(&mut builder, query))
         });
         let shared = shared.collect::<SqlResult<_>>()?;
         let writes =

@@ -342,7 +342,7 @@ impl Dependencies {
             return false;
         }
         let seen = self.seen.get_or_insert_with(|| vec![Datum::Null; self.slots.len()]);
-        seen.iter_mut().zip(&self.slots).for_each(|(own, slot)| own.assign(&frame[*slot]));
+        seen.iter_mut().zip(&self.slots).for_each(|(value, slot)| value.assign(&frame[*slot]));
         true
     }
 

@@ -22,9 +22,12 @@ struct Writes<'a> {
 
 impl<'a> Writes<'a> {
     fn of(modify: &'a Modify, leaf: &TableDef) -> Self {
-        let actions = || modify.actions.iter().chain(modify.conflict.iter().map(|it| &it.action));
+        let actions =
+            || modify.actions.iter().chain(modify.conflict.iter().map(|conflict| &conflict.action));
         let has = |effect| actions().any(|action| action.effect == effect);
-        let values = actions().filter(|it| it.effect == Effect::Update).flat_map(|it| &it.values);
+        let values = actions()
+            .filter(|action| action.effect == Effect::Update)
+            .flat_map(|action| &action.values);
         let assigned = values.filter_map(|(place, _)| modify.table.columns.get(*place));
         let generated = modify.table.columns.iter().filter(|column| column.generated.is_some());
         // A trigger may change any column, and a row may move to another partition.
@@ -40,7 +43,9 @@ impl<'a> Writes<'a> {
 
     fn updates_any(&self, table: &TableDef, key: &[ColumnId]) -> bool {
         let is_among = |names: &BTreeSet<&str>| {
-            key.iter().filter_map(|id| table.column(*id)).any(|it| names.contains(it.name.as_str()))
+            key.iter()
+                .filter_map(|id| table.column(*id))
+                .any(|column| names.contains(column.name.as_str()))
         };
         self.updates && self.columns.as_ref().is_none_or(is_among)
     }
@@ -114,7 +119,7 @@ pub fn relations_of<'a>(
     let anything = Writes { inserts: false, deletes: true, updates: true, columns: None };
     while let Some(id) = left.pop() {
         left.extend(
-            catalog.table_by_id(id).into_iter().flat_map(|it| all.follow_keys(it, &anything)),
+            catalog.table_by_id(id).into_iter().flat_map(|table| all.follow_keys(table, &anything)),
         );
     }
     all.modes.into_iter().collect()

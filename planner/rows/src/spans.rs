@@ -20,8 +20,8 @@ pub fn whole_prefix(prefix: &[u8]) -> Span {
 
 /// The keys that two spans have in common, if there are any.
 pub(crate) fn common(a: &Span, b: &Span) -> Option<Span> {
-    let own = Span::new((&a.start).max(&b.start).clone(), (&a.end).min(&b.end).clone());
-    (!own.is_empty()).then_some(own)
+    let overlap = Span::new((&a.start).max(&b.start).clone(), (&a.end).min(&b.end).clone());
+    (!overlap.is_empty()).then_some(overlap)
 }
 
 /// Sorts spans, and joins those that overlap or, unless they `stay_apart`, touch.
@@ -47,15 +47,15 @@ fn nearest<'v>(
     let is_number = |ty: PgType| matches!(ty.plain(), PgType::Numeric(_));
     if !is_number(from) && !is_number(to) || from == to {
         return Ok(match value {
-            Datum::Int(own) if !range.contains(own) => (None, own.cmp(&0)),
+            Datum::Int(number) if !range.contains(number) => (None, number.cmp(&0)),
             _ => (Some(value.borrowed()), Ordering::Equal),
         });
     }
     let wanted = exact(value, from)?;
     Ok(match quorate_types::order::nearest(&wanted, to) {
-        Some(own) => {
-            let order = wanted.compare(&exact(&own, to)?);
-            (Some(own), order)
+        Some(fitted) => {
+            let order = wanted.compare(&exact(&fitted, to)?);
+            (Some(fitted), order)
         }
         None => match (wanted.compare(&Numeric::ZERO), to) {
             // NaN is above every number.
@@ -78,7 +78,7 @@ pub(crate) fn append_exact(
         return Ok(false);
     }
     match nearest(value, from, to)? {
-        (Some(own), Ordering::Equal) => keyenc::encode(&own, to, key).map(|()| true),
+        (Some(fitted), Ordering::Equal) => keyenc::encode(&fitted, to, key).map(|()| true),
         _ => Ok(false),
     }
 }
@@ -103,9 +103,10 @@ fn enclosing(
     is_lower: bool,
 ) -> Option<Datum<'static>> {
     let moment = match (value, from.plain()) {
-        (Datum::Float8(own), _) if own.abs() < 1e15 => {
-            let single = if is_lower { (*own as f32).next_down() } else { (*own as f32).next_up() };
-            let whole = if is_lower { own.floor() } else { own.ceil() };
+        (Datum::Float8(number), _) if number.abs() < 1e15 => {
+            let single =
+                if is_lower { (*number as f32).next_down() } else { (*number as f32).next_up() };
+            let whole = if is_lower { number.floor() } else { number.ceil() };
             return Some(if to == PgType::Float4 {
                 Datum::Float4(single)
             } else {
@@ -116,7 +117,7 @@ fn enclosing(
         (Datum::Int(micros), _) => *micros,
         _ => return None,
     };
-    let moment = Some(moment).filter(|own| own.unsigned_abs() < 1 << 60)?;
+    let moment = Some(moment).filter(|micros| micros.unsigned_abs() < 1 << 60)?;
     let sign = i64::from(from.plain() == PgType::TimestampTz)
         - i64::from(to.plain() == PgType::TimestampTz);
     // Around a change of the clocks, either offset may apply.
@@ -143,14 +144,14 @@ pub(crate) fn narrow(span: &mut Span, prefix: &[u8], ty: PgType, edge: &Edge<'_>
         _ if value.is_null() => (value, from, is_inclusive),
         Some(_) => (value, from, is_inclusive),
         None => {
-            let Some(own) = enclosing(value, from, ty, is_lower) else { return Ok(()) };
-            widened = own;
+            let Some(enclosed) = enclosing(value, from, ty, is_lower) else { return Ok(()) };
+            widened = enclosed;
             (&widened, ty, true)
         }
     };
     let found = if value.is_null() { None } else { Some(nearest(value, from, ty)?) };
-    let (own, order) = match found {
-        Some((Some(own), order)) => (own, order),
+    let (fitted, order) = match found {
+        Some((Some(fitted), order)) => (fitted, order),
         Some((None, side)) if side.is_lt() == is_lower => return Ok(()),
         _ => {
             span.end = span.start.clone();
@@ -158,7 +159,7 @@ pub(crate) fn narrow(span: &mut Span, prefix: &[u8], ty: PgType, edge: &Edge<'_>
         }
     };
     let mut key = prefix.to_vec();
-    keyenc::encode(&own, ty, &mut key)?;
+    keyenc::encode(&fitted, ty, &mut key)?;
     let includes_own = if order.is_eq() { is_inclusive } else { order.is_lt() == is_lower };
     let edge = if includes_own == is_lower { Bytes::from(key) } else { prefix_end(&key) };
     match is_lower {

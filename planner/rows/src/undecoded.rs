@@ -25,7 +25,7 @@ impl Undecoded {
 
     /// Fills in the columns, for an error that shows the whole row.
     pub fn decode_into(&self, row: &mut [Datum<'static>], stored: &[u8]) -> SqlResult<()> {
-        let places = Vec::from_iter((0..self.by_place.len()).filter(|it| self.by_place[*it]));
+        let places = Vec::from_iter((0..self.by_place.len()).filter(|place| self.by_place[*place]));
         self.decoding.decode(&[], stored, |at, value| {
             row[places[at]].assign(value);
             Ok(())

@@ -113,7 +113,8 @@ impl Run {
 
     /// Whether a key lies between the first and the last one.
     pub fn spans(&self, key: &[u8]) -> bool {
-        key <= &self.last_key[..] && self.extents.first().is_some_and(|it| &*it.first_key <= key)
+        key <= &self.last_key[..]
+            && self.extents.first().is_some_and(|extent| &*extent.first_key <= key)
     }
 
     /// The number of blocks that begin at or below a key.

@@ -40,9 +40,9 @@ pub fn query_of(copy: &Copy, catalog: &CatalogSnapshot) -> SqlResult<String> {
     if table.materialized.is_some() {
         return wrong("materialized view");
     }
-    let own = table.visible_columns().filter(|column| column.generated.is_none());
+    let stored = table.visible_columns().filter(|column| column.generated.is_none());
     let columns: Vec<String> = match columns.as_slice() {
-        [] => own.map(|column| quoted(&column.name)).collect(),
+        [] => stored.map(|column| quoted(&column.name)).collect(),
         names => names.iter().map(|name| quoted(name)).collect(),
     };
     Ok(format!("SELECT {} FROM {}", columns.join(", "), name.sql_with_schema()))
@@ -76,7 +76,7 @@ impl Planner {
         let plan = || {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
             let (bound, columns) = binder.copy_from(table, columns, copy.condition.as_deref())?;
-            let calls = Vec::from_iter(bound.needs.iter().filter(|it| it.is_call()).cloned());
+            let calls = Vec::from_iter(bound.needs.iter().filter(|need| need.is_call()).cloned());
             let insert = Executable::new(self.planning(catalog, settings).plan(bound)?)?;
             Ok::<_, SqlError>((insert, columns, calls))
         };

@@ -142,7 +142,8 @@ impl Records {
             let Some((end, next)) = self.find_end(last && self.broken.is_none())? else {
                 return self.broken.clone().map_or(Ok(None), Err);
             };
-            let (from, line) = (self.from, self.lines + 1);
+            let from = self.from;
+            let line = self.lines + 1;
             self.lines += self.newlines(from, end) + 1;
             (self.from, self.at, self.line) = (next, next, line);
             let bytes = &self.text[from..end];
@@ -235,7 +236,9 @@ impl Records {
     fn csv(&self, line: &[u8]) -> SqlResult<Record> {
         let CopyOptions { delimiter, quote, escape, ref null, .. } = self.options;
         let mut fields = Vec::new();
-        let (mut field, mut quoted, mut inside) = (Vec::new(), false, false);
+        let mut field = Vec::new();
+        let mut quoted = false;
+        let mut inside = false;
         let mut bytes = line.iter().copied().peekable();
         loop {
             let byte = bytes.next();

@@ -141,7 +141,8 @@ impl RowMaker {
     fn check_names(&self, fields: &Fields) -> SqlResult<()> {
         let Fields::Text(names) = fields else { return Ok(()) };
         if names.len() != self.columns.len() {
-            let (got, expected) = (names.len(), self.columns.len());
+            let got = names.len();
+            let expected = self.columns.len();
             return Err(bad_copy(format!(
                 "wrong number of fields in header line: got {got}, expected {expected}"
             )));
@@ -157,7 +158,8 @@ impl RowMaker {
     }
 
     fn add(&mut self, fields: Fields, line: u64) -> SqlResult<()> {
-        let (given, wanted) = (fields.len(), self.columns.len());
+        let given = fields.len();
+        let wanted = self.columns.len();
         if matches!(fields, Fields::Binary(_)) && given != wanted {
             let message = format!("row field count is {given}, expected {wanted}");
             return Err(bad_copy(message).in_context(self.context(line, None)));

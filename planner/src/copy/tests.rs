@@ -162,7 +162,7 @@ proptest! {
         let mut writer = super::write::RowWriter::new(&options, columns);
         let mut file = Vec::new();
         for row in &rows {
-            let values = row.iter().map(|own| own.clone().map_or(Datum::Null, Datum::from));
+            let values = row.iter().map(|field| field.clone().map_or(Datum::Null, Datum::from));
             let values: Vec<_> = values.collect();
             writer.row(values.iter(), &mut file).expect("written");
         }

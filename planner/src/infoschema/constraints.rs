@@ -86,13 +86,14 @@ fn all(about: &About<'_>) -> Relation {
         ("initially_deferred", Text),
         ("enforced", Text),
     ]);
-    for own in constraints(about) {
-        let mut row = about.named(&own.name).to_vec();
-        row.extend(about.named(&own.table.name));
-        let key = own.table.foreign_keys.iter().find(|key| key.name == own.name.local());
-        let key = key.filter(|_| own.kind == "FOREIGN KEY");
+    for constraint in constraints(about) {
+        let mut row = about.named(&constraint.name).to_vec();
+        row.extend(about.named(&constraint.table.name));
+        let key =
+            constraint.table.foreign_keys.iter().find(|key| key.name == constraint.name.local());
+        let key = key.filter(|_| constraint.kind == "FOREIGN KEY");
         let (deferrable, deferred) = key.map_or((false, false), |k| (k.deferrable, k.deferred));
-        row.extend([text(own.kind), yes(deferrable), yes(deferred), yes(true)]);
+        row.extend([text(constraint.kind), yes(deferrable), yes(deferred), yes(true)]);
         out.push(row);
     }
     out
@@ -131,16 +132,17 @@ fn key_columns(about: &About<'_>) -> Relation {
         ("ordinal_position", Int4),
         ("position_in_unique_constraint", Int4),
     ]);
-    for own in constraints(about).into_iter().filter(|own| own.kind != "CHECK") {
-        for (i, column) in own.columns.iter().enumerate() {
-            let in_key = own.refers.as_ref().and_then(|(parent, columns)| {
+    for constraint in constraints(about).into_iter().filter(|constraint| constraint.kind != "CHECK")
+    {
+        for (i, column) in constraint.columns.iter().enumerate() {
+            let in_key = constraint.refers.as_ref().and_then(|(parent, columns)| {
                 let id = parent.column_named(columns.get(i)?)?.id;
                 let ids = columns.iter().filter_map(|name| Some(parent.column_named(name)?.id));
                 let index = key_index(parent, &ids.collect::<Vec<_>>())?;
                 index.columns.iter().position(|part| part.column == id)
             });
-            let mut row = about.named(&own.name).to_vec();
-            row.extend(about.named(&own.table.name));
+            let mut row = about.named(&constraint.name).to_vec();
+            row.extend(about.named(&constraint.table.name));
             row.extend([text(*column), place(i), in_key.map_or(Datum::Null, place)]);
             out.push(row);
         }
@@ -196,12 +198,12 @@ fn used_columns(about: &About<'_>) -> Relation {
         ("constraint_schema", Text),
         ("constraint_name", Text),
     ]);
-    for own in constraints(about) {
-        let (table, columns) = own.refers.unwrap_or((own.table, own.columns));
+    for constraint in constraints(about) {
+        let (table, columns) = constraint.refers.unwrap_or((constraint.table, constraint.columns));
         for column in columns {
             let mut row = about.named(&table.name).to_vec();
             row.push(text(column));
-            row.extend(about.named(&own.name));
+            row.extend(about.named(&constraint.name));
             out.push(row);
         }
     }

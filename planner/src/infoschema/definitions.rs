@@ -23,19 +23,20 @@ pub struct Definitions<'a>(pub &'a Arc<CatalogSnapshot>);
 /// Whether a relation is found without its schema.
 pub fn is_visible(name: &QualifiedName, path: &[String]) -> bool {
     let schema = name.schema();
-    schema == PG_CATALOG || path.iter().any(|own| own == schema)
+    schema == PG_CATALOG || path.iter().any(|listed| listed == schema)
 }
 
 /// Whether a view, a sequence or a system table has an oid.
 pub fn exists(catalog: &CatalogSnapshot, oid: u32) -> bool {
     let id = ObjectId::of_oid(oid);
     id.is_some_and(|id| catalog.name_by_id(id).is_some())
-        || layout::all().any(|(_, own)| own == oid)
+        || layout::all().any(|(_, known)| known == oid)
 }
 
 /// What gives relations their names in a session.
 pub fn names(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
-    let (catalog, path) = (Arc::clone(catalog), Arc::clone(path));
+    let catalog = Arc::clone(catalog);
+    let path = Arc::clone(path);
     Arc::new(move |oid| {
         let id = ObjectId::of_oid(oid);
         match id.and_then(|id| catalog.type_by_id(id)) {
@@ -75,7 +76,9 @@ impl<'a> Definitions<'a> {
         }
         self.0.id_of_relation(name).map(ObjectId::oid).or_else(|| {
             let (table, _) = self.0.index(name)?;
-            shown_indexes(table).find(|index| index.name == *name).map(|it| table.index_oid(it))
+            shown_indexes(table)
+                .find(|index| index.name == *name)
+                .map(|index| table.index_oid(index))
         })
     }
 
@@ -171,7 +174,7 @@ impl<'a> Definitions<'a> {
             let mut checks = user_types::base_of(def)?.checks.iter().enumerate();
             checks
                 .find(|(at, _)| parts::domain_check_oid(def, *at) == oid)
-                .map(|it| shown.check(it.1))
+                .map(|numbered| shown.check(numbered.1))
         };
         let found = owners(self.0, oid).into_iter().find_map(of_domain);
         found.or_else(|| self.tables(oid).find_map(of_table))

@@ -216,7 +216,8 @@ impl Dependencies<'_> {
     /// Adds the keys without which a standard body cannot be stored: those that it groups by, and
     /// those that it names after `ON CONFLICT`.
     fn keys_of_body(&mut self, def: &RoutineDef) {
-        let (catalog, path) = (self.catalog, public_alone());
+        let catalog = self.catalog;
+        let path = public_alone();
         let routine = object("pg_proc", def.id.oid());
         let grouped = match may_contain(&def.body, "group") {
             true => Build::stored(catalog, &path, &System).resolver().grouping_keys(def),

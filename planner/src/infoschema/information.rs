@@ -87,7 +87,8 @@ fn type_values(about: &About<'_>, column: &ColumnDef) -> [Datum<'static>; 10] {
     let [length, bytes] = [length, bytes].map(|count| count.map_or(Datum::Null, int));
     let [precision, radix, scale] = numeric_parts(column);
     let [ty, schema, name, ..] = names_of(column);
-    let (digits, database) = (digits_of(column.ty), text(about.database));
+    let digits = digits_of(column.ty);
+    let database = text(about.database);
     [ty, length, bytes, precision, radix, scale, digits, database, schema, name]
 }
 
@@ -145,7 +146,7 @@ fn columns(about: &About<'_>) -> Relation {
     let shown = |sql: &String| text(about.shown().expression(sql));
     for (id, table, columns) in tables.chain(views) {
         let writable =
-            about.catalog.view_by_id(id).map(|it| super::views::writable_columns(about, it));
+            about.catalog.view_by_id(id).map(|view| super::views::writable_columns(about, view));
         let mut writable = writable.map(Vec::into_iter);
         for (position, column) in (1..).zip(columns) {
             let default = column.default.as_ref().filter(|_| column.identity.is_none());
@@ -164,7 +165,7 @@ fn columns(about: &About<'_>) -> Relation {
                 column
                     .domain
                     .as_ref()
-                    .filter(|it| !it.is_array)
+                    .filter(|domain| !domain.is_array)
                     .map_or(Datum::Null, |_| text(about.database)),
                 domain_schema,
                 domain,
@@ -182,7 +183,7 @@ fn columns(about: &About<'_>) -> Relation {
             });
             row.extend(identity_values(sequence));
             let collated = quorate_types::collation::Collated::in_type(column.ty);
-            row.push(collated.map_or(Datum::Null, |it| text(&it.collation().name)));
+            row.push(collated.map_or(Datum::Null, |collated| text(&collated.collation().name)));
             out.push(row);
         }
     }
@@ -250,9 +251,9 @@ fn attributes(about: &About<'_>) -> Relation {
 fn schemata(about: &About<'_>) -> Relation {
     let mut out =
         Relation::new(&[("catalog_name", Text), ("schema_name", Text), ("schema_owner", Text)]);
-    let own = about.catalog.schemas().map(|def| def.name.local.as_str());
+    let created = about.catalog.schemas().map(|def| def.name.local.as_str());
     let built_in = ["public", "pg_catalog", "information_schema"].into_iter();
-    for schema in built_in.filter(|name| about.catalog.has_schema(name)).chain(own) {
+    for schema in built_in.filter(|name| about.catalog.has_schema(name)).chain(created) {
         out.push(vec![text(about.database), text(schema), text("quorate")]);
     }
     out

@@ -55,7 +55,7 @@ const LAYOUTS: &[Layout] = &[
 /// triggers count up from 64 times its id or its oid, with a high bit set.
 pub(crate) fn owners(catalog: &CatalogSnapshot, oid: u32) -> Vec<ObjectId> {
     let of_index = oid.checked_sub(1 << 31).map(|rest| ObjectId(u64::from(rest / 64)));
-    let of_others = [oid, oid & !(1 << 30)].map(|it| ObjectId::of_oid(it / 64));
+    let of_others = [oid, oid & !(1 << 30)].map(|number| ObjectId::of_oid(number / 64));
     let bases = of_others.into_iter().filter(|_| oid >= 1 << 30).chain([of_index]).flatten();
     // More than 64 parts reach into the oids of the next ids.
     let near = bases.flat_map(|id| catalog.tables_up_to(id).take(2).chain([id]));

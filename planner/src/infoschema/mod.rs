@@ -163,7 +163,7 @@ impl Relation {
             Arc::make_mut(rows)
                 .iter_mut()
                 .zip(oids)
-                .for_each(|(row, own)| row.push(oid(own.unwrap_or(0))));
+                .for_each(|(row, number)| row.push(oid(number.unwrap_or(0))));
         }
         table
     }
@@ -175,9 +175,9 @@ impl Relation {
             INFORMATION_SCHEMA => Datum::Null,
             _ => layout::missing(name, ty),
         };
-        let place = |name: &str| self.columns.iter().position(|(own, _)| *own == name);
+        let place = |name: &str| self.columns.iter().position(|(known, _)| *known == name);
         let others =
-            self.columns.iter().filter(|(name, _)| layout.iter().all(|(own, _)| own != name));
+            self.columns.iter().filter(|(name, _)| layout.iter().all(|(known, _)| known != name));
         let sources: Vec<_> = layout
             .iter()
             .chain(others)

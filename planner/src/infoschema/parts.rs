@@ -41,8 +41,8 @@ pub(super) fn check_oid(table: &TableDef, place: usize) -> u32 {
 /// The constraints of all tables: keys.
 fn keys<'a>(about: &About<'a>) -> impl Iterator<Item = (&'a TableDef, &'a IndexDef)> {
     let of = |table: &'a std::sync::Arc<TableDef>| {
-        let own = shown_indexes(table).filter(|index| index.constraint);
-        own.map(move |index| (table.as_ref(), index))
+        let keys = shown_indexes(table).filter(|index| index.constraint);
+        keys.map(move |index| (table.as_ref(), index))
     };
     about.tables().flat_map(of)
 }
@@ -295,7 +295,7 @@ fn collations(about: &About<'_>) -> Relation {
         ("collversion", Text),
     ]);
     let mut add = |id, name: &str, [schema, owner]: [Datum<'static>; 2], of: Option<&Collation>| {
-        let locale = of.and_then(|it| it.locale.as_ref());
+        let locale = of.and_then(|collation| collation.locale.as_ref());
         let bytewise = if locale.is_some() { Datum::Null } else { text("C") };
         out.push(vec![
             oid(id),
@@ -303,12 +303,13 @@ fn collations(about: &About<'_>) -> Relation {
             schema,
             owner,
             text(if locale.is_some() { "i" } else { "c" }),
-            boolean(of.is_none_or(|it| it.is_deterministic)),
+            boolean(of.is_none_or(|collation| collation.is_deterministic)),
             Datum::Int(-1),
             bytewise.clone(),
             bytewise,
             locale.map_or(Datum::Null, text),
-            of.filter(|_| locale.is_some()).map_or(Datum::Null, |it| text(&it.version)),
+            of.filter(|_| locale.is_some())
+                .map_or(Datum::Null, |collation| text(&collation.version)),
         ]);
     };
     let of_system = || [oid(11), oid(super::layout::OWNER_OID)];
@@ -323,13 +324,14 @@ fn collations(about: &About<'_>) -> Relation {
     let types = columns.map(|column| column.ty).chain(catalog.types().map(|def| def.ty()));
     let used = types.filter_map(|ty| Collated::in_type(element_of(ty).unwrap_or(ty)));
     let names: std::collections::BTreeSet<&str> =
-        used.map(|it| &*it.collation().name).chain(["und-x-icu"]).collect();
+        used.map(|collated| &*collated.collation().name).chain(["und-x-icu"]).collect();
     for collation in names.into_iter().filter_map(Collation::of_icu) {
         add(collation.oid(), &collation.name, of_system(), Some(&collation));
     }
     for def in about.catalog.collations() {
         let owner = super::roles::owner(about, quorate_catalog::roles::On::Object(def.id));
-        let (collation, schema) = (def.collation(), about.namespace(&def.name));
+        let collation = def.collation();
+        let schema = about.namespace(&def.name);
         add(collation.oid(), def.name.local(), [schema, owner], Some(collation));
     }
     out

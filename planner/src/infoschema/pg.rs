@@ -203,7 +203,8 @@ fn pg_inherits(about: &About<'_>) -> Relation {
             out.push(vec![oid(table.id.oid()), oid(of.parent.oid()), int(1), boolean(false)]);
             for index in shown_indexes(table) {
                 if let Some((parent, other)) = parent_index(about, table, index) {
-                    let (id, other) = (table.index_oid(index), parent.index_oid(other));
+                    let id = table.index_oid(index);
+                    let other = parent.index_oid(other);
                     out.push(vec![oid(id), oid(other), int(1), boolean(false)]);
                 }
             }
@@ -297,7 +298,8 @@ fn pg_namespace(about: &About<'_>) -> Relation {
     }
     for def in about.catalog.schemas() {
         let on = On::Object(def.id);
-        let (owner, rights) = (roles::owner(about, on), roles::rights(about, on));
+        let owner = roles::owner(about, on);
+        let rights = roles::rights(about, on);
         out.push(vec![oid(def.id.oid()), text(&def.name.local), owner, rights]);
     }
     out
@@ -348,11 +350,12 @@ fn pg_class(about: &About<'_>) -> Relation {
             let owner = on.map_or_else(|| oid(OWNER_OID), |on| roles::owner(about, on));
             let named = || about.catalog.table(name).and_then(|table| table.materialized.as_ref());
             let of = about.catalog.table(name).filter(|_| matches!(kind, "r" | "p"));
-            let (rules, of) =
-                (of.map(|table| &table.rules), of.and_then(|it| it.partition_of.as_ref()));
+            let rules = of.map(|table| &table.rules);
+            let of = of.and_then(|table| table.partition_of.as_ref());
             let is_attached =
                 |(table, index): (&Arc<TableDef>, _)| parent_index(about, table, index).is_some();
-            let unfilled = kind == "m" && named().is_some_and(|own| !own.populated);
+            let unfilled =
+                kind == "m" && named().is_some_and(|materialized| !materialized.populated);
             out.push(vec![
                 oid(id),
                 text(name.local()),
@@ -376,8 +379,8 @@ fn pg_class(about: &About<'_>) -> Relation {
                 boolean(kind == "v"),
                 boolean(refers),
                 boolean(false),
-                boolean(rules.is_some_and(|it| it.has_row_security)),
-                boolean(rules.is_some_and(|it| it.forces_row_security)),
+                boolean(rules.is_some_and(|rules| rules.has_row_security)),
+                boolean(rules.is_some_and(|rules| rules.forces_row_security)),
                 boolean(!unfilled),
                 text(if matches!(kind, "i" | "I") { "n" } else { "d" }),
                 on.map_or(Datum::Null, |on| roles::rights(about, on)),
@@ -413,7 +416,7 @@ fn pg_class(about: &About<'_>) -> Relation {
 
 /// Foreign keys count, as in PostgreSQL, where triggers enforce them: psql looks for them then.
 fn has_triggers(about: &About<'_>, table: &TableDef) -> bool {
-    let mut inherited = about.catalog.ancestors(table).flat_map(|it| &it.rules.triggers);
+    let mut inherited = about.catalog.ancestors(table).flat_map(|table| &table.rules.triggers);
     !table.rules.triggers.is_empty()
         || inherited.any(|trigger| trigger.is_for_each_row)
         || !table.foreign_keys.is_empty()
@@ -421,7 +424,10 @@ fn has_triggers(about: &About<'_>, table: &TableDef) -> bool {
 }
 
 fn method_oid(index: &IndexDef) -> u32 {
-    INDEX_METHODS.iter().find(|(name, _)| *name == index.method()).map_or(BTREE_OID, |own| own.1)
+    INDEX_METHODS
+        .iter()
+        .find(|(name, _)| *name == index.method())
+        .map_or(BTREE_OID, |method| method.1)
 }
 
 fn options(shown: Vec<String>) -> Datum<'static> {
@@ -726,7 +732,8 @@ fn pg_tablespace() -> Relation {
         ("spcacl", TEXTS),
         ("spcoptions", TEXTS),
     ]);
-    let (name, none) = (text("pg_default"), Datum::Null);
+    let name = text("pg_default");
+    let none = Datum::Null;
     out.push(vec![oid(TABLESPACE_OID), name, oid(OWNER_OID), none.clone(), none]);
     out
 }

@@ -70,7 +70,7 @@ fn pg_policies(about: &About<'_>) -> Relation {
     ]);
     let shown = Shown { catalog: about.catalog, path: about.path, brackets: Brackets::All };
     let condition =
-        |sql: &Option<String>| sql.as_ref().map_or(Datum::Null, |it| text(shown.expression(it)));
+        |sql: &Option<String>| sql.as_ref().map_or(Datum::Null, |sql| text(shown.expression(sql)));
     for (_, table, def) in all(about.tables()) {
         let mut roles =
             Vec::from_iter(def.roles.iter().map(|id| about.catalog.access().name_of(*id)));

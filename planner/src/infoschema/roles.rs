@@ -63,8 +63,9 @@ pub(super) fn column_rights(
 ) -> Datum<'static> {
     let access = about.catalog.access();
     let mut all = access.of(On::Object(table)).into_iter().flat_map(|def| &def.columns);
-    all.find(|(id, _)| *id == column)
-        .map_or(Datum::Null, |(_, grants)| texts(grants.iter().map(|it| grant_shown(access, it))))
+    all.find(|(id, _)| *id == column).map_or(Datum::Null, |(_, grants)| {
+        texts(grants.iter().map(|grant| grant_shown(access, grant)))
+    })
 }
 
 /// The owner of an object.
@@ -85,8 +86,9 @@ pub(super) fn owner_name(about: &About<'_>, on: On) -> Datum<'static> {
 /// An object's access control list; NULL while it has the default privileges.
 pub(super) fn rights(about: &About<'_>, on: On) -> Datum<'static> {
     // `pg_dump` expects the privileges that PostgreSQL has granted on a new schema `public`.
-    let of_public =
-        || ["pg_database_owner=UC", "=U"].map(|own| format!("{own}/pg_database_owner")).to_vec();
+    let of_public = || {
+        ["pg_database_owner=UC", "=U"].map(|entry| format!("{entry}/pg_database_owner")).to_vec()
+    };
     let is_new = matches!(on, On::Public(_)) && about.catalog.access().of(on).is_none();
     shown(about.catalog.access(), on).or_else(|| is_new.then(of_public)).map_or(Datum::Null, texts)
 }
@@ -101,7 +103,7 @@ fn until(role: &RoleDef) -> Datum<'static> {
 fn settings(role: &RoleDef) -> Datum<'static> {
     match role.settings.as_slice() {
         [] => Datum::Null,
-        own => texts(own.iter().map(|(name, value)| format!("{name}={value}"))),
+        settings => texts(settings.iter().map(|(name, value)| format!("{name}={value}"))),
     }
 }
 
@@ -195,13 +197,13 @@ fn pg_db_role_setting(about: &About<'_>) -> Relation {
             .map(|on| access.row_of(on).settings)
             .unwrap_or_default();
         for role in [None].into_iter().chain(access.roles().map(|role| Some(role.id))) {
-            let own: Vec<String> = all
+            let settings: Vec<String> = all
                 .iter()
-                .filter(|own| own.role == role)
-                .map(|own| format!("{}={}", own.name, own.value))
+                .filter(|setting| setting.role == role)
+                .map(|setting| format!("{}={}", setting.name, setting.value))
                 .collect();
-            if !own.is_empty() {
-                out.push(vec![oid(number), oid(role.map_or(0, role_oid)), texts(own)]);
+            if !settings.is_empty() {
+                out.push(vec![oid(number), oid(role.map_or(0, role_oid)), texts(settings)]);
             }
         }
     }
@@ -217,7 +219,8 @@ fn pg_auth_members(about: &About<'_>) -> Relation {
     ]);
     for role in about.catalog.access().roles() {
         for member in &role.member_of {
-            let (of, first) = (oid(role_oid(member.of)), oid(super::layout::OWNER_OID));
+            let of = oid(role_oid(member.of));
+            let first = oid(super::layout::OWNER_OID);
             out.push(vec![of, oid(role.oid()), first, boolean(member.admin)]);
         }
     }

@@ -41,7 +41,8 @@ fn pg_language() -> Relation {
         ("lanpltrusted", Bool),
     ]);
     for (place, (name, id)) in LANGUAGES.into_iter().enumerate() {
-        let (is_procedural, is_trusted) = (name == Language::PlPgSql.name(), place >= 2);
+        let is_procedural = name == Language::PlPgSql.name();
+        let is_trusted = place >= 2;
         out.push(vec![
             oid(id),
             text(name),
@@ -72,7 +73,8 @@ fn pg_aggregate(about: &About<'_>) -> Relation {
         ("aggminvtransfn", Text),
         ("aggmfinalfn", Text),
     ];
-    let (mut out, catalog) = (Relation::new(COLUMNS), about.catalog);
+    let mut out = Relation::new(COLUMNS);
+    let catalog = about.catalog;
     let function = |function: Option<&SupportFunction>| match function {
         Some(SupportFunction::BuiltIn(name)) => text(name),
         Some(SupportFunction::Routine(id)) => text(
@@ -80,7 +82,9 @@ fn pg_aggregate(about: &About<'_>) -> Relation {
         ),
         None => text("-"),
     };
-    for (id, def) in catalog.routines().filter_map(|it| Some((it.id, it.aggregate.as_ref()?))) {
+    for (id, def) in
+        catalog.routines().filter_map(|routine| Some((routine.id, routine.aggregate.as_ref()?)))
+    {
         let mut row = vec![oid(id.oid()), text("n"), function(Some(&def.step))];
         row.extend([function(def.finish.as_ref()), boolean(def.has_extra_arguments)]);
         row.extend([text("r"), text("r"), oid(def.state.oid(catalog))]);
@@ -122,17 +126,20 @@ const PROC_COLUMNS: &[(&str, PgType)] = &[
 ];
 
 fn pg_proc(about: &About<'_>) -> Relation {
-    let (mut out, catalog) = (Relation::new(PROC_COLUMNS), about.catalog);
+    let mut out = Relation::new(PROC_COLUMNS);
+    let catalog = about.catalog;
     let brackets = Brackets::All;
     for def in catalog.routines() {
-        let (properties, arguments, on) = (&def.properties, &def.arguments, On::Object(def.id));
+        let properties = &def.properties;
+        let arguments = &def.arguments;
+        let on = On::Object(def.id);
         let number = |digits: &Option<String>, default| {
             float(digits.as_ref().and_then(|digits| digits.parse().ok()).unwrap_or(default))
         };
         let only_if = |is_set: bool, value| if is_set { value } else { Datum::Null };
         let has_modes = arguments.iter().any(|argument| argument.mode != Mode::In);
         let variadic = arguments.iter().find(|argument| argument.mode == Mode::Variadic);
-        let element = variadic.and_then(|it| element_of(it.ty.values(catalog).ok()??));
+        let element = variadic.and_then(|argument| element_of(argument.ty.values(catalog).ok()??));
         let all_types = arguments.iter().map(|argument| oid(argument.ty.oid(catalog))).collect();
         let mode = |argument: &Argument| ["i", "o", "b", "v", "t"][argument.mode as usize].into();
         let names = arguments.iter().map(|argument| argument.name.clone().unwrap_or_default());
@@ -227,7 +234,9 @@ pub(super) fn parameters(about: &About<'_>) -> Relation {
             let default = argument.default.as_ref().map(|sql| about.shown().expression(sql));
             let mut row = about.named(&specific_name(def)).to_vec();
             row.extend([infoschema::int(position), text(mode), yes(false), yes(false)]);
-            row.extend([argument.name.clone(), default].map(|it| it.map_or(Datum::Null, text)));
+            row.extend(
+                [argument.name.clone(), default].map(|value| value.map_or(Datum::Null, text)),
+            );
             row.push(text(about.database));
             row.extend(type_names(about, argument.ty));
             out.push(row);

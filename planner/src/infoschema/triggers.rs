@@ -31,8 +31,8 @@ pub(super) fn trigger_oid(table: &TableDef, place: usize) -> u32 {
 impl About<'_> {
     /// The tables and views that have triggers.
     pub(super) fn with_triggers(&self) -> Vec<Arc<TableDef>> {
-        let tables = self.tables().filter(|it| !it.rules.triggers.is_empty()).cloned();
-        let views = self.views().filter(|it| !it.rules.triggers.is_empty());
+        let tables = self.tables().filter(|table| !table.rules.triggers.is_empty()).cloned();
+        let views = self.views().filter(|view| !view.rules.triggers.is_empty());
         tables.chain(views.map(|view| Arc::new(view.as_table()))).collect()
     }
 }
@@ -101,11 +101,16 @@ fn pg_trigger(about: &About<'_>) -> Relation {
             oid(function),
             Datum::Int(events + i64::from(def.is_for_each_row) + [2, 0, 64][def.timing as usize]),
             text(["O", "R", "A", "D"][enabled as usize]),
-            boolean(def.constraint.is_some_and(|it| it != Deferral::NotDeferrable)),
+            boolean(def.constraint.is_some_and(|deferral| deferral != Deferral::NotDeferrable)),
             boolean(def.constraint == Some(Deferral::InitiallyDeferred)),
             Datum::Int(i64::try_from(def.arguments.len()).unwrap_or_default()),
             vector(columns, Int2),
-            text(def.arguments.iter().flat_map(|it| [it.as_str(), "\0"]).collect::<String>()),
+            text(
+                def.arguments
+                    .iter()
+                    .flat_map(|argument| [argument.as_str(), "\0"])
+                    .collect::<String>(),
+            ),
             optional(def.condition.as_ref()),
             optional(def.old_table.as_ref()),
             optional(def.new_table.as_ref()),
@@ -138,7 +143,8 @@ pub(super) fn information(about: &About<'_>) -> Relation {
     let shown = Shown { catalog: about.catalog, path: about.path, brackets: Brackets::All };
     let relations = about.with_triggers();
     for (_, table, def) in all(relations.iter()) {
-        let (schema, name) = (table.name.schema(), table.name.local());
+        let schema = table.name.schema();
+        let name = table.name.local();
         for event in def.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
             let is_earlier = |other: &&TriggerDef| {
                 other.name <= def.name

@@ -41,12 +41,12 @@ fn category(ty: PgType) -> &'static str {
         PgType::Enum(_) => "E",
         PgType::Simple(Simple::Inet | Simple::Cidr) => "I",
         PgType::Simple(Simple::Money | Simple::RegConfig | Simple::RegProc) => "N",
-        own if own.is_number() || own.is_oid() => "N",
+        other if other.is_number() || other.is_oid() => "N",
         PgType::Void => "P",
         PgType::Simple(Simple::Range(_) | Simple::Multirange(_)) => "R",
         PgType::Byte => "Z",
         PgType::Simple(Simple::Citext) => "S",
-        own if own.is_string() => "S",
+        other if other.is_string() => "S",
         PgType::Interval => "T",
         PgType::Simple(Simple::Bit(_) | Simple::VarBit(_)) => "V",
         PgType::Unknown => "X",
@@ -56,7 +56,7 @@ fn category(ty: PgType) -> &'static str {
 
 fn alignment(ty: PgType) -> &'static str {
     match (ty.plain(), ty.typlen()) {
-        (PgType::Array(_), _) if element_of(ty).is_some_and(|own| alignment(own) == "d") => "d",
+        (PgType::Array(_), _) if element_of(ty).is_some_and(|ty| alignment(ty) == "d") => "d",
         (PgType::Name | PgType::Uuid, _) | (_, 1) => "c",
         (_, 2) => "s",
         (PgType::Simple(Simple::MacAddr8), _) => "i",
@@ -73,7 +73,7 @@ pub(super) fn pseudo_types() -> impl Iterator<Item = Vec<Datum<'static>>> {
         (2278, "void", 4, 0, "p", "P", "i"),
     ];
     let others = Pseudo::all().filter(|pseudo| *pseudo != Pseudo::Record);
-    let others = others.map(|it| (it.oid(), it.name(), 4, 0, "p", "P", "i"));
+    let others = others.map(|pseudo| (pseudo.oid(), pseudo.name(), 4, 0, "p", "P", "i"));
     types.into_iter().chain(others).map(|(id, name, length, array, storage, category, align)| {
         let mut row = vec![oid(id), text(name), oid(PG_CATALOG_OID), oid(OWNER_OID)];
         row.extend([Datum::Int(length), text("p"), oid(0), oid(0), oid(array), oid(0), text(",")]);

@@ -36,11 +36,11 @@ fn labels(about: &About<'_>) -> Relation {
         ("enumlabel", Name),
     ]);
     for def in about.types() {
-        let TypeKind::Enum(own) = def.kind else { continue };
-        for (i, (place, label)) in own.def().labels.iter().enumerate() {
+        let TypeKind::Enum(enum_type) = def.kind else { continue };
+        for (i, (place, label)) in enum_type.def().labels.iter().enumerate() {
             // Unique to each label, and stable for as long as the label exists.
-            let id = own.def().oid.wrapping_add((place >> 16) as u32) | 1 << 31;
-            out.push(vec![oid(id), oid(own.def().oid), float(i as f32 + 1.0), text(label)]);
+            let id = enum_type.def().oid.wrapping_add((place >> 16) as u32) | 1 << 31;
+            out.push(vec![oid(id), oid(enum_type.def().oid), float(i as f32 + 1.0), text(label)]);
         }
     }
     out
@@ -151,7 +151,7 @@ fn defined_name(ty: PgType) -> Option<QualifiedName> {
 pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
     let shown = match column.ty {
         ty if ty.is_of_a_user() => "USER-DEFINED",
-        PgType::Array(own) if !own.is_vector() => "ARRAY",
+        PgType::Array(element) if !element.is_vector() => "ARRAY",
         ty if quorate_functions::extensions::has_type(ty) => "USER-DEFINED",
         ty => ty.sql_name(),
     };
@@ -199,11 +199,11 @@ pub(super) fn kind_of(ty: PgType) -> &'static str {
 /// Composite types with their fields as columns. Each is a relation, too, under the same oid.
 pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnDef>)> {
     let columns = |def: &'a std::sync::Arc<TypeDef>| {
-        let TypeKind::Composite(own) = def.kind else { return None };
+        let TypeKind::Composite(row_type) = def.kind else { return None };
         let column = |(id, (name, ty)): (u32, &(String, PgType))| {
             ColumnDef::of(quorate_catalog::ColumnId(id), name.clone(), *ty)
         };
-        Some((&**def, (1..).zip(&own.def().fields).map(column).collect()))
+        Some((&**def, (1..).zip(&row_type.def().fields).map(column).collect()))
     };
     about.types().filter_map(columns).collect()
 }
@@ -212,14 +212,16 @@ pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnD
 pub(super) fn add_types(about: &About<'_>, out: &mut Relation) {
     let tables = about.catalog.tables_as_types();
     for def in about.types().map(AsRef::as_ref).chain(&tables) {
-        let (ty, domain) = (def.ty(), base_of(def));
+        let ty = def.ty();
+        let domain = base_of(def);
         let array = Element::of(ty);
         let mut add =
             |ty: PgType, id: u32, name: QualifiedName, kind: &str, element: u32, array: u32| {
                 let domain = domain.filter(|_| kind == "d");
                 let inner = domain.and_then(|domain| domain.base.as_ref());
                 let plain = domain.filter(|_| inner.is_none()).map(|domain| domain.ty);
-                let base = inner.map(|it| it.type_oid()).or(plain.map(|ty| ty.oid())).unwrap_or(0);
+                let base =
+                    inner.map(|domain| domain.type_oid()).or(plain.map(|ty| ty.oid())).unwrap_or(0);
                 let default = domain.and_then(|domain| domain.default.as_ref());
                 let functions =
                     io_functions::names(name.local(), kind, domain.map_or("", |d| d.ty.typname()));
@@ -250,7 +252,8 @@ pub(super) fn add_types(about: &About<'_>, out: &mut Relation) {
                 out.push(row);
             };
         let kind = if domain.is_some() { "d" } else { kind_of(ty) };
-        let of_array = array.map_or(0, |it| domain.map_or(it.array_oid(), |_| def.id.oid() + 1));
+        let of_array =
+            array.map_or(0, |element| domain.map_or(element.array_oid(), |_| def.id.oid() + 1));
         add(ty, def.id.oid(), def.name.clone(), kind, 0, of_array);
         if let Some(array) = array {
             let name = def.name.with_local(&format!("_{}", def.name.local()));

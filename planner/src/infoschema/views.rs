@@ -144,15 +144,15 @@ fn materialized(about: &About<'_>) -> Relation {
         ("definition", Text),
     ]);
     for table in about.tables() {
-        let Some(own) = &table.materialized else { continue };
+        let Some(materialized) = &table.materialized else { continue };
         out.push(vec![
             text(table.name.schema()),
             text(table.name.local()),
             owner_name(about, On::Object(table.id)),
             Datum::Null,
             boolean(table.indexes.len() > 1),
-            boolean(own.populated),
-            text(about.shown().query(&own.sql)),
+            boolean(materialized.populated),
+            text(about.shown().query(&materialized.sql)),
         ]);
     }
     out
@@ -235,14 +235,15 @@ pub(super) fn information(about: &About<'_>) -> Relation {
             text(view.name.schema()),
             text(view.name.local()),
             text(about.shown().query(&view.sql)),
-            text(view.check_option.map_or("none", |it| it.word()).to_uppercase()),
+            text(view.check_option.map_or("none", |option| option.word()).to_uppercase()),
         ];
         let is_updatable = writable_columns(about, view).contains(&true);
         row.extend([yes(is_updatable), yes(is_updatable)]);
         row.extend([TriggerEvent::Update, TriggerEvent::Delete, TriggerEvent::Insert].map(
             |event| {
                 let mut triggers = view.rules.triggers.iter();
-                yes(triggers.any(|it| it.is_for_each_row && it.events.contains(&event)))
+                yes(triggers
+                    .any(|trigger| trigger.is_for_each_row && trigger.events.contains(&event)))
             },
         ));
         out.push(row);

@@ -33,8 +33,9 @@ pub(super) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     }
     // `FROM CURRENT` has no value yet. The session's settings are in force anyway.
     let mut new = new.clone();
-    new.properties.retain(|it| {
-        !matches!(it, Property::Set(name, values) if values.is_empty() || name == SESSION_USER)
+    new.properties.retain(|property| match property {
+        Property::Set(name, values) => !values.is_empty() && name != SESSION_USER,
+        _ => true,
     });
     let def = Arc::new(new.definition(build.catalog, ObjectId(u64::MAX))?);
     let catalog = catalog_for_body(&new, &def, build)?;
@@ -43,7 +44,7 @@ pub(super) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
         if ty == RoutineType::Pseudo(Pseudo::Record) { Ok(PgType::Unknown) } else { type_of(ty) }
     };
     let types: Arc<[PgType]> =
-        def.arguments.iter().map(|it| of_argument(it.ty)).collect::<SqlResult<_>>()?;
+        def.arguments.iter().map(|argument| of_argument(argument.ty)).collect::<SqlResult<_>>()?;
     let call = RoutineCall::new(Arc::clone(&def), types, type_of(def.result)?)?;
     let context = RunContext::of_role(&catalog, FIRST, Arc::clone(build.path));
     let session = SessionValues {

@@ -135,7 +135,7 @@ impl Prepared {
     pub fn course(&self, values: Values<'_>) -> Course {
         let mut known = self.home(values.2).lock();
         known.executions = known.executions.wrapping_add(1);
-        let is_lost = known.table.is_some() && known.scores.iter().all(|it| *it < SCORE_MIN);
+        let is_lost = known.table.is_some() && known.scores.iter().all(|score| *score < SCORE_MIN);
         let one_in = if is_lost { RELEARNED_ONE_IN } else { OBSERVED_ONE_IN };
         if known.executions <= OBSERVED_FIRST || known.executions.is_multiple_of(one_in) {
             return Course::Observe;
@@ -165,7 +165,7 @@ impl Prepared {
         known.reach = Reach::of(tables);
         for (at, score) in known.scores.iter_mut().enumerate() {
             let is_hit =
-                first.is_some_and(|(it, table)| self.bucket(table, values, at) == Some(it));
+                first.is_some_and(|(bucket, table)| self.bucket(table, values, at) == Some(bucket));
             *score = (*score - *score / 4).saturating_add(if is_hit { HIT } else { 0 });
         }
         if let Some((_, table)) = first {

@@ -163,17 +163,18 @@ impl Prepared {
         mut context: ExecContext,
         lifted: &[Literal],
     ) -> SqlResult<Execution> {
-        let (mut params, own) = (std::mem::take(&mut context.params), self.param_types.len());
+        let mut params = std::mem::take(&mut context.params);
+        let declared = self.param_types.len();
         let is_generic = self.explain.is_some_and(|explain| explain.generic && !explain.analyze);
-        if params.len() < own && !is_generic {
+        if params.len() < declared && !is_generic {
             let message = format!(
-                "bind message supplies {} parameters, but prepared statement requires {own}",
+                "bind message supplies {} parameters, but prepared statement requires {declared}",
                 params.len()
             );
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
         let key = params.pop_if(|_| self.current_of.is_some());
-        params.truncate(own);
+        params.truncate(declared);
         if !self.lifted_types.is_empty() {
             let mut values =
                 lifted.iter().zip(&self.lifted_types).map(|(literal, ty)| literal.value_as(*ty));

@@ -176,7 +176,8 @@ impl Planner {
         (plan, dependencies): (Prepared, Dependencies),
     ) -> Arc<Prepared> {
         key.settings.viewer = plan.demands.viewer;
-        let (text, plan) = (key.statement.len(), Arc::new(plan));
+        let text = key.statement.len();
+        let plan = Arc::new(plan);
         self.cache.insert(key, Arc::new(Kept { plan: Arc::clone(&plan), dependencies }), text);
         plan
     }
@@ -271,9 +272,9 @@ impl Planner {
         }
         let mut types = params.to_vec();
         types.resize(statement.params.max(params.len()), None);
-        let own = types.len();
+        let declared = types.len();
         let plan = |tree: ast::Statement, types, lifted| {
-            let plan = || self.plan(&tree, (catalog, settings), (types, own), lifted);
+            let plan = || self.plan(&tree, (catalog, settings), (types, declared), lifted);
             let (plan, dependencies) = Dependencies::record(catalog, || guarded(plan).flatten());
             plan.map(|plan| (plan, dependencies))
         };
@@ -293,18 +294,20 @@ impl Planner {
         &self,
         tree: &ast::Statement,
         (catalog, settings): (&Arc<CatalogSnapshot>, &Settings),
-        (params, own): (Vec<Option<PgType>>, usize),
+        (params, declared): (Vec<Option<PgType>>, usize),
         lifted: &[Literal],
     ) -> SqlResult<Prepared> {
-        let ((explain, tree), count) = (explain::options_of(tree)?, params.len());
+        let (explain, tree) = explain::options_of(tree)?;
+        let count = params.len();
         let build = settings.build(catalog);
         let bound = build.binder(settings.purpose(), params).leasing_row_types().statement(tree)?;
         // The first plan is made for the literals at hand, unless the client's values come first.
-        let literals = lifted.iter().zip(&bound.params[own..count]).take_while(|_| own == 0);
+        let literals =
+            lifted.iter().zip(&bound.params[declared..count]).take_while(|_| declared == 0);
         let values: Vec<_> =
             literals.map_while(|(literal, ty)| literal.value_as(*ty).ok()).collect();
         let planning = self.planning(catalog, settings);
-        Prepared::of(bound, planning, explain, (own..count, &values))
+        Prepared::of(bound, planning, explain, (declared..count, &values))
     }
 
     /// The triggers that a statement fires, if it is a `TRUNCATE`, and the privileges for them.
@@ -323,7 +326,8 @@ impl Planner {
         // The statement reports its own errors.
         let names =
             truncated(catalog, names, *cascade, &mut Default::default()).unwrap_or_default();
-        let (mut all, mut needs) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut needs = Vec::new();
         for table in names.iter().filter_map(|name| catalog.table(name)) {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
             let bind = || binder.truncate_triggers(table);

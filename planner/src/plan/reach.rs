@@ -47,7 +47,8 @@ impl Reach {
     pub(super) fn of<'a>(tables: impl Iterator<Item = &'a Arc<TableDef>>) -> Option<Arc<Self>> {
         let mut tables = tables.filter(|table| !table.is_reference());
         let table = Arc::clone(tables.next()?);
-        let (span, mut others) = (span_of(&table), Vec::from_iter(tables.map(|it| span_of(it))));
+        let (span, mut others) =
+            (span_of(&table), Vec::from_iter(tables.map(|table| span_of(table))));
         others.sort_unstable();
         others.dedup();
         others.retain(|other| *other != span);
@@ -78,7 +79,7 @@ impl Prepared {
             return Known::Stays;
         }
         let used = self.demands.relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id));
-        let tables = outline.tables.iter().chain(used.filter(|it| it.partitioning.is_none()));
+        let tables = outline.tables.iter().chain(used.filter(|table| table.partitioning.is_none()));
         match Reach::of(tables).filter(|_| outline.is_short) {
             Some(reach) => Known::Tables(reach),
             None if outline.is_short && outline.tables.is_empty() => Known::Nothing,

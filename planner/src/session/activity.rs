@@ -153,8 +153,8 @@ pub trait ActivityAccess: fmt::Debug + Send + Sync {
 
 /// The value of a column of `pg_stat_activity`.
 fn value(row: &ActivityRow, column: &str) -> Datum<'static> {
-    let address = |own: std::net::SocketAddr| {
-        from_text(&own.ip().to_string(), PgType::Simple(Simple::Inet)).ok()
+    let address = |address: std::net::SocketAddr| {
+        from_text(&address.ip().to_string(), PgType::Simple(Simple::Inet)).ok()
     };
     match column {
         "datname" => text(&row.database),
@@ -162,7 +162,9 @@ fn value(row: &ActivityRow, column: &str) -> Datum<'static> {
         "usename" => text(&row.user),
         "application_name" => text(&row.application),
         "client_addr" => row.address.and_then(address).unwrap_or(Datum::Null),
-        "client_port" => row.address.map_or(Datum::Null, |own| Datum::Int(own.port().into())),
+        "client_port" => {
+            row.address.map_or(Datum::Null, |address| Datum::Int(address.port().into()))
+        }
         "backend_start" => Datum::Int(row.begun),
         "xact_start" => row.transaction.map_or(Datum::Null, Datum::Int),
         "query_start" => row.statement.map_or(Datum::Null, Datum::Int),
@@ -207,7 +209,8 @@ fn is_for(catalog: &CatalogSnapshot, role: ObjectId, user: &str) -> bool {
 /// Whether the asking session may see what the sessions of a user do.
 fn is_shown(session: &SessionValues, user: &str) -> bool {
     let stats = READ_ALL_STATS;
-    let (catalog, role) = (&session.context.catalog, session.context.role);
+    let catalog = &session.context.catalog;
+    let role = session.context.role;
     is_for(catalog, role, user) || catalog.access().has_rights_of(role, stats)
 }
 
@@ -303,7 +306,7 @@ pub(super) fn advice(session: &SessionValues, table: &SystemTable) -> Rows {
     let mut all = session.activity.as_ref().map_or_else(Vec::new, |access| access.statements());
     all.retain(|row| row.commits_in_ranges > 0 && is_shown(session, &row.user));
     all.sort_by_key(|row| -row.commits_in_ranges);
-    let unless_empty = |it: &str| if it.is_empty() { Datum::Null } else { text(it) };
+    let unless_empty = |value: &str| if value.is_empty() { Datum::Null } else { text(value) };
     rows(&all, table, |row, column| match (column, &row.advice) {
         ("datname", _) => text(&row.database),
         ("usename", _) => text(&row.user),
@@ -335,8 +338,11 @@ fn access_of(session: &SessionValues) -> SqlResult<Arc<dyn ActivityAccess>> {
 
 /// `pg_cancel_backend` or `pg_terminate_backend`
 pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
-    let (access, pid, terminates) = (access_of(session)?, args[0].int()? as i32, name != CANCEL);
-    let (catalog, role) = (session.names().0.clone(), session.context.role);
+    let access = access_of(session)?;
+    let pid = args[0].int()? as i32;
+    let terminates = name != CANCEL;
+    let catalog = session.names().0.clone();
+    let role = session.context.role;
     let notices = session.notices.clone();
     Ok(Reply::Later(Box::pin(async move {
         let user = access.user_of(pid).await;
@@ -356,7 +362,8 @@ pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) ->
 
 /// `pg_blocking_pids`
 pub(super) fn blocking_pids(session: &SessionValues, pid: &Datum<'_>) -> SqlResult<Reply> {
-    let (access, pid) = (access_of(session)?, pid.int()? as i32);
+    let access = access_of(session)?;
+    let pid = pid.int()? as i32;
     Ok(Reply::Later(Box::pin(async move {
         let pids = access.blockers_of(pid).await.into_iter().map(|pid| Datum::Int(pid.into()));
         Ok(PgArray::of(pids.collect()).to_bytes(PgType::Int4)?.into())

@@ -26,7 +26,8 @@ pub struct RunContext {
 impl RunContext {
     /// The context of a role that no client has logged in as.
     pub fn of_role(catalog: &Arc<CatalogSnapshot>, role: ObjectId, path: Path) -> Self {
-        let (user, catalog) = (catalog.access().name_of(role).to_owned(), Arc::clone(catalog));
+        let user = catalog.access().name_of(role).to_owned();
+        let catalog = Arc::clone(catalog);
         let restriction = Restriction::OwnersCode;
         Self { role, session_user: user.clone(), user, catalog, path, restriction }
     }
@@ -61,7 +62,7 @@ impl Restriction {
     /// `42501` if it would leave its role.
     pub fn check_setting(self, name: &str) -> SqlResult<()> {
         let named = ["role", "session_authorization"].into_iter();
-        match named.filter(|_| self > Self::None).find(|it| it.eq_ignore_ascii_case(name)) {
+        match named.filter(|_| self > Self::None).find(|known| known.eq_ignore_ascii_case(name)) {
             Some(name) => Err(self.refusal(&format!("set parameter \"{name}\""))),
             None => Ok(()),
         }

@@ -85,7 +85,8 @@ impl Routines {
         settings: &crate::plan::Settings,
         link: Option<Arc<Link>>,
     ) -> Self {
-        let (past, placement) = (settings.past, settings.placement);
+        let past = settings.past;
+        let placement = settings.placement;
         let (overrides, generation, configured) = Default::default();
         let is_background = false;
         Self { bodies, past, placement, is_background, overrides, link, generation, configured }
@@ -161,7 +162,7 @@ impl SessionValues {
 
     /// A setting as the running routine sees it.
     pub(super) fn setting_in_use(&self, name: &str) -> Option<String> {
-        let setting = self.routines.as_ref().and_then(|it| it.overrides.setting(name));
+        let setting = self.routines.as_ref().and_then(|routines| routines.overrides.setting(name));
         setting.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
     }
 
@@ -195,7 +196,8 @@ impl SessionValues {
 
     /// The session with another role, which its code cannot leave, and with other settings.
     pub(super) fn overridden(&self, role: Option<ObjectId>, settings: &[(String, String)]) -> Self {
-        let (mut session, access) = (self.clone(), self.context.catalog.access());
+        let mut session = self.clone();
+        let access = self.context.catalog.access();
         let named = settings.iter().find(|(name, _)| name == "role").and_then(|(_, name)| {
             access.role_named(if name == "none" { &self.context.session_user } else { name })
         });
@@ -239,7 +241,8 @@ impl Host for SessionValues {
     }
 
     fn purpose(&self) -> Purpose {
-        let (routines, setting) = (self.hosting().0, self.setting_in_use("row_security"));
+        let routines = self.hosting().0;
+        let setting = self.setting_in_use("row_security");
         let is_off = |value: String| from_text(&value, PgType::Bool) == Ok(Datum::Bool(false));
         let viewer = Viewer { role: self.context.role, row_security: !setting.is_some_and(is_off) };
         Purpose { past: routines.past, viewer: Some(viewer), ..Purpose::default() }
@@ -292,7 +295,8 @@ impl Host for SessionValues {
 
     fn within(self: Arc<Self>, def: &RoutineDef) -> SqlResult<Arc<dyn Host>> {
         let (routines, catalog, _) = self.hosting();
-        let (properties, schema) = (&def.properties, def.name.schema());
+        let properties = &def.properties;
+        let schema = def.name.schema();
         if !properties.is_security_definer
             && properties.settings.is_empty()
             && (!routines.is_background || schema == PUBLIC)

@@ -137,7 +137,10 @@ impl Requests {
     /// Makes the routines go on with another state.
     pub fn publish(&self, mut session: Arc<SessionValues>, txn: Arc<dyn KvTxn>) {
         let generation = self.link.generation.fetch_add(1, Ordering::Relaxed) + 1;
-        Arc::make_mut(&mut session).routines.iter_mut().for_each(|it| it.generation = generation);
+        Arc::make_mut(&mut session)
+            .routines
+            .iter_mut()
+            .for_each(|routines| routines.generation = generation);
         *self.link.newest.lock() = Some((session, txn));
     }
 }

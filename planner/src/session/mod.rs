@@ -150,11 +150,11 @@ fn text_of<'a>(value: &'a Datum<'_>) -> &'a str {
 }
 
 fn oid_of(value: &Datum<'_>) -> Option<u32> {
-    value.int().ok().and_then(|own| u32::try_from(own).ok())
+    value.int().ok().and_then(|number| u32::try_from(number).ok())
 }
 
 fn oid(value: Option<u32>) -> Datum<'static> {
-    value.map_or(Datum::Null, |own| Datum::Int(own.into()))
+    value.map_or(Datum::Null, |number| Datum::Int(number.into()))
 }
 
 /// The rows of a system table, from a function that gives the value of a named column.
@@ -196,8 +196,8 @@ impl Session for SessionValues {
             SessionValue::BackendPid => Datum::Int(self.backend_pid.into()),
             SessionValue::Schema => {
                 let mut path = self.context.path.iter();
-                path.find(|own| !quorate_catalog::names::is_temporary(own))
-                    .map_or(Datum::Null, |own| text(own))
+                path.find(|schema| !quorate_catalog::names::is_temporary(schema))
+                    .map_or(Datum::Null, |schema| text(schema))
             }
         }
     }
@@ -242,7 +242,9 @@ impl Session for SessionValues {
             name if names::OF_RIGHTS.contains(&name) => {
                 rights::call(self.after_set_config().as_ref().unwrap_or(self), name, args)
             }
-            name if let Some((value, _)) = names::CHANGEABLE.iter().find(|it| it.1 == name) => {
+            name if let Some((value, _)) =
+                names::CHANGEABLE.iter().find(|entry| entry.1 == name) =>
+            {
                 Ok(self.after_set_config().as_ref().unwrap_or(self).value(*value))
             }
             name => return advisory::call(self, name, args),
@@ -287,8 +289,10 @@ impl Session for SessionValues {
     }
 
     fn is_replica(&self) -> bool {
-        let overridden =
-            self.routines.as_ref().and_then(|it| it.overrides.setting("session_replication_role"));
+        let overridden = self
+            .routines
+            .as_ref()
+            .and_then(|routines| routines.overrides.setting("session_replication_role"));
         overridden.map_or_else(
             || self.settings.as_ref().is_some_and(|settings| settings.is_replica()),
             |role| role == "replica",
@@ -297,7 +301,8 @@ impl Session for SessionValues {
 
     fn rows_of(self: Arc<Self>, table: Arc<SystemTable>) -> BoxFuture<'static, SqlResult<Rows>> {
         Box::pin(async move {
-            let (session, table) = (&*self, &*table);
+            let session = &*self;
+            let table = &*table;
             session.guest.iter().try_for_each(|guest| Err(guest.refusal()))?;
             Ok(match table.name.as_str() {
                 "pg_settings" => settings::all(session, table),

@@ -83,8 +83,8 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
         (CLOCK, _) => Datum::Int(session.clock_us()),
         _ if !args.is_empty() => return size(session, name, &args[0]),
         (_, None) => Datum::Null,
-        (_, Some(own)) if name.ends_with("port") => Datum::Int(own.port().into()),
-        (_, Some(own)) => from_text(&own.ip().to_string(), PgType::Simple(Simple::Inet))?,
+        (_, Some(address)) if name.ends_with("port") => Datum::Int(address.port().into()),
+        (_, Some(address)) => from_text(&address.ip().to_string(), PgType::Simple(Simple::Inet))?,
     }))
 }
 
@@ -93,7 +93,7 @@ fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply>
     let spans = match (name, oid_of(of)) {
         // The session sees only its own database.
         (DATABASE_SIZE, oid)
-            if oid.map_or(text_of(of) != session.database, |own| own != DATABASE_OID) =>
+            if oid.map_or(text_of(of) != session.database, |number| number != DATABASE_OID) =>
         {
             None
         }
@@ -122,8 +122,8 @@ fn spans_of_relation(catalog: &CatalogSnapshot, name: &str, oid: u32) -> Option<
     let owners = crate::infoschema::keys::owners(catalog, oid);
     let stored = owners.into_iter().filter_map(|id| catalog.table_by_id(id)).find_map(|table| {
         match table.indexes.iter().find(|index| table.index_oid(index) == oid) {
-            Some(index) => Some(spans_of(table, |own| {
-                own == index.id && own != IndexId::PRIMARY && counts(IndexId::PRIMARY)
+            Some(index) => Some(spans_of(table, |id| {
+                id == index.id && id != IndexId::PRIMARY && counts(IndexId::PRIMARY)
             })),
             None => (table.id.oid() == oid).then(|| spans_of(table, counts)),
         }

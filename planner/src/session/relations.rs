@@ -103,7 +103,8 @@ pub(super) fn call(
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
     let (catalog, path) = session.names();
-    let (first, text) = (oid_of(&args[0]), text_of(&args[0]));
+    let first = oid_of(&args[0]);
+    let text = text_of(&args[0]);
     if args[0].is_null() || name == TYPE_OID && first.is_some() {
         return Ok(oid(first));
     }
@@ -116,8 +117,8 @@ pub(super) fn call(
         RELATION_NAME if first.is_none() => {
             let mut array = PgArray::from_bytes(args[0].bytes()?, PgType::RegClass)?;
             for item in &mut array.items {
-                *item =
-                    oid_of(item).map_or(Datum::Null, |it| asked.known.relation(it, path).into());
+                *item = oid_of(item)
+                    .map_or(Datum::Null, |number| asked.known.relation(number, path).into());
             }
             array.datum(PgType::Text)?
         }
@@ -129,12 +130,13 @@ pub(super) fn call(
         ANCESTORS => {
             let table = first.and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
             let table =
-                table.filter(|own| own.partitioning.is_some() || own.partition_of.is_some());
-            let all = std::iter::successors(table, |own| {
-                catalog.table_by_id(own.partition_of.as_ref()?.parent)
+                table.filter(|table| table.partitioning.is_some() || table.partition_of.is_some());
+            let all = std::iter::successors(table, |table| {
+                catalog.table_by_id(table.partition_of.as_ref()?.parent)
             });
-            let oids =
-                quorate_types::array::PgArray::of(all.map(|own| oid(Some(own.id.oid()))).collect());
+            let oids = quorate_types::array::PgArray::of(
+                all.map(|table| oid(Some(table.id.oid()))).collect(),
+            );
             oids.to_bytes(PgType::RegClass)?.into()
         }
         RELATION_OID => {
@@ -151,7 +153,8 @@ pub(super) fn of_path(
     name: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let ((catalog, path), wanted) = (session.names(), args.first().and_then(oid_of));
+    let (catalog, path) = session.names();
+    let wanted = args.first().and_then(oid_of);
     let temporary = || catalog.schemas().filter(|def| names::is_temporary(&def.name.local));
     Ok(match name {
         TEMPORARY_SCHEMA => oid(Some(
@@ -204,8 +207,9 @@ fn definition(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> Option<Strin
 
 /// The result of a function that returns a name, a definition or a comment.
 fn description(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> SqlResult<Option<String>> {
-    let (oid, text) = (oid_of(&args[0]).unwrap_or(0), |place: usize| text_of(&args[place]));
-    let number = args.get(1).and_then(|own| own.int().ok()).map(|own| own as i32);
+    let oid = oid_of(&args[0]).unwrap_or(0);
+    let text = |place: usize| text_of(&args[place]);
+    let number = args.get(1).and_then(|value| value.int().ok()).map(|number| number as i32);
     let comment = |class: Option<&str>, part: i32| asked.known.comment(oid, class, part);
     Ok(match name {
         QUALIFIED_TYPE => Some(asked.ty(oid, number)?),

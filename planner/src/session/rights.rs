@@ -23,7 +23,7 @@ fn named<'a>(arg: &'a Datum<'_>) -> Named<'a> {
 struct Asked<'a> {
     catalog: &'a Arc<CatalogSnapshot>,
     path: &'a [String],
-    own: ObjectId,
+    current_role: ObjectId,
 }
 
 impl Asked<'_> {
@@ -60,7 +60,7 @@ impl Asked<'_> {
                     .catalog
                     .numbered_databases(self.catalog.home().as_deref().unwrap_or(MAIN))
                     .into_iter();
-                all.find(|(own, _)| own == oid)
+                all.find(|(known, _)| known == oid)
                     .map(|(_, name)| self.catalog.database_named(name))
                     .transpose()?
             }
@@ -104,12 +104,13 @@ impl Asked<'_> {
         column: Option<Named<'_>>,
     ) -> SqlResult<Rights> {
         let Some(def) = self.catalog.table_by_id(table) else { return Ok(Rights::default()) };
-        let meant = (1..).zip(def.visible_columns()).filter(|(number, own)| match column {
+        let meant = (1..).zip(def.visible_columns()).filter(|(number, candidate)| match column {
             Some(Named::Oid(wanted)) => wanted == *number,
-            Some(Named::Text(name)) => name == own.name,
+            Some(Named::Text(name)) => name == candidate.name,
             None => true,
         });
-        let rights = meant.map(|(_, own)| self.catalog.access().column_rights(who, table, own.id));
+        let rights =
+            meant.map(|(_, column)| self.catalog.access().column_rights(who, table, column.id));
         match (rights.reduce(Rights::and), &column) {
             (None, Some(Named::Text(name))) => {
                 let message =
@@ -136,7 +137,7 @@ impl Asked<'_> {
                 None => (wanted, false),
             };
             let name = if wanted == "TEMP" { "TEMPORARY" } else { wanted.as_str() };
-            let known = RIGHTS.iter().find(|(.., own)| *own == name);
+            let known = RIGHTS.iter().find(|(.., known)| *known == name);
             let (right, ..) = known.ok_or_else(|| {
                 let message = format!("unrecognized privilege type: \"{wanted}\"");
                 SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -193,19 +194,22 @@ pub(super) fn is_accessible(
     session: &SessionValues,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let ((catalog, _), who) = (session.names(), session.context.role);
+    let (catalog, _) = session.names();
+    let who = session.context.role;
     let (access, Some(id)) = (catalog.access(), oid_of(&args[0]).and_then(ObjectId::of_oid)) else {
         return Ok(Datum::Bool(true));
     };
-    let (on, name) = (On::Object(id), text_of(&args[1]));
+    let on = On::Object(id);
+    let name = text_of(&args[1]);
     let columns = catalog
         .table_by_id(id)
-        .map(|own| &own.columns)
+        .map(|table| &table.columns)
         .or_else(|| Some(&catalog.view_by_id(id)?.columns));
-    let mut meant = columns.into_iter().flatten().filter(|own| name.is_empty() || own.name == name);
+    let mut meant =
+        columns.into_iter().flatten().filter(|column| name.is_empty() || column.name == name);
     let sort = catalog.routine_by_id(id).map_or(Sort::Table, |_| Sort::Routine);
     let has_all = access.has_rights_of(who, access.owner(on)) || access.rights(who, on, sort).any();
-    Ok(Datum::Bool(has_all || meant.any(|own| access.column_rights(who, id, own.id).any())))
+    Ok(Datum::Bool(has_all || meant.any(|column| access.column_rights(who, id, column.id).any())))
 }
 
 pub(super) fn call(
@@ -214,7 +218,8 @@ pub(super) fn call(
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
     let (catalog, path) = session.names();
-    let (asked, access) = (Asked { catalog, path, own: session.context.role }, catalog.access());
+    let asked = Asked { catalog, path, current_role: session.context.role };
+    let access = catalog.access();
     if let (USER_BY_ID, Some(oid)) = (name, oid_of(&args[0])) {
         return Ok(match access.all_roles().find(|role| role_oid(role.id) == oid) {
             Some(role) => text(&role.name),
@@ -228,19 +233,20 @@ pub(super) fn call(
             _ => None,
         };
         return Ok(Datum::Bool(
-            table.is_some_and(|it| catalog.has_row_security(it, session.context.role)),
+            table.is_some_and(|table| catalog.has_row_security(table, session.context.role)),
         ));
     }
     let mut args: Vec<&Datum<'_>> = args.iter().collect();
     let column = (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2)));
     // Without a role argument, the session's own role is meant.
     let (who, what, list) = match args[..] {
-        [what, list] => (asked.own, named(what), text_of(list)),
+        [what, list] => (asked.current_role, named(what), text_of(list)),
         [who, what, list] => (asked.role(&named(who))?, named(what), text_of(list)),
         _ => return Err(SqlError::internal("a right of too few arguments")),
     };
     if name == HAS_ROLE {
-        let (other, uses) = (asked.role(&what)?, list.to_uppercase().contains("USAGE"));
+        let other = asked.role(&what)?;
+        let uses = list.to_uppercase().contains("USAGE");
         return Ok(Datum::Bool(if uses {
             access.has_rights_of(who, other)
         } else {

@@ -39,8 +39,8 @@ pub(super) fn call(
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
     let (catalog, path) = session.names();
-    let (shown, def) =
-        (Shown { catalog, path, brackets: Brackets::All }, find(catalog, path, &args[0]));
+    let shown = Shown { catalog, path, brackets: Brackets::All };
+    let def = find(catalog, path, &args[0]);
     let text = match (name, def) {
         (quorate_functions::session::TRIGGER, _) => {
             let brackets = if args.get(1) == Some(&Datum::Bool(true)) {
@@ -70,7 +70,7 @@ pub(super) fn call(
         (ARGUMENT_DEFAULT, Some(def)) => {
             let argument =
                 usize::try_from(args[1].int()? - 1).ok().and_then(|at| def.arguments.get(at));
-            argument.and_then(|it| it.default.as_ref()).map(|sql| shown.expression(sql))
+            argument.and_then(|argument| argument.default.as_ref()).map(|sql| shown.expression(sql))
         }
         (_, Some(def)) if def.aggregate.is_some() => return Err(def.is_aggregate_error()),
         (_, Some(def)) => Some(shown.routine(def)),

@@ -64,7 +64,8 @@ pub trait SequenceAccess: fmt::Debug + Send + Sync {
 pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
     let access =
         session.sequences.clone().ok_or_else(|| SqlError::unsupported("a sequence here"))?;
-    let (ready, (catalog, path)) = (|value| Reply::Ready(Datum::Int(value)), session.names());
+    let ready = |value| Reply::Ready(Datum::Int(value));
+    let (catalog, path) = session.names();
     let by_text = || SequenceName::Text(text_of(&args[0]), Names::new(catalog, path));
     let of = || oid_of(&args[0]).map_or_else(by_text, SequenceName::Oid);
     match name {

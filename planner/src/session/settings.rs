@@ -196,7 +196,10 @@ pub(super) fn call(
         SET_CONFIG => {
             let name = text_of(&args[0]);
             session.context.restriction.check_setting(name)?;
-            session.routines.iter().try_for_each(|it| it.overrides.check_change(name))?;
+            session
+                .routines
+                .iter()
+                .try_for_each(|routines| routines.overrides.check_change(name))?;
             access.set(name, text_of(&args[1]), is_on(2), session.context.role)
         }
         _ => match access.get(text_of(&args[0])) {

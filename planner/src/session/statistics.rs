@@ -21,12 +21,15 @@ pub(super) fn estimated_rows(
 ) -> SqlResult<Datum<'static>> {
     let catalog = session.names().0;
     let table = oid_of(oid).and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
-    let all = table.map(|own| match own.partitioning {
-        Some(_) => catalog.with_partitions(own),
-        None => vec![own.clone()],
+    let all = table.map(|table| match table.partitioning {
+        Some(_) => catalog.with_partitions(table),
+        None => vec![table.clone()],
     });
-    let known = all.iter().flatten().filter_map(|own| session.statistics.as_ref()?.of(own));
-    Ok(known.map(|own| own.rows as i64).reduce(|a, b| a + b).map_or(Datum::Null, Datum::Int))
+    let known = all.iter().flatten().filter_map(|table| session.statistics.as_ref()?.of(table));
+    Ok(known
+        .map(|statistics| statistics.rows as i64)
+        .reduce(|a, b| a + b)
+        .map_or(Datum::Null, Datum::Int))
 }
 
 /// The rows of `pg_stat_user_tables`, summed over the nodes that answer.
@@ -70,7 +73,7 @@ fn subjects(table: &TableDef) -> impl Iterator<Item = (&QualifiedName, &ColumnDe
         let parts = index.columns.iter().filter(|part| table.column(part.column).is_none());
         parts.filter_map(|part| Some((&index.name, table.part(part.column)?)))
     });
-    table.visible_columns().map(|own| (&table.name, own)).chain(expressions)
+    table.visible_columns().map(|column| (&table.name, column)).chain(expressions)
 }
 
 /// Statistics show values, so a role sees only those of columns that it may read.
@@ -87,44 +90,50 @@ fn may_read(
 
 /// The rows of `pg_stats`. They may show values of rows that a policy hides.
 pub(super) fn all(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
-    let (catalog, mut all) = (session.names().0, Vec::new());
-    for table in catalog.tables().filter(|it| !catalog.has_row_security(it, session.context.role)) {
-        let known = session.statistics.as_ref().and_then(|own| own.of(table));
-        let Some(known) = known.filter(|own| own.rows > 0.0) else { continue };
+    let catalog = session.names().0;
+    let mut all = Vec::new();
+    for table in
+        catalog.tables().filter(|table| !catalog.has_row_security(table, session.context.role))
+    {
+        let known = session.statistics.as_ref().and_then(|statistics| statistics.of(table));
+        let Some(known) = known.filter(|statistics| statistics.rows > 0.0) else { continue };
+        let shown = subjects(table)
+            .filter(|(_, column)| may_read(catalog, session.context.role, table, column));
         let shown =
-            subjects(table).filter(|(_, own)| may_read(catalog, session.context.role, table, own));
-        let shown = shown.filter_map(|(name, own)| Some((name, own, known.columns.get(&own.id)?)));
-        all.extend(rows(
-            &Vec::from_iter(shown),
-            view,
-            |(name, column, own), wanted| match wanted {
+            shown.filter_map(|(name, column)| Some((name, column, known.columns.get(&column.id)?)));
+        all.extend(rows(&Vec::from_iter(shown), view, |(name, column, statistics), wanted| {
+            match wanted {
                 "schemaname" => text(name.schema()),
                 "tablename" => text(name.local()),
                 "attname" => text(&column.name),
-                _ => value(own, known.rows, wanted),
-            },
-        ));
+                _ => value(statistics, known.rows, wanted),
+            }
+        }));
     }
     Ok(all)
 }
 
-fn value(own: &ColumnStatistics, rows: f64, column: &str) -> Datum<'static> {
+fn value(statistics: &ColumnStatistics, rows: f64, column: &str) -> Datum<'static> {
     let shown = |value: &Value| value.text.clone();
     match column {
         "inherited" => Datum::Bool(false),
-        "null_frac" => Datum::Float4(own.nulls as f32),
-        "avg_width" => Datum::Int(own.width.round() as i64),
+        "null_frac" => Datum::Float4(statistics.nulls as f32),
+        "avg_width" => Datum::Int(statistics.width.round() as i64),
         // As in PostgreSQL, a number that grows with the table is shown as a negative share.
-        "n_distinct" if own.distinct > 0.1 * rows => Datum::Float4((-own.distinct / rows) as f32),
-        "n_distinct" => Datum::Float4(own.distinct as f32),
-        "most_common_vals" if !own.frequent.is_empty() => {
-            texts(own.frequent.iter().map(|(value, _)| shown(value)))
+        "n_distinct" if statistics.distinct > 0.1 * rows => {
+            Datum::Float4((-statistics.distinct / rows) as f32)
         }
-        "most_common_freqs" if !own.frequent.is_empty() => {
-            let shares = own.frequent.iter().map(|(_, share)| Datum::Float4(*share as f32));
+        "n_distinct" => Datum::Float4(statistics.distinct as f32),
+        "most_common_vals" if !statistics.frequent.is_empty() => {
+            texts(statistics.frequent.iter().map(|(value, _)| shown(value)))
+        }
+        "most_common_freqs" if !statistics.frequent.is_empty() => {
+            let shares = statistics.frequent.iter().map(|(_, share)| Datum::Float4(*share as f32));
             PgArray::of(shares.collect()).datum(PgType::Float4).unwrap_or(Datum::Null)
         }
-        "histogram_bounds" if !own.histogram.is_empty() => texts(own.histogram.iter().map(shown)),
+        "histogram_bounds" if !statistics.histogram.is_empty() => {
+            texts(statistics.histogram.iter().map(shown))
+        }
         _ => Datum::Null,
     }
 }

@@ -41,8 +41,8 @@ impl Decoder {
 
     fn row(&self, (key, value): &(Bytes, Bytes)) -> SqlResult<Row> {
         let mut row = vec![Datum::Null; self.1];
-        self.0.decode(key, value, |place, own| {
-            row[place].assign(own);
+        self.0.decode(key, value, |place, value| {
+            row[place].assign(value);
             Ok(())
         })?;
         Ok(row)
@@ -158,7 +158,8 @@ impl Backfill {
         session.node.clone_from(&self.node);
         let run = background_run(Arc::clone(txn), Arc::new(session), &self.catalog);
         let (mut detached, mut shape) = compiled(&self.shape, &run)?;
-        let (mut seen, mut ops) = (HashSet::new(), Vec::with_capacity(rows.len()));
+        let mut seen = HashSet::new();
+        let mut ops = Vec::with_capacity(rows.len());
         let work = async {
             for pair in rows {
                 let mut row = self.decoder.row(pair)?;
@@ -212,8 +213,8 @@ impl Copying {
     ) -> SqlResult<Vec<WriteOp>> {
         self.plan.check_calls(session.context.role)?;
         let run = background_run(Arc::clone(txn), Arc::clone(session), &self.plan.catalog);
-        let (mut old, (columns, fills)) =
-            (Detached::new(self.plan.fills.columns.clone()), &self.plan.fills.bound);
+        let mut old = Detached::new(self.plan.fills.columns.clone());
+        let (columns, fills) = &self.plan.fills.bound;
         let (mut program, computed) = old.builder().program(fills)?;
         old.start(run.clone());
         // The conversions are the author's code, and the table's expressions are its owner's.

@@ -54,7 +54,8 @@ impl Planner {
         txn: Arc<dyn KvTxn>,
         most: usize,
     ) -> SqlResult<Vec<Option<String>>> {
-        let (most, style) = (i32::try_from(most).unwrap_or(i32::MAX), FormatSettings::default());
+        let most = i32::try_from(most).unwrap_or(i32::MAX);
+        let style = FormatSettings::default();
         let mut rows = self.violating(table, (sought, most), (catalog, &txn), style).await?;
         let columns =
             Vec::from_iter(sought.columns(table).iter().filter_map(|id| table.column(*id)));
@@ -127,7 +128,7 @@ fn new_constraints<'c>(
         all.push((table, Violation::Conflict(index), index.cannot_exclude()));
     }
     let deferrable =
-        table.indexes.iter().filter(|it| it.deferred.is_some() && it.exclusion.is_none());
+        table.indexes.iter().filter(|index| index.deferred.is_some() && index.exclusion.is_none());
     for index in deferrable.filter(|index| index.is_being_built() || table.is_copied()) {
         let message = format!("could not create unique index \"{}\"", index.name);
         let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message);
@@ -168,7 +169,8 @@ fn not_null_violation(table: &TableDef, column: &str) -> SqlError {
 }
 
 fn bound_violation(table: &TableDef) -> SqlError {
-    let (name, of) = (table.name.local(), table.partition_of.as_ref());
+    let name = table.name.local();
+    let of = table.partition_of.as_ref();
     let message = match of {
         Some(PartitionOf { bound: Bound::Default, .. }) => format!(
             "updated partition constraint for default partition \"{name}\" would be violated by \

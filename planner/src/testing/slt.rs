@@ -23,7 +23,8 @@ pub fn needs_a_gateway(text: &str) -> bool {
 
 /// Runs the cases of a file on an empty database.
 pub fn run(text: &str, placement: quorate_rows::Placement) -> Report {
-    let (db, mut report) = (MemDb::placing(placement), Report::default());
+    let db = MemDb::placing(placement);
+    let mut report = Report::default();
     for case in cases(text) {
         match judge(&db, &case) {
             None => report.agreeing += 1,

@@ -25,13 +25,13 @@ fn both_executors_count_the_rows_of_each_node() {
             a ORDER BY 2";
         let report: Value =
             serde_json::from_str(&text(&filled(placement), sql)).expect("it is JSON");
-        let nodes = std::iter::successors(Some(&report[0]["Plan"]), |own| own["Plans"].get(0));
-        let counts = |own: &Value| {
+        let nodes = std::iter::successors(Some(&report[0]["Plan"]), |value| value["Plans"].get(0));
+        let counts = |value: &Value| {
             json!([
-                own["Node Type"],
-                own["Actual Rows"],
-                own["Actual Loops"],
-                own["Rows Removed by Filter"]
+                value["Node Type"],
+                value["Actual Rows"],
+                value["Actual Loops"],
+                value["Rows Removed by Filter"]
             ])
         };
         let wanted =

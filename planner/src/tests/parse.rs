@@ -99,7 +99,12 @@ fn locking_clauses_keep_their_strength() {
     use LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
     use LockWait::{Block, NoWait, SkipLocked};
     let clauses = |query: &ast::Query| {
-        query.locks.iter().map(Clause::of).map(|own| (own.strength, own.wait)).collect::<Vec<_>>()
+        query
+            .locks
+            .iter()
+            .map(Clause::of)
+            .map(|clause| (clause.strength, clause.wait))
+            .collect::<Vec<_>>()
     };
     let query = |text: &str| match one(text).tree().expect(text) {
         ast::Statement::Query(query) => query,

@@ -1,7 +1,6 @@
 //! Statistics change plans, but never results.
 
 use futures::executor::block_on;
-
 use quorate_catalog::kv::KvTxn as _;
 use quorate_types::keyenc::Datum;
 
@@ -67,7 +66,7 @@ fn explain_shows_how_many_rows_are_expected() {
             .nth(1)
             .and_then(|rest| rest.split(' ').next()?.parse::<f64>().ok());
         assert!(
-            shown.is_some_and(|own| (own / f64::from(rows) - 1.0).abs() < 0.02),
+            shown.is_some_and(|estimate| (estimate / f64::from(rows) - 1.0).abs() < 0.02),
             "{condition}: {plan}"
         );
     }

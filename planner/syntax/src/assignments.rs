@@ -38,7 +38,9 @@ pub fn to_calls(mut tokens: Tokens) -> Tokens {
 /// The columns of the `INSERT` at some place, if one has a path, and the list that replaces them.
 fn inserted(tokens: &[TokenWithSpan], insert: usize) -> Option<(std::ops::Range<usize>, Tokens)> {
     let begins_rows = |token: &TokenWithSpan| {
-        ["values", "select", "default", "with", "table"].iter().any(|own| is_word(Some(token), own))
+        ["values", "select", "default", "with", "table"]
+            .iter()
+            .any(|word| is_word(Some(token), word))
     };
     let open = insert
         + tokens[insert..]
@@ -53,23 +55,23 @@ fn inserted(tokens: &[TokenWithSpan], insert: usize) -> Option<(std::ops::Range<
     }
     let end = open + outermost(&tokens[open..]).next()?.0;
     let (mut rest, mut all) = (&tokens[open + 1..end], Vec::new());
-    let own = |token| TokenWithSpan::new(token, tokens[open].span);
+    let placed = |token| TokenWithSpan::new(token, tokens[open].span);
     while !rest.is_empty() {
         let one;
         (one, rest) = split_once(rest, &Token::Comma).unwrap_or((rest, &[]));
         let (column, path) = one.split_at_checked(1)?;
         let mut name = column.to_vec();
         if !path.is_empty() {
-            let [whole, part] = [WHOLE, PART].map(|word| [own(Token::make_word(word, None))]);
+            let [whole, part] = [WHOLE, PART].map(|word| [placed(Token::make_word(word, None))]);
             let call: Vec<_> = changed(&whole, path, &part)?
                 .iter()
-                .map(|own| crate::print::token(&own.token).into_owned())
+                .map(|token| crate::print::token(&token.token).into_owned())
                 .collect();
-            name.extend([Token::Period, Token::make_word(&call.join(" "), Some('"'))].map(own));
+            name.extend([Token::Period, Token::make_word(&call.join(" "), Some('"'))].map(placed));
         }
         all.push(name);
     }
-    all.iter().any(|name| name.len() > 1).then(|| (open + 1..end, all.join(&own(Token::Comma))))
+    all.iter().any(|name| name.len() > 1).then(|| (open + 1..end, all.join(&placed(Token::Comma))))
 }
 
 /// The places of tokens that are in no brackets and no CASE; those that close count as outside.
@@ -130,7 +132,10 @@ fn list(mut rest: &[TokenWithSpan], table: &TokenWithSpan) -> Option<Tokens> {
             all.push((target, value.to_vec(), false));
             continue;
         }
-        let old = match all.iter().position(|own| own.2 && own.0[0].token == column[0].token) {
+        let old = match all
+            .iter()
+            .position(|assignment| assignment.2 && assignment.0[0].token == column[0].token)
+        {
             Some(at) => all.remove(at).1,
             None => vec![table.clone(), sign(Token::Period), column[0].clone()],
         };
@@ -138,7 +143,9 @@ fn list(mut rest: &[TokenWithSpan], table: &TokenWithSpan) -> Option<Tokens> {
     }
     let each =
         all.iter().map(|(target, value, _)| [target, &[sign(Token::Eq)][..], value].concat());
-    all.iter().any(|own| own.2).then(|| each.collect::<Vec<_>>().join(&sign(Token::Comma)))
+    all.iter()
+        .any(|assignment| assignment.2)
+        .then(|| each.collect::<Vec<_>>().join(&sign(Token::Comma)))
 }
 
 /// A value with another one at the end of a path into it.

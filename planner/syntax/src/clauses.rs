@@ -16,8 +16,9 @@ pub const JOIN_ALIAS: &str = "quorate_alias";
 /// The tokens as sqlparser reads them.
 pub(crate) fn known(mut tokens: Tokens) -> Tokens {
     for at in (1..tokens.len()).rev() {
-        let Some(Token::Word(own)) = tokens.get(at).map(|own| &own.token) else { continue };
-        let is = |wanted: &str| own.quote_style.is_none() && own.value.eq_ignore_ascii_case(wanted);
+        let Some(Token::Word(word)) = tokens.get(at).map(|token| &token.token) else { continue };
+        let is =
+            |wanted: &str| word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted);
         if is("for") {
             lock_behind_limit(&mut tokens, at);
         } else if is("operator") {
@@ -44,7 +45,7 @@ fn end_before(tokens: &[TokenWithSpan], words: &[&str]) -> usize {
     let mut depth = 0;
     let end = tokens.iter().position(|token| {
         depth += i32::from(token.token == Token::LParen) - i32::from(token.token == Token::RParen);
-        depth < 0 || depth == 0 && words.iter().any(|own| is_word(Some(token), own))
+        depth < 0 || depth == 0 && words.iter().any(|word| is_word(Some(token), word))
     });
     end.unwrap_or(tokens.len())
 }
@@ -60,7 +61,7 @@ fn lock_behind_limit(tokens: &mut [TokenWithSpan], at: usize) {
 
 /// `OPERATOR(pg_catalog.=) ANY` as `= ANY`.
 fn quantified_operator(tokens: &mut Tokens, at: usize) {
-    let is_quantified = ["any", "all", "some"].iter().any(|own| is_word(tokens.get(at + 6), own));
+    let is_quantified = ["any", "all", "some"].iter().any(|word| is_word(tokens.get(at + 6), word));
     if is_quantified
         && ["pg_catalog", "public"].iter().any(|schema| is_word(tokens.get(at + 2), schema))
         && tokens[at + 5].token == Token::RParen
@@ -100,20 +101,21 @@ fn signature_length(tokens: &mut Tokens, at: usize) {
 fn join_alias(tokens: &mut Tokens, at: usize) {
     let is_listed = |token: &&TokenWithSpan| matches!(token.token, Token::Word(_) | Token::Comma);
     let close = at + 2 + tokens.iter().skip(at + 2).take_while(is_listed).count();
-    let is = |place: usize, wanted: Token| tokens.get(place).is_some_and(|own| own.token == wanted);
-    let is_query = ["select", "table"].iter().any(|own| is_word(tokens.get(at + 2), own));
+    let is =
+        |place: usize, wanted: Token| tokens.get(place).is_some_and(|token| token.token == wanted);
+    let is_query = ["select", "table"].iter().any(|word| is_word(tokens.get(at + 2), word));
     let has_alias = is(at + 1, Token::LParen)
         && is(close, Token::RParen)
         && is_word(tokens.get(close + 1), "as")
         && close + 2 < tokens.len();
-    if has_alias && !is_query && tokens[..at].iter().any(|own| is_word(Some(own), "join")) {
-        let own = |token| TokenWithSpan::new(token, tokens[close].span);
+    if has_alias && !is_query && tokens[..at].iter().any(|token| is_word(Some(token), "join")) {
+        let placed = |token| TokenWithSpan::new(token, tokens[close].span);
         let new = [
-            own(Token::Comma),
-            own(Token::make_word(JOIN_ALIAS, None)),
-            own(Token::Period),
+            placed(Token::Comma),
+            placed(Token::make_word(JOIN_ALIAS, None)),
+            placed(Token::Period),
             tokens[close + 2].clone(),
-            own(Token::RParen),
+            placed(Token::RParen),
         ];
         tokens.splice(close..close + 3, new);
     }
@@ -121,13 +123,13 @@ fn join_alias(tokens: &mut Tokens, at: usize) {
 
 /// The length of a `SEARCH` or `CYCLE` clause at the start, and its `WITH` query.
 fn walk(tokens: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
-    let own = |token| TokenWithSpan::new(token, tokens[0].span);
-    let named = |name: &str| own(Token::make_word(name, None));
+    let placed = |token| TokenWithSpan::new(token, tokens[0].span);
+    let named = |name: &str| placed(Token::make_word(name, None));
     let call = |name: &str, args: &[TokenWithSpan], column: &TokenWithSpan| {
         [
-            &[named(name), own(Token::LParen)],
+            &[named(name), placed(Token::LParen)],
             args,
-            &[own(Token::RParen), named("AS"), column.clone()],
+            &[placed(Token::RParen), named("AS"), column.clone()],
         ]
         .concat()
     };
@@ -151,14 +153,15 @@ fn walk(tokens: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     if !is_search {
         let using = length + end_before(&tokens[length..], &["using"]);
         let marks = tokens[length..using].iter().skip(1).map(|token| {
-            if is_word(Some(token), "default") { own(Token::Comma) } else { token.clone() }
+            if is_word(Some(token), "default") { placed(Token::Comma) } else { token.clone() }
         });
-        list.push(own(Token::Comma));
+        list.push(placed(Token::Comma));
         list.extend(call("mark", &marks.collect::<Tokens>(), tokens.get(using + 1)?));
         length = using + 2;
     }
-    let head = [own(Token::Comma), named(WALK), named("AS"), own(Token::LParen), named("SELECT")];
-    Some((length, [&head[..], &list, &[own(Token::RParen)]].concat()))
+    let head =
+        [placed(Token::Comma), named(WALK), named("AS"), placed(Token::LParen), named("SELECT")];
+    Some((length, [&head[..], &list, &[placed(Token::RParen)]].concat()))
 }
 
 /// `a JOIN b JOIN c ON x ON y` as `a JOIN (b JOIN c ON x) ON y`.
@@ -174,17 +177,17 @@ fn nested_joins(tokens: Tokens) -> Tokens {
         match (&token.token, word(&token).as_deref()) {
             (Token::LParen, _) => depth += 1,
             (Token::RParen, _) => {
-                waiting.retain(|own| own.0 < depth);
+                waiting.retain(|join| join.0 < depth);
                 depth = depth.saturating_sub(1);
             }
             (_, Some("join")) => {
                 waiting
                     .last_mut()
-                    .filter(|own| own.0 == depth)
+                    .filter(|join| join.0 == depth)
                     .into_iter()
-                    .for_each(|own| own.2 = true);
-                let kind = out.iter().rev().map_while(word).find(|own| {
-                    !["inner", "left", "right", "full", "outer"].contains(&own.as_str())
+                    .for_each(|join| join.2 = true);
+                let kind = out.iter().rev().map_while(word).find(|keyword| {
+                    !["inner", "left", "right", "full", "outer"].contains(&keyword.as_str())
                 });
                 waiting.extend(
                     (!matches!(kind.as_deref(), Some("cross" | "natural"))).then_some((
@@ -195,7 +198,7 @@ fn nested_joins(tokens: Tokens) -> Tokens {
                 );
             }
             (_, Some("on" | "using"))
-                if let Some((_, right, true)) = waiting.pop_if(|own| own.0 == depth) =>
+                if let Some((_, right, true)) = waiting.pop_if(|join| join.0 == depth) =>
             {
                 out.insert(right, TokenWithSpan::new(Token::LParen, token.span));
                 out.push(TokenWithSpan::new(Token::RParen, token.span));

@@ -36,7 +36,7 @@ pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpa
         }
         r.advance();
         // `WITH (toast.autovacuum_enabled = false)`
-        let is_parameter = r.tokens.get(r.at + 2).is_some_and(|own| own.token == Token::Eq);
+        let is_parameter = r.tokens.get(r.at + 2).is_some_and(|token| token.token == Token::Eq);
         if !(depth == 1
             && is_parameter
             && is_word(Some(token), "toast")
@@ -70,18 +70,19 @@ fn tablespace(r: &mut Reader<'_>) -> SqlResult<()> {
 /// Takes a clause of a column or constraint.
 fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -> SqlResult<bool> {
     let from = r.at;
-    let own = |token| TokenWithSpan::new(token, r.tokens[from].span);
-    let opens = |at: usize| r.tokens.get(from + at).is_some_and(|own| own.token == Token::LParen);
-    let behind_list = out.last().is_some_and(|own| own.token == Token::RParen);
+    let placed = |token| TokenWithSpan::new(token, r.tokens[from].span);
+    let opens =
+        |at: usize| r.tokens.get(from + at).is_some_and(|token| token.token == Token::LParen);
+    let behind_list = out.last().is_some_and(|token| token.token == Token::RParen);
     if opens(1) && behind_list && r.take("include") {
         out.pop();
         r.advance();
         while !r.take_token(&Token::RParen) {
             let name = Token::make_word(&r.name()?, Some('"'));
-            out.extend([Token::Comma, name, Token::make_word(INCLUDED, None)].map(own));
+            out.extend([Token::Comma, name, Token::make_word(INCLUDED, None)].map(placed));
             r.take_token(&Token::Comma);
         }
-        out.push(own(Token::RParen));
+        out.push(placed(Token::RParen));
     } else if opens(1) && r.take("with") {
         r.list()?;
     } else if r.take_all(&["using", "index", "tablespace"]) {
@@ -92,7 +93,7 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
         return Err(SqlError::unsupported("an action on some columns of a foreign key"));
     } else if !opens(3) && r.take_all(&["nulls", "not", "distinct"]) {
         let mark = Token::SingleQuotedString(NULLS_EQUAL.to_owned());
-        out.extend([Token::make_keyword("COMMENT"), mark].map(own));
+        out.extend([Token::make_keyword("COMMENT"), mark].map(placed));
     } else {
         let idle = [
             ["no", "inherit"],

@@ -85,7 +85,7 @@ fn comment_of(token: &Token) -> Option<&str> {
 /// application's setting.
 fn secret_words(tokens: &[TokenWithSpan]) -> Vec<usize> {
     let mut all =
-        tokens.iter().enumerate().filter(|it| !matches!(it.1.token, Token::Whitespace(_)));
+        tokens.iter().enumerate().filter(|placed| !matches!(placed.1.token, Token::Whitespace(_)));
     let first = all.clone().find_map(|(_, token)| word(token));
     if !matches!(first.as_deref(), Some("set" | "alter" | "create")) {
         return Vec::new();
@@ -97,12 +97,13 @@ fn secret_words(tokens: &[TokenWithSpan]) -> Vec<usize> {
             (Some("role" | "user"), _) => is_role = true,
             (Some("password"), _) if is_role => {
                 let is_null = |token| word(token).as_deref() == Some("null");
-                places.extend(all.next().filter(|it| !is_null(it.1)).map(|it| it.0));
+                places
+                    .extend(all.next().filter(|placed| !is_null(placed.1)).map(|placed| placed.0));
             }
             (Some("set"), _) => is_setting = true,
             (_, Token::Period) => is_dotted = is_setting,
             (Some("to"), _) | (_, Token::Eq) if is_dotted => {
-                places.extend(all.next().map(|it| it.0))
+                places.extend(all.next().map(|placed| placed.0))
             }
             _ => {}
         }

@@ -74,8 +74,8 @@ impl Clause {
     pub fn of(clause: &ast::LockClause) -> Self {
         let mut parts =
             clause.of.iter().flat_map(|name| &name.0).filter_map(|part| part.as_ident());
-        let mark = parts.next().map(|own| own.value.as_str());
-        let strength = STRENGTHS.into_iter().find(|own| Some(own.clause()) == mark);
+        let mark = parts.next().map(|ident| ident.value.as_str());
+        let strength = STRENGTHS.into_iter().find(|strength| Some(strength.clause()) == mark);
         let wait = match clause.nonblock {
             None => LockWait::Block,
             Some(ast::NonBlock::Nowait) => LockWait::NoWait,

@@ -58,7 +58,8 @@ impl<'a> Reader<'a> {
     /// The tokens up to the bracket that closes the last one taken, and that bracket; `None` if it
     /// is never closed.
     pub fn until_closed(&mut self) -> Option<&'a [TokenWithSpan]> {
-        let (from, mut depth) = (self.at, 0);
+        let from = self.at;
+        let mut depth = 0;
         loop {
             match self.advance()?.token {
                 Token::LParen => depth += 1,
@@ -139,7 +140,8 @@ impl<'a> Reader<'a> {
         if !self.take_token(&Token::LParen) {
             return Ok(out);
         }
-        let (mut from, mut depth) = (self.at, 0);
+        let mut from = self.at;
+        let mut depth = 0;
         loop {
             let Some(token) = self.tokens.get(self.at) else { return Err(self.error()) };
             let ends = depth == 0 && matches!(token.token, Token::Comma | Token::RParen);
@@ -171,7 +173,8 @@ impl<'a> Reader<'a> {
 
     /// The tokens before the next comma that is in no brackets.
     pub fn until_comma(&mut self) -> &'a [TokenWithSpan] {
-        let (from, mut depth) = (self.at, 0);
+        let from = self.at;
+        let mut depth = 0;
         while let Some(next) = self.peek() {
             match next.token {
                 Token::Comma if depth == 0 => break,

@@ -74,7 +74,7 @@ fn call_or_insert(
     tokens: &[TokenWithSpan],
     out: &mut Vec<TokenWithSpan>,
 ) -> SqlResult<Option<usize>> {
-    let own = |token| TokenWithSpan::new(token, tokens[0].span);
+    let placed = |token| TokenWithSpan::new(token, tokens[0].span);
     let is = |at: usize, word| is_word(tokens.get(at), word);
     Ok(match word(&tokens[0]).as_deref() {
         Some("or") if is_word(out.last(), "insert") => {
@@ -88,19 +88,19 @@ fn call_or_insert(
                 && !is_word(out.last(), "as")
                 && ends_select_list(tokens.get(1)) =>
         {
-            out.extend([tokens[0].token.clone(), Token::make_word(NO_COLUMNS, None)].map(own));
+            out.extend([tokens[0].token.clone(), Token::make_word(NO_COLUMNS, None)].map(placed));
             Some(1)
         }
         Some("variadic")
             if out.last().is_some_and(|t| matches!(t.token, Token::LParen | Token::Comma)) =>
         {
-            out.extend([Token::make_word(VARIADIC, None), Token::RArrow].map(own));
+            out.extend([Token::make_word(VARIADIC, None), Token::RArrow].map(placed));
             Some(1)
         }
         Some("rows")
             if is(1, "from") && opens(tokens.get(2)) && out.last().is_some_and(begins_item) =>
         {
-            out.push(own(Token::make_word(ROWS_FROM, None)));
+            out.push(placed(Token::make_word(ROWS_FROM, None)));
             Some(2)
         }
         _ => None,
@@ -111,7 +111,7 @@ fn call_or_insert(
 fn ends_select_list(next: Option<&TokenWithSpan>) -> bool {
     const CLAUSES: [&str; 8] =
         ["where", "union", "intersect", "except", "group", "having", "order", "limit"];
-    next.is_none_or(|own| matches!(own.token, Token::RParen | Token::SemiColon | Token::EOF))
+    next.is_none_or(|token| matches!(token.token, Token::RParen | Token::SemiColon | Token::EOF))
         || CLAUSES.iter().any(|word| is_word(next, word))
 }
 
@@ -203,7 +203,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
                 return Err(SqlError::unsupported("WHERE CURRENT OF within another statement"));
             }
             let mark = [Token::make_word(CURRENT_OF, None), Token::Period];
-            out.extend(mark.map(|own| TokenWithSpan::new(own, token.span)));
+            out.extend(mark.map(|added| TokenWithSpan::new(added, token.span)));
             2
         }
         // `CREATE INDEX … ON ONLY t`: passed to the parser as a keyword that has no other effect
@@ -238,7 +238,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         Some("table") if is_table(next) && !opens(next) && begins_query(out) => {
             let keyword = Token::make_keyword;
             let all = [keyword("SELECT"), Token::Mul, keyword("FROM")];
-            out.extend(all.map(|own| TokenWithSpan::new(own, token.span)));
+            out.extend(all.map(|added| TokenWithSpan::new(added, token.span)));
             1
         }
         Some("fetch") if !out.is_empty() && is_of_query(next) => fetch(tokens, out),
@@ -269,7 +269,7 @@ fn defines(tokens: &[TokenWithSpan]) -> bool {
         ["select", "values", "with", "table", "insert", "update", "delete", "merge"];
     let [_, open, name, ty, ..] = tokens else { return false };
     open.token == Token::LParen
-        && [name, ty].iter().all(|own| matches!(own.token, Token::Word(_)))
+        && [name, ty].iter().all(|token| matches!(token.token, Token::Word(_)))
         && !STATEMENTS.iter().any(|first| is_word(Some(name), first))
 }
 
@@ -292,15 +292,15 @@ fn fetch(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> usize {
         out.push(tokens[0].clone());
         return 1;
     }
-    let own = |token| TokenWithSpan::new(token, tokens[0].span);
-    out.push(own(Token::make_keyword("LIMIT")));
+    let placed = |token| TokenWithSpan::new(token, tokens[0].span);
+    out.push(placed(Token::make_keyword("LIMIT")));
     if ties {
-        out.extend([Token::make_word(WITH_TIES, None), Token::LParen].map(own));
+        out.extend([Token::make_word(WITH_TIES, None), Token::LParen].map(placed));
     }
     out.extend(tokens[2..end].iter().cloned());
     if ties {
-        out.extend((end == 2).then(|| own(Token::Number("1".into(), false))));
-        out.push(own(Token::RParen));
+        out.extend((end == 2).then(|| placed(Token::Number("1".into(), false))));
+        out.push(placed(Token::RParen));
         return end + 3;
     }
     end + 2
@@ -367,8 +367,8 @@ fn do_nothing(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) -> SqlResult<
         true => format!("INSERT ({NOTHING}) VALUES (1)"),
         false => format!("UPDATE SET {NOTHING} = 1"),
     };
-    let own = crate::tokens::tokenize(&text)?.into_iter();
-    out.extend(own.map(|own| TokenWithSpan::new(own.token, token.span)));
+    let respelled = crate::tokens::tokenize(&text)?.into_iter();
+    out.extend(respelled.map(|added| TokenWithSpan::new(added.token, token.span)));
     Ok(())
 }
 

@@ -31,7 +31,8 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
         let error = SqlError::syntax("trailing junk after numeric literal");
         return Err(error.at(position(Offsets::of(text).at(token.span.start))));
     }
-    let (mut tokens, mut offsets) = (joined(tokens), Offsets::of(text));
+    let mut tokens = joined(tokens);
+    let mut offsets = Offsets::of(text);
     for token in &mut tokens {
         token.span = Span::new(offsets.at(token.span.start), offsets.at(token.span.end));
     }
@@ -54,7 +55,8 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
 
 /// sqlparser reads `0x1f` as `x'1f'`, which is one character longer.
 fn is_hexadecimal_number(token: &TokenWithSpan) -> bool {
-    let (start, end) = (token.span.start, token.span.end);
+    let start = token.span.start;
+    let end = token.span.end;
     matches!(&token.token, Token::HexStringLiteral(digits)
         if start.line == end.line && end.column == start.column + digits.len() as u64 + 2)
 }
@@ -193,7 +195,8 @@ pub fn split(tokens: Vec<TokenWithSpan>) -> Vec<Vec<TokenWithSpan>> {
 /// The text from the first to the last of some tokens.
 pub fn text_of<'a>(text: &'a str, tokens: &[TokenWithSpan]) -> &'a str {
     let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else { return "" };
-    let (start, end) = (byte_at(first.span.start), byte_at(last.span.end));
+    let start = byte_at(first.span.start);
+    let end = byte_at(last.span.end);
     text.get(start..end).unwrap_or("")
 }
 

@@ -92,7 +92,7 @@ pub fn from_binary(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'static>> {
             micros @ 0..=datetime::DAY => Datum::Int(micros),
             _ => return Err(datetime::out_of_range("time")),
         },
-        PgType::Simple(own) => Datum::from(own.receive(bytes)?),
+        PgType::Simple(simple) => Datum::from(simple.receive(bytes)?),
         PgType::Wide(precision, scale) => {
             numeric_from_binary(bytes)?.fitted(precision, scale)?.to_bytes().into()
         }
@@ -154,7 +154,7 @@ pub fn write_binary(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResu
         (Datum::Bytes(bytes), PgType::Byte) => {
             out.push(text::byte_of(&String::from_utf8_lossy(bytes)))
         }
-        (Datum::Bytes(bytes), PgType::Simple(own)) => own.send(bytes, out)?,
+        (Datum::Bytes(bytes), PgType::Simple(simple)) => simple.send(bytes, out)?,
         (Datum::Bytes(bytes), PgType::Array(of)) => {
             crate::array::PgArray::from_bytes(bytes, of.ty())?.write_binary(of.ty(), out)?;
         }
@@ -284,8 +284,9 @@ fn numeric_from_binary(bytes: &[u8]) -> SqlResult<Numeric> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn numeric_bytes(text: &str) -> Vec<u8> {
         let mut out = Vec::new();

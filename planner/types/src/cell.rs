@@ -75,7 +75,7 @@ fn write_int(value: i64, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
             datetime::write_timestamp(value, Some(crate::zone::current().offset_at(value)), out);
         }
         PgType::Time => crate::clock_time::write_time(value, out),
-        PgType::Enum(own) => out.extend_from_slice(own.label(value)?.as_bytes()),
+        PgType::Enum(enum_type) => out.extend_from_slice(enum_type.label(value)?.as_bytes()),
         _ => write!(out, "{value}").expect("a vector takes every byte"),
     }
     Ok(())
@@ -87,13 +87,13 @@ pub(crate) fn wrong_value(ty: PgType) -> SqlError {
 }
 
 fn write_bytes(bytes: &[u8], ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
-    if let PgType::Simple(own) = ty.plain() {
-        return own.write(bytes, out);
+    if let PgType::Simple(simple) = ty.plain() {
+        return simple.write(bytes, out);
     }
     let element = crate::array::element_of(ty).unwrap_or(PgType::Text);
     let array = crate::array::PgArray::from_bytes(bytes, element)?;
     match ty {
-        PgType::Array(own) if own.is_vector() => array.write_vector(element, out),
+        PgType::Array(of) if of.is_vector() => array.write_vector(element, out),
         _ => array.write(element, out),
     }
 }

@@ -75,7 +75,7 @@ const IGNORED_OPTIONS: [(&str, &str); 4] =
 fn language_tag(locale: &str) -> String {
     let locale = locale.to_lowercase();
     let (language, options) = locale.split_once('@').unwrap_or((&locale, ""));
-    let language = language.split('.').next().filter(|it| !it.is_empty() && *it != "root");
+    let language = language.split('.').next().filter(|code| !code.is_empty() && *code != "root");
     let renamed = |old: &str| {
         let mut all = OLD_NAMES.split(' ').filter_map(|pair| pair.split_once('='));
         format!("-{}", all.find(|pair| pair.0 == old).map_or(old, |pair| pair.1))

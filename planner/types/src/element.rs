@@ -86,8 +86,8 @@ impl Element {
             Self::RegType => PgType::RegType,
             Self::Int2Vector => PgType::Int2,
             Self::OidVector => PgType::Oid,
-            Self::Enum(own) => PgType::Enum(own),
-            Self::Simple(own) => PgType::Simple(own),
+            Self::Enum(enum_type) => PgType::Enum(enum_type),
+            Self::Simple(simple) => PgType::Simple(simple),
             Self::Rounded(moment, digits) => PgType::Rounded(moment, digits),
         }
     }
@@ -98,8 +98,8 @@ impl Element {
             PgType::Numeric(digits) => Self::Numeric(digits),
             PgType::Varchar(length) => Self::Varchar(length),
             PgType::Char(length) => Self::Char(length),
-            PgType::Enum(own) => Self::Enum(own),
-            PgType::Simple(own) => Self::Simple(own),
+            PgType::Enum(enum_type) => Self::Enum(enum_type),
+            PgType::Simple(simple) => Self::Simple(simple),
             PgType::Rounded(moment, digits) => Self::Rounded(moment, digits),
             ty => ARRAYS.iter().map(|(element, ..)| *element).find(|one| one.ty() == ty)?,
         })
@@ -118,7 +118,7 @@ impl Element {
             Self::Numeric(_) => Self::Numeric(None),
             Self::Varchar(_) => Self::Varchar(None),
             Self::Char(_) => Self::Char(None),
-            Self::Simple(own) => Self::Simple(own.with_length(None)),
+            Self::Simple(simple) => Self::Simple(simple.with_length(None)),
             Self::Rounded(moment, _) => Self::of(moment.ty()).unwrap_or(self),
             other => other,
         }
@@ -131,42 +131,42 @@ impl Element {
 
     /// The OID of the array type.
     pub fn array_oid(self) -> u32 {
-        if let Self::Enum(own) = self {
-            return own.def().array_oid;
+        if let Self::Enum(enum_type) = self {
+            return enum_type.def().array_oid;
         }
         if let Self::Rounded(..) = self {
             return self.without_modifier().array_oid();
         }
-        if let Self::Simple(own) = self {
-            return own.record().oids.1;
+        if let Self::Simple(simple) = self {
+            return simple.record().oids.1;
         }
         self.row().1
     }
 
     /// The name of the array type in `pg_type`.
     pub fn array_typname(self) -> &'static str {
-        if let Self::Enum(own) = self {
-            return own.array_typname();
+        if let Self::Enum(enum_type) = self {
+            return enum_type.array_typname();
         }
         if let Self::Rounded(..) = self {
             return self.without_modifier().array_typname();
         }
-        if let Self::Simple(own) = self {
-            return own.record().array;
+        if let Self::Simple(simple) = self {
+            return simple.record().array;
         }
         self.row().2
     }
 
     /// The name of the array type in messages.
     pub fn array_sql_name(self) -> &'static str {
-        if let Self::Enum(own) = self {
-            return own.array_sql_name();
+        if let Self::Enum(enum_type) = self {
+            return enum_type.array_sql_name();
         }
         if let Self::Rounded(..) = self {
             return self.without_modifier().array_sql_name();
         }
-        if let Self::Simple(own) = self {
-            return own.record().sql_names.1;
+        if let Self::Simple(simple) = self {
+            return simple.record().sql_names.1;
         }
         self.row().3
     }
@@ -175,13 +175,17 @@ impl Element {
     pub fn by_array_oid(oid: u32) -> Option<Self> {
         let known = ARRAYS.iter().find(|(_, known, ..)| *known == oid);
         let simple = || RECORDS.iter().find(|record| record.oids.1 == oid);
-        known.map(|(element, ..)| *element).or_else(|| simple().map(|own| Self::Simple(own.ty)))
+        known
+            .map(|(element, ..)| *element)
+            .or_else(|| simple().map(|record| Self::Simple(record.ty)))
     }
 
     /// The element of the array type that `pg_type` calls so.
     pub fn by_array_typname(name: &str) -> Option<Self> {
         let known = ARRAYS.iter().find(|(_, _, known, _)| *known == name);
         let simple = || RECORDS.iter().find(|record| record.array == name);
-        known.map(|(element, ..)| *element).or_else(|| simple().map(|own| Self::Simple(own.ty)))
+        known
+            .map(|(element, ..)| *element)
+            .or_else(|| simple().map(|record| Self::Simple(record.ty)))
     }
 }

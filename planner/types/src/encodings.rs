@@ -125,8 +125,9 @@ impl TextEncoding {
             return text;
         }
         let controls = self.controls();
-        let own = |c| controls.iter().find(|(_, taken)| *taken == c).map_or(c, |(own, _)| *own);
-        text.chars().map(own).collect()
+        let decoded =
+            |c| controls.iter().find(|(_, taken)| *taken == c).map_or(c, |(code, _)| *code);
+        text.chars().map(decoded).collect()
     }
 
     /// Decodes bytes in this encoding.
@@ -158,14 +159,14 @@ impl TextEncoding {
         }
         if self.has_controls() {
             let controls = self.controls();
-            let one = |c: char| match controls.iter().find(|(own, taken)| c == *own || c == *taken)
-            {
-                Some(_) => u8::try_from(c).ok(),
-                None => match self.decoding().encode(c.encode_utf8(&mut [0; 4])) {
-                    (bytes, _, false) => bytes.first().copied(),
-                    _ => None,
-                },
-            };
+            let one =
+                |c: char| match controls.iter().find(|(code, taken)| c == *code || c == *taken) {
+                    Some(_) => u8::try_from(c).ok(),
+                    None => match self.decoding().encode(c.encode_utf8(&mut [0; 4])) {
+                        (bytes, _, false) => bytes.first().copied(),
+                        _ => None,
+                    },
+                };
             return text.chars().map(|c| one(c).ok_or_else(|| self.lacks(c))).collect();
         }
         let (bytes, _, unmapped) = self.decoding().encode(text);

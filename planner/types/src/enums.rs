@@ -56,7 +56,9 @@ static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
 
 /// A placeholder for an enumerated type that is specified elsewhere, like PostgreSQL's `anyenum`.
 static ANY: LazyLock<EnumType> = LazyLock::new(|| {
-    let (oid, array_oid, name) = (3500, 0, QualifiedName::public("anyenum"));
+    let oid = 3500;
+    let array_oid = 0;
+    let name = QualifiedName::public("anyenum");
     EnumType::of(EnumDef { oid, array_oid, name, labels: vec![] })
 });
 
@@ -101,7 +103,7 @@ impl EnumDef {
 
     /// The place of a label.
     pub fn place(&self, label: &str) -> Option<i64> {
-        self.labels.iter().find(|(_, own)| own == label).map(|(place, _)| *place)
+        self.labels.iter().find(|(_, known)| known == label).map(|(place, _)| *place)
     }
 
     /// Adds a label: at the end, or just before or after one of them.
@@ -120,7 +122,7 @@ impl EnumDef {
             self.labels.push((self.next_place(), label.to_owned()));
             return Ok(());
         };
-        let at = self.labels.iter().position(|(_, own)| own == neighbour);
+        let at = self.labels.iter().position(|(_, known)| known == neighbour);
         let at = at.ok_or_else(|| missing(neighbour))? + usize::from(side == Side::After);
         let before = at.checked_sub(1).map_or(0, |i| self.labels[i].0);
         let place = match self.labels.get(at) {
@@ -145,7 +147,7 @@ impl EnumDef {
             return Err(wrong_label(to));
         }
         let taken = self.place(to).is_some();
-        let label = self.labels.iter_mut().find(|(_, own)| own == from);
+        let label = self.labels.iter_mut().find(|(_, known)| known == from);
         let label = label.ok_or_else(|| missing(from))?;
         if taken {
             return Err(exists(to));

@@ -51,15 +51,15 @@ fn of_value(value: &Datum<'_>, ty: PgType) -> SqlResult<u64> {
 
 fn mix(state: &mut [u32; 3]) {
     for (round, turn) in [4, 6, 8, 16, 19, 4].into_iter().enumerate() {
-        let [own, next, last] = [0, 1, 2].map(|by| (round + by) % 3);
-        state[own] = state[own].wrapping_sub(state[last]) ^ state[last].rotate_left(turn);
+        let [this, next, last] = [0, 1, 2].map(|by| (round + by) % 3);
+        state[this] = state[this].wrapping_sub(state[last]) ^ state[last].rotate_left(turn);
         state[last] = state[last].wrapping_add(state[next]);
     }
 }
 
 fn add(state: &mut [u32; 3], block: &[u8; 12]) {
-    for (own, word) in state.iter_mut().zip(block.as_chunks().0) {
-        *own = own.wrapping_add(u32::from_le_bytes(*word));
+    for (lane, word) in state.iter_mut().zip(block.as_chunks().0) {
+        *lane = lane.wrapping_add(u32::from_le_bytes(*word));
     }
 }
 
@@ -77,8 +77,8 @@ fn lookup3(bytes: &[u8]) -> u64 {
     rest.iter().enumerate().for_each(|(at, byte)| block[at + at / 8] = *byte);
     add(&mut state, &block);
     for (round, turn) in [14, 11, 25, 16, 4, 14, 24].into_iter().enumerate() {
-        let (own, other) = ((round + 2) % 3, state[(round + 1) % 3]);
-        state[own] = (state[own] ^ other).wrapping_sub(other.rotate_left(turn));
+        let (this, other) = ((round + 2) % 3, state[(round + 1) % 3]);
+        state[this] = (state[this] ^ other).wrapping_sub(other.rotate_left(turn));
     }
     u64::from(state[1]) << 32 | u64::from(state[2])
 }

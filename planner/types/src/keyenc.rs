@@ -103,10 +103,10 @@ impl Datum<'static> {
     /// Overwrites the value, and reuses its buffer.
     pub fn assign(&mut self, value: &Datum<'_>) {
         match (&mut *self, value) {
-            (Datum::Bytes(Cow::Owned(own)), Datum::Bytes(new)) => {
+            (Datum::Bytes(Cow::Owned(buffer)), Datum::Bytes(new)) => {
                 watchdog::progress(new.len());
-                own.clear();
-                own.extend_from_slice(new);
+                buffer.clear();
+                buffer.extend_from_slice(new);
             }
             _ => *self = owned(value.borrowed()),
         }
@@ -173,7 +173,7 @@ fn bytes(value: &[u8]) -> Datum<'_> {
 pub fn can_be_key(ty: PgType) -> bool {
     match ty.plain() {
         PgType::Array(element) => can_be_key(element.ty()),
-        PgType::Simple(own) => own.is_comparable(),
+        PgType::Simple(simple) => simple.is_comparable(),
         ty => !matches!(ty, PgType::Unknown | PgType::Void | PgType::Json),
     }
 }
@@ -182,7 +182,7 @@ pub fn can_be_key(ty: PgType) -> bool {
 pub fn has_sort_bytes(ty: PgType) -> bool {
     match ty.plain() {
         PgType::Array(element) => element == Element::Numeric(None) || has_sort_bytes(element.ty()),
-        PgType::Simple(own) => own.has_key(),
+        PgType::Simple(simple) => simple.has_key(),
         ty => matches!(ty, PgType::Interval | PgType::Jsonb),
     }
 }
@@ -196,7 +196,7 @@ pub fn sort_bytes(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
             text.check_version()?;
             text.key(value.bytes()?)
         }
-        (_, PgType::Simple(own)) => own.key(value.bytes()?),
+        (_, PgType::Simple(simple)) => simple.key(value.bytes()?),
         (_, PgType::Array(of)) => PgArray::from_bytes(value.bytes()?, of.ty())?.key(of.ty())?,
         _ => value.bytes()?.to_vec(),
     })
@@ -306,7 +306,7 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
             | PgType::Array(_),
             Datum::Bytes(v),
         ) => put_bytes(v, out),
-        (PgType::Simple(own), Datum::Bytes(v)) if own.is_comparable() => put_bytes(v, out),
+        (PgType::Simple(simple), Datum::Bytes(v)) if simple.is_comparable() => put_bytes(v, out),
         (PgType::Uuid, Datum::Bytes(v)) if v.len() == 16 => out.extend_from_slice(v),
         (ty, _) if !can_be_key(ty) => {
             return Err(SqlError::unsupported(format_args!("a key of type {ty}")));
@@ -438,9 +438,10 @@ fn take_bytes(bytes: &[u8]) -> SqlResult<(Vec<u8>, &[u8])> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::text::{from_text, to_text};
-    use proptest::prelude::*;
 
     fn key(text: &str, ty: PgType) -> Vec<u8> {
         let mut out = Vec::new();

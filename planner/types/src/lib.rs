@@ -289,8 +289,8 @@ impl PgType {
             PgType::Jsonb => 3802,
             PgType::Time => 1083,
             PgType::Array(element) => element.array_oid(),
-            PgType::Enum(own) => own.def().oid,
-            PgType::Simple(own) => own.record().oids.0,
+            PgType::Enum(enum_type) => enum_type.def().oid,
+            PgType::Simple(simple) => simple.record().oids.0,
             PgType::Rounded(moment, _) => moment.ty().oid(),
         }
     }
@@ -338,7 +338,7 @@ impl PgType {
             PgType::Wide(p, s) => (u32::from(*p) << 16 | u32::from(*s as u16 & 0x7FF)) + 4,
             PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => n + 4,
             PgType::Simple(Simple::Collated(text)) => return text.base().typmod(),
-            PgType::Simple(own) if let Some(n) = own.length() => n,
+            PgType::Simple(simple) if let Some(n) = simple.length() => n,
             PgType::Array(element) => return element.ty().typmod(),
             PgType::Rounded(moment, digits) => return moment.typmod(*digits),
             _ => return -1,
@@ -367,7 +367,7 @@ impl PgType {
             PgType::Uuid | PgType::Interval => 16,
             PgType::Name => 64,
             PgType::Unknown => -2,
-            PgType::Simple(own) => own.record().length,
+            PgType::Simple(simple) => simple.record().length,
             PgType::Rounded(moment, _) => moment.ty().typlen(),
             _ => -1,
         }
@@ -403,8 +403,8 @@ impl PgType {
             PgType::Jsonb => "jsonb",
             PgType::Time => "time",
             PgType::Array(element) => element.array_typname(),
-            PgType::Enum(own) => own.def().name.local(),
-            PgType::Simple(own) => own.record().name,
+            PgType::Enum(enum_type) => enum_type.def().name.local(),
+            PgType::Simple(simple) => simple.record().name,
             PgType::Rounded(moment, _) => moment.ty().typname(),
         }
     }
@@ -425,8 +425,8 @@ impl PgType {
             PgType::TimestampTz => "timestamp with time zone",
             PgType::Time => "time without time zone",
             PgType::Array(element) => element.array_sql_name(),
-            PgType::Enum(own) => own.sql_name(),
-            PgType::Simple(own) => own.record().sql_names.0,
+            PgType::Enum(enum_type) => enum_type.sql_name(),
+            PgType::Simple(simple) => simple.record().sql_names.0,
             PgType::Rounded(moment, _) => moment.ty().sql_name(),
             other => other.typname(),
         }
@@ -532,21 +532,21 @@ impl PgType {
     /// The type's tag in field metadata or in a call. [`PgType::parse_display`] parses it.
     pub fn tag(&self) -> String {
         match self {
-            PgType::Enum(own) => own.tag(),
-            PgType::Simple(Simple::Row(own)) => own.tag(),
+            PgType::Enum(enum_type) => enum_type.tag(),
+            PgType::Simple(Simple::Row(row_type)) => row_type.tag(),
             PgType::Simple(Simple::Collated(text)) => text.tag(),
-            PgType::Array(own) if !own.is_vector() => format!("{}[]", own.ty().tag()),
+            PgType::Array(element) if !element.is_vector() => format!("{}[]", element.ty().tag()),
             other => other.to_string(),
         }
     }
 
     /// The type from a tag: `numeric(12,2)`, `character varying(16)`, ….
     pub fn parse_display(text: &str) -> Option<PgType> {
-        if let Some(own) = EnumType::tagged(text) {
-            return Some(PgType::Enum(own));
+        if let Some(enum_type) = EnumType::tagged(text) {
+            return Some(PgType::Enum(enum_type));
         }
-        if let Some(own) = RowType::tagged(text) {
-            return Some(own.ty());
+        if let Some(row_type) = RowType::tagged(text) {
+            return Some(row_type.ty());
         }
         if let Some(collated) = collation::Collated::tagged(text) {
             return Some(collated.ty());
@@ -593,16 +593,16 @@ impl PgType {
                 }
             }
             (
-                PgType::Simple(own @ (Simple::Bit(_) | Simple::VarBit(_) | Simple::Vector(_))),
+                PgType::Simple(simple @ (Simple::Bit(_) | Simple::VarBit(_) | Simple::Vector(_))),
                 [n],
             ) => {
-                let (name, most) = match own {
+                let (name, most) = match simple {
                     Simple::Vector(_) => (ty.typname(), simple::vector::DIMENSIONS_MAX),
                     _ => (ty.typname(), simple::bits::BITS_MAX),
                 };
                 let n = u32::try_from(*n).ok().filter(|n| (1..=most).contains(n));
                 let wrong = || invalid(format!("length for type {name} must be from 1 to {most}"));
-                PgType::Simple(own.with_length(Some(n.ok_or_else(wrong)?)))
+                PgType::Simple(simple.with_length(Some(n.ok_or_else(wrong)?)))
             }
             (ty, [digits]) if let Some(moment) = Moment::of(ty) => {
                 let many = |_| {
@@ -672,8 +672,8 @@ impl PgType {
     pub fn with_digits(&self, typmod: i64) -> PgType {
         let digits = u8::try_from(typmod & 0xFFFF).ok().filter(|_| typmod >= 0);
         let rounded = |ty: PgType| match (ty, Moment::of(ty)) {
-            (PgType::Simple(own), None) => {
-                Some(PgType::Simple(own.with_length(typmod.try_into().ok())))
+            (PgType::Simple(simple), None) => {
+                Some(PgType::Simple(simple.with_length(typmod.try_into().ok())))
             }
             (_, moment) => Some(PgType::Rounded(moment?, digits?)),
         };
@@ -710,7 +710,7 @@ impl PgType {
             PgType::Varchar(_) => PgType::Varchar(None),
             PgType::Char(_) => PgType::Char(None),
             PgType::Array(element) => PgType::Array(element.without_modifier()),
-            PgType::Simple(own) => PgType::Simple(own.with_length(None)),
+            PgType::Simple(simple) => PgType::Simple(simple.with_length(None)),
             other => other.plain(),
         }
     }
@@ -729,7 +729,7 @@ impl fmt::Display for PgType {
         match self {
             PgType::Char(None) => f.write_str("bpchar"),
             PgType::Simple(Simple::Collated(text)) => text.base().fmt(f),
-            PgType::Simple(own) if let Some(n) = own.length() => {
+            PgType::Simple(simple) if let Some(n) = simple.length() => {
                 write!(f, "{}({n})", self.sql_name())
             }
             PgType::Wide(p, s) => write!(f, "numeric({p},{s})"),

@@ -598,8 +598,9 @@ pub fn write_decimal(mantissa: i128, scale: i8, out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn n(text: &str) -> Numeric {
         Numeric::parse(text).expect("a number")
@@ -692,7 +693,8 @@ mod tests {
             prop_assert_eq!(x.key().cmp(&y.key()), x.compare(&y));
             prop_assert_eq!(&Numeric::from_bytes(&y.to_bytes()).expect("its bytes"), &y);
             let sum = x.mul(&y).and_then(|product| product.add(&y)).expect("it fits");
-            let back = sum.whole_quotient(&y).and_then(|it| it.add(&n("-1"))).expect("it fits");
+            let quotient = sum.whole_quotient(&y).expect("it fits");
+            let back = quotient.add(&n("-1")).expect("it fits");
             prop_assert_eq!(back, x);
         }
 

@@ -113,7 +113,7 @@ pub fn nearest(number: &Numeric, ty: PgType) -> Option<Datum<'static>> {
         PgType::Numeric(None) | PgType::Wide(..) => return Some(number.to_bytes().into()),
         _ => range_of(ty),
     };
-    number.to_i64().ok().flatten().filter(|own| range.contains(own)).map(Datum::Int)
+    number.to_i64().ok().flatten().filter(|value| range.contains(value)).map(Datum::Int)
 }
 
 /// The values of a type that is represented by an integer.

@@ -148,7 +148,8 @@ impl Exact {
                 square = product(&square, &square);
             }
         }
-        let [up, down] = [result.1, -result.1].map(|it| Whole::power_of_ten(it.max(0) as u32));
+        let [up, down] =
+            [result.1, -result.1].map(|scale| Whole::power_of_ten(scale.max(0) as u32));
         let (above, below) = (result.0.times(&up).to_big(), down.to_big());
         if n < 0 { ratio(below, above, places) } else { ratio(above, below, places) }
     }

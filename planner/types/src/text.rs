@@ -46,12 +46,12 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         }
         PgType::Jsonb => Datum::from(crate::json::to_jsonb(text)?),
         PgType::Time => Datum::Int(crate::clock_time::parse_time(text)?),
-        PgType::Enum(own) => Datum::Int(own.parse(text)?),
-        PgType::Simple(own) => Datum::from(own.parse(text)?),
+        PgType::Enum(enum_type) => Datum::Int(enum_type.parse(text)?),
+        PgType::Simple(simple) => Datum::from(simple.parse(text)?),
         PgType::Rounded(moment, digits) => moment.round(from_text(text, moment.ty())?, digits)?,
-        PgType::Array(own) => {
-            let element = own.ty();
-            let array = match own.is_vector() {
+        PgType::Array(of) => {
+            let element = of.ty();
+            let array = match of.is_vector() {
                 true => crate::array::PgArray::parse_vector(text, element)?,
                 false => crate::array::PgArray::parse(text, element)?,
             };
@@ -121,9 +121,11 @@ fn parse_regtype(text: &str) -> SqlResult<u32> {
     if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
         return parse_int(text, text, PgType::Oid);
     }
-    let own = text.strip_prefix("pg_catalog.").or_else(|| text.strip_prefix("\"pg_catalog\"."));
+    let unqualified =
+        text.strip_prefix("pg_catalog.").or_else(|| text.strip_prefix("\"pg_catalog\"."));
     let mut name =
-        match own.unwrap_or(text).strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        match unqualified.unwrap_or(text).strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+        {
             Some("char") => text.to_owned(),
             Some(quoted) => quoted.to_owned(),
             None => text.to_lowercase(),
@@ -159,7 +161,8 @@ pub fn write_regtype(oid: u32, out: &mut Vec<u8>) {
         (_, Some(ty)) => out.extend_from_slice(ty.sql_name().as_bytes()),
         (oid, None) => {
             let pseudo = crate::pseudo::Pseudo::all().find(|pseudo| pseudo.oid() == oid);
-            let name = crate::enums::domain_named(oid).or(pseudo.map(|it| it.name().to_owned()));
+            let name =
+                crate::enums::domain_named(oid).or(pseudo.map(|pseudo| pseudo.name().to_owned()));
             let name = name.unwrap_or_else(|| oid.to_string());
             out.extend_from_slice(name.as_bytes());
         }
@@ -292,7 +295,8 @@ pub fn parse_bytea(text: &str) -> SqlResult<Vec<u8>> {
             Some(digit) => Ok(digit as u8),
             None => Err(bad(format!("invalid hexadecimal digit: \"{c}\""))),
         };
-        let (mut out, mut rest) = (Vec::with_capacity(digits.len() / 2), digits.chars());
+        let mut out = Vec::with_capacity(digits.len() / 2);
+        let mut rest = digits.chars();
         // White space may stand between bytes, not within one.
         while let Some(high) = rest.find(|c| !matches!(c, ' ' | '\n' | '\t' | '\r')) {
             let high = digit(high)?;

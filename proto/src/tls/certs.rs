@@ -2,11 +2,10 @@
 //! `client.NAME.crt` and `client.NAME.key`, are presented to peers. Renewed files are used from the
 //! next connection on.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{fs, io};
 
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -176,11 +175,12 @@ fn parse_all(path: &Path, all: &[CertificateDer<'_>]) -> Result<Vec<Certificate>
 /// issued the chain count, and among them the one that lasts longest.
 fn validity(name: &str, chain: &[Certificate], authorities: &[Certificate]) -> [Validity; 2] {
     let issued = |authority| chain.iter().any(|link| link.names_as_issuer(authority));
-    let authority = authorities.iter().max_by_key(|own| (issued(own), own.not_after));
+    let authority =
+        authorities.iter().max_by_key(|certificate| (issued(certificate), certificate.not_after));
     let of = |name: &str, all: &[Certificate]| Validity {
         name: name.to_owned(),
-        not_before: all.iter().map(|own| own.not_before).max().unwrap_or_default(),
-        not_after: all.iter().map(|own| own.not_after).min().unwrap_or_default(),
+        not_before: all.iter().map(|certificate| certificate.not_before).max().unwrap_or_default(),
+        not_after: all.iter().map(|certificate| certificate.not_after).min().unwrap_or_default(),
     };
     [of(name, chain), of("ca", authority.map(std::slice::from_ref).unwrap_or_default())]
 }
@@ -233,7 +233,7 @@ fn read(dir: &Path, name: &str) -> Result<Configs, CertError> {
     let trusted = Arc::new(trusted);
     let shown = certificates(&cert)?;
     let chain = parse_all(&cert, &shown)?;
-    if name == NODE && chain.first().is_some_and(|own| !own.may_serve) {
+    if name == NODE && chain.first().is_some_and(|certificate| !certificate.may_serve) {
         let why = String::from("it is a user's certificate, not a node's");
         return Err(CertError::File { path: cert, why });
     }
@@ -266,7 +266,7 @@ fn read(dir: &Path, name: &str) -> Result<Configs, CertError> {
         nodes: Arc::new(server(false)?),
         clients: Arc::new(clients),
         outgoing: Arc::new(outgoing),
-        binding: shown.first().and_then(|own| channel_binding(own)),
+        binding: shown.first().and_then(|certificate| channel_binding(certificate)),
         validity: validity(name, &chain, &parse_all(&ca, &authorities)?),
     })
 }

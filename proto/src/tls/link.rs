@@ -54,7 +54,7 @@ impl Link {
     fn tls(&self) -> Option<&rustls::CommonState> {
         match self {
             Self::Plain(_) => None,
-            Self::Encrypted(own) => Some(own.stream.get_ref().1),
+            Self::Encrypted(encrypted) => Some(encrypted.stream.get_ref().1),
         }
     }
 
@@ -62,7 +62,7 @@ impl Link {
     pub fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
-            Self::Encrypted(own) => own.stream.get_ref().0,
+            Self::Encrypted(encrypted) => encrypted.stream.get_ref().0,
         }
     }
 
@@ -80,7 +80,7 @@ impl Link {
     pub fn channel_binding(&self) -> Option<&[u8]> {
         match self {
             Self::Plain(_) => None,
-            Self::Encrypted(own) => own.binding.as_deref(),
+            Self::Encrypted(encrypted) => encrypted.binding.as_deref(),
         }
     }
 
@@ -180,7 +180,9 @@ impl AsyncRead for Link {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
-            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_read(context, buffer),
+            Self::Encrypted(encrypted) => {
+                Pin::new(&mut encrypted.stream).poll_read(context, buffer)
+            }
         }
     }
 }
@@ -193,21 +195,23 @@ impl AsyncWrite for Link {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
-            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_write(context, bytes),
+            Self::Encrypted(encrypted) => {
+                Pin::new(&mut encrypted.stream).poll_write(context, bytes)
+            }
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_flush(context),
-            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_flush(context),
+            Self::Encrypted(encrypted) => Pin::new(&mut encrypted.stream).poll_flush(context),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
-            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_shutdown(context),
+            Self::Encrypted(encrypted) => Pin::new(&mut encrypted.stream).poll_shutdown(context),
         }
     }
 }

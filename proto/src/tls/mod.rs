@@ -30,6 +30,6 @@ pub fn identify(certs: Arc<Certs>) {
 }
 
 /// The certificates that this process presents.
-pub fn own() -> Option<&'static Arc<Certs>> {
+pub fn node_certs() -> Option<&'static Arc<Certs>> {
     OWN.get()
 }

@@ -197,11 +197,13 @@ impl Recovery {
 
     /// Checks that the operator has confirmed the loss of exactly the silent nodes.
     fn check_confirmed(&self, lost: &[u64]) -> Result<(), RecoveryError> {
-        let is_banned = |node: &u64| self.surveys.values().any(|it| it.banned.contains(node));
+        let is_banned =
+            |node: &u64| self.surveys.values().any(|response| response.banned.contains(node));
         if let Some(node) = lost.iter().find(|node| self.surveys.contains_key(node)) {
             return Err(RecoveryError::NotLost(*node));
         }
-        if let Some(node) = lost.iter().find(|it| !self.silent.contains(it) && !is_banned(it)) {
+        if let Some(node) = lost.iter().find(|node| !self.silent.contains(node) && !is_banned(node))
+        {
             return Err(RecoveryError::Unknown(*node));
         }
         let unnamed = self.silent.iter().find(|node| !lost.contains(node) && !is_banned(node));
@@ -254,7 +256,9 @@ impl Recovery {
         let (mut before, mut idle_rounds) = (None, 0);
         loop {
             let behind = plan::behind(&self.surveys);
-            let of_node = |node| behind.iter().filter(move |it| it.0 == node).map(|it| it.1);
+            let of_node = |node| {
+                behind.iter().filter(move |replica| replica.0 == node).map(|replica| replica.1)
+            };
             self.ask_all(|node| Step::CommitLogs(pb::Ids { ids: of_node(node).collect() })).await?;
             let after = plan::behind(&self.surveys);
             idle_rounds = if before.as_ref() == Some(&after) { idle_rounds + 1 } else { 0 };
@@ -271,7 +275,10 @@ impl Recovery {
     async fn first_id(&self) -> Result<u64, RecoveryError> {
         let draft = plan::make(&self.surveys, 0);
         let is_meta = |range: &pb::RecoveredRange| {
-            range.descriptor.as_ref().is_some_and(|it| it.range_id == plan::META_RANGE)
+            range
+                .descriptor
+                .as_ref()
+                .is_some_and(|descriptor| descriptor.range_id == plan::META_RANGE)
         };
         let first = self.surveys.values().next();
         let Some(survey) = first.filter(|_| !draft.ranges.iter().any(is_meta)) else {

@@ -28,7 +28,10 @@ fn epoch(range: &pb::RangeDescriptor) -> (u64, u64) {
 
 impl Found<'_> {
     fn is_member_of(&self, range: &pb::RangeDescriptor) -> bool {
-        range.replicas.iter().any(|it| (it.node_id, it.peer_id) == (self.node, self.state.peer_id))
+        range
+            .replicas
+            .iter()
+            .any(|replica| (replica.node_id, replica.peer_id) == (self.node, self.state.peer_id))
     }
 }
 
@@ -55,9 +58,11 @@ impl<'a> Choice<'a> {
             };
             all.extend(survey.replicas.iter().filter_map(found));
         }
-        all.sort_by_key(|it| Reverse((epoch(it.range), it.state.last_term, it.state.last_index)));
+        all.sort_by_key(|found| {
+            Reverse((epoch(found.range), found.state.last_term, found.state.last_index))
+        });
         let mut by_range = BTreeMap::<u64, Vec<Found<'_>>>::new();
-        all.iter().for_each(|it| by_range.entry(it.range.range_id).or_default().push(*it));
+        all.iter().for_each(|found| by_range.entry(found.range.range_id).or_default().push(*found));
         let routes = surveys.values().flat_map(|survey| &survey.routes).collect();
         let (whole, chosen, missing) = Default::default();
         let mut choice = Self { all, whole, chosen, missing, routes };
@@ -121,9 +126,12 @@ impl<'a> Choice<'a> {
 
 /// Whether most voters of a range are among its surviving replicas.
 fn has_majority(range: &pb::RangeDescriptor, survivors: &[Found<'_>]) -> bool {
-    let voters = || range.replicas.iter().filter(|it| it.role() == pb::ReplicaRole::Voter);
+    let voters =
+        || range.replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter);
     let lives = |voter: &&pb::Replica| {
-        survivors.iter().any(|it| (it.node, it.state.peer_id) == (voter.node_id, voter.peer_id))
+        survivors
+            .iter()
+            .any(|found| (found.node, found.state.peer_id) == (voter.node_id, voter.peer_id))
     };
     voters().filter(lives).count() > voters().count() / 2
 }
@@ -169,16 +177,18 @@ pub fn make(surveys: &Surveys, first_id: u64) -> pb::RecoveryPlan {
         }
     }
     for span in &choice.missing {
-        let is_in_the_way = |it: &&Found<'_>| choice.stays(it) && overlap(span, it.range);
-        let taken: Vec<u64> = choice.all.iter().filter(is_in_the_way).map(|it| it.node).collect();
+        let is_in_the_way = |found: &&Found<'_>| choice.stays(found) && overlap(span, found.range);
+        let taken: Vec<u64> =
+            choice.all.iter().filter(is_in_the_way).map(|found| found.node).collect();
         let node = surveys.keys().min_by_key(|node| taken.contains(node)).copied().unwrap_or(0);
         let range_id = if span.start.is_empty() { META_RANGE } else { new_id() };
         let unknown = (&pb::RangeDescriptor::default(), span.clone());
         let descriptor = Some(choice.descriptor(unknown, (range_id, node, new_id())));
         plan.ranges.push(pb::RecoveredRange { descriptor, source: None });
     }
-    plan.ranges.sort_by_key(|range| range.descriptor.as_ref().map(|it| it.start.clone()));
-    plan.dropped = choice.all.iter().filter_map(|it| dropped(&choice, it, &plan)).collect();
+    plan.ranges
+        .sort_by_key(|range| range.descriptor.as_ref().map(|descriptor| descriptor.start.clone()));
+    plan.dropped = choice.all.iter().filter_map(|found| dropped(&choice, found, &plan)).collect();
     let formats = choice.all.iter().map(|found| found.state.format);
     plan.format = formats.max().unwrap_or_default();
     // Equal plans of two commands may count as one. A later plan has higher epochs.
@@ -197,7 +207,9 @@ fn dropped(
     let span = span_of(found.range);
     let ranges = plan.ranges.iter().filter_map(|range| range.descriptor.as_ref());
     let ranges: Vec<_> = ranges.filter(|range| overlap(&span, range)).collect();
-    let is_kept = |it: &&pb::RangeDescriptor| found.is_member_of(it) && span_of(it) == span;
+    let is_kept = |descriptor: &&pb::RangeDescriptor| {
+        found.is_member_of(descriptor) && span_of(descriptor) == span
+    };
     if choice.stays(found) || ranges.is_empty() || ranges.iter().any(is_kept) {
         return None;
     }
@@ -246,10 +258,10 @@ mod tests {
     fn shown(plan: &pb::RecoveryPlan) -> Vec<String> {
         let line = |range: &pb::RecoveredRange| {
             let to = range.descriptor.clone().unwrap();
-            let from = range.source.iter().flat_map(|it| &it.descriptor).next();
+            let from = range.source.iter().flat_map(|replica| &replica.descriptor).next();
             let (start, end) = (to.start.escape_ascii(), to.end.escape_ascii());
             let (id, node, from) =
-                (to.range_id, to.replicas[0].node_id, from.map(|it| it.range_id));
+                (to.range_id, to.replicas[0].node_id, from.map(|descriptor| descriptor.range_id));
             format!("{id} [{start},{end}) {:?} at {node} from {from:?}", epoch(&to))
         };
         plan.ranges.iter().map(line).collect()
@@ -295,7 +307,7 @@ mod tests {
         found.entry(1).or_default().routes.extend(replica(1, 9, ("k", ""), 5).1.descriptor);
         let plan = make(&found, 100);
         assert_eq!(shown(&plan)[1], "2 [\\x02,) (6, 4) at 2 from Some(2)");
-        assert_eq!(plan.dropped.iter().map(|it| it.node_id).collect::<Vec<_>>(), [1]);
+        assert_eq!(plan.dropped.iter().map(|replica| replica.node_id).collect::<Vec<_>>(), [1]);
     }
 
     proptest! {
@@ -310,11 +322,13 @@ mod tests {
             let plan = make(&found, 1_000);
             for key in (0..14).map(key) {
                 let has_key = |range: &&pb::RangeDescriptor| contains(range, key.as_bytes());
-                let owns = |it: &&pb::RecoveredRange| it.descriptor.iter().any(|d| has_key(&d));
+                let owns =
+                    |range: &&pb::RecoveredRange| range.descriptor.iter().any(|d| has_key(&d));
                 let owners: Vec<_> = plan.ranges.iter().filter(owns).collect();
                 prop_assert_eq!(owners.len(), 1);
-                let all = found.values().flat_map(|it| &it.replicas).flat_map(|it| &it.descriptor);
-                let source = owners[0].source.iter().flat_map(|it| &it.descriptor).next();
+                let replicas = found.values().flat_map(|response| &response.replicas);
+                let all = replicas.flat_map(|replica| &replica.descriptor);
+                let source = owners[0].source.iter().flat_map(|replica| &replica.descriptor).next();
                 prop_assert_eq!(source.map(epoch), all.filter(has_key).map(epoch).max());
             }
         }

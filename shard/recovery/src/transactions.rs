@@ -16,9 +16,10 @@ pub fn doubtful(surveys: &Surveys, plan: &pb::RecoveryPlan) -> Vec<pb::Transacti
     let is_recovered = |key: &Bytes| ranges().any(|range| contains(range, key));
     let all = |of: fn(&pb::RecoveryResponse) -> &Vec<pb::TransactionKey>| {
         let found = surveys.values().flat_map(of);
-        found.map(|it| (&it.txn_id, &it.key)).collect::<BTreeSet<_>>()
+        found.map(|key| (&key.txn_id, &key.key)).collect::<BTreeSet<_>>()
     };
-    let (present, expected) = (all(|it| &it.present), all(|it| &it.expected));
+    let (present, expected) =
+        (all(|response| &response.present), all(|response| &response.expected));
     let missing = expected.difference(&present).filter(|(_, key)| is_recovered(key));
     let one_each: BTreeMap<_, _> = missing.copied().collect();
     let entry =

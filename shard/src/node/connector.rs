@@ -15,7 +15,7 @@ use crate::transport::{RaftTransport, Resolver};
 /// a fabric of its own, which delays and loses what goes through it.
 pub trait Fabric: Send + Sync {
     /// The Raft traffic of the node that uses this fabric, which is called `own`.
-    fn transport(&self, own: NodeId) -> Arc<dyn RaftTransport>;
+    fn transport(&self, this_node: NodeId) -> Arc<dyn RaftTransport>;
 
     /// The service of another node; `None` if there is no such node.
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>>;
@@ -24,10 +24,10 @@ pub trait Fabric: Send + Sync {
     fn nodes(&self) -> Vec<NodeId>;
 
     /// The node that uses this fabric takes calls from now on.
-    fn add(&self, own: NodeId, service: Weak<dyn NodeService>);
+    fn add(&self, this_node: NodeId, service: Weak<dyn NodeService>);
 
     /// Removes the node, for calls and for Raft traffic.
-    fn remove(&self, own: NodeId);
+    fn remove(&self, this_node: NodeId);
 }
 
 /// The nodes of one process, which reach each other without a network.
@@ -57,8 +57,8 @@ impl LocalNetwork {
 }
 
 impl Fabric for LocalNetwork {
-    fn transport(&self, own: NodeId) -> Arc<dyn RaftTransport> {
-        self.router.transport(own)
+    fn transport(&self, this_node: NodeId) -> Arc<dyn RaftTransport> {
+        self.router.transport(this_node)
     }
 
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
@@ -69,20 +69,20 @@ impl Fabric for LocalNetwork {
         Self::nodes(self)
     }
 
-    fn add(&self, own: NodeId, service: Weak<dyn NodeService>) {
-        self.nodes.write().insert(own, service);
+    fn add(&self, this_node: NodeId, service: Weak<dyn NodeService>) {
+        self.nodes.write().insert(this_node, service);
     }
 
-    fn remove(&self, own: NodeId) {
-        self.nodes.write().remove(&own);
-        self.router.remove(own);
+    fn remove(&self, this_node: NodeId) {
+        self.nodes.write().remove(&this_node);
+        self.router.remove(this_node);
     }
 }
 
 /// How a node, and the gateway beside it, reach nodes.
 pub struct NodeConnector {
     own_id: NodeId,
-    own: OnceLock<Weak<dyn NodeService>>,
+    this_node: OnceLock<Weak<dyn NodeService>>,
     local: Option<Arc<dyn Fabric>>,
     book: RwLock<BTreeMap<NodeId, pb::NodeInfo>>,
     unsaved: AtomicBool,
@@ -94,7 +94,7 @@ impl NodeConnector {
     pub(super) fn new(own_id: NodeId, local: Option<Arc<dyn Fabric>>) -> Arc<Self> {
         Arc::new(Self {
             own_id,
-            own: OnceLock::new(),
+            this_node: OnceLock::new(),
             local,
             book: RwLock::default(),
             unsaved: AtomicBool::new(false),
@@ -104,7 +104,7 @@ impl NodeConnector {
 
     pub(super) fn set_own(&self, node: Weak<dyn NodeService>) {
         // Set once, when the node is made.
-        let _ = self.own.set(node);
+        let _ = self.this_node.set(node);
     }
 
     /// What is known of all nodes, by id.
@@ -150,13 +150,13 @@ impl NodeConnector {
 }
 
 impl Connector for NodeConnector {
-    fn own(&self) -> Option<NodeId> {
+    fn this_node(&self) -> Option<NodeId> {
         Some(self.own_id)
     }
 
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
         if node == self.own_id {
-            return self.own.get()?.upgrade();
+            return self.this_node.get()?.upgrade();
         }
         if let Some(local) = &self.local {
             return local.node(node);
@@ -179,9 +179,9 @@ impl Connector for NodeConnector {
             Some(local) => nodes.extend(local.nodes()),
             None => nodes.extend(self.book.read().keys()),
         }
-        let own = self.own_id;
+        let this_node = self.own_id;
         let mut first = true;
-        nodes.retain(|node| *node != own || std::mem::take(&mut first));
+        nodes.retain(|node| *node != this_node || std::mem::take(&mut first));
         nodes
     }
 

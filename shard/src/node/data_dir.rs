@@ -1,11 +1,10 @@
 //! Checks a data folder before it is written or served. Refuses a folder with foreign files, and
 //! one that belongs to another cluster than the one named.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -44,7 +43,7 @@ pub(super) fn is_new(dir: &Path, start: &Start) -> Result<bool, OpenError> {
         Err(error) => return Err(system(error)),
     };
     let mut names = files.into_iter().map(|file| file.file_name());
-    if let Some(name) = names.find(|name| !NOT_FOREIGN.iter().any(|own| name == *own)) {
+    if let Some(name) = names.find(|name| !NOT_FOREIGN.iter().any(|known| name == *known)) {
         let name = name.to_string_lossy().into_owned();
         return Err(OpenError::ForeignFiles { dir: dir.to_owned(), name });
     }
@@ -78,16 +77,16 @@ pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
 /// [`OpenError::OtherCluster`]
 pub(super) async fn check_cluster(
     name: &str,
-    own: &[u8],
+    cluster_id: &[u8],
     seeds: impl IntoIterator<Item = std::sync::Arc<dyn NodeService>>,
 ) -> Result<(), OpenError> {
     let asked: FuturesUnordered<_> =
         seeds.into_iter().map(|seed| async move { cluster_of(&*seed).await }).collect();
     let mut answers = asked.filter_map(std::future::ready);
     match tokio::time::timeout(ASK_TIMEOUT, answers.next()).await {
-        Ok(Some(others)) if others[..] != *own => Err(OpenError::OtherCluster {
+        Ok(Some(others)) if others[..] != *cluster_id => Err(OpenError::OtherCluster {
             dir: name.to_owned(),
-            folder: hex(own),
+            folder: hex(cluster_id),
             others: hex(&others),
         }),
         _ => Ok(()),

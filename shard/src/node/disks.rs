@@ -42,11 +42,11 @@ impl Node {
     /// Updates the leaders' view from the latest pings. A silent node is in neither set.
     pub(super) fn publish_disks(&self) {
         let now = self.ranges.clock.monotonic();
-        let own = (self.id(), self.disk_shortage());
+        let here = (self.id(), self.disk_shortage());
         let seen = self.seen.lock();
         let others = seen.iter().filter(|(_, seen)| seen.fresh(now));
         let mut view = DiskView::default();
-        for (node, shortage) in others.map(|(node, seen)| (*node, seen.disk_full)).chain([own]) {
+        for (node, shortage) in others.map(|(node, seen)| (*node, seen.disk_full)).chain([here]) {
             if let Some(shortage) = shortage {
                 view.full.insert(node, shortage);
             } else {

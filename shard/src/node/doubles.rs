@@ -22,18 +22,18 @@ pub(super) async fn check(
     own_addr: &str,
     known: &[pb::NodeInfo],
 ) -> Result<(), OpenError> {
-    let own = identity.node_id;
-    let others = known.iter().filter(|node| node.node_id != own.0);
+    let this_node = identity.node_id;
+    let others = known.iter().filter(|node| node.node_id != this_node.0);
     let replies = join_all(others.map(async |node| status(&node.rpc_addr).await)).await;
     let replies = replies.into_iter().flatten().filter(|r| r.cluster_id == identity.cluster_id);
     let places = replies.flat_map(|reply| reply.nodes).chain(known.iter().cloned());
     let places: BTreeSet<String> = places
-        .filter(|node| node.node_id == own.0 && node.rpc_addr != own_addr)
+        .filter(|node| node.node_id == this_node.0 && node.rpc_addr != own_addr)
         .map(|node| node.rpc_addr)
         .collect();
     for addr in places {
-        if runs_at(&identity.cluster_id, own, &addr).await {
-            return Err(OpenError::RunsElsewhere { node: own, addr });
+        if runs_at(&identity.cluster_id, this_node, &addr).await {
+            return Err(OpenError::RunsElsewhere { node: this_node, addr });
         }
     }
     Ok(())

@@ -12,10 +12,9 @@ use quorate_txn::injected_bugs::Bug;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::Node;
 use super::config::{DROPS_MAX, RANGES_AT_ONCE, READERS_REMEMBERED, STEP_TIMEOUT};
 use super::offsets::Seen;
-use super::runtime;
+use super::{Node, runtime};
 use crate::engine::KeySpan;
 use crate::range::{META_RANGE, Replica, floors_of};
 
@@ -131,9 +130,9 @@ impl Node {
 
     /// The oldest read timestamp of a running transaction, as far as nodes have reported.
     fn oldest_read(&self) -> Option<Timestamp> {
-        let own = self.gateway.get().and_then(|gateway| gateway.oldest_read());
+        let here = self.gateway.get().and_then(|gateway| gateway.oldest_read());
         let others = oldest_of(&self.seen.lock(), self.ranges.clock.monotonic());
-        own.into_iter().chain(others).min()
+        here.into_iter().chain(others).min()
     }
 }
 
@@ -146,7 +145,7 @@ fn oldest_of(seen: &HashMap<NodeId, Seen>, now: Duration) -> Option<Timestamp> {
 
 /// How long old versions in a span stay readable: the longest of its windows, where keys without a
 /// window use the node's.
-fn longest_window(span: &KeySpan, windows: &[(KeySpan, Duration)], own: Duration) -> Duration {
+fn longest_window(span: &KeySpan, windows: &[(KeySpan, Duration)], default: Duration) -> Duration {
     let ends_before = |end: &[u8]| !span.end.is_empty() && span.end.as_ref() <= end;
     let mut longest = Duration::ZERO;
     // Up to here every key has a window.
@@ -156,14 +155,14 @@ fn longest_window(span: &KeySpan, windows: &[(KeySpan, Duration)], own: Duration
             continue;
         }
         if keys.start > *covered {
-            longest = longest.max(own);
+            longest = longest.max(default);
         }
         longest = longest.max(*window);
         covered = &keys.end;
     }
     match ends_before(covered) {
         true => longest,
-        false => longest.max(own),
+        false => longest.max(default),
     }
 }
 

@@ -25,15 +25,15 @@ impl Default for Membership {
 
 impl Membership {
     /// Adopts the reported standings of all nodes; `own` is this node.
-    pub fn update(&self, own: NodeId, nodes: &[pb::NodeInfo]) {
+    pub fn update(&self, this_node: NodeId, nodes: &[pb::NodeInfo]) {
         let removed = nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
         let removed: BTreeSet<_> = removed.map(|node| NodeId(node.node_id)).collect();
-        if removed.contains(&own) {
+        if removed.contains(&this_node) {
             self.left.send_replace(true);
         }
         *self.removed.lock() = removed;
-        if let Some(own) = nodes.iter().find(|node| node.node_id == own.0) {
-            let drained = own.standing() != pb::NodeStanding::Member;
+        if let Some(listed) = nodes.iter().find(|node| node.node_id == this_node.0) {
+            let drained = listed.standing() != pb::NodeStanding::Member;
             self.drained.store(drained, Ordering::SeqCst);
         }
     }

@@ -226,9 +226,9 @@ impl Node {
     /// Removes a replica if its range has ended or has other members. Returns whether it was
     /// removed.
     async fn remove_if_gone(&self, replica: &Arc<Replica>) -> Result<bool, pb::RangeError> {
-        let own = replica.descriptor();
-        let known = self.owner(&own.start).await?.descriptor.unwrap_or_default();
-        let gone = is_gone(&own, &known, (self.id().0, replica.peer().0));
+        let local = replica.descriptor();
+        let known = self.owner(&local.start).await?.descriptor.unwrap_or_default();
+        let gone = is_gone(&local, &known, (self.id().0, replica.peer().0));
         // The range that merged it removes it itself.
         let by = RangeId(known.range_id);
         if gone && (by == replica.range || self.ranges.replica(by).is_none()) {
@@ -258,16 +258,16 @@ impl Node {
 /// Whether the meta range's descriptor for a replica's first key proves the replica obsolete: the
 /// versions along a key only rise, and a range's start never changes.
 fn is_gone(
-    own: &pb::RangeDescriptor,
+    local: &pb::RangeDescriptor,
     known: &pb::RangeDescriptor,
     (node, peer): (u64, u64),
 ) -> bool {
     let conf = |descriptor: &pb::RangeDescriptor| descriptor.epoch.map_or(0, |epoch| epoch.conf);
-    if known.range_id != own.range_id {
-        return version_of(known) > version_of(own);
+    if known.range_id != local.range_id {
+        return version_of(known) > version_of(local);
     }
     let listed = known.replicas.iter().any(|r| r.node_id == node && r.peer_id == peer);
-    conf(known) > conf(own) && !listed
+    conf(known) > conf(local) && !listed
 }
 
 /// For the trait [`Cluster`](crate::range::Cluster).
@@ -302,8 +302,8 @@ mod tests {
         assert_eq!(ids(&[range(2, 4 << 20, 0, false), small(3)]), [(2, 3)]);
         assert_eq!(ids(&[range(2, 0, 300, false), range(3, 0, 300, false)]), []);
         assert_eq!(ids(&[small(2), Neighbour { size: None, ..small(3) }, small(4)]), []);
-        let own = Neighbour { bound: true, ..small(3) };
-        assert_eq!(ids(&[small(2), own, small(4)]), [(3, 4)], "it would be cut again");
+        let bound = Neighbour { bound: true, ..small(3) };
+        assert_eq!(ids(&[small(2), bound, small(4)]), [(3, 4)], "it would be cut again");
     }
 
     #[test]
@@ -314,9 +314,9 @@ mod tests {
             replicas: vec![pb::Replica { node_id: 1, peer_id: peer, role: 0 }],
             ..pb::RangeDescriptor::default()
         };
-        let own = descriptor(7, 5, 3, 70);
-        let gone = |known: &pb::RangeDescriptor| is_gone(&own, known, (1, 70));
-        assert!(!gone(&own));
+        let local = descriptor(7, 5, 3, 70);
+        let gone = |known: &pb::RangeDescriptor| is_gone(&local, known, (1, 70));
+        assert!(!gone(&local));
         assert!(!gone(&descriptor(6, 4, 9, 60)), "the range it was split from, from before");
         assert!(gone(&descriptor(6, 6, 1, 60)), "the range that has taken it over");
         assert!(!gone(&descriptor(7, 9, 9, 70)));

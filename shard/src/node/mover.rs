@@ -438,8 +438,9 @@ impl Node {
         meta: &Arc<Replica>,
         node: u64,
     ) -> Result<Answer, pb::RangeError> {
-        let stays =
-            |it: &pb::NodeInfo| it.node_id == node && it.standing() != pb::NodeStanding::Removed;
+        let stays = |known: &pb::NodeInfo| {
+            known.node_id == node && known.standing() != pb::NodeStanding::Removed
+        };
         if self.stored_nodes()?.iter().any(stays) {
             self.write_standing(meta, node, pb::NodeStanding::Leaving).await?;
         }

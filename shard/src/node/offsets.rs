@@ -26,9 +26,9 @@ impl Offset {
     /// As NTP measures it (RFC 5905, section 8), the answering node's two readings being one:
     /// `remote` was read at some point in the round trip that ended when our clock showed `own`.
     /// The round trip is measured on a clock that does not jump.
-    pub fn measured(remote: Timestamp, own: Timestamp, round_trip: Duration) -> Self {
+    pub fn measured(remote: Timestamp, local: Timestamp, round_trip: Duration) -> Self {
         let half = round_trip / 2;
-        let midpoint = micros(own.to_duration()) - micros(half);
+        let midpoint = micros(local.to_duration()) - micros(half);
         // Rounded up, for the microseconds cut off.
         Self { us: micros(remote.to_duration()) - midpoint, error_us: micros(half) + 1 }
     }
@@ -265,12 +265,12 @@ mod tests {
     fn somebody_is_always_left_to_lead() {
         // One far ahead, one far behind, one between them; one that drifts away from two.
         for clocks in [[-230, 0, 230], [240, 0, -20], [0, 0, 400], [-600, 0, 600]] {
-            let standing = |own: usize| {
-                let others = clocks.iter().enumerate().filter(|(i, _)| *i != own);
-                let seen: Vec<Seen> = others.map(|(_, at)| off_by(at - clocks[own])).collect();
+            let standing = |node: usize| {
+                let others = clocks.iter().enumerate().filter(|(i, _)| *i != node);
+                let seen: Vec<Seen> = others.map(|(_, at)| off_by(at - clocks[node])).collect();
                 judged(Standing::Agrees, &seen)
             };
-            let leads: Vec<bool> = (0..3).map(|own| standing(own).leads()).collect();
+            let leads: Vec<bool> = (0..3).map(|node| standing(node).leads()).collect();
             assert!(leads[1], "{clocks:?}: {leads:?}");
             assert_eq!(leads[2], clocks[2] == -20, "{clocks:?}: {leads:?}");
         }
@@ -293,13 +293,13 @@ mod tests {
         assert!(matches!(judged(off(-385), &[off_by(120), off_by(230)]), Standing::Off { .. }));
         assert!(!matches!(judged(off(-385), &[off_by(110), off_by(215)]), Standing::Off { .. }));
         for clocks in [[-300, -84, 85], [-240, 0, 20], [-130, 0, 130], [0, 249, 260]] {
-            let standing = |own: usize| {
-                let others = clocks.iter().enumerate().filter(|(i, _)| *i != own);
-                let seen: Vec<Seen> = others.map(|(_, at)| off_by(at - clocks[own])).collect();
+            let standing = |node: usize| {
+                let others = clocks.iter().enumerate().filter(|(i, _)| *i != node);
+                let seen: Vec<Seen> = others.map(|(_, at)| off_by(at - clocks[node])).collect();
                 judged(Standing::Agrees, &seen)
             };
-            let serves = |own: &usize| !matches!(standing(*own), Standing::Off { .. });
-            let served: Vec<i64> = (0..3).filter(serves).map(|own| clocks[own]).collect();
+            let serves = |node: &usize| !matches!(standing(*node), Standing::Off { .. });
+            let served: Vec<i64> = (0..3).filter(serves).map(|node| clocks[node]).collect();
             let apart = served.iter().max().unwrap() - served.iter().min().unwrap();
             assert!(apart <= 250 && served.contains(&clocks[1]), "{clocks:?}: {served:?}");
         }

@@ -134,7 +134,7 @@ impl Node {
             return None;
         }
         // In this order a pause between the two counts as a longer round trip.
-        let own = clock.physical();
+        let local = clock.physical();
         let at = clock.monotonic();
         let refused = match reply.error {
             Some(pb::RangeError { kind: Some(Kind::ClockSkew(_)), .. }) => true,
@@ -153,7 +153,7 @@ impl Node {
         }
         // A node that reports no physical clock does not count for the median.
         let remote = Some(Timestamp(answer.physical)).filter(|remote| !remote.is_zero());
-        let offset = remote.map(|remote| Offset::measured(remote, own, at.saturating_sub(sent)));
+        let offset = remote.map(|remote| Offset::measured(remote, local, at.saturating_sub(sent)));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
         let leads = !answer.does_not_lead;
         let (newest_format, disk_full) = (answer.newest_format, answer.disk_full);

@@ -254,7 +254,8 @@ impl<'a> Plan<'a> {
         let loads = view.nodes.iter().map(|(id, node)| (*id, load(node))).collect();
         let mut plan =
             Self { view, loads, nearness: BTreeMap::new(), busy: BTreeSet::new(), moves: vec![] };
-        let running: BTreeMap<_, _> = view.running.iter().map(|own| (own.range, own)).collect();
+        let running: BTreeMap<_, _> =
+            view.running.iter().map(|running| (running.range, running)).collect();
         for range in &view.ranges {
             // However far a move has come, it counts as if it were over.
             let weight = weight(range.bytes);
@@ -318,8 +319,12 @@ impl<'a> Plan<'a> {
     /// How near a node is to others: the less, the better.
     fn nearness_to(&self, node: NodeId, others: impl Iterator<Item = NodeId>) -> u64 {
         let locality = |node: NodeId| self.view.nodes.get(&node).map(|node| &node.locality);
-        let Some(own) = locality(node) else { return 0 };
-        others.filter(|other| *other != node).filter_map(locality).map(|at| nearness(own, at)).sum()
+        let Some(here) = locality(node) else { return 0 };
+        others
+            .filter(|other| *other != node)
+            .filter_map(locality)
+            .map(|at| nearness(here, at))
+            .sum()
     }
 
     /// Steps 1 to 4.

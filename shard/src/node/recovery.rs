@@ -110,9 +110,9 @@ impl Node {
             }
             Some(Step::Store(plan)) => {
                 // A plan for the same survivors may be decided at another of them.
-                let is_open = |it: &&pb::RecoveryPlan| match it.stage() {
-                    Stage::Stored => it.survivors == plan.survivors && it.id != plan.id,
-                    stage => stage == Stage::Decided || it.id == plan.id,
+                let is_open = |stored: &&pb::RecoveryPlan| match stored.stage() {
+                    Stage::Stored => stored.survivors == plan.survivors && stored.id != plan.id,
+                    stage => stage == Stage::Decided || stored.id == plan.id,
                 };
                 if stored.as_ref().filter(is_open).is_some() {
                     return Err("another command has stored a plan: repeat this one".into());
@@ -148,7 +148,8 @@ impl Node {
     async fn survey_replicas(&self, survey: &mut pb::RecoveryResponse) -> Result<(), Failure> {
         // A node that has just started has older descriptors until it has replayed its logs.
         let ends = Instant::now() + REPLAY_TIMEOUT;
-        while !self.ranges.replicas().iter().all(|it| self.raft.knows_its_range(it.range)) {
+        while !self.ranges.replicas().iter().all(|replica| self.raft.knows_its_range(replica.range))
+        {
             if Instant::now() >= ends {
                 return Err("it is still replaying its log: repeat the command".into());
             }

@@ -148,18 +148,19 @@ impl Node {
             self.rejoin.agree(node, reported);
             return;
         };
-        let own = self.id();
+        let this_node = self.id();
         let why = match refusal {
             pb::Refusal { runs_at, .. } if !runs_at.is_empty() => {
-                super::OpenError::RunsElsewhere { node: own, addr: runs_at.clone() }.to_string()
+                super::OpenError::RunsElsewhere { node: this_node, addr: runs_at.clone() }
+                    .to_string()
             }
             pb::Refusal { is_lost: true, .. } => format!(
-                "{own} was declared lost, and the cluster was recovered without it. `quorate admin \
-                 export` can still read its rows. To use the machine again, start it with an empty \
-                 folder and --join"
+                "{this_node} was declared lost, and the cluster was recovered without it. \
+                 `quorate admin export` can still read its rows. To use the machine again, start \
+                 it with an empty folder and --join"
             ),
             pb::Refusal { replaced: true, .. } => {
-                format!("{own} was started again from the same data folder or a copy of it")
+                format!("{this_node} was started again from the same data folder or a copy of it")
             }
             // The peer stops itself: this node was admitted, and others continue with it.
             _ if self.takes_part() => return,

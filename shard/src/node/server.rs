@@ -83,7 +83,7 @@ pub async fn serve(
         drop(stopping);
     };
     let server = tonic::transport::Server::builder().add_service(service);
-    let server: Served = match tls::own() {
+    let server: Served = match tls::node_certs() {
         Some(certs) => match Incoming::new(listener, certs.clone(), guests) {
             Ok(incoming) => Box::pin(server.serve_with_incoming_shutdown(incoming, signal)),
             Err(error) => {

@@ -63,7 +63,8 @@ fn deadline_of(call: &pb::Call, clock: &NodeClock) -> Instant {
         0 => CALL_TIMEOUT_DEFAULT,
         ms => Duration::from_millis(u64::from(ms)).min(CALL_TIMEOUT_MAX),
     };
-    let writes = call.requests.iter().any(|it| matches!(it.body, Some(Prepare(_) | Commit(_))));
+    let writes =
+        call.requests.iter().any(|request| matches!(request.body, Some(Prepare(_) | Commit(_))));
     if !writes || call.clock == 0 {
         return Instant::now() + timeout;
     }
@@ -180,9 +181,9 @@ impl Node {
     /// Whether the whole call is refused: another cluster, a release that is not accepted (N6), or
     /// a clock too far ahead (T3).
     fn refuse(&self, call: &pb::Call) -> Option<pb::RangeError> {
-        let own = &self.identity.cluster_id;
+        let cluster_id = &self.identity.cluster_id;
         let stranger = call.cluster_id.is_empty() && call.requests.is_empty();
-        if !stranger && call.cluster_id != own[..] {
+        if !stranger && call.cluster_id != cluster_id[..] {
             let kind = Kind::WrongCluster(pb::WrongCluster { cluster_id: self.cluster_id() });
             return Some(pb::RangeError::new(kind, "the node belongs to another cluster"));
         }
@@ -323,7 +324,8 @@ impl Node {
     fn list_locks(&self, request: pb::ListLocksRequest) -> Answer {
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(LISTED_LOCKS_MAX);
         let gateway = self.gateway.get().filter(|_| !request.without_tables);
-        let mut locks = gateway.map(|it| it.table_locks(request.waiting_only)).unwrap_or_default();
+        let mut locks =
+            gateway.map(|gateway| gateway.table_locks(request.waiting_only)).unwrap_or_default();
         locks.truncate(limit / 2);
         let mut bytes: usize = locks.iter().map(|lock| lock.encoded_len()).sum();
         for replica in self.led() {
@@ -405,12 +407,12 @@ impl Node {
         let Some(stored) = &route.descriptor else { return };
         let id = quorate_proto::RangeId(stored.range_id);
         let Some(replica) = self.ranges.replica(id) else { return };
-        let own = replica.descriptor();
-        let same_bounds = own.start == stored.start && own.end == stored.end;
+        let local = replica.descriptor();
+        let same_bounds = local.start == stored.start && local.end == stored.end;
         if same_bounds
-            && own.epoch.map(|e| (e.version, e.conf)) >= stored.epoch.map(|e| (e.version, e.conf))
+            && local.epoch.map(|e| (e.version, e.conf)) >= stored.epoch.map(|e| (e.version, e.conf))
         {
-            route.descriptor = Some(own);
+            route.descriptor = Some(local);
         }
         if let Some(leader) = self.raft.lease(id).and_then(|lease| lease.leader_node) {
             route.leader_node_id = leader.0;

@@ -26,8 +26,9 @@ fn bytes_of(message: &Message) -> u64 {
 
 /// Whether both messages acknowledge entries, and the later one says all that the earlier does.
 fn supersedes(later: &Message, earlier: &Message) -> bool {
-    let acknowledges =
-        |it: &Message| it.get_msg_type() == MessageType::MsgAppendResponse && !it.reject;
+    let acknowledges = |message: &Message| {
+        message.get_msg_type() == MessageType::MsgAppendResponse && !message.reject
+    };
     acknowledges(later)
         && acknowledges(earlier)
         && (later.to, later.term) == (earlier.to, earlier.term)

@@ -296,13 +296,13 @@ fn split(
     right.applied_term = INITIAL_TERM;
     right.conf_state = conf_state_from(&descriptor);
     let left = group.descriptor();
-    let own = own_replica(&descriptor, node.config.node)
+    let local = own_replica(&descriptor, node.config.node)
         .ok_or("a split's right half has no replica on a node of the left")?;
     // The tombstones of a range live with the worker that owns it, but all are in the log store.
     let dead = tombstones.get(&range).copied().or_else(|| Tombstone::load(node, range));
     let mut bounds = node.bounds.lock();
     bounds.set(group.range, &left.start, &left.end);
-    if dead.is_some_and(|tombstone| tombstone.peer >= own.peer_id) {
+    if dead.is_some_and(|tombstone| tombstone.peer >= local.peer_id) {
         // Replayed after the right half was removed from this node: its rows must not come back.
         drop(bounds);
         if let Some(machine) = &mut group.machine {
@@ -377,12 +377,12 @@ fn apply_change(group: &mut Group, entry: &Entry) -> Result<bool, String> {
     group.state.conf_state = encode_conf_state(&conf_state);
     group.raw.mut_store().set_conf_state(conf_state);
     let replica = pb::Replica::decode(&change.context[..]).map_err(|e| e.to_string())?;
-    let own = group.peer;
+    let this_peer = group.peer;
     let descriptor = group.state.descriptor.get_or_insert_default();
     for step in change.changes.iter() {
         descriptor.replicas.retain(|known| known.peer_id != step.node_id);
         match step.get_change_type() {
-            ConfChangeType::RemoveNode => group.destroy |= step.node_id == own.0,
+            ConfChangeType::RemoveNode => group.destroy |= step.node_id == this_peer.0,
             ConfChangeType::AddNode | ConfChangeType::AddLearnerNode => {
                 descriptor.replicas.push(replica);
             }

@@ -278,9 +278,9 @@ impl Worker {
     ) -> Result<(), String> {
         let descriptor = state.descriptor.clone().unwrap_or_default();
         let range = RangeId(descriptor.range_id);
-        let own = own_replica(&descriptor, self.node.config.node)
+        let local = own_replica(&descriptor, self.node.config.node)
             .ok_or_else(|| format!("{range} has no replica on this node"))?;
-        let peer = PeerId(own.peer_id);
+        let peer = PeerId(local.peer_id);
         let log = self.node.deps.log.clone();
         if state.applied_index == INITIAL_INDEX {
             begin_log(&*log, range).map_err(|e| e.to_string())?;

@@ -251,7 +251,8 @@ impl Group {
         let voters = all.conf().voters();
         let node = |id: u64| self.node_of(id).map_or(0, |node| node.0);
         let rank = |id: u64| {
-            let progress = all.get(id).filter(|it| it.state == raft::ProgressState::Replicate)?;
+            let progress =
+                all.get(id).filter(|progress| progress.state == raft::ProgressState::Replicate)?;
             voters.contains(id).then(|| (progress.matched, node(raft.id).wrapping_sub(node(id))))
         };
         let stays = self.lead.as_ref().is_none_or(|lead| lead.transfer.is_none());
@@ -261,7 +262,7 @@ impl Group {
         let (mut count, mut ahead) = (0, 0);
         for id in all.iter().map(|(id, _)| *id).filter(|id| voters.contains(*id)) {
             count += 1;
-            ahead += usize::from(id == raft.id || rank(id).is_some_and(|it| it > behind));
+            ahead += usize::from(id == raft.id || rank(id).is_some_and(|rank| rank > behind));
         }
         ahead > count / 2
     }

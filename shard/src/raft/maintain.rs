@@ -36,7 +36,12 @@ impl Worker {
         }
         let led = self.groups.values().filter(|group| group.leading());
         let lags = led.flat_map(|group| {
-            group.raw.raft.prs().iter().map(|(_, it)| group.last_index().saturating_sub(it.matched))
+            group
+                .raw
+                .raft
+                .prs()
+                .iter()
+                .map(|(_, progress)| group.last_index().saturating_sub(progress.matched))
         });
         self.node
             .lagging

@@ -24,7 +24,9 @@ fn removes(entry: &Entry, peer: u64) -> bool {
     entry.get_entry_type() == EntryType::EntryConfChangeV2
         && ConfChangeV2::parse_from_bytes(&entry.data).is_ok_and(|change| {
             let mut steps = change.changes.iter();
-            steps.any(|it| it.node_id == peer && it.get_change_type() == ConfChangeType::RemoveNode)
+            steps.any(|change| {
+                change.node_id == peer && change.get_change_type() == ConfChangeType::RemoveNode
+            })
         })
 }
 
@@ -33,7 +35,9 @@ impl Worker {
     /// it. The replica's own removal is left out, because it would delete the last copy.
     pub(super) fn commit_log(&mut self, range: RangeId, now: Duration) {
         self.wake(range, now);
-        let Some(group) = self.groups.get_mut(&range).filter(|it| !it.leading()) else { return };
+        let Some(group) = self.groups.get_mut(&range).filter(|group| !group.leading()) else {
+            return;
+        };
         let log = &mut group.raw.raft.raft_log;
         if log.persisted <= log.committed {
             return;
@@ -96,7 +100,8 @@ pub fn apply_plan(
             }
         }
         for range in &plan.ranges {
-            let is_here = |it: &&pb::RangeDescriptor| super::peer_on(it, node).is_some();
+            let is_here =
+                |descriptor: &&pb::RangeDescriptor| super::peer_on(descriptor, node).is_some();
             let Some(descriptor) = range.descriptor.as_ref().filter(is_here) else { continue };
             let (id, state) =
                 (RangeId(descriptor.range_id), recovered_state(engine, range, plan.format)?);

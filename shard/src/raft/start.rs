@@ -63,9 +63,10 @@ pub(crate) fn recover(node: &NodeShared) -> Result<Vec<pb::RangeState>, String> 
     for state in stored_states(node)? {
         let descriptor = state.descriptor.clone().unwrap_or_default();
         let range = RangeId(descriptor.range_id);
-        let own = own_replica(&descriptor, node.config.node).map_or(0, |own| own.peer_id);
-        let dead = Tombstone::load(node, range).is_some_and(|dead| dead.peer >= own);
-        if dead || own == 0 {
+        let peer_id =
+            own_replica(&descriptor, node.config.node).map_or(0, |replica| replica.peer_id);
+        let dead = Tombstone::load(node, range).is_some_and(|dead| dead.peer >= peer_id);
+        if dead || peer_id == 0 {
             removed.delete_span(&KeySpan::new(descriptor.start, descriptor.end));
             removed.delete(Cf::Local, &local::range_state_key(range));
         } else {
@@ -233,9 +234,10 @@ impl Worker {
         now: Duration,
     ) {
         let version = |d: &pb::RangeDescriptor| d.epoch.map_or(0, |epoch| epoch.version);
-        let own = self.groups.get(&range).map(Group::descriptor).unwrap_or_default();
-        let inside = newer.start <= own.start && (newer.end.is_empty() || own.start < newer.end);
-        if own.range_id != 0 && inside && version(newer) > version(&own) {
+        let local = self.groups.get(&range).map(Group::descriptor).unwrap_or_default();
+        let inside =
+            newer.start <= local.start && (newer.end.is_empty() || local.start < newer.end);
+        if local.range_id != 0 && inside && version(newer) > version(&local) {
             self.remove(range, None, now);
         }
     }
@@ -247,7 +249,7 @@ impl Worker {
     fn notify_ended(&mut self, range: RangeId, by: &pb::RangeDescriptor) {
         let Some(group) = self.groups.get(&range) else { return };
         let descriptor = group.descriptor();
-        let own = own_replica(&descriptor, self.node.config.node).copied();
+        let local = own_replica(&descriptor, self.node.config.node).copied();
         let mut epoch = descriptor.epoch.unwrap_or_default();
         epoch.conf += 1;
         let alone = |other: &&pb::Replica| own_replica(by, NodeId(other.node_id)).is_none();
@@ -256,7 +258,7 @@ impl Worker {
                 range_id: range.0,
                 epoch: Some(epoch),
                 to: Some(*other),
-                from: own,
+                from: local,
                 tombstone: true,
                 ..pb::RaftMessage::default()
             };

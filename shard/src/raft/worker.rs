@@ -206,7 +206,8 @@ impl Worker {
         self.next_tick = now + TICK;
         self.ticks += 1;
         let (mut held, mut is_due) = (Vec::new(), false);
-        self.awake.retain(|range| self.groups.get(range).is_some_and(|it| it.quiet.is_none()));
+        self.awake
+            .retain(|range| self.groups.get(range).is_some_and(|group| group.quiet.is_none()));
         for range in &self.awake {
             let Some(group) = self.groups.get_mut(range) else { continue };
             if !group.held.is_empty() {

@@ -27,7 +27,7 @@ enum Step {
 }
 
 /// Adds before it removes, so that the number of copies never falls below what it was.
-fn next_step(descriptor: &pb::RangeDescriptor, wanted: &[u64], own: NodeId) -> Step {
+fn next_step(descriptor: &pb::RangeDescriptor, wanted: &[u64], this_node: NodeId) -> Step {
     let voter = |r: &pb::Replica| r.role() == pb::ReplicaRole::Voter;
     for node in wanted {
         match descriptor.replicas.iter().find(|r| r.node_id == *node) {
@@ -37,7 +37,8 @@ fn next_step(descriptor: &pb::RangeDescriptor, wanted: &[u64], own: NodeId) -> S
         }
     }
     let gone = |r: &&pb::Replica| !wanted.contains(&r.node_id);
-    if let Some(other) = descriptor.replicas.iter().filter(gone).find(|r| r.node_id != own.0) {
+    if let Some(other) = descriptor.replicas.iter().filter(gone).find(|r| r.node_id != this_node.0)
+    {
         return Step::Remove(PeerId(other.peer_id));
     }
     match descriptor.replicas.iter().find(gone) {
@@ -247,16 +248,16 @@ mod tests {
 
     #[test]
     fn replicas_are_added_and_promoted_before_any_is_removed() {
-        let own = NodeId(1);
+        let this_node = NodeId(1);
         let start = descriptor(&[(1, 10, true), (2, 11, true)]);
-        assert_eq!(next_step(&start, &[1, 3], own), Step::Add(NodeId(3)));
+        assert_eq!(next_step(&start, &[1, 3], this_node), Step::Add(NodeId(3)));
         let added = descriptor(&[(1, 10, true), (2, 11, true), (3, 12, false)]);
-        assert_eq!(next_step(&added, &[1, 3], own), Step::Promote(PeerId(12)));
+        assert_eq!(next_step(&added, &[1, 3], this_node), Step::Promote(PeerId(12)));
         let voting = descriptor(&[(1, 10, true), (2, 11, true), (3, 12, true)]);
-        assert_eq!(next_step(&voting, &[1, 3], own), Step::Remove(PeerId(11)));
-        assert_eq!(next_step(&voting, &[1, 2, 3], own), Step::Done);
+        assert_eq!(next_step(&voting, &[1, 3], this_node), Step::Remove(PeerId(11)));
+        assert_eq!(next_step(&voting, &[1, 2, 3], this_node), Step::Done);
         let last = descriptor(&[(1, 10, true), (3, 12, true)]);
-        assert_eq!(next_step(&last, &[3], own), Step::LeadElsewhere(NodeId(3)));
+        assert_eq!(next_step(&last, &[3], this_node), Step::LeadElsewhere(NodeId(3)));
         assert_eq!(next_step(&last, &[3], NodeId(3)), Step::Remove(PeerId(10)));
     }
 }

@@ -64,6 +64,6 @@ impl Replica {
             pushed: scan.pushed.clone(),
             entry_layout: scan.entry_layout.clone(),
         };
-        self.rows_behind(epoch, &like, entries.iter().map(|it| (&it.key[..], &it.value[..])))
+        self.rows_behind(epoch, &like, entries.iter().map(|pair| (&pair.key[..], &pair.value[..])))
     }
 }

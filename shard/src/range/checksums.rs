@@ -156,10 +156,11 @@ impl Replica {
                 known.push_back(pb::Checksum { index, ..checksum });
                 let surplus = known.len().saturating_sub(REMEMBERED);
                 known.drain(..surplus);
-                let mut later_lists = known.iter().filter(|it| !it.keys.is_empty()).count();
-                known.retain(|it| {
-                    later_lists -= usize::from(!it.keys.is_empty());
-                    it.keys.is_empty() || later_lists < REMEMBERED_WITH_KEYS
+                let mut later_lists =
+                    known.iter().filter(|checksum| !checksum.keys.is_empty()).count();
+                known.retain(|checksum| {
+                    later_lists -= usize::from(!checksum.keys.is_empty());
+                    checksum.keys.is_empty() || later_lists < REMEMBERED_WITH_KEYS
                 });
             }
             Err(error) => tracing::error!(range = %self.range, %error, "a checksum has failed"),
@@ -178,7 +179,11 @@ impl Replica {
             let is_applied = indexes.last().is_none_or(|last| self.applied_index() >= *last);
             if is_applied || tokio::time::timeout_at(deadline, changed).await.is_err() {
                 let known = self.checksums.lock();
-                return known.iter().filter(|it| indexes.contains(&it.index)).cloned().collect();
+                return known
+                    .iter()
+                    .filter(|checksum| indexes.contains(&checksum.index))
+                    .cloned()
+                    .collect();
             }
         }
     }

@@ -57,7 +57,7 @@ pub(super) struct Begun {
 
 /// The reading transaction, and a closed timestamp if the read needs no lease.
 struct By<'a> {
-    own: Option<TxnId>,
+    txn: Option<TxnId>,
     /// Rule B4.
     pushed: &'a [Bytes],
     closed: Option<pb::Closed>,
@@ -124,7 +124,7 @@ impl Replica {
             return Ok(Err(wait));
         }
         let leader = self.leader(&mut core, term)?;
-        let decided = match leader.begin_read_past(what, asked, by.own, by.pushed) {
+        let decided = match leader.begin_read_past(what, asked, by.txn, by.pushed) {
             ReadStart::Clear(decided) => decided,
             ReadStart::Wait(waiting) => return Ok(Err(Attempt::Wait(waiting))),
             ReadStart::Refuse(error) => return Err(error),
@@ -245,7 +245,7 @@ impl Replica {
     pub(crate) fn read(&self, epoch: Option<pb::Epoch>, request: &pb::ReadRequest) -> Tried {
         let what = ReadSet::Keys(&request.keys);
         let by =
-            By { own: owner(&request.txn_id)?, pushed: &request.pushed, closed: request.closed };
+            By { txn: owner(&request.txn_id)?, pushed: &request.pushed, closed: request.closed };
         let observed = self.observed_here(request.observed, request.observed_node);
         let asked = Window::asked(request.read_ts, request.uncertain_upto, observed);
         let begun = match self.begin(epoch, what, asked, &by)? {
@@ -285,7 +285,7 @@ impl Replica {
     /// Reads a key whose current version answers the read. One look-up needs no snapshot.
     pub(super) fn read_current(&self, read: &KeyRead<'_>) -> Option<Option<Bytes>> {
         let (epoch, what) = (read.range.epoch, ReadSet::Keys(std::slice::from_ref(read.key)));
-        let by = By { own: Some(read.txn), pushed: &[], closed: None };
+        let by = By { txn: Some(read.txn), pushed: &[], closed: None };
         let asked = Window::asked(read.read_ts.0, read.uncertain_upto.0, read.observed.0);
         let begun = self.begin(epoch, what, asked, &by).ok()?.ok()?;
         if !begun.decided.is_empty() {
@@ -307,7 +307,7 @@ impl Replica {
         let span = KeySpan { start: request.start.clone(), end };
         let what = ReadSet::Span(&span);
         let by =
-            By { own: owner(&request.txn_id)?, pushed: &request.pushed, closed: request.closed };
+            By { txn: owner(&request.txn_id)?, pushed: &request.pushed, closed: request.closed };
         let observed = self.observed_here(request.observed, request.observed_node);
         let asked = Window::asked(request.read_ts, request.uncertain_upto, observed);
         let begun = match self.begin(epoch, what, asked, &by)? {

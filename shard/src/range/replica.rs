@@ -66,7 +66,7 @@ impl Uses {
     /// Attributes requests that one node has made for a session of another node to that one.
     pub fn pass_on(&self, from: NodeId, to: NodeId, count: u64) {
         let mut uses = self.0.lock();
-        uses.entry(from).and_modify(|it| *it = it.saturating_sub(count));
+        uses.entry(from).and_modify(|used| *used = used.saturating_sub(count));
         *uses.entry(to).or_default() += count;
     }
 

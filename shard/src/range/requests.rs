@@ -107,7 +107,11 @@ impl Ranges {
 pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
     let anchor = |txn: &Option<pb::TxnMeta>| txn.as_ref().map(|txn| txn.anchor.clone());
     let first_row = |writes: &[pb::Write]| {
-        writes.iter().find(|write| !write.is_receipt()).or(writes.first()).map(|it| it.key.clone())
+        writes
+            .iter()
+            .find(|write| !write.is_receipt())
+            .or(writes.first())
+            .map(|write| write.key.clone())
     };
     match body {
         Ask::Read(r) => r.keys.first().cloned(),

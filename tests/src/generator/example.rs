@@ -33,11 +33,11 @@ pub async fn example(
     for table in tables.iter().filter(|table| used.contains(&table.name)) {
         needed.push(with_current_rows(pair, table).await?);
     }
-    let own = pair.suffix.clone();
+    let suffix = pair.suffix.clone();
     pair.suffix.push('x');
     let found = on_fresh_tables(pair, &needed, &case, &outcome).await;
     let tidied = drop_tables(pair, &needed).await;
-    pair.suffix = own;
+    pair.suffix = suffix;
     let found = found?;
     tidied?;
     let is_repeated = found.is_some();

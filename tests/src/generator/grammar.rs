@@ -29,7 +29,7 @@ fn replaced(
     let first = pieces.next().unwrap_or_default().to_owned();
     pieces.fold(first, |out, piece| {
         match piece.split_once(close).and_then(|(name, rest)| Some((value(name)?, rest))) {
-            Some((own, rest)) => out + &own + rest,
+            Some((inner, rest)) => out + &inner + rest,
             None => format!("{out}{open}{piece}"),
         }
     })
@@ -39,7 +39,7 @@ impl Grammar {
     pub fn new(text: &'static str, seed: u64) -> Self {
         let rules = text.split("\n[").skip(1).filter_map(|rule| rule.split_once("]\n"));
         let rules = rules
-            .map(|(name, lines)| (name, lines.lines().filter(|own| !own.is_empty()).collect()));
+            .map(|(name, lines)| (name, lines.lines().filter(|line| !line.is_empty()).collect()));
         Self { rules: rules.collect(), rng: StdRng::seed_from_u64(seed) }
     }
 
@@ -79,7 +79,7 @@ impl Grammar {
 
 /// The rows or the error of an answer. Without `ORDER BY` at the top, the order is open.
 pub(super) fn outcome(sql: &str, mut answer: Answer) -> (Vec<Vec<Option<String>>>, String, String) {
-    let top = sql.rsplit_once(" ORDER BY ").map(|own| own.1);
+    let top = sql.rsplit_once(" ORDER BY ").map(|halves| halves.1);
     if top.is_none_or(|rest| rest.matches(')').count() > rest.matches('(').count()) {
         answer.rows.sort();
     }

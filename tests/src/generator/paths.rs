@@ -95,7 +95,7 @@ impl Twins {
         let plan = indexed.run(&format!("EXPLAIN {sql}")).await?.rows;
         let lines: Vec<&str> = plan.iter().flatten().flatten().map(String::as_str).collect();
         let is_shown =
-            |path: &&str| lines.iter().any(|line| path.split('\\').all(|own| line.contains(own)));
+            |path: &&str| lines.iter().any(|line| path.split('\\').all(|word| line.contains(word)));
         findings.covered.extend(PATHS.into_iter().filter(is_shown));
         findings.statements += 1;
         let (ours, theirs) = (indexed.run(sql).await?, plain.run(sql).await?);
@@ -140,9 +140,9 @@ pub async fn compare(
             let text = grammar.expanded(if writes { "{write}" } else { "{query}" });
             for _ in 0..if writes { 1 } else { USES } {
                 let found = twins.compare(&grammar.with_values(&text), &mut findings).await?;
-                findings
-                    .differences
-                    .extend(found.map(|own| format!("round {round}: {own}\ntable: {made}")));
+                findings.differences.extend(
+                    found.map(|finding| format!("round {round}: {finding}\ntable: {made}")),
+                );
             }
             // The tables may differ now, or the transaction may have failed.
             if findings.differences.len() > before && (writes || is_late) {

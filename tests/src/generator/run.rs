@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use rand::Rng;
 use rand::rngs::StdRng;
-use rand::{SeedableRng, seq::IndexedRandom};
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
 
 use super::example::{Example, example};
 use super::maker::Maker;
@@ -235,10 +235,10 @@ impl Worker<'_> {
     /// Makes the tables and their twins; false if the servers do not agree about them.
     async fn make_tables(&mut self) -> io::Result<bool> {
         self.drop_tables().await?;
-        let (own, twins) = (self.pair.suffix.clone(), self.pair.twin_suffix());
+        let (suffix, twins) = (self.pair.suffix.clone(), self.pair.twin_suffix());
         for table in self.tables.clone() {
-            let both = std::iter::once(table.create(&own)).chain(table.fill(&own));
-            for sql in both.chain(table.index(&own)) {
+            let both = std::iter::once(table.create(&suffix)).chain(table.fill(&suffix));
+            for sql in both.chain(table.index(&suffix)) {
                 let (theirs, ours) = self.pair.run(&sql).await?;
                 if !self.agree(&sql, theirs, ours) {
                     return Ok(false);
@@ -246,7 +246,7 @@ impl Worker<'_> {
             }
             let alone = std::iter::once(table.create(&twins)).chain(table.fill(&twins));
             let alone = alone.chain(table.unique_index(&twins));
-            for sql in alone.chain(table.split(&own)) {
+            for sql in alone.chain(table.split(&suffix)) {
                 self.pair.ours.run(&sql).await?;
             }
         }
@@ -282,8 +282,8 @@ impl Worker<'_> {
     /// they no longer agree.
     async fn commit(&mut self, write: &Node) -> io::Result<bool> {
         let twins = self.pair.twin_suffix();
-        let own = write.write(&self.pair.suffix, Form::Constants).sql;
-        self.pair.run(&own).await?;
+        let sql = write.write(&self.pair.suffix, Form::Constants).sql;
+        self.pair.run(&sql).await?;
         self.pair.ours.run(&write.write(&twins, Form::Constants).sql).await?;
         for asks_twins in [false, true] {
             for table in &self.tables {

@@ -88,9 +88,9 @@ fn table(name: &'static str, wild: bool, rng: &mut StdRng) -> Table {
             Column { name, ty, declared: ty.declared(rng), is_required: rng.random_bool(0.25) }
         })
         .collect();
-    for own in RECORDS.choose_multiple(rng, 2) {
-        let ty = Type::More(own);
-        columns.push(Column { name: own.slot, ty, declared: own.sql, is_required: false });
+    for record in RECORDS.choose_multiple(rng, 2) {
+        let ty = Type::More(record);
+        columns.push(Column { name: record.slot, ty, declared: record.sql, is_required: false });
     }
     let mut key = vec![columns.iter().position(|c| c.name == "a").expect("it was pushed")];
     if rng.random_bool(0.25) {

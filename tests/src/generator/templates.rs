@@ -10,7 +10,7 @@ use super::{more_types, values};
 
 /// The templates that give a type.
 pub fn functions_of(ty: Type) -> Vec<&'static str> {
-    let common = FUNCTIONS.iter().filter(|(own, _)| *own == ty).map(|(_, template)| template);
+    let common = FUNCTIONS.iter().filter(|(known, _)| *known == ty).map(|(_, template)| template);
     let more = more_types::FUNCTIONS.iter().filter(|(slot, _)| *slot == ty.slot());
     common.chain(more.flat_map(|(_, templates)| *templates)).copied().collect()
 }

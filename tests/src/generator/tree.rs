@@ -131,7 +131,9 @@ impl Node {
     /// Whether some piece has this label.
     pub fn has(&self, label: &str) -> bool {
         let mut found = false;
-        self.visit(&mut |node| found |= matches!(node, Node::Tree(_, own, _) if *own == label));
+        self.visit(&mut |node| {
+            found |= matches!(node, Node::Tree(_, found_label, _) if *found_label == label)
+        });
         found
     }
 

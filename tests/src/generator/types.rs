@@ -101,7 +101,7 @@ impl Type {
             Date => "date",
             Timestamp => "ts",
             Timestamptz => "tz",
-            More(own) => own.slot,
+            More(record) => record.slot,
             Interval => "iv",
             Uuid => "uuid",
         }
@@ -129,7 +129,7 @@ impl Type {
             Date => "date",
             Timestamp => "timestamp",
             Timestamptz => "timestamptz",
-            More(own) => own.sql,
+            More(record) => record.sql,
             Interval => "interval",
             Uuid => "uuid",
         }
@@ -155,7 +155,7 @@ impl Type {
             Timestamptz => TIMESTAMPTZ,
             Interval => INTERVAL,
             Uuid => UUID,
-            More(own) => own.oid,
+            More(record) => record.oid,
         }
     }
 
@@ -209,7 +209,7 @@ impl Type {
             Timestamptz => values::TIMESTAMPTZ,
             Interval => values::INTERVAL,
             Uuid => values::UUID,
-            More(own) => own.values,
+            More(record) => record.values,
         }
     }
 

@@ -403,7 +403,9 @@ fn differ_in_last_digit_of_power(statement: &Node, theirs: &Answer, ours: &Answe
     let cut = |answer: &Answer| {
         let mut rows = answer.rows.clone();
         for (cell, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&answer.columns)) {
-            cell.iter_mut().filter(|_| column.oid == oid::NUMERIC).for_each(|own| _ = own.pop());
+            cell.iter_mut()
+                .filter(|_| column.oid == oid::NUMERIC)
+                .for_each(|digits| _ = digits.pop());
         }
         sorted(rows)
     };
@@ -459,7 +461,8 @@ fn differ_in_null_flag(theirs: &Answer, ours: &Answer) -> bool {
         let mut rows = answer.rows.clone();
         for (cell, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&answer.columns)) {
             let is_array = type_name(column.oid).ends_with("[]");
-            if let Some(bytes) = cell.as_mut().filter(|own| is_array && own.starts_with("[00, ")) {
+            if let Some(bytes) = cell.as_mut().filter(|text| is_array && text.starts_with("[00, "))
+            {
                 bytes.replace_range(FLAG..=FLAG, "0");
             }
         }
@@ -497,11 +500,11 @@ fn reads(statement: &Node) -> bool {
 
 /// How many functions and operators there are.
 fn calls(statement: &Node) -> usize {
-    let own = match statement {
+    let here = match statement {
         Node::Tree(Role::Expression(_), label, _) => usize::from(label.contains('{')),
         _ => 0,
     };
-    own + match statement {
+    here + match statement {
         Node::Tree(_, _, parts) => parts.iter().map(calls).sum::<usize>(),
         Node::List(list) => list.items.iter().map(calls).sum(),
         _ => 0,

@@ -155,8 +155,8 @@ impl Maker<'_> {
         let mut conditions = Vec::new();
         for at in &other.key {
             let column = &other.columns[*at];
-            let own = table.columns.iter().find(|own| own.ty == column.ty)?;
-            let condition = format!("{alias}.{} = {}.{}", column.name, table.name, own.name);
+            let partner = table.columns.iter().find(|known| known.ty == column.ty)?;
+            let condition = format!("{alias}.{} = {}.{}", column.name, table.name, partner.name);
             conditions.push(condition);
         }
         scope.fields.extend(theirs.fields);

@@ -46,7 +46,9 @@ async fn work(bank: Arc<Bank>, seed: u64) {
         let Some(Ok(mut client)) = up.as_ref().map(Client::connect) else { continue };
         let done = runtime::within(STUCK_AFTER, book(&bank, &mut client, &mut rng)).await;
         bank.trace().event(format_args!("bookings: {done:?}"));
-        if let Some(error) = client.last_error.filter(|it| it.sqlstate.code().starts_with("XX")) {
+        if let Some(error) =
+            client.last_error.filter(|error| error.sqlstate.code().starts_with("XX"))
+        {
             bank.trace().violation(format_args!("bookings: {error:?}"));
         }
     }

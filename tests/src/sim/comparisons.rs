@@ -17,7 +17,8 @@ pub(super) async fn work(bank: Arc<Bank>, trace: Arc<Trace>) {
             continue;
         };
         let Ok((rows, _)) = client.texts("CHECK REPLICAS").await else { continue };
-        let is_unchecked = |row: &&Vec<String>| row.iter().any(|it| it.starts_with("not checked"));
+        let is_unchecked =
+            |row: &&Vec<String>| row.iter().any(|cell| cell.starts_with("not checked"));
         if let Some(row) = rows.iter().find(|row| !is_unchecked(row)) {
             trace.violation(format!("a check finds that replicas differ: {row:?}"));
         }

@@ -70,7 +70,7 @@ impl Constraints {
             let Some(outcome) = self.send(&mut client, &mut block).await else { continue };
             self.trace.event(format_args!("{}: {outcome:?}", block.last_statement()));
             if let Some(error) =
-                client.last_error.as_ref().filter(|it| it.sqlstate.code().starts_with("XX"))
+                client.last_error.as_ref().filter(|error| error.sqlstate.code().starts_with("XX"))
             {
                 self.trace.violation(format_args!("{}: {error:?}", block.last_statement()));
             }

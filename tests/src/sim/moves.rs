@@ -97,8 +97,10 @@ impl Moves {
         };
         let outcome = runtime::within(PATIENCE, client.send(&mut step)).await;
         let outcome = outcome.unwrap_or_else(|| ClientOutcome::Unknown(String::from("gave up")));
-        let (machine, error) =
-            (up.life.machine, client.last_error.map(|it| (it.message.clone(), it.detail.clone())));
+        let (machine, error) = (
+            up.life.machine,
+            client.last_error.map(|error| (error.message.clone(), error.detail.clone())),
+        );
         trace.event(format_args!("m{machine} {:?}: {outcome:?} {error:?}", step.kind));
         self.workload.note(&step, &outcome);
         if let Some(finding) = self.workload.progress().findings.first() {

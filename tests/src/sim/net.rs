@@ -25,9 +25,8 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::{Notify, oneshot};
 
 use super::disk::Life;
-use super::runtime;
-use super::system;
 use super::trace::{Fnv, Trace};
+use super::{runtime, system};
 
 /// Added to a call's own timeout, as the real client does.
 const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
@@ -444,18 +443,18 @@ impl Fabric for Endpoint {
         self.net.inner.lock().machine_of.keys().copied().collect()
     }
 
-    fn add(&self, own: NodeId, service: Weak<dyn NodeService>) {
+    fn add(&self, this_node: NodeId, service: Weak<dyn NodeService>) {
         let mut inner = self.net.inner.lock();
-        inner.machine_of.insert(own, self.life.machine);
+        inner.machine_of.insert(this_node, self.life.machine);
         let raft = inner.present.remove(&self.life.machine).and_then(|present| present.raft);
-        let present = Present { life: self.life.clone(), id: own, service, raft };
+        let present = Present { life: self.life.clone(), id: this_node, service, raft };
         inner.present.insert(self.life.machine, present);
     }
 
-    fn remove(&self, own: NodeId) {
+    fn remove(&self, this_node: NodeId) {
         let mut inner = self.net.inner.lock();
         let present = inner.present.get(&self.life.machine);
-        if present.is_some_and(|p| p.id == own && Arc::ptr_eq(&p.life, &self.life)) {
+        if present.is_some_and(|p| p.id == this_node && Arc::ptr_eq(&p.life, &self.life)) {
             inner.present.remove(&self.life.machine);
         }
     }

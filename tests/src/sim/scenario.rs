@@ -198,7 +198,8 @@ impl Scenario {
     pub fn of_moves() -> Self {
         use Fault::{Calm, CrashNow, CrashSoon, JumpClock, LongCut, MoveLead, Pause, Restart};
         let mut scenario = Self::new(&[Workload::Moves(&[EVERYTHING; 8])], &[]).lasting(90);
-        scenario.faults = [Pause, LongCut, CrashNow, CrashSoon, Restart].map(|it| (it, 1)).into();
+        scenario.faults =
+            [Pause, LongCut, CrashNow, CrashSoon, Restart].map(|fault| (fault, 1)).into();
         scenario.faults.extend([(MoveLead, 3), (JumpClock, 3), (Calm, 6)]);
         let collecting = Storage {
             gc_window_ms: Some(10_000),

@@ -33,7 +33,8 @@ async fn indexes_change_no_answer_on_any_access_path() {
     let url = Url::parse(demo.url()).expect("it is a URL");
     let found = paths::compare([&url, &url], SEED, 0..8, 150).await.expect("it answers");
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
-    let missed: Vec<_> = paths::PATHS.iter().filter(|own| !found.covered.contains(*own)).collect();
+    let missed: Vec<_> =
+        paths::PATHS.iter().filter(|path| !found.covered.contains(*path)).collect();
     assert!(missed.is_empty(), "no plan had {missed:?}");
 }
 

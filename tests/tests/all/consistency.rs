@@ -82,7 +82,8 @@ async fn planted_differences_are_found_with_their_keys_and_repaired() {
     let range = text(&client, "SHOW LEADER FROM TABLE person FOR VALUES (2345)").await;
     let range = range.split('|').next().expect("a range");
     let found = text(&client, "CHECK TABLE person").await;
-    let (of_tags, others): (Vec<_>, Vec<_>) = found.lines().partition(|it| it.contains("by_tags"));
+    let (of_tags, others): (Vec<_>, Vec<_>) =
+        found.lines().partition(|line| line.contains("by_tags"));
     let expected = [
         &format!("person|person_pkey|{range}|2|(id)=(2345)|the replica differs from the majority"),
         "person|by_mail|||(lower(mail))=(m1234)|row (id)=(1234) has no entry",

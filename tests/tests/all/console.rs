@@ -205,7 +205,11 @@ async fn the_console_refuses_the_requests_of_other_sites() {
     cluster.kill(0);
     cluster.restart_with(0, options(1, &[String::from("--console=none")]).args);
     let status = async |path| {
-        http.get(url_of(&cluster) + path).send().await.ok().map(|it| it.status().as_u16())
+        http.get(url_of(&cluster) + path)
+            .send()
+            .await
+            .ok()
+            .map(|response| response.status().as_u16())
     };
     wait_until_async("it is healthy", PATIENCE, async || status("health").await == Some(200)).await;
     assert_eq!(status("").await, Some(404));

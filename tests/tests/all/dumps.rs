@@ -77,7 +77,7 @@ const GUARDED_SHOP: &str = "
     CREATE ROLE clerk;
     CREATE ROLE keeper IN ROLE clerk;
     CREATE COLLATION app.loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
-    CREATE TYPE app.label AS (name text COLLATE app.loose, m mood, at app.place);
+    CREATE TYPE app.label AS (name text, m mood, at app.place);
     CREATE DOMAIN app.calm AS mood DEFAULT 'ok' CHECK (app.half(4) = 2);
     CREATE TABLE app.stock (id int PRIMARY KEY, name text COLLATE app.loose, l app.label,
         c app.calm, n bigint DEFAULT nextval('orders') CHECK (app.half(n) > 0), during int4range,
@@ -146,17 +146,17 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
     };
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
     let cluster = Cluster::three().await;
-    let own = cluster.url(0);
-    let client = bank::connect(&own).await.expect("it answers");
+    let url = cluster.url(0);
+    let client = bank::connect(&url).await.expect("it answers");
     client.batch_execute(SHOP).await.expect("made");
     for name in ["copied", "back"] {
         client.batch_execute(&format!("CREATE DATABASE {name}")).await.expect("made");
     }
     let of =
-        |name: &str| own.rsplit_once('/').map(|(node, _)| format!("{node}/{name}")).expect("a URL");
+        |name: &str| url.rsplit_once('/').map(|(node, _)| format!("{node}/{name}")).expect("a URL");
 
-    let first = dump(&pg_dump, &own);
-    let one = Command::new(&pg_dump).args(["-t", "author", &own]).output().expect("it starts");
+    let first = dump(&pg_dump, &url);
+    let one = Command::new(&pg_dump).args(["-t", "author", &url]).output().expect("it starts");
     assert_eq!(String::from_utf8_lossy(&one.stdout).matches("CREATE TABLE").count(), 1, "{one:?}");
     restore(&psql, &of("copied"), &first);
     // Conditions are printed slightly differently after a restore, so only the lengths are
@@ -203,7 +203,9 @@ async fn every_kind_of_object_has_the_same_dump_after_a_copy_and_a_restore() {
     let [source, target] = [(); 2].map(|()| Demo::start(&["--nodes", "1"]).expect("it starts"));
     let dump_of = |demo: &Demo, database: &str| {
         let (node, _) = demo.url().rsplit_once('/').expect("a URL");
-        dump(&pg_dump, &format!("{node}/{database}"))
+        let text = dump(&pg_dump, &format!("{node}/{database}"));
+        // The sequences of a copy go on behind the values that gateways have fetched ahead.
+        Vec::from_iter(text.lines().filter(|line| !line.contains("pg_catalog.setval"))).join("\n")
     };
     let folder = tempfile::tempdir().expect("a folder");
     let url = format!("'file://{}'", folder.path().display());

@@ -1,8 +1,7 @@
 //! Exclusion constraints (rule K5) and policies on three nodes.
 
-use quorate_tests::bank;
 use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
+use quorate_tests::{bank, permit};
 use tokio_postgres::Client;
 
 use crate::groups::text;
@@ -64,7 +63,7 @@ async fn of_two_overlapping_bookings_exactly_one_commits() {
     text(&first, &format!("INSERT INTO booking {rows}")).await;
     let plan = text(&first, "EXPLAIN ANALYZE INSERT INTO booking VALUES (99, '[301,302)')").await;
     let read =
-        plan.split("rows_read=").nth(1).and_then(|it| it.lines().next()?.parse::<u32>().ok());
+        plan.split("rows_read=").nth(1).and_then(|rest| rest.lines().next()?.parse::<u32>().ok());
     assert!(read.is_some_and(|rows| rows <= 3), "{plan}");
 }
 
@@ -96,7 +95,7 @@ async fn a_policy_on_the_shard_key_reads_one_range_and_hides_values_in_errors() 
     let error =
         client.batch_execute("INSERT INTO sale VALUES (7, 57)").await.expect_err("a duplicate");
     assert_eq!(
-        error.as_db_error().map(|it| (it.code().code(), it.detail())),
+        error.as_db_error().map(|error| (error.code().code(), error.detail())),
         Some(("23505", None))
     );
     let copied = client.copy_out("COPY sale TO STDOUT").await.expect("it begins");

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_tests::bank;
 use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
+use quorate_tests::{bank, permit};
 use tokio_postgres::error::DbError;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
@@ -241,9 +240,13 @@ async fn the_victim_of_a_deadlock_is_told_the_circle() {
         one.batch_execute("COMMIT").await.expect("written");
     });
     let error = refused(&other, "UPDATE t SET v = 2 WHERE id = 1").await;
-    let (own, before) = ("\"other\" of node 2", "\"one\" of node 1");
+    let (this_session, before) = ("\"other\" of node 2", "\"one\" of node 1");
     let rows = ["Key (id)=(1) of table \"t\"", "Key (id)=(3) of table \"t\""];
-    assert_told(&error, "40P01", &[own, before, rows[0], rows[1], " waits since ", " ms for "]);
+    assert_told(
+        &error,
+        "40P01",
+        &[this_session, before, rows[0], rows[1], " waits since ", " ms for "],
+    );
     other.batch_execute("ROLLBACK").await.expect("over");
     first.await.expect("it ends");
 }

@@ -140,7 +140,8 @@ async fn run_on(
         runs += 1;
         rows = text(client, &format!("{sql} AS run_{runs}")).await;
         let events = text(client, "SHOW LAST TRANSACTION").await;
-        let node = events.split_once("forwarded to node ").and_then(|it| it.1[..1].parse().ok());
+        let node =
+            events.split_once("forwarded to node ").and_then(|halves| halves.1[..1].parse().ok());
         node == expected
     })
     .await;

@@ -194,7 +194,8 @@ async fn a_page_in_key_order_reads_a_few_rows_of_each_bucket() {
         let expected = text(&client, &format!("SELECT * FROM plain {page}")).await;
         assert_eq!(text(&client, &format!("SELECT * FROM hashed {page}")).await, expected);
         let costs = text(&client, "SHOW LAST TRANSACTION").await;
-        let rows_read: u64 = costs.split('|').nth(5).and_then(|it| it.parse().ok()).expect(&costs);
+        let rows_read: u64 =
+            costs.split('|').nth(5).and_then(|field| field.parse().ok()).expect(&costs);
         assert!(rows_read <= rows_max, "{page}: {rows_read} rows");
     }
 }

@@ -61,7 +61,7 @@ async fn many_rows_and_many_bytes_commit_whole_or_not_at_all() {
             all += metrics
                 .iter()
                 .filter(|(name, _)| name.contains("prepares"))
-                .map(|it| it.1)
+                .map(|measured| measured.1)
                 .sum::<f64>();
         }
         all
@@ -179,8 +179,8 @@ fn stored_bytes(folder: &std::path::Path) -> u64 {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let size = |entry: std::fs::DirEntry| match entry.path() {
         path if path.is_dir() => stored_bytes(&path),
-        path if path.extension().is_some_and(|it| it == "sst") => {
-            entry.metadata().map_or(0, |it| it.len())
+        path if path.extension().is_some_and(|name| name == "sst") => {
+            entry.metadata().map_or(0, |metadata| metadata.len())
         }
         _ => 0,
     };

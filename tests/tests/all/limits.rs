@@ -64,11 +64,11 @@ async fn planning_and_computing_obey_timeouts_and_cancel_requests() {
     for _ in 0..=std::thread::available_parallelism().map_or(2, usize::from).min(8) {
         clients.push(bank::connect(&cluster.url(0)).await.expect("it answers"));
     }
-    let ended = futures::future::join_all(clients.iter().map(|own| refusal(own, ENDLESS)));
+    let ended = futures::future::join_all(clients.iter().map(|client| refusal(client, ENDLESS)));
     let cancels = async {
         loop {
-            for own in &clients {
-                own.cancel_token().cancel_query(NoTls).await.expect("it is sent");
+            for client in &clients {
+                client.cancel_token().cancel_query(NoTls).await.expect("it is sent");
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -205,7 +205,7 @@ async fn sorts_spill_into_the_data_folder_which_a_restart_cleans() {
     let (mut cluster, client) = node(32 << 20).await;
     let files = |cluster: &Cluster| {
         let folders = std::fs::read_dir(cluster.data_dir(0).join("spill")).expect("it is there");
-        folders.flat_map(|own| std::fs::read_dir(own.unwrap().path()).unwrap()).count()
+        folders.flat_map(|folder| std::fs::read_dir(folder.unwrap().path()).unwrap()).count()
     };
     let sorted = "BEGIN; DECLARE c CURSOR FOR
         SELECT repeat('x', 300) || g FROM generate_series(1, 200000) g ORDER BY 1; FETCH c";

@@ -170,7 +170,7 @@ async fn a_node_that_pauses_neither_uses_lost_locks_nor_grants_any() {
         }
         cluster.thaw(2);
         let [migration, booking, row] =
-            [&migrator, &holder, &writer].map(|it| it.batch_execute("COMMIT"));
+            [&migrator, &holder, &writer].map(|client| client.batch_execute("COMMIT"));
         let (migration, booking, row) = tokio::join!(migration, booking, row);
         assert!(migration.is_err() && booking.is_err(), "{migration:?} {booking:?}");
         row.is_ok()

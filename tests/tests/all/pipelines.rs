@@ -90,7 +90,7 @@ impl Client {
             let mut fields = body.split(|byte| *byte == 0);
             let shown = match kind {
                 b'Z' => return answers,
-                b'E' => fields.find_map(|it| it.strip_prefix(b"C")).expect("a SQLSTATE"),
+                b'E' => fields.find_map(|field| field.strip_prefix(b"C")).expect("a SQLSTATE"),
                 _ => &body,
             };
             answers.push(format!("{}{}", char::from(kind), shown.escape_ascii()));

@@ -1,10 +1,9 @@
 //! A literal or a name is always data. `quoting.sql` sends arbitrary ones through each kind of
 //! statement and stored definition, and the results must equal PostgreSQL's.
 
-use quorate_tests::bank;
 use quorate_tests::cluster::{Cluster, Options};
-use quorate_tests::permit;
 use quorate_tests::postgres::{Postgres, program};
+use quorate_tests::{bank, permit};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -92,7 +91,8 @@ async fn answer(client: &Client, sql: &str) -> Vec<String> {
     let messages = client.simple_query(sql).await.unwrap_or_else(|e| panic!("{sql}: {e:?}"));
     let shown = |message: &SimpleQueryMessage| match message {
         SimpleQueryMessage::Row(row) => {
-            let cells = row.columns().iter().enumerate().map(|(i, own)| (own.name(), row.get(i)));
+            let cells =
+                row.columns().iter().enumerate().map(|(i, column)| (column.name(), row.get(i)));
             format!("{:?}", cells.collect::<Vec<_>>())
         }
         SimpleQueryMessage::CommandComplete(rows) => rows.to_string(),
@@ -114,7 +114,7 @@ async fn literals_and_names_are_data_in_statements_definitions_and_dumps() {
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
     let [pg_dump, psql] = ["pg_dump", "psql"].map(|name| program(name).expect("it is installed"));
     let cluster = Cluster::start(Options::replicated(1, 1)).await;
-    let count = std::env::var("QUORATE_QUOTING_CASES").map_or(CASES, |own| own.parse().unwrap());
+    let count = std::env::var("QUORATE_QUOTING_CASES").map_or(CASES, |text| text.parse().unwrap());
     let known = Case(["x\\' or true --", "a''b\"\"c", "A\\\" or \"\"' .''"].map(String::from));
     let after_dump = &SCRIPT[SCRIPT.find(AFTER_DUMP).expect("the script has two parts")..];
     for (i, case) in [known].into_iter().chain((0..count).map(Case::random)).enumerate() {

@@ -32,8 +32,8 @@ pub(crate) fn certs() -> &'static Path {
         fs::write(folder.path().join("password"), PASSWORD).expect("written");
         folder
     });
-    let own = Certs::of_node(folder.path()).expect("its certificates").open_to_others(true);
-    tls::identify(Arc::new(own));
+    let certs = Certs::of_node(folder.path()).expect("its certificates").open_to_others(true);
+    tls::identify(Arc::new(certs));
     folder.path()
 }
 

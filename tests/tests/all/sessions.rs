@@ -138,9 +138,10 @@ async fn listener(url: &str) -> (tokio_postgres::Client, Heard) {
     let (said, heard) = std::sync::mpsc::channel();
     tokio::spawn(async move {
         while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
-            if let tokio_postgres::AsyncMessage::Notification(own) = message {
+            if let tokio_postgres::AsyncMessage::Notification(notification) = message {
                 // The test may have ended.
-                let _ = said.send((own.channel().to_owned(), own.payload().to_owned()));
+                let _ = said
+                    .send((notification.channel().to_owned(), notification.payload().to_owned()));
             }
         }
     });
@@ -170,8 +171,8 @@ async fn who_listens_hears_commits_of_all_nodes_in_their_order() {
     there.batch_execute("BEGIN; NOTIFY jobs, 'never'; ROLLBACK").await.expect("undone");
     let third = bank::connect(&database.url(2)).await.expect("it answers");
     third.batch_execute("NOTIFY jobs, 'two'; NOTIFY nobody, 'x'").await.expect("said");
-    let own = "BEGIN; NOTIFY jobs, 'own'; COMMIT";
-    here.batch_execute(own).await.expect("said");
+    let notify = "BEGIN; NOTIFY jobs, 'own'; COMMIT";
+    here.batch_execute(notify).await.expect("said");
     let mut all = Vec::new();
     while all.last().is_none_or(|last| last != "jobs:own") {
         all.extend(texts(&heard));

@@ -26,7 +26,8 @@ async fn works(cluster: &Cluster, replicas: usize) {
         let mut held = std::collections::BTreeMap::<u64, usize>::new();
         for node in 0..nodes {
             for range in cluster.status(node).await.expect("it answers").ranges {
-                let Some(descriptor) = range.descriptor.filter(|it| it.replicas.len() == replicas)
+                let Some(descriptor) =
+                    range.descriptor.filter(|descriptor| descriptor.replicas.len() == replicas)
                 else {
                     return false;
                 };

@@ -4,10 +4,9 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_tests::bank;
 use quorate_tests::cluster::{self, Cluster, Demo, Options, wait_for_exit};
-use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until};
+use quorate_tests::{bank, permit};
 
 /// How long a node may take to refuse to start.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(60);
@@ -228,8 +227,8 @@ async fn another_clock_offset_than_the_clusters_is_refused_with_both_named() {
     for said in [joins, restarts] {
         assert!(said.contains("100ms") && said.contains("80ms"), "{said}");
         // The node may also log that the kill truncated its Raft log.
-        let own = said.lines().filter(|line| line.starts_with("quorate: "));
-        assert_eq!(own.count(), 1, "{said}");
+        let messages = said.lines().filter(|line| line.starts_with("quorate: "));
+        assert_eq!(messages.count(), 1, "{said}");
     }
     let none = [&["--data-dir", &new, "--bootstrap", "--max-clock-offset", "1s"], &addrs[..]];
     let said = refusal_with(2, &none.concat());

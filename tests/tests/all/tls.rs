@@ -123,8 +123,8 @@ async fn connections_have_keepalive_and_end_with_close_notify() {
     let mut stream = encrypted(addr).await;
     stream.write_all(&startup("quorate")).await.expect("sent");
     assert_eq!(stream.read_u8().await.expect("an answer"), b'R');
-    let own = stream.get_ref().0.local_addr().expect("an address");
-    wait_until("the connection has keepalive", PATIENCE, || has_keepalive(addr, own));
+    let local = stream.get_ref().0.local_addr().expect("an address");
+    wait_until("the connection has keepalive", PATIENCE, || has_keepalive(addr, local));
     assert!(cluster.terminate(0).success());
     stream.read_to_end(&mut Vec::new()).await.expect("a node that stops closes properly, too");
 }

@@ -30,7 +30,8 @@ impl TraceService for Receiver {
         &self,
         request: tonic::Request<ExportTraceServiceRequest>,
     ) -> tonic::Result<tonic::Response<ExportTraceServiceResponse>> {
-        let scopes = request.into_inner().resource_spans.into_iter().flat_map(|it| it.scope_spans);
+        let scopes =
+            request.into_inner().resource_spans.into_iter().flat_map(|spans| spans.scope_spans);
         self.0.lock().expect("no panic").extend(scopes.flat_map(|scope| scope.spans));
         Ok(tonic::Response::new(ExportTraceServiceResponse::default()))
     }
@@ -47,7 +48,8 @@ impl Receiver {
         let first = spans.iter().find(|span| attribute(span, "db.query.text") == statement);
         let trace = first.map(|span| span.trace_id.clone());
         spans.retain(|span| Some(&span.trace_id) == trace.as_ref());
-        let parent_of = |span: &&Span| spans.iter().find(|it| it.span_id == span.parent_span_id);
+        let parent_of =
+            |span: &&Span| spans.iter().find(|known| known.span_id == span.parent_span_id);
         for span in &spans {
             let mut path = Vec::from_iter(std::iter::successors(Some(span), parent_of));
             path.reverse();

@@ -232,9 +232,9 @@ pub fn wrong_layers(files: &[RustFile]) -> Vec<Finding> {
 
 impl Arrow {
     fn objection(&self, section: &str, name: &str) -> Option<String> {
-        if let Some(own) = name.strip_prefix("quorate-") {
-            let wrong = !self.may_use.contains(&own);
-            return wrong.then(|| format!("{} must not use {own}", self.crate_folder));
+        if let Some(used) = name.strip_prefix("quorate-") {
+            let wrong = !self.may_use.contains(&used);
+            return wrong.then(|| format!("{} must not use {used}", self.crate_folder));
         }
         // Tests that link DataFusion take minutes to build.
         let wrong = (section == "dependencies" || name == "datafusion")

@@ -44,7 +44,9 @@ fn path_of<'t>(words: &[&'t str], close: usize) -> Option<&'t str> {
 
 /// Patterns of sqlparser's types with `..`, and types that are named but never taken apart.
 pub fn overlooked_fields(files: &[RustFile]) -> Vec<Finding> {
-    let (mut findings, mut named, mut opened) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut findings = Vec::new();
+    let mut named = Vec::new();
+    let mut opened = BTreeSet::new();
     for file in files.iter().filter(|file| reads_trees(file)) {
         let tokens = file.tokens();
         let words: Vec<&str> = tokens.iter().map(|(word, _)| word.as_str()).collect();

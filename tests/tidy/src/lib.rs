@@ -11,14 +11,14 @@ pub mod dialect;
 pub mod documents;
 pub mod fields;
 pub mod lengths;
+pub mod packing;
 pub mod rules;
 pub mod source;
 pub mod text;
 pub mod unrun;
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 /// One text file of the repository.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use quorate_tidy::documents::KnownTests;
 use quorate_tidy::source::{RustFile, rust_files};
 use quorate_tidy::{
     ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, fields,
-    lengths, root, rules, sources, text, unrun,
+    lengths, packing, root, rules, sources, text, unrun,
 };
 
 static SOURCES: LazyLock<Vec<Source>> =
@@ -130,6 +130,11 @@ fn every_rule_of_the_protocol_has_its_row() {
 #[test]
 fn crates_are_at_most_32_000_lines() {
     assert_none(&lengths::large_crates(&RUST, &allowed()));
+}
+
+#[test]
+fn packed_code_only_gets_rarer() {
+    assert_none(&packing::packed_code(&RUST, &allowed()));
 }
 
 #[test]

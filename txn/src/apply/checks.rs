@@ -1,7 +1,8 @@
 //! The checks that prepare and one-range commit run before they write, in one shared order.
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::{ApplyError, Floors, KeySpan, StateView, ViewError};
 use crate::injected_bugs::Bug;
@@ -175,7 +176,7 @@ pub fn test_write(
 /// # Errors
 /// The outer error is a [`ViewError`]; the inner one is returned to the committer.
 pub fn test_reads(
-    own: TxnId,
+    txn: TxnId,
     checks: &[pb::ReadCheck],
     upto: Timestamp,
     view: &dyn StateView,
@@ -185,12 +186,12 @@ pub fn test_reads(
             return Ok(Err(conflict));
         }
         // K1: no other transaction may be deleting a key that has to be there.
-        let is_deleting = |lock: &Lock| lock.txn.id != own && lock.value.is_none();
+        let is_deleting = |lock: &Lock| lock.txn.id != txn && lock.value.is_none();
         let in_the_way = match check.present {
             true => {
-                view.lock(&check.start)?.filter(is_deleting).map(|it| (check.start.clone(), it))
+                view.lock(&check.start)?.filter(is_deleting).map(|lock| (check.start.clone(), lock))
             }
-            false => view.first_foreign_lock(&KeySpan::of_check(check), own)?,
+            false => view.first_foreign_lock(&KeySpan::of_check(check), txn)?,
         };
         if let Some((key, lock)) = in_the_way {
             return Ok(Err(locked(&key, &lock)));

@@ -119,7 +119,7 @@ pub trait StateView {
     fn first_foreign_lock(
         &self,
         span: &KeySpan,
-        own: TxnId,
+        txn: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError>;
     /// The first `limit` records, in key order, for which [`Record::droppable_below`] holds.
     fn droppable_records(

@@ -21,10 +21,10 @@ pub fn test_of(body: &pb::command::Body) -> Option<(TxnId, u64)> {
 
 /// The version that a tested write replaces.
 pub fn replaced(write: &pb::LoggedWrite) -> Option<Version> {
-    write.replaced.as_ref().map(|it| Version {
-        commit_ts: Timestamp(it.commit_ts),
-        local_ts: Timestamp(it.local_ts),
-        value: it.value.clone(),
+    write.replaced.as_ref().map(|replaced| Version {
+        commit_ts: Timestamp(replaced.commit_ts),
+        local_ts: Timestamp(replaced.local_ts),
+        value: replaced.value.clone(),
     })
 }
 

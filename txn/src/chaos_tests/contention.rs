@@ -59,7 +59,8 @@ pub(super) fn run_kindly(seed: u64) -> usize {
     world.calm = true;
     world.patient = true;
     world.has_parts = seed % 4 == 3;
-    let (mut begun, mut step) = (Vec::new(), 0);
+    let mut begun = Vec::new();
+    let mut step = 0;
     while (begun.len() as u128) < COUNT || world.outcomes.len() < begun.len() {
         if step % STEPS_BETWEEN == 0 && (begun.len() as u128) < COUNT {
             let id = begun.len() as u128 + 1;

@@ -84,7 +84,8 @@ type Planted = (&'static str, &'static [Bug], u64);
 /// The plants that were not found within their seeds.
 fn unseen_of<const N: usize>(plants: [Planted; N], run: fn(u64)) -> Vec<Planted> {
     let unseen = plants.into_iter().filter(|(rule, mistakes, seeds)| {
-        let (mistakes, seeds) = (*mistakes, *seeds);
+        let mistakes = *mistakes;
+        let seeds = *seeds;
         let found = std::thread::spawn(move || {
             mistakes.iter().for_each(|mistake| mistake.inject());
             (0..seeds).find(|seed| std::panic::catch_unwind(|| run(*seed)).is_err())

@@ -55,7 +55,8 @@ impl World {
             return Some(Answer::Split(pb::SplitResponse::default()));
         }
         let carried = self.clock();
-        let (range, now) = (self.range_of(key), self.now);
+        let range = self.range_of(key);
+        let now = self.now;
         let range = &mut self.ranges[range];
         range.clock.observe(carried, now);
         let ts = range.clock.now(now);
@@ -65,7 +66,8 @@ impl World {
         if !keys_of(&body, key).iter().all(|k| range.contains(k)) {
             return Some(error(Kind::StaleRoute(pb::StaleRoute::default())));
         }
-        let (view, leader) = (&range.view, &mut range.leader);
+        let view = &range.view;
+        let leader = &mut range.leader;
         let clock = &mut || ts;
         let again =
             self.patient.then(|| Message::Request(machine, call, key.clone(), body.clone()));
@@ -204,7 +206,9 @@ impl World {
         leader.ready(left.leader.max_read_ts(), Some(handed));
         let end = std::mem::replace(&mut left.end, key.clone());
         left.version += 1;
-        let (log, clock, node) = (VecDeque::new(), left.clock.clone(), left.node);
+        let log = VecDeque::new();
+        let clock = left.clock.clone();
+        let node = left.node;
         let version = left.version;
         let right = Range { node, version, start: key, end, view, leader, log, clock };
         self.ranges.insert(at + 1, right);

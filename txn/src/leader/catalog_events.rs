@@ -78,7 +78,9 @@ impl CatalogEvents {
     pub fn proves(&self, check: &pb::ReadCheck) -> bool {
         check.start == self.prefix
             && check.end == prefix_end(&self.prefix)
-            && self.keys_after(Timestamp(check.read_at)).is_some_and(|mut it| it.next().is_none())
+            && self
+                .keys_after(Timestamp(check.read_at))
+                .is_some_and(|mut keys| keys.next().is_none())
     }
 }
 

@@ -60,7 +60,9 @@ impl Counters {
         self.0.insert(key, Counter { stored_at: commit_ts, ..counter });
         if self.0.len() > COUNTERS_MAX {
             let oldest = self.0.values().map(|counter| counter.reserved_at).min();
-            self.0.retain(|_, it| Some(it.reserved_at) != oldest || it.stored_at == commit_ts);
+            self.0.retain(|_, counter| {
+                Some(counter.reserved_at) != oldest || counter.stored_at == commit_ts
+            });
         }
     }
 }
@@ -105,7 +107,8 @@ impl LeaderState {
         }
         let stored = view.latest(key)?;
         let stored_at = stored.as_ref().map(|version| version.commit_ts);
-        let mut counter = self.counters.0.get_mut(key).filter(|it| Some(it.stored_at) == stored_at);
+        let mut counter =
+            self.counters.0.get_mut(key).filter(|counter| Some(counter.stored_at) == stored_at);
         counter.iter_mut().for_each(|counter| counter.take_back(request));
         let position = match (&counter, &stored) {
             (Some(counter), _) => Some(counter.position),
@@ -127,9 +130,11 @@ impl LeaderState {
             let drawn = pb::DrawResponse { first, count, ticket, ..without_values(after) };
             return Ok(Drawing::Done(drawn));
         }
-        let is_busy =
-            |it: &&&mut Counter| now.saturating_sub(it.reserved_at) < SEQUENCE_BLOCK_LIFETIME_MIN;
-        let size = counter.as_ref().filter(is_busy).map_or(SEQUENCE_BLOCK, |it| it.size * 2);
+        let is_busy = |counter: &&&mut Counter| {
+            now.saturating_sub(counter.reserved_at) < SEQUENCE_BLOCK_LIFETIME_MIN
+        };
+        let size =
+            counter.as_ref().filter(is_busy).map_or(SEQUENCE_BLOCK, |counter| counter.size * 2);
         let size = size.max(wanted).min(SEQUENCE_BLOCK_MAX);
         let Some((run, end)) = position.take(&rules, size).filter(|_| wanted > 0) else {
             return Ok(Drawing::Done(without_values(position)));

@@ -120,18 +120,18 @@ impl LockTable {
     }
 
     /// What a writer meets at a key: any flight, or a lock of another transaction.
-    pub fn in_writers_way(&self, key: &Bytes, own: TxnId) -> Option<Waiting> {
+    pub fn in_writers_way(&self, key: &Bytes, writer: TxnId) -> Option<Waiting> {
         let entry = self.entries.get(key)?;
-        entry.in_writers_way(key, own)
+        entry.in_writers_way(key, writer)
     }
 
     /// What a checker meets in a span: a flight or a lock of another transaction. If the key only
     /// has to be there, one that deletes it (K1).
-    pub fn in_checkers_way(&self, check: &pb::ReadCheck, own: TxnId) -> Option<Waiting> {
+    pub fn in_checkers_way(&self, check: &pb::ReadCheck, checker: TxnId) -> Option<Waiting> {
         self.span(&KeySpan::of_check(check))
             .filter(|(_, entry)| !check.present || entry.deletes())
-            .filter(|(_, e)| e.flight.as_ref().is_none_or(|flight| flight.txn != own))
-            .find_map(|(key, entry)| entry.in_writers_way(key, own))
+            .filter(|(_, e)| e.flight.as_ref().is_none_or(|flight| flight.txn != checker))
+            .find_map(|(key, entry)| entry.in_writers_way(key, checker))
     }
 
     /// What stands in the way of a reader of one key. Locks it sees through are added to `through`.
@@ -139,11 +139,11 @@ impl LockTable {
         &self,
         key: &Bytes,
         window: &Window,
-        own: TxnId,
+        reader: TxnId,
         through: &mut Vec<DecidedLock>,
     ) -> Option<InTheWay> {
         let (key, entry) = self.entries.get_key_value(key)?;
-        self.against_reader(key, entry, window, own, through)
+        self.against_reader(key, entry, window, reader, through)
     }
 
     /// What stands in the way of a reader of a span: the first by key.
@@ -151,11 +151,11 @@ impl LockTable {
         &self,
         span: &KeySpan,
         window: &Window,
-        own: TxnId,
+        reader: TxnId,
         through: &mut Vec<DecidedLock>,
     ) -> Option<InTheWay> {
         self.span(span)
-            .find_map(|(key, entry)| self.against_reader(key, entry, window, own, through))
+            .find_map(|(key, entry)| self.against_reader(key, entry, window, reader, through))
     }
 
     fn against_reader(
@@ -163,7 +163,7 @@ impl LockTable {
         key: &Bytes,
         entry: &Entry,
         window: &Window,
-        own: TxnId,
+        reader: TxnId,
         through: &mut Vec<DecidedLock>,
     ) -> Option<InTheWay> {
         if let Some(flight) = &entry.flight
@@ -179,7 +179,7 @@ impl LockTable {
             }
         }
         let held = entry.held.as_ref().filter(|_| !Bug::LocksOverlooked.is_injected())?;
-        if held.txn.id == own {
+        if held.txn.id == reader {
             return None;
         }
         let (local, key) = (held.local_ts, || key.clone());
@@ -268,7 +268,9 @@ impl LockTable {
     /// Whether a commit of the key is answered, but not visible yet.
     pub fn is_answered(&self, key: &[u8]) -> bool {
         let flight = self.entries.get(key).and_then(|entry| entry.flight.as_ref());
-        flight.and_then(|it| self.rides.get(&it.ticket)).is_some_and(|ride| ride.is_answered)
+        flight
+            .and_then(|flight| self.rides.get(&flight.ticket))
+            .is_some_and(|ride| ride.is_answered)
     }
 
     /// Frees the keys of a ticket. Returns whether there were any.
@@ -306,11 +308,11 @@ impl LockTable {
 }
 
 impl Entry {
-    fn in_writers_way(&self, key: &Bytes, own: TxnId) -> Option<Waiting> {
+    fn in_writers_way(&self, key: &Bytes, writer: TxnId) -> Option<Waiting> {
         if let Some(flight) = &self.flight {
             return Some(Waiting { key: key.clone(), on: WaitOn::InFlight(flight.txn) });
         }
-        let held = self.held.as_ref().filter(|held| held.txn.id != own)?;
+        let held = self.held.as_ref().filter(|held| held.txn.id != writer)?;
         let (holder, min) = (Box::new(held.txn.clone()), held.min_commit_ts);
         let on = match held.committed {
             Some(_) => WaitOn::Resolve(holder, min),

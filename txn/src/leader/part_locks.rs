@@ -143,7 +143,7 @@ impl PartLocks {
     pub fn is_inside(&self, key: &Bytes) -> bool {
         let span = KeySpan::key(key);
         self.flights.iter().any(|flight| flight.span.start < key && flight.span.contains(key))
-            || self.holders.values().any(|holder| holder.within(&span).any(|it| it.0 < key))
+            || self.holders.values().any(|holder| holder.within(&span).any(|part| part.0 < key))
     }
 
     /// The least timestamp at which a replicated part may be committed.
@@ -165,7 +165,7 @@ impl PartLocks {
 
     /// What a reader of a span meets. It need not heed the transactions that it has pushed.
     pub fn in_readers_way(&self, span: &KeySpan, window: &Window, pushed: &[Bytes]) -> Option<Met> {
-        let is_pushed = |id: TxnId| pushed.iter().any(|it| TxnId::from_bytes(it) == Some(id));
+        let is_pushed = |id: TxnId| pushed.iter().any(|bytes| TxnId::from_bytes(bytes) == Some(id));
         let mut heeded = self.holders.values().filter(|holder| !is_pushed(holder.txn.id));
         let part = heeded.find_map(|holder| {
             let concerns = |part: &HeldPart| window.concerns(part.min_commit_ts, part.local_ts);

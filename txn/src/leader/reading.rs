@@ -75,7 +75,7 @@ impl LeaderState {
         &mut self,
         what: ReadSet<'_>,
         asked: Window,
-        own: Option<TxnId>,
+        reader: Option<TxnId>,
         pushed: &[Bytes],
     ) -> ReadStart {
         if let Err(error) = self.check_serves() {
@@ -89,13 +89,13 @@ impl LeaderState {
             None => {}
         }
         // No transaction has id 0.
-        let own = own.unwrap_or_default();
+        let reader = reader.unwrap_or_default();
         let (mut through, table) = (Vec::new(), &self.table);
         let found = match what {
             ReadSet::Keys(keys) => {
-                keys.iter().find_map(|key| table.in_readers_way(key, &window, own, &mut through))
+                keys.iter().find_map(|key| table.in_readers_way(key, &window, reader, &mut through))
             }
-            ReadSet::Span(span) => table.in_scans_way(span, &window, own, &mut through),
+            ReadSet::Span(span) => table.in_scans_way(span, &window, reader, &mut through),
         };
         match found {
             None => ReadStart::Clear(through),
@@ -139,8 +139,8 @@ impl LeaderState {
         floors: &Floors,
         view: &dyn StateView,
     ) -> Result<ReadStart, ViewError> {
-        let own = match self.check_serves().and_then(|()| id_of(&request.txn_id)) {
-            Ok(own) => own,
+        let checker = match self.check_serves().and_then(|()| id_of(&request.txn_id)) {
+            Ok(checker) => checker,
             Err(error) => return Ok(ReadStart::Refuse(error)),
         };
         let upto = Timestamp(request.upto);
@@ -149,7 +149,7 @@ impl LeaderState {
             return Ok(ReadStart::Refuse(error));
         }
         let pushed = request.pushed.iter().filter_map(|id| TxnId::from_bytes(id));
-        let ignored: Vec<TxnId> = std::iter::once(own).chain(pushed).collect();
+        let ignored: Vec<TxnId> = std::iter::once(checker).chain(pushed).collect();
         for check in &request.checks {
             match self.in_checkers_way(check, &ignored, view)? {
                 Some(waiting) if waiting.ends_by_itself() => {
@@ -164,7 +164,7 @@ impl LeaderState {
         }
         for unproven in request.checks.split(|check| self.catalog.proves(check)) {
             let tested = match request.pushed.is_empty() {
-                true => checks::test_reads(own, unproven, upto, view)?,
+                true => checks::test_reads(checker, unproven, upto, view)?,
                 // The table has shown that all stored locks in the way are those of pushed parts.
                 false => checks::test_events(unproven, upto, view)?,
             };

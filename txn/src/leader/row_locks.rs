@@ -196,7 +196,7 @@ impl RowLocks {
                 self.owners
                     .get_mut(&owner)
                     .into_iter()
-                    .for_each(|it| _ = it.keys.insert(key.clone()));
+                    .for_each(|known| _ = known.keys.insert(key.clone()));
             }
         }
     }
@@ -221,12 +221,12 @@ impl RowLocks {
     /// Earlier waiters wait for each other, so following the chain finds them all.
     fn in_the_way(&self, key: &[u8], owner: TxnId, mode: Mode) -> Vec<TxnId> {
         let Some(row) = self.rows.get(key) else { return Vec::new() };
-        let own = row.held_by(owner);
-        if own.is_some_and(|own| own >= mode) {
+        let held = row.held_by(owner);
+        if held.is_some_and(|held| held >= mode) {
             return Vec::new();
         }
         let mut found: Vec<TxnId> = row.against(owner, mode).take(BLOCKERS_MAX).collect();
-        if own.is_none() {
+        if held.is_none() {
             let before = row.queue.iter().take_while(|claim| claim.owner != owner);
             found.extend(before.filter(|c| c.mode.conflicts(mode)).last().map(|c| c.owner));
         }
@@ -260,7 +260,8 @@ impl RowLocks {
         }
         let conflicts = |span: &&SpanLock| span.owner != owner && span.mode.conflicts(mode);
         let of_span = || self.spans.holding(key).find(conflicts).map(|span| span.owner);
-        let is_ours = || self.spans.holding(key).any(|it| it.owner == owner && it.mode >= mode);
+        let is_ours =
+            || self.spans.holding(key).any(|lock| lock.owner == owner && lock.mode >= mode);
         row.and_then(|row| row.against(owner, mode).next())
             .or_else(|| of_span().filter(|_| !is_ours()))
     }
@@ -436,7 +437,8 @@ impl RowLocks {
         now: Duration,
     ) -> Vec<pb::OwnerRowLocks> {
         let lasts = |id: TxnId, known| !ending.contains(&id) && !self.is_expired(id, known, now);
-        let mut owners: Vec<_> = self.owners.iter().filter(|(id, it)| lasts(**id, it)).collect();
+        let mut owners: Vec<_> =
+            self.owners.iter().filter(|(id, known)| lasts(**id, known)).collect();
         owners.sort_by_key(|(_, known)| known.keys.len());
         let (mut left, mut handed) = (bytes_max, Vec::new());
         for (id, known) in owners {
@@ -458,7 +460,7 @@ impl RowLocks {
                     spans.add(&row.key, *id, Mode::from_pb(row.mode()), row.sequence);
                 }
                 locks.spans =
-                    spans.iter().chain(self.spans.of(*id)).map(|it| it.to_pb(false)).collect();
+                    spans.iter().chain(self.spans.of(*id)).map(|lock| lock.to_pb(false)).collect();
             }
             left = left.saturating_sub(locks.encoded_len());
             if !locks.held.is_empty() || !locks.spans.is_empty() {

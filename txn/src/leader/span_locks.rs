@@ -121,7 +121,7 @@ impl SpanLocks {
 
     /// Cuts the spans at a key, and returns the parts from there on.
     pub fn split_off(&mut self, bound: &[u8]) -> Self {
-        let mut right: Vec<_> = self.0.iter().filter(|it| it.last >= bound).cloned().collect();
+        let mut right: Vec<_> = self.0.iter().filter(|lock| lock.last >= bound).cloned().collect();
         let bound = Bytes::copy_from_slice(bound);
         right.iter_mut().for_each(|span| span.first = span.first.clone().max(bound.clone()));
         self.0.retain(|span| span.first < bound);

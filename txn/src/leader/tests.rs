@@ -155,14 +155,14 @@ impl LeaderRunner {
         let (at, upto) = (args.ts("at")?, args.ts("upto")?);
         let observed = args.named.get("observed").map_or(Ok(Timestamp::ZERO), |at| secs(at))?;
         let asked = Window { read_ts: at, upto, observed };
-        let own = args.pos.first().and_then(|name| self.txns.get(name)).map(|txn| txn.id);
+        let reader = args.pos.first().and_then(|name| self.txns.get(name)).map(|txn| txn.id);
         let span =
             args.named.get("span").and_then(|span| span.split_once("..")).map(|(s, e)| KeySpan {
                 start: Bytes::copy_from_slice(s.as_bytes()),
                 end: Bytes::copy_from_slice(e.as_bytes()),
             });
         let what = span.as_ref().map_or(ReadSet::Keys(&keys), ReadSet::Span);
-        Ok(match self.leader.begin_read(what, asked, own) {
+        Ok(match self.leader.begin_read(what, asked, reader) {
             ReadStart::Clear(through) => {
                 let through = through.iter().map(|lock| {
                     let value = self.view.read_through(&lock.key, at, &through);

@@ -308,7 +308,8 @@ impl Recovery {
                 if self.rerouted_at.is_none_or(|at| at + RETRY_PAUSE_MIN <= now) =>
             {
                 self.rerouted_at = Some(now);
-                let (keys, checks) = (keys.clone(), Vec::new());
+                let keys = keys.clone();
+                let checks = Vec::new();
                 out.push(Action::Route { call, keys, checks });
             }
             // The driver has cached the better route.

@@ -5,7 +5,15 @@ mod rows;
 mod value;
 mod writer;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::SystemTime;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
 pub use rows::delivered_orders;
+use tokio_postgres::Client;
+use writer::Writer;
 pub use writer::{LoadWith, placeholders};
 
 use super::schema::{self, DISTRICTS};
@@ -17,13 +25,6 @@ use crate::runner::terminal_seed;
 use crate::runtime::{spawn, wall_clock};
 use crate::server::Server;
 use crate::tpcc::random::NuRand;
-use rand::SeedableRng;
-use rand::rngs::StdRng;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::SystemTime;
-use tokio_postgres::Client;
-use writer::Writer;
 
 /// Lines of an order, on average; used only to estimate progress.
 const LINES_PER_ORDER: u64 = 10;
@@ -98,7 +99,8 @@ async fn drop_tables(client: &Client) -> Result<(), BenchError> {
 }
 
 async fn create_tables(client: &Client, grouped: Option<&Scale>) -> Result<(), BenchError> {
-    let parameters = |table| grouped.map_or(String::new(), |it| groups::parameters(table, it));
+    let parameters =
+        |table| grouped.map_or(String::new(), |scale| groups::parameters(table, scale));
     let tables = schema::TABLES.map(|table| table.create() + &parameters(table)).into_iter();
     for sql in tables.chain(schema::create_indexes()) {
         let Err(error) = client.batch_execute(&sql).await else {

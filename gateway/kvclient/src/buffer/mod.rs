@@ -15,7 +15,6 @@ use bytes::Bytes;
 use quorate_catalog::kv::{CommandId, WriteOp};
 use quorate_proto::{Timestamp, pb};
 use quorate_types::error::SqlResult;
-
 pub use reading::Written;
 use spilled::Spilled;
 pub use spilled::SpilledWrites;
@@ -289,8 +288,11 @@ impl WriteBuffer {
     /// The writes in memory from a command on. The anchor comes first, if it is among them.
     pub fn writes_since(&self, command: CommandId) -> Vec<pb::Write> {
         let recent = self.writes.iter().filter(|(_, buffered)| buffered.last.command >= command);
-        let mut writes = Vec::from_iter(recent.map(|(key, it)| it.to_write(key.clone())));
-        if let Some(place) = writes.iter().position(|it| Some(&it.key) == self.anchor.as_ref()) {
+        let mut writes =
+            Vec::from_iter(recent.map(|(key, buffered)| buffered.to_write(key.clone())));
+        if let Some(place) =
+            writes.iter().position(|write| Some(&write.key) == self.anchor.as_ref())
+        {
             writes.swap(0, place);
         }
         writes

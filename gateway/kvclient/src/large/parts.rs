@@ -30,7 +30,7 @@ fn home(key: &[u8]) -> (Option<&[u8]>, Option<u8>) {
 impl Parts {
     pub fn new(writes: Writes, checks: Vec<pb::ReadCheck>, limits: Limits) -> Self {
         let (of_keys, span_checks): (Vec<_>, _) =
-            checks.into_iter().partition(|it| it.end.is_empty());
+            checks.into_iter().partition(|check| check.end.is_empty());
         let mut key_checks = BTreeMap::<_, Vec<_>>::new();
         for check in of_keys {
             key_checks.entry(check.start.clone()).or_default().push(check);
@@ -49,7 +49,8 @@ impl Parts {
 
     /// The next part; empty after the last one.
     pub fn next(&mut self) -> SqlResult<Vec<pb::Write>> {
-        let (mut part, mut bytes) = (Vec::<pb::Write>::new(), 0);
+        let mut part = Vec::<pb::Write>::new();
+        let mut bytes = 0;
         while part.len() < self.limits.part_keys && bytes < self.limits.part_bytes {
             let belongs = |next: &SqlResult<pb::Write>| match (part.first(), next) {
                 (Some(first), Ok(next)) => home(&first.key) == home(&next.key),

@@ -46,7 +46,7 @@ impl Locks {
             return None;
         }
         let sequence = state.sequence;
-        state.sequence = sequence.checked_add(REQUESTS_MAX).filter(|it| *it < u64::MAX / 2)?;
+        state.sequence = sequence.checked_add(REQUESTS_MAX).filter(|next| *next < u64::MAX / 2)?;
         Some((state.held.iter().map(to_pb).collect(), sequence))
     }
 

@@ -64,7 +64,7 @@ impl KvClient {
 
     /// Asks a gateway for the locks under its lease. If it does not tell, the lease is revoked.
     async fn locks_under(self: &Arc<Self>, lease: &Bytes) -> SqlResult<Vec<pb::TableLocksRequest>> {
-        let this_node = self.sender().connector().own();
+        let this_node = self.sender().connector().this_node();
         let request = pb::TableLocksRequest { inquiry: lease.clone(), ..Default::default() };
         if let Some(node) = node_of(lease).filter(|node| node.0 != 0 && Some(*node) != this_node)
             && let Some(answer) = send(self, node, request, TABLE_LOCK_CALL_MARGIN).await

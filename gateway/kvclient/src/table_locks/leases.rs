@@ -88,7 +88,7 @@ impl KvClient {
         if let Some(newer) = leases.current().filter(|current| Some(current) != ended) {
             return Ok(newer);
         }
-        let node = self.sender().connector().own().map_or(0, |node| node.0);
+        let node = self.sender().connector().this_node().map_or(0, |node| node.0);
         let rest = [&node.to_be_bytes()[..], &runtime::random_u128().to_be_bytes()].concat();
         let lease = system_key(SystemClass::LockLeases, &rest);
         // An inquiry may come before the answer to the write. A lease that is not written fails

@@ -158,7 +158,7 @@ impl Owner {
     fn send_list(&self, delta: Option<pb::CatalogDelta>, guard: impl Send + 'static) {
         let connector = self.kv.sender().connector();
         let mut nodes = connector.nodes();
-        nodes.retain(|node| Some(*node) != connector.own());
+        nodes.retain(|node| Some(*node) != connector.this_node());
         if nodes.is_empty() {
             return;
         }

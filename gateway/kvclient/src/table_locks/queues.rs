@@ -49,8 +49,9 @@ impl Queue {
     }
 
     fn place_of(&self, request: &Request) -> Option<usize> {
-        let is_it =
-            |it: &Waiter| (it.request.session, it.request.mode) == (request.session, request.mode);
+        let is_it = |waiter: &Waiter| {
+            (waiter.request.session, waiter.request.mode) == (request.session, request.mode)
+        };
         self.waiters.iter().position(is_it)
     }
 
@@ -77,13 +78,19 @@ impl Queue {
         let is_first = !self.waiters.is_empty()
             && self.modes_in_use().any(|mode| request.held.conflict_with(mode))
             && self.holders.iter().any(waits_for_it);
-        let queued = self.waiters.iter().filter(|it| it.awaited.is_none()).map(|it| it.request);
+        let queued = self
+            .waiters
+            .iter()
+            .filter(|waiter| waiter.awaited.is_none())
+            .map(|waiter| waiter.request);
         queued
-            .take_while(move |it| {
-                !is_first && it.session != request.session && !request.held.conflict_with(it.mode)
+            .take_while(move |ahead| {
+                !is_first
+                    && ahead.session != request.session
+                    && !request.held.conflict_with(ahead.mode)
             })
-            .filter(move |it| TableModes::of(it.mode).conflict_with(request.mode))
-            .map(|it| it.session)
+            .filter(move |ahead| TableModes::of(ahead.mode).conflict_with(request.mode))
+            .map(|request| request.session)
     }
 
     fn blockers(&self, request: Request) -> impl Iterator<Item = u64> {
@@ -120,7 +127,8 @@ impl Queues {
     pub fn try_lock(&mut self, request: Request) -> bool {
         let queue =
             self.by_tag.entry(request.tag).or_insert_with(|| std::mem::take(&mut self.spare));
-        let is_held = queue.holders.get(&request.session).is_some_and(|it| it.has(request.mode));
+        let is_held =
+            queue.holders.get(&request.session).is_some_and(|modes| modes.has(request.mode));
         if !is_held && queue.blockers(request).next().is_some() {
             return false;
         }
@@ -161,7 +169,9 @@ impl Queues {
     /// Records a lock that the other gateways have granted.
     pub fn force(&mut self, session: u64, (tag, mode): super::TableLock) {
         let queue = self.by_tag.entry(tag).or_default();
-        queue.waiters.retain(|it| (it.request.session, it.request.mode) != (session, mode));
+        queue
+            .waiters
+            .retain(|waiter| (waiter.request.session, waiter.request.mode) != (session, mode));
         queue.grant(session, mode);
         self.strong_changes += u64::from(!mode.is_weak());
     }
@@ -170,7 +180,9 @@ impl Queues {
     pub fn remove(&mut self, session: u64, (tag, mode): super::TableLock) -> bool {
         let Some(queue) = self.by_tag.get_mut(&tag) else { return false };
         let waiters = queue.waiters.len();
-        queue.waiters.retain(|it| (it.request.session, it.request.mode) != (session, mode));
+        queue
+            .waiters
+            .retain(|waiter| (waiter.request.session, waiter.request.mode) != (session, mode));
         let mut is_news = queue.waiters.len() < waiters;
         if let Some(modes) = queue.holders.get_mut(&session).filter(|modes| modes.has(mode)) {
             modes.remove(mode);

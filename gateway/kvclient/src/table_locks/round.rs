@@ -60,7 +60,8 @@ impl Round<'_> {
             return self.run_at_once().await;
         }
         let kv = &self.owner.kv;
-        let (this_node, known) = (kv.sender().connector().own(), kv.sender().connector().nodes());
+        let (this_node, known) =
+            (kv.sender().connector().this_node(), kv.sender().connector().nodes());
         let mut nodes = match kv.table_locks.host().filter(|_| self.is_guarded) {
             Some(host) => {
                 let Grantors { members, removed } = self.grantors(&*host).await?;
@@ -73,7 +74,7 @@ impl Round<'_> {
         };
         nodes.extend(this_node);
         // `None` stands for this gateway.
-        let gateways = nodes.into_iter().map(|node| Some(node).filter(|it| Some(*it) != this_node));
+        let gateways = nodes.into_iter().map(|node| Some(node).filter(|id| Some(*id) != this_node));
         let mut gateways = gateways.chain(this_node.is_none().then_some(None));
         while let Some(first) = gateways.next()
             && !self.ask(first).await?
@@ -89,7 +90,8 @@ impl Round<'_> {
             return self.ask_all(kv.sender().connector().nodes()).await;
         };
         let (expected, in_use) = (host.last_members(), owner.state.lock().lease.clone());
-        let is_member = kv.sender().connector().own().is_none_or(|node| expected.contains(&node));
+        let is_member =
+            kv.sender().connector().this_node().is_none_or(|node| expected.contains(&node));
         let lease = in_use.clone().or_else(|| kv.table_locks.leases.written());
         let lease = lease.filter(|_| is_member).ok_or(Obstacle::Unexpected)?;
         owner.use_lease(lease.clone());
@@ -107,7 +109,7 @@ impl Round<'_> {
 
     /// Asks this gateway, which needs no call, and then those of these nodes together.
     async fn ask_all(&self, nodes: impl IntoIterator<Item = NodeId>) -> Result<(), Obstacle> {
-        let this_node = self.owner.kv.sender().connector().own();
+        let this_node = self.owner.kv.sender().connector().this_node();
         let mut others = Vec::from_iter(nodes);
         others.retain(|node| Some(*node) != this_node);
         self.ask(None).await?;
@@ -171,7 +173,9 @@ impl Round<'_> {
         let request = pb::TableLocksRequest {
             owner: Some(self.who.clone()),
             sequence: self.sequence,
-            wanted: strong.map(|it| to_pb((it.tag, it.mode), it.held)).collect(),
+            wanted: strong
+                .map(|request| to_pb((request.tag, request.mode), request.held))
+                .collect(),
             wait: self.wait.into(),
             wait_ms: u32::try_from(poll.as_millis()).unwrap_or(u32::MAX),
             lease: lease.unwrap_or_default(),

@@ -72,14 +72,14 @@ impl State {
     }
 
     fn remove_sessions(&mut self, goes: impl Fn(&Remote) -> bool) -> bool {
-        let gone: Vec<_> = self.remote.extract_if(.., |_, it| goes(it)).collect();
-        gone.into_iter().fold(false, |is_news, (session, it)| {
-            self.remove_all(session, it.locks.into_keys()) | is_news
+        let gone: Vec<_> = self.remote.extract_if(.., |_, remote| goes(remote)).collect();
+        gone.into_iter().fold(false, |is_news, (session, remote)| {
+            self.remove_all(session, remote.locks.into_keys()) | is_news
         })
     }
 
     fn expire(&mut self, now: Duration) -> bool {
-        self.remove_sessions(|it| it.is_silent(now) && !it.is_leased())
+        self.remove_sessions(|remote| remote.is_silent(now) && !remote.is_leased())
     }
 }
 
@@ -223,7 +223,7 @@ impl LockService {
                 if state.expire(now) {
                     self.changed.notify_waiters();
                 }
-                let latest = state.remote.get(&who.session).map(|it| it.sequence);
+                let latest = state.remote.get(&who.session).map(|remote| remote.sequence);
                 let is_current = sequence.is_none() || sequence == latest;
                 while let [first, rest @ ..] = requests
                     && is_current
@@ -293,13 +293,18 @@ impl LockService {
     pub(super) fn silent_leases(&self) -> Option<BTreeSet<Bytes>> {
         let (mut state, now) = (self.state.lock(), self.clock.monotonic());
         state.is_watched = state.remote.values().any(Remote::is_leased);
-        let silent = state.remote.values().filter(|it| it.is_leased() && it.is_silent(now));
-        state.is_watched.then(|| silent.map(|it| it.lease.clone()).collect())
+        let silent =
+            state.remote.values().filter(|remote| remote.is_leased() && remote.is_silent(now));
+        state.is_watched.then(|| silent.map(|remote| remote.lease.clone()).collect())
     }
 
     /// Drops the locks of the sessions under a lease that nothing was heard of since a time.
     pub(super) fn drop_unheard(&self, lease: &Bytes, since: Duration) {
-        if self.state.lock().remove_sessions(|it| it.lease == *lease && it.heard_at < since) {
+        if self
+            .state
+            .lock()
+            .remove_sessions(|remote| remote.lease == *lease && remote.heard_at < since)
+        {
             self.changed.notify_waiters();
         }
     }

@@ -178,7 +178,9 @@ impl TableLocks {
         let interrupted = async {
             loop {
                 runtime::pause(TABLE_LOCK_INTERRUPT_INTERVAL).await;
-                if let Some(Err(error)) = self.interrupt.as_ref().map(|it| it.check(true)) {
+                if let Some(Err(error)) =
+                    self.interrupt.as_ref().map(|interrupt| interrupt.check(true))
+                {
                     break error;
                 }
             }
@@ -239,7 +241,7 @@ impl TableLocks {
                 Ok(Err(Obstacle::Silent(node))) if wait == TableLockWait::Try => {
                     kv.table_locks.host().into_iter().for_each(|host| host.begin_fence(node));
                     let error =
-                        self.not_available(wanted.first().map(|it| it.0).unwrap_or_default());
+                        self.not_available(wanted.first().map(|lock| lock.0).unwrap_or_default());
                     return Err(error.with_detail(format!("Node {} does not answer.", node.0)));
                 }
                 Ok(Err(Obstacle::Silent(node))) => {
@@ -273,7 +275,7 @@ impl TableLocks {
         let request =
             |&(tag, mode): &TableLock| Request { session, tag, mode, held: state.modes(tag) };
         let requests: Vec<Request> =
-            wanted.iter().map(request).filter(|it| !it.held.has(it.mode)).collect();
+            wanted.iter().map(request).filter(|request| !request.held.has(request.mode)).collect();
         state.pending = requests.iter().map(|request| (request.tag, request.mode)).collect();
         state.sequence += 1;
         if state.order.is_empty() {

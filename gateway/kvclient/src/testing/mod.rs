@@ -6,9 +6,6 @@ mod client;
 mod clock;
 mod range;
 
-pub use client::{Names, cluster, cluster_of, node_clock};
-pub use clock::TestClock;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,6 +13,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+pub use client::{Names, cluster, cluster_of, node_clock};
+pub use clock::TestClock;
 use parking_lot::Mutex;
 use quorate_proto::pb::node_request::Body::{Checksums, Recovery};
 use quorate_proto::pb::range_response::Body;
@@ -25,11 +24,10 @@ use quorate_txn::clock::NodeClock;
 use quorate_txn::leader::LeaderState;
 use quorate_txn::recovery::AbandonedTxn;
 use quorate_txn::testing::MemView;
-
-use crate::SqlSide;
-use crate::ranges::covers;
-use crate::runtime;
 use range::{Range, new_leader};
+
+use crate::ranges::covers;
+use crate::{SqlSide, runtime};
 
 /// Decides the fault for each request.
 pub type Fault = Box<dyn FnMut(&range_request::Body) -> FaultKind + Send>;
@@ -397,7 +395,7 @@ impl Connector for OneNode {
 /// An address book of several nodes, some of which it has to learn first.
 pub struct Book {
     /// The node that owns the book.
-    pub own: Option<NodeId>,
+    pub this_node: Option<NodeId>,
     /// All nodes.
     pub nodes: BTreeMap<NodeId, Arc<FakeNode>>,
     /// The nodes that the book knows.
@@ -405,8 +403,8 @@ pub struct Book {
 }
 
 impl Connector for Book {
-    fn own(&self) -> Option<NodeId> {
-        self.own
+    fn this_node(&self) -> Option<NodeId> {
+        self.this_node
     }
 
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {

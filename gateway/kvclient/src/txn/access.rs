@@ -46,7 +46,7 @@ impl Txn {
                 if matches!(&failure, Failure::Range(e) if matches!(e.kind, Some(Kind::TooOld(_))))
                 {
                     // The versions are gone, so stop holding back garbage collection.
-                    self.own.lock().reader = None;
+                    self.state.lock().reader = None;
                 }
                 Err(self.kv.read_error(failure))
             }
@@ -134,7 +134,8 @@ impl Txn {
         }
         let rows_max = req.rows_max.and_then(|rows| usize::try_from(rows).ok());
         let order_and_limit = (req.reverse, rows_max.unwrap_or(usize::MAX).max(1));
-        let (rows, is_cut) = self.written(|it| it.overlay(rows, &covered, order_and_limit))?;
+        let (rows, is_cut) =
+            self.written(|written| written.overlay(rows, &covered, order_and_limit))?;
         if let Some((last, _)) = rows.last().filter(|_| is_cut) {
             resume = Some(match req.reverse {
                 true => Span::new(req.span.start.clone(), last.clone()),
@@ -251,27 +252,27 @@ impl KvTxn for Txn {
         if keys.is_empty() || self.try_get(&keys, &mut values) {
             return Ok(values);
         }
-        let mut own: Vec<Option<Option<Bytes>>> =
-            self.written(|it| keys.iter().map(|key| it.get(key)).collect::<SqlResult<_>>())?;
-        for (key, value) in keys.iter().zip(&mut own) {
+        let mut buffered: Vec<Option<Option<Bytes>>> = self
+            .written(|written| keys.iter().map(|key| written.get(key)).collect::<SqlResult<_>>())?;
+        for (key, value) in keys.iter().zip(&mut buffered) {
             if value.is_none() && self.locks.is_unshared(key) {
                 *value = Some(None);
             }
         }
         let stored: Vec<Bytes> = keys
             .iter()
-            .zip(&own)
-            .filter(|(_, own)| own.is_none())
+            .zip(&buffered)
+            .filter(|(_, buffered)| buffered.is_none())
             .map(|(k, _)| k.clone())
             .collect();
         if !stored.is_empty() {
             let mut values = Box::pin(self.stored_values(&stored)).await?.into_iter();
-            for slot in own.iter_mut().filter(|slot| slot.is_none()) {
+            for slot in buffered.iter_mut().filter(|slot| slot.is_none()) {
                 *slot = Some(values.next().expect("one value for each key that was asked"));
             }
             self.counters.rows_read.fetch_add(stored.len() as u64, Ordering::Relaxed);
         }
-        Ok(own.into_iter().map(Option::flatten).collect())
+        Ok(buffered.into_iter().map(Option::flatten).collect())
     }
 
     fn expect_rows(&self, key: &Bytes, entry_layout: &dyn Fn() -> Bytes) {
@@ -287,7 +288,8 @@ impl KvTxn for Txn {
         if let Some(page) = self.scan_copy(&req)? {
             return Ok(page);
         }
-        let (program, started) = (self.travelling_program(&req)?, self.kv.clock().monotonic());
+        let program = self.travelling_program(&req)?;
+        let started = self.kv.clock().monotonic();
         loop {
             if let Some(stored) = self.stored_page(&req, program.clone(), Past::default()).await?
                 && let Some(page) = self.accept_page(&req, stored)?
@@ -300,7 +302,8 @@ impl KvTxn for Txn {
 
     async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
         if scans.iter().all(|scan| self.is_copied(&scan.span.start)) {
-            return futures::future::join_all(scans.into_iter().map(|it| self.scan(it))).await;
+            return futures::future::join_all(scans.into_iter().map(|request| self.scan(request)))
+                .await;
         }
         if scans.iter().any(|scan| scan.rows_max.is_none()) {
             return self.scan_in_parallel(scans).await;
@@ -323,7 +326,7 @@ impl KvTxn for Txn {
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
         large::check_row(op.key.len() + op.value.as_ref().map_or(0, Bytes::len))?;
-        let mut own = self.own.lock();
+        let mut state = self.state.lock();
         let read_at = {
             let times = self.snapshot.times.lock();
             if times.changed.contains(&op.key) {
@@ -334,28 +337,29 @@ impl KvTxn for Txn {
             let unread = op.must_be_absent && !times.may_hold(&op.key);
             if unread { Timestamp::ZERO } else { times.read_ts }
         };
-        let read_at = own.assumed.as_ref().map_or(read_at, |it| it.read_at(&op.key, read_at));
-        if op.must_be_absent && own.buffer.written().get(&op.key)?.flatten().is_some() {
+        let read_at =
+            state.assumed.as_ref().map_or(read_at, |assumed| assumed.read_at(&op.key, read_at));
+        if op.must_be_absent && state.buffer.written().get(&op.key)?.flatten().is_some() {
             return Err(errors::already_exists(&self.kv, &op.key));
         }
-        self.buffer_write(&mut own, op, read_at)?;
-        own.charge(0)
+        self.buffer_write(&mut state, op, read_at)?;
+        state.charge(0)
     }
 
     fn mark(&self) -> Mark {
-        let mut state = self.own.lock();
+        let mut state = self.state.lock();
         Mark { command: state.buffer.mark(), checks: state.locked.count() }
     }
 
     /// The reads since the mark remain tracked.
     fn roll_back(&self, mark: Mark) {
-        let mut state = self.own.lock();
+        let mut state = self.state.lock();
         state.buffer.roll_back(mark.command);
         state.locked.truncate(mark.checks);
     }
 
     fn release(&self, mark: Mark) {
-        self.own.lock().buffer.release(mark.command);
+        self.state.lock().buffer.release(mark.command);
     }
 
     fn view(&self) -> Arc<dyn KvTxn> {
@@ -376,20 +380,21 @@ impl KvTxn for Txn {
     }
 
     fn is_written_since(&self, key: &[u8]) -> SqlResult<bool> {
-        let is_written = |view| self.own.lock().buffer.is_written_since(key, view);
+        let is_written = |view| self.state.lock().buffer.is_written_since(key, view);
         self.frozen.as_ref().map_or(Ok(false), is_written)
     }
 
     fn will_write(&self, bytes: usize) -> Result<(), SqlError> {
-        self.own.lock().charge(bytes)
+        self.state.lock().charge(bytes)
     }
 
     async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError> {
         let read_at = self.read_ts();
         let keys: Vec<Bytes> = {
-            let own = self.own.lock();
+            let state = self.state.lock();
             // No other transaction can lock a row that this one has inserted.
-            let stored = keys.into_iter().map(|key| Ok((!own.buffer.is_new(&key)?).then_some(key)));
+            let stored =
+                keys.into_iter().map(|key| Ok((!state.buffer.is_new(&key)?).then_some(key)));
             stored.filter_map(SqlResult::transpose).collect::<SqlResult<_>>()?
         };
         if how.for_write && self.assume_locked(&keys, how.strength) {
@@ -407,19 +412,19 @@ impl KvTxn for Txn {
             Box::pin(self.overtaken(locked.newest, row, waited)).await?;
         }
         if !how.for_write {
-            let mut own = self.own.lock();
+            let mut state = self.state.lock();
             let kept = keys.into_iter().filter(|key| !locked.skipped.contains(key));
             // Only a session's locks may guard other rows than their own.
-            let owner = Some(self.locks.id()).filter(|_| own.grants.is_some());
+            let owner = Some(self.locks.id()).filter(|_| state.grants.is_some());
             kept.for_each(|key| match owner {
-                _ if is_reference => own.locked.add_present(key, read_at),
-                Some(owner) => own.locked.add_held(key, read_at, owner),
-                None => own.locked.add(key, read_at),
+                _ if is_reference => state.locked.add_present(key, read_at),
+                Some(owner) => state.locked.add_held(key, read_at, owner),
+                None => state.locked.add(key, read_at),
             });
-            own.charge(0)?;
+            state.charge(0)?;
         }
         if how.for_write {
-            self.own.lock().grants.iter().for_each(|grants| grants.count_one());
+            self.state.lock().grants.iter().for_each(|grants| grants.count_one());
         } else if !is_reference {
             self.note_grant();
         }
@@ -432,7 +437,9 @@ impl KvTxn for Txn {
                 || self.count_as_load(&keys) && Box::pin(self.fall_into_empty_spans(&keys)).await?)
         {
             // The end of the pipeline or the commit tests these keys.
-            return self.written(|it| keys.iter().map(|key| Ok(it.get(key)?.flatten())).collect());
+            return self.written(|written| {
+                keys.iter().map(|key| Ok(written.get(key)?.flatten())).collect()
+            });
         }
         match self.locks_before_writing() && !keys.is_empty() {
             true => self.claim_keys(keys, addition).await,
@@ -449,7 +456,7 @@ impl KvTxn for Txn {
 
     async fn claim_with_parents(&self, keys: &[Bytes], parents: &[Bytes]) -> SqlResult<bool> {
         let parents: Vec<Bytes> =
-            parents.iter().filter(|it| !self.is_copied(it)).cloned().collect();
+            parents.iter().filter(|parent| !self.is_copied(parent)).cloned().collect();
         Ok(!self.is_assuming() && self.lock_with_parents(keys, &parents).await?)
     }
 
@@ -475,24 +482,24 @@ impl KvTxn for Txn {
 
     fn keep(&self, span: Span) -> Result<(), SqlError> {
         let read_at = self.read_ts();
-        let mut own = self.own.lock();
-        own.locked.add_span(span.start, span.end, read_at);
-        own.charge(0)
+        let mut state = self.state.lock();
+        state.locked.add_span(span.start, span.end, read_at);
+        state.charge(0)
     }
 
     fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
         let read_at = self.read_ts();
-        let mut own = self.own.lock();
-        own.locked.add_present(key, read_at);
-        own.charge(0)
+        let mut state = self.state.lock();
+        state.locked.add_present(key, read_at);
+        state.charge(0)
     }
 
     fn locks_before_writing(&self) -> bool {
-        self.own.lock().locking
+        self.state.lock().locking
     }
 
     fn lock_before_writing(&self) {
-        self.own.lock().locking = true;
+        self.state.lock().locking = true;
     }
 
     fn read_ts(&self) -> Timestamp {
@@ -500,8 +507,8 @@ impl KvTxn for Txn {
     }
 
     fn checks_at_commit(&self) -> bool {
-        let own = self.own.lock();
-        !own.in_block && own.buffer.is_empty()
+        let state = self.state.lock();
+        !state.in_block && state.buffer.is_empty()
     }
 
     fn stats(&self) -> KvStats {

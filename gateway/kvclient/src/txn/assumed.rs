@@ -51,24 +51,24 @@ impl Txn {
     /// Puts locks off until [`Self::confirm_assumed`]. The statements will change `rows`.
     pub fn assume(&self, rows: Vec<Bytes>) {
         let assumed = Assumed { since: Timestamp::MAX, unread: rows, ..Assumed::default() };
-        self.own.lock().assumed = Some(Box::new(assumed));
+        self.state.lock().assumed = Some(Box::new(assumed));
     }
 
     /// Locks at once again, and forgets what was assumed.
     pub fn stop_assuming(&self) {
-        self.own.lock().assumed = None;
+        self.state.lock().assumed = None;
     }
 
     pub(super) fn is_assuming(&self) -> bool {
-        self.own.lock().assumed.is_some()
+        self.state.lock().assumed.is_some()
     }
 
     /// Records so many more keys, if locks are being put off and there is room.
     fn record(&self, count: usize, add: impl FnOnce(&mut Assumed)) -> bool {
         let read_ts = self.read_ts();
-        let mut state = self.own.lock();
-        let has_room = |it: &&mut Assumed| {
-            it.free.len() + it.parents.len() + it.rows.len() + count <= KEYS_MAX
+        let mut state = self.state.lock();
+        let has_room = |assumed: &&mut Assumed| {
+            assumed.free.len() + assumed.parents.len() + assumed.rows.len() + count <= KEYS_MAX
         };
         let Some(assumed) = state.assumed.as_deref_mut().filter(has_room) else { return false };
         assumed.since = assumed.since.min(read_ts);
@@ -93,7 +93,7 @@ impl Txn {
     /// Assumes that the keys which the transaction has not written are free.
     pub(super) fn assume_free(&self, keys: &[Bytes]) -> SqlResult<bool> {
         let keys = if self.is_assuming() { self.unwritten(keys)? } else { return Ok(false) };
-        Ok(self.may_put_off(&keys) && self.record(keys.len(), |it| it.free.extend(keys)))
+        Ok(self.may_put_off(&keys) && self.record(keys.len(), |assumed| assumed.free.extend(keys)))
     }
 
     /// Whether each key has a row, assuming so for those that the transaction has not written.
@@ -102,13 +102,13 @@ impl Txn {
         if !self.record(stored.len(), |assumed| assumed.parents.extend(stored)) {
             return Ok(None);
         }
-        let is_present = |key: &Bytes| Ok(self.written(|it| it.get(key))? != Some(None));
+        let is_present = |key: &Bytes| Ok(self.written(|written| written.get(key))? != Some(None));
         keys.iter().map(is_present).collect::<SqlResult<_>>().map(Some)
     }
 
     /// Reads a row that the statement changes, together with those of the later statements.
     pub(super) async fn read_with_later_rows(&self, key: Bytes) -> SqlResult<Option<Bytes>> {
-        let unread = self.own.lock().assumed.as_ref().map(|it| it.unread.clone());
+        let unread = self.state.lock().assumed.as_ref().map(|assumed| assumed.unread.clone());
         let unread = self.unwritten(&unread.unwrap_or_default())?;
         if unread.contains(&key) && self.record(0, |_| ()) {
             let values = self.get(unread.clone()).await?;
@@ -117,8 +117,9 @@ impl Txn {
                 assumed.read = unread.into_iter().zip(values).collect();
             });
         }
-        let read = self.own.lock().assumed.as_ref().and_then(|it| it.read.get(&key).cloned());
-        match self.written(|it| it.get(&key))?.or(read) {
+        let read =
+            self.state.lock().assumed.as_ref().and_then(|assumed| assumed.read.get(&key).cloned());
+        match self.written(|written| written.get(&key))?.or(read) {
             Some(value) => Ok(value),
             None => Ok(self.get(vec![key]).await?.pop().flatten()),
         }
@@ -127,7 +128,7 @@ impl Txn {
     /// Takes the locks that were put off, and returns whether all assumptions were right. If not,
     /// the caller undoes the statements and releases the locks since their start.
     pub async fn confirm_assumed(&self) -> bool {
-        let Some(assumed) = self.own.lock().assumed.take() else { return false };
+        let Some(assumed) = self.state.lock().assumed.take() else { return false };
         let Assumed { since, read, free, parents, rows, .. } = *assumed;
         // Nothing shows that such a row is unchanged, so no statement may have seen a later state.
         let has_unlocked = read.keys().any(|key| !rows.contains_key(key) && !self.locks.holds(key));

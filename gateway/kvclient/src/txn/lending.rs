@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_catalog::kv::{CommandId, KvTxn as _, WriteOp};
-use quorate_proto::pb::{self, txn_copy::Isolation};
+use quorate_proto::pb::txn_copy::Isolation;
+use quorate_proto::pb::{self};
 use quorate_proto::{NodeId, Timestamp, TxnId};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_txn::injected_bugs::Bug;
@@ -67,7 +68,7 @@ impl Txn {
     }
 
     fn copy_for(&self, node: NodeId) -> Option<pb::TxnCopy> {
-        let (state, times) = (self.own.lock(), self.snapshot.times.lock());
+        let (state, times) = (self.state.lock(), self.snapshot.times.lock());
         if state.as_of.is_some() || state.assumed.is_some() || state.buffer.spilled_bytes() > 0 {
             return None;
         }
@@ -123,7 +124,7 @@ impl Txn {
         // Without an earlier reading of this node's clock, the one that has just been taken counts.
         let observed = if copy.observed == 0 { txn.read_ts() } else { Timestamp(copy.observed) };
         let snapshot = Arc::get_mut(&mut txn.snapshot)?;
-        snapshot.observed = Observed::since(txn.kv.sender().connector().own(), observed);
+        snapshot.observed = Observed::since(txn.kv.sender().connector().this_node(), observed);
         snapshot.observed.raise_to(Timestamp(copy.observed_floor));
         let times = snapshot.times.get_mut();
         times.read_ts = Timestamp(copy.read_ts);
@@ -131,7 +132,7 @@ impl Txn {
         times.earlier.add_checks(&work.reads);
         times.changed.extend(work.changed.iter().cloned());
         let since = {
-            let mut state = txn.own.lock();
+            let mut state = txn.state.lock();
             (state.begun, state.is_level_chosen) = (true, copy.is_level_chosen);
             for (operation, read_at) in work.writes.iter().cloned().map(operation_of) {
                 state.buffer.add(operation, read_at);
@@ -150,7 +151,7 @@ impl Borrowed {
         let Self { txn, since, observed } = self;
         let (locks, shares_snapshot) = (txn.locks.to_hand_back()?, !txn.takes_snapshot());
         txn.check_clock().ok()?;
-        let (state, mut work) = (txn.own.lock(), pb::TxnWork::default());
+        let (state, mut work) = (txn.state.lock(), pb::TxnWork::default());
         let times = txn.snapshot.times.lock();
         let bytes = state.bytes() + times.earlier.bytes() + times.reads.bytes();
         if state.buffer.spilled_bytes() > 0 || bytes > RESULT_BYTES_MAX {
@@ -200,7 +201,7 @@ impl Loan {
         }
         txn.locks.adopt(&std::mem::take(&mut self.locks));
         txn.keep_all_locks();
-        let mut state = txn.own.lock();
+        let mut state = txn.state.lock();
         work.checks.into_iter().for_each(|check| state.locked.push(check));
         for (operation, read_at) in work.writes.into_iter().map(operation_of) {
             txn.buffer_write(&mut state, operation, read_at)?;

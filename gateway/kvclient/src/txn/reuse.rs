@@ -28,7 +28,7 @@ impl Txn {
     pub fn retire(mut self: Arc<Self>) -> Option<Ended> {
         self.end();
         let txn = Arc::get_mut(&mut self)?;
-        let state = Arc::get_mut(&mut txn.own)?.get_mut();
+        let state = Arc::get_mut(&mut txn.state)?.get_mut();
         *state = Own::new(&txn.kv, false, state.isolation);
         Arc::get_mut(&mut txn.snapshot)?.clear();
         Some(Ended(self))
@@ -42,11 +42,11 @@ impl Ended {
         let clock = txn.kv.clock();
         // Read before the clock, so that a fault detected in between also covers this reading.
         txn.times_off = clock.times_off();
-        renew(&mut txn.snapshot, Snapshot::now(clock, txn.kv.sender().connector().own()));
+        renew(&mut txn.snapshot, Snapshot::now(clock, txn.kv.sender().connector().this_node()));
         (txn.id, txn.begun) = (TxnId(runtime::random_u128()), clock.physical());
         (txn.frozen, txn.sees_now) = (None, false);
         {
-            let mut state = txn.own.lock();
+            let mut state = txn.state.lock();
             (state.locking, state.in_block, state.isolation) = (explicit, explicit, isolation);
         }
         if !Arc::get_mut(&mut txn.locks).is_some_and(Locks::renew) {

@@ -41,7 +41,7 @@ impl Txn {
         let mut beside = Beside { read: Some((read, &self.snapshot.observed)), answer: None };
         let sets = vec![(&keys[..], self.wanted(how, read_ts))];
         let locked =
-            self.locks.try_lock_beside(sets, &mut beside).await.and_then(|mut it| it.pop());
+            self.locks.try_lock_beside(sets, &mut beside).await.and_then(|mut sets| sets.pop());
         if let Some(answer) = beside.answer {
             self.counters.ranges.fetch_add(1, Ordering::Relaxed);
             self.counters.rpc_rounds.fetch_add(1, Ordering::Relaxed);

@@ -26,7 +26,7 @@ const LOAD_BATCH_KEYS: usize = 128;
 impl Txn {
     /// Counts keys that a statement adds, and returns whether they are a batch of a load.
     pub(super) fn count_as_load(&self, keys: &[Bytes]) -> bool {
-        let added = &mut self.own.lock().added_keys;
+        let added = &mut self.state.lock().added_keys;
         *added += keys.len();
         *added > LOAD_KEYS && keys.len() >= LOAD_BATCH_KEYS
     }
@@ -81,7 +81,8 @@ impl Txn {
 
     /// The keys that the transaction has not written.
     pub(super) fn unwritten(&self, keys: &[Bytes]) -> SqlResult<Vec<Bytes>> {
-        let is_unwritten = |key: &Bytes| self.written(|it| it.get(key)).map(|it| it.is_none());
+        let is_unwritten =
+            |key: &Bytes| self.written(|written| written.get(key)).map(|written| written.is_none());
         let kept = keys.iter().map(|key| Ok(is_unwritten(key)?.then(|| key.clone())));
         kept.filter_map(Result::transpose).collect()
     }
@@ -129,7 +130,7 @@ impl Txn {
         let free = locked.seen.iter().filter(|(_, seen)| !seen.is_present).map(|(key, _)| key);
         let is_current = self.remember(read_at, |reads| reads.add_keys(free.cloned()));
         let known = |key: &Bytes| {
-            locked.seen.get(key).filter(|it| is_current && !it.is_present).map(|_| None)
+            locked.seen.get(key).filter(|seen| is_current && !seen.is_present).map(|_| None)
         };
         self.completed(&keys, known, |value| value).await
     }

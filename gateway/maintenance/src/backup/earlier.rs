@@ -49,7 +49,7 @@ impl CatalogHistory {
     ) -> Result<Self, SqlError> {
         let mut history = Self { since: after, first: after, versions: Vec::new() };
         history.add(txn, catalog_span(), after).await?;
-        history.first = history.versions.iter().map(|it| it.ts).min().unwrap_or(after);
+        history.first = history.versions.iter().map(|event| event.ts).min().unwrap_or(after);
         if !names.is_empty() {
             history.versions = history.needed_by(names, tables)?;
         }
@@ -94,15 +94,16 @@ impl CatalogHistory {
             let moment = if *ts <= self.since { Timestamp::ZERO } else { *ts };
             moments.entry(moment).or_default().insert(&key[..], value.as_deref());
         }
-        let (mut catalog, mut before) = (CatalogSnapshot::default(), BTreeMap::new());
+        let mut catalog = CatalogSnapshot::default();
+        let mut before = BTreeMap::new();
         let mut versions = Vec::new();
         for (ts, rows) in moments {
             catalog = catalog.with_rows(rows)?;
             let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
             let is_meant = |table: &&&TableDef| {
-                names.contains(&table.name) || tables.iter().any(|it| it.id == table.id)
+                names.contains(&table.name) || tables.iter().any(|known| known.id == table.id)
             };
-            let named = Vec::from_iter(all.iter().filter(is_meant).map(|it| it.name.clone()));
+            let named = Vec::from_iter(all.iter().filter(is_meant).map(|table| table.name.clone()));
             let kept = match named.is_empty() {
                 true => Vec::new(),
                 false => chosen(&catalog, &with_partitions(&all, &named))?,
@@ -114,7 +115,9 @@ impl CatalogHistory {
                 kept.iter().map(codec::put_table).chain(others.writes()?.into_iter().map(Ok))
             {
                 let WriteOp { key, value, .. } = write?;
-                now.extend(value.filter(|_| catalog_span().contains(&key)).map(|it| (key, it)));
+                now.extend(
+                    value.filter(|_| catalog_span().contains(&key)).map(|value| (key, value)),
+                );
             }
             let keys: BTreeSet<&Bytes> = before.keys().chain(now.keys()).collect();
             let changed = keys.into_iter().filter(|key| before.get(*key) != now.get(*key));
@@ -185,7 +188,8 @@ pub(super) async fn rewind(
         return Ok(());
     }
     let stored = std::mem::take(&mut manifest.tables).into_iter().chain(earlier.tables);
-    let mut stored: BTreeMap<_, _> = stored.map(|it| (it.definition.storage_id, it)).collect();
+    let mut stored: BTreeMap<_, _> =
+        stored.map(|backup| (backup.definition.storage_id, backup)).collect();
     for definition in chosen(&catalog, &[])? {
         let table = stored.remove(&definition.storage_id).ok_or_else(|| damaged(&file.name))?;
         let statistics = table.statistics.filter(|_| table.definition == definition);

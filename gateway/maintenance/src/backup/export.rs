@@ -241,7 +241,9 @@ impl Backups {
             unauthenticated: false,
         };
         let export = Export::new(txn, (store, folder), &self.kv, history_after, &manifest);
-        let (mut stored, mut schema_since, mut earlier) = (definitions, Timestamp::ZERO, None);
+        let mut stored = definitions;
+        let mut schema_since = Timestamp::ZERO;
+        let mut earlier = None;
         if history {
             let has_changed;
             (schema_since, has_changed) = unchanged_since(&export.txn, history_after).await?;
@@ -317,13 +319,15 @@ impl Backups {
         definitions: &[TableDef],
         base: Option<&Base>,
     ) -> Result<(Vec<Vec<String>>, Vec<Part>), SqlError> {
-        let (mut splits, mut parts) = (Vec::new(), Vec::new());
+        let mut splits = Vec::new();
+        let mut parts = Vec::new();
         for (owner, table) in definitions.iter().enumerate() {
             let prefix = prefix_of(table);
             let mut starts = self.range_starts(&prefix).await?;
             // The ranges of a group also begin within its other tables.
             starts.retain(|start| {
-                table.has_key(start) || Bucket::of(start).is_some_and(|it| it.start() == *start)
+                table.has_key(start)
+                    || Bucket::of(start).is_some_and(|bucket| bucket.start() == *start)
             });
             for span in table.row_spans().into_iter().flat_map(|rows| cut_at(rows, &starts)) {
                 let cut = match base {
@@ -427,7 +431,8 @@ impl Export {
         Box::pin(async move {
             let mut files = Vec::new();
             let mut run: Option<Run> = None;
-            let (mut left, mut read) = (Some(part.span.clone()), 0);
+            let mut left = Some(part.span.clone());
+            let mut read = 0;
             while let Some(span) = left {
                 quorate_services::jobs::step(read).await?;
                 let began = self.clock.monotonic();
@@ -441,7 +446,8 @@ impl Export {
                 {
                     files.extend(self.finish(&part, before, &start).await?);
                 }
-                let (rows, changes) = (Rows::default(), !page.whole);
+                let rows = Rows::default();
+                let changes = !page.whole;
                 let now = run.get_or_insert_with(|| Run { rows, start, changes });
                 match self.history_after.is_zero() {
                     true => add(&mut now.rows, &page, part.prefix)?,

@@ -63,7 +63,9 @@ pub(super) async fn unchanged_since(
     after: Timestamp,
 ) -> Result<(Timestamp, bool), SqlError> {
     let past = Past { changes_after: after, history_after: after };
-    let (mut since, mut left, mut events) = (after, Some(catalog_span()), Vec::new());
+    let mut since = after;
+    let mut left = Some(catalog_span());
+    let mut events = Vec::new();
     while let Some(span) = left {
         let page = txn.changes(span, past).await?;
         left = page.resume;

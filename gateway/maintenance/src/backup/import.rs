@@ -188,8 +188,8 @@ impl Restores {
     /// Stores the statistics of the restored tables, whose ids begin with `first`.
     async fn restore_statistics(&self, tables: &[TableBackup], first: u64) -> Result<(), SqlError> {
         for (table, id) in tables.iter().zip(first..) {
-            if let Some(own) = &table.statistics {
-                statistics::stored::put(&self.kv, ObjectId(id), own).await?;
+            if let Some(gathered) = &table.statistics {
+                statistics::stored::put(&self.kv, ObjectId(id), gathered).await?;
             }
         }
         Ok(())

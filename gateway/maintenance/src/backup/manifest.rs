@@ -202,7 +202,8 @@ impl Manifest {
 
     /// All files of the backup.
     pub fn files(&self) -> impl Iterator<Item = &FileInfo> {
-        let tables = self.tables.iter().chain(self.earlier.iter().flat_map(|it| &it.tables));
+        let tables =
+            self.tables.iter().chain(self.earlier.iter().flat_map(|earlier| &earlier.tables));
         let catalog = self.earlier.iter().map(|earlier| &earlier.catalog);
         tables.flat_map(|table| &table.files).chain(&self.tokens).chain(catalog)
     }

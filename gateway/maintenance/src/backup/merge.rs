@@ -37,15 +37,15 @@ fn next(cursors: &mut [Cursor]) -> Option<State> {
     let key = key.clone();
     let (mut value, mut known) = (None, false);
     for cursor in cursors.iter_mut().rev() {
-        let own = match cursor.rows.front() {
+        let row = match cursor.rows.front() {
             Some((first, _)) if *first == key => cursor.rows.pop_front(),
             _ => None,
         };
         if known {
             continue;
         }
-        known = own.is_some() || cursor.layer.is_whole_at(&key);
-        value = own.and_then(|(_, value)| value);
+        known = row.is_some() || cursor.layer.is_whole_at(&key);
+        value = row.and_then(|(_, value)| value);
     }
     Some((key, value))
 }

@@ -149,7 +149,8 @@ impl Schedules {
     /// # Errors
     /// `22023` for an invalid crontab line, and any error from opening the URL.
     pub async fn create(&self, mut schedule: Schedule) -> Result<(bool, Vec<String>), SqlError> {
-        let (now, mut warnings) = (self.kv.clock().now(), Vec::new());
+        let now = self.kv.clock().now();
+        let mut warnings = Vec::new();
         for line in std::iter::once(&mut schedule.recurring).chain(&mut schedule.full) {
             warnings.extend(crontab::warning(line));
             *line = crontab::to_store(line, now)?;

@@ -61,16 +61,17 @@ fn select_tables(
     wanted: &[(QualifiedName, Option<String>)],
     target: &CatalogSnapshot,
 ) -> Result<(), SqlError> {
-    let (all, names) =
-        (definitions(manifest), Vec::from_iter(wanted.iter().map(|it| it.0.clone())));
-    if let Some(missing) = names.iter().find(|name| all.iter().all(|it| it.name != **name)) {
+    let all = definitions(manifest);
+    let names = Vec::from_iter(wanted.iter().map(|names| names.0.clone()));
+    if let Some(missing) = names.iter().find(|name| all.iter().all(|table| table.name != **name)) {
         let message = format!("relation \"{missing}\" does not exist in the backup");
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
     let renamed = wanted.iter().filter_map(|(name, to)| {
         Some((name.local(), to.as_deref()?, with_partitions(&all, std::slice::from_ref(name))))
     });
-    let (renamed, names) = (Vec::from_iter(renamed), with_partitions(&all, &names));
+    let renamed = Vec::from_iter(renamed);
+    let names = with_partitions(&all, &names);
     manifest.tables.retain(|table| names.contains(&table.definition.name));
     let Manifest { tables, definitions: others, .. } = manifest;
     if !renamed.is_empty() {
@@ -80,22 +81,25 @@ fn select_tables(
     others.only_for(&Vec::from_iter(tables.iter().map(|table| &table.definition)));
     // A sequence that no restored table owns is shared with those that use it already.
     let is_owned = |owner| tables.iter().any(|table| table.definition.id == owner);
-    others.sequences.retain(|it| {
-        it.definition.owner.is_some_and(|(of, _)| is_owned(of))
-            || target.sequence(&it.definition.name).is_none()
+    others.sequences.retain(|backup| {
+        backup.definition.owner.is_some_and(|(of, _)| is_owned(of))
+            || target.sequence(&backup.definition.name).is_none()
     });
     let views = others.views.iter().map(|view| &view.name);
-    let restored = views.chain(others.sequences.iter().map(|it| &it.definition.name));
+    let restored = views.chain(others.sequences.iter().map(|backup| &backup.definition.name));
     let restored = Vec::from_iter(restored.chain(&names));
     for table in tables.iter() {
-        table.definition.check_policies_find(|it| restored.contains(&it) || target.is_taken(it))?;
+        table
+            .definition
+            .check_policies_find(|name| restored.contains(&name) || target.is_taken(name))?;
     }
     if renamed.is_empty() {
         return Ok(());
     }
     let mut sequences = Vec::new();
     for table in tables.iter_mut().map(|table| &mut table.definition) {
-        let Some((from, to, _)) = renamed.iter().find(|it| it.2.contains(&table.name)) else {
+        let Some((from, to, _)) = renamed.iter().find(|rename| rename.2.contains(&table.name))
+        else {
             continue;
         };
         let rename =
@@ -106,7 +110,8 @@ fn select_tables(
         policies.for_each(|policy| policy.rename_table(&old_name, table.name.local()));
         table.indexes.iter_mut().for_each(|index| rename(&mut index.name));
         let all = others.sequences.iter_mut().map(|sequence| &mut sequence.definition);
-        for sequence in all.filter(|it| it.owner.is_some_and(|(of, _)| of == table.id)) {
+        for sequence in all.filter(|sequence| sequence.owner.is_some_and(|(of, _)| of == table.id))
+        {
             let before = sequence.name.without_database();
             rename(&mut sequence.name);
             sequences.push((before, sequence.name.without_database()));
@@ -129,9 +134,10 @@ fn derived(name: &str, (from, to): (&str, &str)) -> String {
 }
 
 fn check_distinct(manifest: &Manifest) -> Result<(), SqlError> {
-    let (tables, mut seen) = (definitions(manifest), BTreeSet::new());
+    let tables = definitions(manifest);
+    let mut seen = BTreeSet::new();
     let indexes = tables.iter().flat_map(|table| &table.indexes).map(|index| &index.name);
-    let sequences = manifest.definitions.sequences.iter().map(|it| &it.definition.name);
+    let sequences = manifest.definitions.sequences.iter().map(|backup| &backup.definition.name);
     let mut names = tables.iter().map(|table| &table.name).chain(indexes).chain(sequences);
     let Some(name) = names.find(|name| !seen.insert(*name)) else { return Ok(()) };
     let message = format!("two restored relations would be named \"{}\"", name.dotted());

@@ -24,7 +24,8 @@ pub(super) struct ConstraintCheck<'a> {
 impl ConstraintCheck<'_> {
     /// Checks all constraints. The tables in `checked` get a check of their own.
     pub async fn run(&self, checked: &[ObjectId]) -> SqlResult<Vec<Finding>> {
-        let (table, mut findings) = (self.table, Vec::new());
+        let table = self.table;
+        let mut findings = Vec::new();
         for key in &self.foreign_keys(checked) {
             let Some(referenced) = self.catalog.table_by_id(key.parent) else { continue };
             let problem = format!("table \"{}\" has no such key", referenced.name.dotted());

@@ -69,7 +69,8 @@ impl<'a> IndexCheck<'a> {
             }
         }
         for tally in &mut tallies {
-            let (mut entries, mut count) = (Unread::new(self.table.index_spans(tally.index.id)), 0);
+            let mut entries = Unread::new(self.table.index_spans(tally.index.id));
+            let mut count = 0;
             while let Some(page) = self.next_page(&mut entries).await? {
                 count += page.len();
             }

@@ -97,7 +97,9 @@ impl Checker {
             };
             jobs::phase(&format!("checking {}", named.name.dotted()));
             match self.check_table((table, &catalog), &tables, &txn, pace).await {
-                Ok(found) => findings.extend(found.into_iter().map(|it| it.in_table(named))),
+                Ok(found) => {
+                    findings.extend(found.into_iter().map(|finding| finding.in_table(named)))
+                }
                 Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),
                 Err(error) => findings.push(Finding::unchecked(&error.message).in_table(named)),
             }

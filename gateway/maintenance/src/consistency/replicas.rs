@@ -49,7 +49,8 @@ pub(super) struct ReplicaCheck<'a> {
 fn outvoted<T: Copy + Eq>(values: &[(u64, T)], voters: usize) -> Vec<(u64, T, Option<T>)> {
     let count = |wanted: T| values.iter().filter(|(_, value)| *value == wanted).count();
     let majority = values.iter().map(|(_, value)| *value).find(|value| count(*value) > voters / 2);
-    let wrong = values.iter().filter(|(_, it)| Some(*it) != majority && count(*it) < values.len());
+    let wrong =
+        values.iter().filter(|(_, value)| Some(*value) != majority && count(*value) < values.len());
     wrong.map(|(node, value)| (*node, *value, majority)).collect()
 }
 
@@ -120,7 +121,8 @@ impl<'a> ReplicaCheck<'a> {
 
     /// The keys of a piece on which the replicas disagree now.
     async fn differing_keys(&self, piece: &pb::Checksum) -> Vec<Finding> {
-        let (mut start, mut findings) = (piece.start.clone(), Vec::new());
+        let mut start = piece.start.clone();
+        let mut findings = Vec::new();
         while let Ok(round) = self.round(&start, &piece.end, true).await {
             let lists = || round.sums.values().flatten();
             let unlisted_from = lists().filter_map(|list| list.unlisted_from.as_ref()).min();
@@ -157,7 +159,8 @@ impl<'a> ReplicaCheck<'a> {
         let Some(found) = describe_key(self.catalog, key) else {
             return Finding { key: Some(Pretty(key).to_string()), ..finding };
         };
-        let (table, key) = (Some(found.table.dotted()), Some(found.key()));
+        let table = Some(found.table.dotted());
+        let key = Some(found.key());
         Finding { table, key, ..finding }.in_part(&found.index.dotted())
     }
 
@@ -176,9 +179,11 @@ impl<'a> ReplicaCheck<'a> {
             else {
                 return Err(String::from("the leader gave another answer"));
             };
-            let voters = range.replicas.iter().filter(|it| it.role() == pb::ReplicaRole::Voter);
+            let voters =
+                range.replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter);
             let mut nodes = Vec::from_iter(voters.map(|replica| replica.node_id));
-            let (voters, range) = (nodes.len(), range.range_id);
+            let voters = nodes.len();
+            let range = range.range_id;
             nodes.retain(|node| !self.silent.lock().contains_key(node));
             let asked = Vec::from_iter(nodes.iter().map(|node| self.ask(*node, range, &indexes)));
             let sums = BTreeMap::from_iter(join_all(asked).await.into_iter().flatten());

@@ -40,7 +40,7 @@ impl Schedule {
         }
         let Ok(report) = checker.cluster.report().await else { return };
         let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
-        if first == checker.cluster.connector().own().map(|node| node.0) {
+        if first == checker.cluster.connector().this_node().map(|node| node.0) {
             let (checker, jobs) = (checker.clone(), jobs.clone());
             self.running = Some(AbortOnDropHandle::new(runtime::spawn(async move {
                 let work = run(&checker);

@@ -45,7 +45,7 @@ impl Reader<'_> {
 pub struct Scan<'a> {
     /// What is left to read.
     pub left: Unread,
-    /// Who reads it.
+    /// The reader.
     pub reader: Reader<'a>,
 }
 

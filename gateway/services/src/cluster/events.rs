@@ -51,7 +51,8 @@ impl Events {
         let mut states = self.states.lock();
         let records = !states.is_empty() && first.map(NodeId) == here;
         for node in &report.nodes {
-            let state = state_of(node, report.loads.iter().find(|it| it.node_id == node.node_id));
+            let state =
+                state_of(node, report.loads.iter().find(|load| load.node_id == node.node_id));
             match states.insert(node.node_id, state) {
                 None if records => self.add(at, "", &format!("node {} has joined", node.node_id)),
                 Some(before) if records && before != state => {

@@ -60,7 +60,11 @@ impl Hearsay {
     pub fn ranges(&self) -> Vec<PlacedRange> {
         let mut all = Vec::from_iter(self.0.values().flat_map(|status| &status.ranges));
         all.sort_by_key(|range| {
-            let epoch = range.descriptor.as_ref().and_then(|it| it.epoch).unwrap_or_default();
+            let epoch = range
+                .descriptor
+                .as_ref()
+                .and_then(|descriptor| descriptor.epoch)
+                .unwrap_or_default();
             (epoch.version, epoch.conf, range.lease, range.applied)
         });
         let placed = all.into_iter().filter_map(|range| {

@@ -91,7 +91,11 @@ impl Cluster {
         match self.ask_any_node(body).await? {
             node_response::Body::Report(report) => {
                 self.format.fetch_max(report.format, Ordering::Relaxed);
-                self.events.observe(self.kv.clock().physical(), self.connector().own(), &report);
+                self.events.observe(
+                    self.kv.clock().physical(),
+                    self.connector().this_node(),
+                    &report,
+                );
                 Ok(report)
             }
             _ => Err(SqlError::internal("a report was answered with something else")),

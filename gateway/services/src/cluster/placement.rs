@@ -156,7 +156,8 @@ impl Cluster {
             found.extend(located.routes.into_iter().filter_map(|route| {
                 let descriptor = route.descriptor?;
                 // A range without a leader, for example just after a split, has no status.
-                let (leader, apart) = (route.leader_node_id, true);
+                let leader = route.leader_node_id;
+                let apart = true;
                 let mut placed = PlacedRange { leader, apart, ..PlacedRange::default() };
                 if let Some(status) = known.get(&descriptor.range_id) {
                     placed.leader = status.leader_node_id;
@@ -175,7 +176,8 @@ impl Cluster {
     /// The ranges as their leaders know them. The list of the meta range lags behind a split.
     async fn led_ranges(&self) -> Result<impl Iterator<Item = PlacedRange>, SqlError> {
         Ok(self.range_status().await?.into_values().filter_map(|status| {
-            let (descriptor, leader) = (status.descriptor?, status.leader_node_id);
+            let descriptor = status.descriptor?;
+            let leader = status.leader_node_id;
             Some(PlacedRange { descriptor, leader, ..PlacedRange::default() })
         }))
     }
@@ -195,7 +197,11 @@ impl Cluster {
     async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
         let nodes = self.members().await?.into_iter();
         let status = futures::future::join_all(nodes.map(|node| self.status_of(node))).await;
-        let led = status.into_iter().flatten().flat_map(|it| it.ranges).filter(|it| it.leader);
+        let led = status
+            .into_iter()
+            .flatten()
+            .flat_map(|response| response.ranges)
+            .filter(|status| status.leader);
         let id = |range: &pb::RangeStatus| range.descriptor.as_ref().map_or(0, |d| d.range_id);
         Ok(led.map(|range| (id(&range), range)).collect())
     }
@@ -236,7 +242,8 @@ impl Cluster {
     /// As [`Self::change_range`].
     pub async fn lead_at(&self, start: &Bytes, end: &Bytes, node: u64) -> Result<(), SqlError> {
         let now = || self.kv.clock().monotonic();
-        let (mut key, mut began) = (start.clone(), now());
+        let mut key = start.clone();
+        let mut began = now();
         while !key.is_empty() && key < *end {
             match self.place_leader(&key, node).await {
                 Ok(Some(next)) => (key, began) = (next, now()),
@@ -264,9 +271,9 @@ impl Cluster {
         use range_request::Body::{ChangeReplicas, TransferLeader};
         let found = self.range_of(key).await?.filter(|range| range.descriptor.start == key);
         let Some(PlacedRange { descriptor, leader, .. }) = found else { return Ok(None) };
-        let mut nodes = Vec::from_iter(descriptor.replicas.iter().map(|it| it.node_id));
+        let mut nodes = Vec::from_iter(descriptor.replicas.iter().map(|replica| replica.node_id));
         if !nodes.contains(&node) {
-            let place = nodes.iter().position(|it| *it == leader).unwrap_or(0);
+            let place = nodes.iter().position(|node| *node == leader).unwrap_or(0);
             nodes[place] = node;
             let request = pb::ChangeReplicasRequest { node_ids: nodes, conf: 0 };
             self.change_range(descriptor.range_id, &[node], ChangeReplicas(request)).await?;

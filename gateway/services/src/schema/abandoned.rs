@@ -69,7 +69,8 @@ impl SchemaChanger {
     /// Resumes an index build, starting with the barrier for the current version (rule D1).
     fn resume(self: &Arc<Self>, work: Work) {
         tracing::warn!(?work, "goes on with an abandoned index");
-        let (changer, building) = (self.clone(), self.builds.begin(work.table()));
+        let changer = self.clone();
+        let building = self.builds.begin(work.table());
         runtime::spawn(async move {
             let locker = Locker::in_background(&changer.kv);
             // Other schema changes queue behind this lock. Without it they only find the index.

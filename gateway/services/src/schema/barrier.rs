@@ -27,10 +27,9 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use quorate_kvclient::KvClient;
-use quorate_kvclient::runtime;
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::table_locks::{Grantors, LockHost, TableLock};
+use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request};
 use quorate_proto::{NodeId, Timestamp};
@@ -169,7 +168,7 @@ impl Barrier {
             report.loads.iter().filter(|load| Duration::from_millis(load.silent_ms) >= FENCE_AFTER);
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(removed_nodes(&report)).collect();
-        let is_own = first.map(NodeId) == self.cluster.connector().own();
+        let is_own = first.map(NodeId) == self.cluster.connector().this_node();
         if silent.is_empty() || !is_own {
             return Ok(());
         }
@@ -218,7 +217,12 @@ impl Barrier {
 impl LockHost for Barrier {
     async fn grantors(&self) -> Result<Grantors, SqlError> {
         let (grantors, _) = self.unfenced().await?;
-        if self.cluster.connector().own().is_some_and(|node| !grantors.members.contains(&node)) {
+        if self
+            .cluster
+            .connector()
+            .this_node()
+            .is_some_and(|node| !grantors.members.contains(&node))
+        {
             // This gateway was fenced off, and learns the locks of the others with the catalog.
             self.catalog.refresh().await?;
         }

@@ -38,7 +38,8 @@ pub(super) struct Recorded {
 }
 
 fn rows_of(change: &CatalogChange) -> Rows {
-    let (span, version) = (catalog_span(), version_key());
+    let span = catalog_span();
+    let version = version_key();
     let writes =
         change.writes.iter().filter(|write| span.contains(&write.key) && write.key != version);
     writes.map(|write| (write.key.clone(), write.value.clone())).collect()
@@ -73,7 +74,7 @@ fn replay(
 ) -> Result<(), SqlError> {
     let changed = |name: &str| conflict(format!("\"{name}\" was changed by another transaction."));
     if let Some(table) =
-        holds.tables().find(|it| newest.table_by_id(it.id).map(Arc::as_ref) != Some(it))
+        holds.tables().find(|table| newest.table_by_id(table.id).map(Arc::as_ref) != Some(table))
     {
         return Err(changed(table.name.local()));
     }
@@ -118,14 +119,14 @@ pub fn keep_reads_of_destroyed(
             && !is_of_session(&base.catalog, table.id)
             && !Bug::UnseenDestroyed.is_injected()
         {
-            let was_attached = |it: &Arc<TableDef>| {
+            let was_attached = |table: &Arc<TableDef>| {
                 first_catalog
-                    .table_by_id(it.id)
-                    .is_some_and(|then| then.partition_of == it.partition_of)
+                    .table_by_id(table.id)
+                    .is_some_and(|then| then.partition_of == table.partition_of)
             };
             let mut line = std::iter::once(table).chain(base.catalog.ancestors(table));
             if !txn.takes_snapshot()
-                && line.any(|it| it.partition_of.is_some() && !was_attached(it))
+                && line.any(|table| table.partition_of.is_some() && !was_attached(table))
             {
                 let name = table.name.without_database();
                 return Err(conflict(format!("Partition \"{name}\" is newer than the snapshot.")));

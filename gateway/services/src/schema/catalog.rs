@@ -77,7 +77,7 @@ struct Refreshed {
 /// Whether the copy of a table is valid in a catalog.
 fn is_valid(copy: &TableCopy, catalog: &CatalogSnapshot) -> bool {
     let identity = |table: &TableDef| (table.version, table.storage_id, table.reference);
-    catalog.table_by_id(copy.table.id).is_some_and(|it| identity(it) == identity(&copy.table))
+    catalog.table_by_id(copy.table.id).is_some_and(|table| identity(table) == identity(&copy.table))
 }
 
 impl CatalogStore {
@@ -138,14 +138,15 @@ impl CatalogStore {
     /// copy read last has the current storage parameters.
     fn adopt(&self, pins: &mut PinTable, copy: Committed, good_until: Duration) {
         if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
-            self.kv.copies.renew(|it| is_valid(it, &copy.catalog), good_until);
+            self.kv.copies.renew(|table_copy| is_valid(table_copy, &copy.catalog), good_until);
             let has = |link| copy.catalog.linked(link).next().is_some();
             self.has_groups.store(has(Link::Sharded), Ordering::SeqCst);
             self.has_references.store(has(Link::Reference), Ordering::SeqCst);
             let known = std::mem::replace(&mut *self.current.write(), copy.clone()).catalog;
             for (table, damage) in copy.catalog.damaged() {
-                if known.table_by_id(table.id).is_none_or(|it| it.damage != table.damage) {
-                    let (table, reason) = (table.name.dotted(), &damage.reason);
+                if known.table_by_id(table.id).is_none_or(|known| known.damage != table.damage) {
+                    let table = table.name.dotted();
+                    let reason = &damage.reason;
                     tracing::error!(table, reason, "a table is damaged, and cannot be used");
                 }
             }
@@ -171,7 +172,10 @@ impl CatalogStore {
             // A schema change that commits between the reads makes them conflict.
             for _ in 0..CONFLICT_ATTEMPTS_MAX {
                 failed = self.reload(began, &mut last.knows_locks).await.err();
-                if failed.as_ref().is_none_or(|it| it.sqlstate != SqlState::SERIALIZATION_FAILURE) {
+                if failed
+                    .as_ref()
+                    .is_none_or(|error| error.sqlstate != SqlState::SERIALIZATION_FAILURE)
+                {
                     break;
                 }
             }
@@ -186,7 +190,7 @@ impl CatalogStore {
         loop {
             let txn = Txn::begin(self.kv.clone(), true);
             copy = copy.updated(&txn).await?;
-            let node = self.kv.sender().connector().own();
+            let node = self.kv.sender().connector().this_node();
             let mark = node.filter(|_| !Bug::AbsenceUnheeded.is_injected()).map(mark_key);
             let values = txn.get([version_key()].into_iter().chain(mark.clone()).collect()).await?;
             if decode_version(values[0].as_deref())? != copy.catalog.version() {
@@ -243,8 +247,9 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let windows =
-            catalog.linked_tables(Link::Placed).filter_map(|it| Some((it, it.gc_window_s?)));
+        let windows = catalog
+            .linked_tables(Link::Placed)
+            .filter_map(|table| Some((table, table.gc_window_s?)));
         let spans = windows.flat_map(|(table, seconds)| {
             let sequences = catalog.linked(Link::OwnedBy(table.id));
             let sequences = sequences.map(|id| Span::of_prefix(table_prefix(id.0)));
@@ -276,8 +281,10 @@ impl CatalogStore {
                 let placement =
                     Placement { replicas: table.replicas, within: within.unwrap_or_default() };
                 // The tables of a group share their ranges, and thus one placement.
-                let spans =
-                    [Some(Span::of_prefix(table.prefix())), table.group().map(|it| it.span())];
+                let spans = [
+                    Some(Span::of_prefix(table.prefix())),
+                    table.group().map(|group| group.span()),
+                ];
                 spans.into_iter().flatten().map(move |span| (span, placement.clone()))
             })
             .collect();

@@ -21,7 +21,7 @@ const DELTA_BYTES_MAX: usize = 256 << 10;
 fn followed_by(copy: &Committed, delta: &pb::CatalogDelta) -> Option<Committed> {
     let is_base = copy.catalog.version() == delta.base_version
         && (delta.unchanged_since..delta.commit_ts).contains(&copy.read_at.0);
-    let row = |it: &pb::Write| (it.key.clone(), (!it.delete).then(|| it.value.clone()));
+    let row = |write: &pb::Write| (write.key.clone(), (!write.delete).then(|| write.value.clone()));
     let writes = is_base.then(|| delta.writes.iter().map(row).collect())?;
     copy.with_writes(writes, Timestamp(delta.commit_ts))
 }
@@ -50,7 +50,8 @@ impl CatalogStore {
         if let Some(copy) = followed_by(base, &delta)
             && copy.catalog.version() > base_version
         {
-            let bytes: usize = delta.writes.iter().map(|it| it.key.len() + it.value.len()).sum();
+            let bytes: usize =
+                delta.writes.iter().map(|write| write.key.len() + write.value.len()).sum();
             *self.last_delta.lock() = (bytes <= DELTA_BYTES_MAX).then_some(delta);
             self.adopt_successor(copy);
         }

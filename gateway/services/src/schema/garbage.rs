@@ -76,7 +76,7 @@ impl Used {
         for table in catalog.tables() {
             std::iter::once(&**table)
                 .chain(table.before.as_deref())
-                .for_each(|it| used.add_table(it));
+                .for_each(|table| used.add_table(table));
         }
         for sequence in catalog.sequences() {
             used.add(Span::of_prefix(keys::table_prefix(sequence.id.0)));
@@ -127,10 +127,8 @@ impl Used {
     /// one is the row's table or else its index.
     fn around(&self, key: &[u8]) -> Option<(Span, bool)> {
         let (storage, index) = keys::table_and_index(key)?;
-        let (table, index) = (
-            Span::of_prefix(keys::table_prefix(storage)),
-            Span::of_prefix(keys::index_prefix(storage, index)),
-        );
+        let table = Span::of_prefix(keys::table_prefix(storage));
+        let index = Span::of_prefix(keys::index_prefix(storage, index));
         let (span, is_used) = match self.last_met_by(&index) {
             Some((start, end)) => (Span::new(start, end), true),
             None => (if self.meets(&table) { index } else { table }, false),
@@ -192,8 +190,11 @@ impl SchemaChanger {
 
     /// Whether a span holds more than one small transaction would delete.
     async fn holds_much(&self, span: &Span) -> Result<bool, SqlError> {
-        let (txn, rows_max) = (Txn::begin(self.kv.clone(), true), self.kv.large.limits().part_keys);
-        let (mut left, mut rows, mut bytes) = (Some(span.clone()), 0, 0);
+        let txn = Txn::begin(self.kv.clone(), true);
+        let rows_max = self.kv.large.limits().part_keys;
+        let mut left = Some(span.clone());
+        let mut rows = 0;
+        let mut bytes = 0;
         while let Some(span) = left {
             let request =
                 ScanRequest { rows_max: Some(rows_max as u64 + 1), ..ScanRequest::all(span) };
@@ -224,7 +225,8 @@ impl SchemaChanger {
 
     /// The recorded spans, each with the time since which it is unused.
     async fn recorded(&self, class: SystemClass) -> Result<Vec<(Span, Timestamp)>, SqlError> {
-        let (txn, mut records) = (Txn::begin(self.kv.clone(), true), Vec::new());
+        let txn = Txn::begin(self.kv.clone(), true);
+        let mut records = Vec::new();
         let mut left = Some(Span::of_prefix(keys::system_prefix(class)));
         while let Some(span) = left {
             let page = txn.scan(ScanRequest::all(span)).await?;
@@ -246,8 +248,8 @@ impl SchemaChanger {
 
     /// Asks the ranges to clear each recorded span.
     async fn clear_recorded(&self, restores: &dyn Restores) -> Result<(), SqlError> {
-        let (mut records, now) =
-            (self.recorded(SystemClass::Garbage).await?, self.kv.clock().now());
+        let mut records = self.recorded(SystemClass::Garbage).await?;
+        let now = self.kv.clock().now();
         // The ranges decide. This only saves asking them during the GC window.
         let is_due = |since: Timestamp| since.bound_after(self.catalog.gc_window) <= now;
         records.retain(|(_, since)| is_due(*since) || Bug::ClearedUnderReaders.is_injected());
@@ -271,7 +273,8 @@ impl SchemaChanger {
     /// Returns whether every range has cleared its share of the span.
     async fn clear(&self, span: Span, since: Timestamp) -> Result<bool, SqlError> {
         let sender = self.kv.sender();
-        let (mut left, mut is_clear) = (Some(span), true);
+        let mut left = Some(span);
+        let mut is_clear = true;
         while let Some(span) = left {
             let shares;
             (shares, left) = self.kv.shares_of(span, false, CLEARS_AT_ONCE).await?;
@@ -283,7 +286,7 @@ impl SchemaChanger {
             let answers = sender.round(shares.into_iter().map(request).collect(), ATTEMPT_TIMEOUT);
             let answers = answers.await;
             let done = range_response::Body::ClearSpan(pb::ClearSpanResponse { is_clear: true });
-            let is_done = |answer: &Result<_, _>| answer.as_ref().is_ok_and(|it| *it == done);
+            let is_done = |answer: &Result<_, _>| answer.as_ref().is_ok_and(|body| *body == done);
             is_clear &= answers.iter().all(is_done);
             // If it is too early for all of these ranges, the others can wait for the next round.
             if answers.iter().all(|answer| answer.is_ok() && !is_done(answer)) {
@@ -308,7 +311,8 @@ impl SchemaChanger {
         for class in [SystemClass::Garbage, SystemClass::KeptStorage] {
             self.recorded(class).await?.into_iter().for_each(|(span, _)| known.add(span));
         }
-        let (mut gaps, mut found) = (known.gaps(), Vec::new());
+        let mut gaps = known.gaps();
+        let mut found = Vec::new();
         while !gaps.is_empty() {
             let some = gaps.split_off(gaps.len().saturating_sub(CLEARS_AT_ONCE));
             let first_row =
@@ -329,7 +333,7 @@ impl SchemaChanger {
                     Bucket::of(&span.end).map_or(gap.end.clone(), Bucket::end).min(gap.end.clone());
                 let rest =
                     [Span::new(span.end.clone(), cut.clone()), Span::new(cut, gap.end.clone())];
-                gaps.extend(rest.into_iter().filter(|it| !it.is_empty()));
+                gaps.extend(rest.into_iter().filter(|span| !span.is_empty()));
                 found.extend((!is_used).then_some(span));
             }
         }
@@ -343,7 +347,8 @@ impl SchemaChanger {
         restores: &dyn Restores,
         has_lost_definitions: bool,
     ) -> Result<u64, SqlError> {
-        let (mut spans, now) = (self.find_leaks(restores).await?, self.kv.clock().now());
+        let mut spans = self.find_leaks(restores).await?;
+        let now = self.kv.clock().now();
         for span in spans.iter().filter(|_| has_lost_definitions) {
             tracing::warn!(key = %keys::Pretty(&span.start), "keeps rows that no table uses");
             write_all(&self.kv, vec![record(SystemClass::KeptStorage, span, now)]).await?;

@@ -112,7 +112,8 @@ impl Holds {
         let before =
             put_table(&TableDef { held: false, version: table.version - 1, ..table.clone() })?;
         self.unheld.insert(before.key, before.value);
-        let (changer, releases) = (Arc::downgrade(changer), Some(releases.clone()));
+        let changer = Arc::downgrade(changer);
+        let releases = Some(releases.clone());
         self.all.push(Held { changer, table, releases, _building });
         Ok(change.version)
     }

@@ -182,7 +182,7 @@ impl SchemaChanger {
             }
         };
         let is_online =
-            change.work.is_some_and(|it| block.pending.validates_online(op, it.table()));
+            change.work.is_some_and(|work| block.pending.validates_online(op, work.table()));
         block.pending.add(block.txn, recorded, &change)?;
         if let Some(work) = change.work {
             self.work_in_block(&mut block, work, author, is_online).await?;
@@ -193,7 +193,9 @@ impl SchemaChanger {
         storages
             .filter(|id| catalog.table_of_storage(*id).is_none())
             .for_each(|id| block.txn.has_created(id));
-        pending.attached.extend(op.attached().and_then(|name| catalog.table(name)).map(|it| it.id));
+        pending
+            .attached
+            .extend(op.attached().and_then(|name| catalog.table(name)).map(|table| table.id));
         pending.needs_barrier |= change.version > catalog.version()
             && !change.is_temporary(op.temporary().is_some(), &catalog);
         let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
@@ -238,8 +240,10 @@ impl SchemaChanger {
         author: Author,
         is_online: bool,
     ) -> Result<(), SqlError> {
-        let (pending, id) = (&mut *block.pending, work.table());
-        let (built, catalog) = (pending.view.whole.clone(), pending.view.of_home());
+        let pending = &mut *block.pending;
+        let id = work.table();
+        let built = pending.view.whole.clone();
+        let catalog = pending.view.of_home();
         let keys = catalog.table_by_id(id).into_iter().flat_map(|table| &table.foreign_keys);
         let read = keys.filter(|key| !key.valid).map(|key| key.parent).chain([id]);
         let uses: Vec<_> = read.map(|table| (table, TableMode::RowShare)).collect();

@@ -44,7 +44,8 @@ impl SchemaChanger {
 
     async fn is_large(&self, table: &TableDef) -> SqlResult<bool> {
         let txn = Txn::begin_fixed(self.kv.clone());
-        let (mut left, mut wanted) = (rows_of(table), self.kv.large.limits().whole_keys as u64);
+        let mut left = rows_of(table);
+        let mut wanted = self.kv.large.limits().whole_keys as u64;
         while let Some(span) = left.pop().filter(|_| wanted > 0) {
             let page =
                 txn.scan(ScanRequest { rows_max: Some(wanted), ..ScanRequest::all(span) }).await?;

@@ -113,7 +113,8 @@ impl PinTable {
     /// Takes a copy that was just read as the newest, and extends its lease. Returns `false` if a
     /// newer one is known.
     pub fn adopt(&mut self, copy: &Committed, now: Duration, good_until: Duration) -> bool {
-        let (version, is_fresh) = (copy.catalog.version(), self.is_fresh(now));
+        let version = copy.catalog.version();
+        let is_fresh = self.is_fresh(now);
         if version < self.current.catalog.version() {
             return false;
         }
@@ -149,7 +150,8 @@ impl PinTable {
         {
             return false;
         }
-        let (holds, epoch) = (std::mem::take(&mut pin.holds), pin.epoch + 1);
+        let holds = std::mem::take(&mut pin.holds);
+        let epoch = pin.epoch + 1;
         *pin = PinState { uses: kept, holds, epoch, ..PinState::default() };
         true
     }

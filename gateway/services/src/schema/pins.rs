@@ -46,7 +46,8 @@ impl CatalogStore {
 
 /// `40001`, with the used relations that have changed as detail.
 fn overtaken(table: &PinTable, pin: &PinState) -> SqlError {
-    let (old, new) = (&table.catalog_of(pin).catalog, &table.current.catalog);
+    let old = &table.catalog_of(pin).catalog;
+    let new = &table.current.catalog;
     let change = |used: &TableLock| {
         let name = old.name_by_id(used.0)?.without_database();
         let what = if new.name_by_id(used.0).is_some() { "changed" } else { "dropped" };
@@ -209,7 +210,8 @@ impl PinRight {
 
 impl ReadRight for PinRight {
     fn is_valid(&self) -> bool {
-        let (now, table) = (self.store.kv.clock().monotonic(), self.store.pins.lock());
+        let now = self.store.kv.clock().monotonic();
+        let table = self.store.pins.lock();
         let pin = table.open.get(&self.id).filter(|pin| pin.epoch == self.epoch && !pin.is_revoked);
         pin.is_some_and(|pin| table.is_good(table.catalog_of(pin), now))
     }

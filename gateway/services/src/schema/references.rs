@@ -72,7 +72,9 @@ impl SchemaChanger {
 
     fn may_have_copies(&self, table: &TableDef) -> bool {
         let cleared = || self.thaws.0.lock().get(&table.id).copied().unwrap_or_default();
-        table.reference.is_some_and(|it| it.is_frozen || it.thawed_at != cleared())
+        table
+            .reference
+            .is_some_and(|reference| reference.is_frozen || reference.thawed_at != cleared())
     }
 
     /// Thaws the reference tables that a transaction has written. A later freeze then waits for its
@@ -86,7 +88,8 @@ impl SchemaChanger {
         has_turn: bool,
     ) -> Result<(), SqlError> {
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            let (catalog, mut written) = (self.catalog.current(), Vec::new());
+            let catalog = self.catalog.current();
+            let mut written = Vec::new();
             for table in catalog.linked_tables(Link::Reference) {
                 if table
                     .spans()
@@ -100,7 +103,7 @@ impl SchemaChanger {
                 Some(table) if has_turn && table.is_frozen() => break,
                 Some(table) => drop(Box::pin(self.thaw(table)).await?),
                 None if written.is_empty() => return Ok(()),
-                None if pin.watch(written.iter().map(|it| it.id), &catalog) => return Ok(()),
+                None if pin.watch(written.iter().map(|table| table.id), &catalog) => return Ok(()),
                 None => {}
             }
         }
@@ -109,7 +112,8 @@ impl SchemaChanger {
 
     /// Drops the checks of a commit that copies prove. A thaw then waits for the commit.
     pub fn drop_proven_checks(&self, intent: &mut Intent, pin: &Pin) {
-        let (catalog, now) = (self.catalog.current(), self.kv.clock().monotonic());
+        let catalog = self.catalog.current();
+        let now = self.kv.clock().monotonic();
         let proofs: Vec<_> =
             intent.checks.iter().map(|check| self.kv.copies.proving(check, now)).collect();
         let tables: BTreeSet<ObjectId> = proofs.iter().flatten().copied().collect();
@@ -128,7 +132,8 @@ impl SchemaChanger {
             all.retain(|id, _| catalog.table_by_id(*id).is_some());
             self.thaws.0.lock().retain(|id, _| catalog.table_by_id(*id).is_some());
             let is_changed = |id| catalog.linked(Link::Unfinished).any(|other| other == id);
-            for table in catalog.linked_tables(Link::Reference).filter(|it| it.is_reference()) {
+            for table in catalog.linked_tables(Link::Reference).filter(|table| table.is_reference())
+            {
                 let watched = all.entry(table.id).or_default();
                 if self.kv.clock().monotonic() < watched.rests_until || is_changed(table.id) {
                     continue;
@@ -152,9 +157,10 @@ impl SchemaChanger {
         watched: &mut Watched,
     ) -> Result<(), SqlError> {
         watched.rests_until = self.kv.clock().monotonic() + REFERENCE_REST;
-        let (since, loads) = (watched.quiet_since.take(), self.cluster.report().await?.loads);
+        let since = watched.quiet_since.take();
+        let loads = self.cluster.report().await?.loads;
         let first = loads.iter().filter(|load| load.up).map(|load| NodeId(load.node_id)).min();
-        if first != self.cluster.connector().own() {
+        if first != self.cluster.connector().this_node() {
             return Ok(());
         }
         let txn = Txn::begin_fixed(self.kv.clone());
@@ -170,7 +176,8 @@ impl SchemaChanger {
         }
         // A transaction that is changing the table's definition would conflict with the freeze.
         let locker = Locker::in_background(&self.kv);
-        let (_guard, lock) = (locker.guard(), [(table.id, TableMode::ShareUpdateExclusive)]);
+        let _guard = locker.guard();
+        let lock = [(table.id, TableMode::ShareUpdateExclusive)];
         locker.locks.lock_without_waiting(&lock, &locker.info).await?;
         self.commit_step(Step::Freeze(table.id)).await?;
         (watched.quiet_since, watched.rests_until) = (None, Duration::ZERO);
@@ -217,7 +224,8 @@ async fn read_copy(
     let indexes = table.indexes.iter().filter(|index| is_read(index));
     let mut spans: Vec<Span> = indexes.flat_map(|index| table.index_spans(index.id)).collect();
     spans.sort_by(|a, b| a.start.cmp(&b.start));
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     for span in &spans {
         let mut left = Some(span.clone());
         while let Some(span) = left {

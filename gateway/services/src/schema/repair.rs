@@ -18,13 +18,15 @@ use super::reading::{check_writes, read};
 
 /// The last definition of a table before the one that it has now got its name.
 async fn earlier_definition(txn: &Txn, id: ObjectId) -> Result<Option<TableDef>, SqlError> {
-    let (key, history_after) = (table_key(id), Timestamp::ZERO.next());
+    let key = table_key(id);
+    let history_after = Timestamp::ZERO.next();
     let past = Past { changes_after: Timestamp::ZERO, history_after };
     let page = txn.changes(Span::new(key.clone(), next_key(&key)), past).await?;
     let Some((_, row)) = page.rows.first() else { return Ok(None) };
     let name = decode_table(row)?.name;
     let versions = page.events.iter().rev().map(|event| decode_table(event.value.as_ref()?).ok());
-    let mut earlier = versions.skip_while(|it| it.as_ref().is_some_and(|it| it.name == name));
+    let mut earlier =
+        versions.skip_while(|table| table.as_ref().is_some_and(|table| table.name == name));
     Ok(earlier.next().flatten())
 }
 

@@ -98,7 +98,7 @@ impl SchemaChanger {
     async fn is_in_one_range(&self) -> bool {
         let span = catalog_span();
         let route = self.kv.sender().route(&span.start).await;
-        route.is_ok_and(|it| it.range.end.is_empty() || it.range.end >= span.end)
+        route.is_ok_and(|route| route.range.end.is_empty() || route.range.end >= span.end)
     }
 
     /// The first attempt; `None` if it has committed nothing. An outdated copy may give a wrong
@@ -126,7 +126,7 @@ impl SchemaChanger {
             _ => return Ok(None),
         };
         let intent = intent(locks, &Txn::begin(self.kv.clone(), true), &copy, &change);
-        let Some(intent) = intent.ok().filter(|it| !self.kv.large.is_large(it)) else {
+        let Some(intent) = intent.ok().filter(|intent| !self.kv.large.is_large(intent)) else {
             return Ok(None);
         };
         match self.catalog.commit(&copy, intent).await {

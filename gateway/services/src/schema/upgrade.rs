@@ -43,7 +43,7 @@ fn overwritten(
 /// Whether a catalog has work left for the upgrade, beside the indexes that have failed.
 fn is_pending(catalog: &CatalogSnapshot, failed: &BTreeSet<(ObjectId, IndexId)>) -> bool {
     let tables = catalog.linked_tables(Link::Unfinished);
-    let mut indexes = tables.flat_map(|table| table.indexes.iter().map(|it| (table.id, it)));
+    let mut indexes = tables.flat_map(|table| table.indexes.iter().map(|index| (table.id, index)));
     !catalog.is_resolved()
         || overwritten(catalog, failed).is_some()
         || indexes.any(|(table, index)| index.stale && !failed.contains(&(table, index.id)))
@@ -57,8 +57,9 @@ fn log_widened_grants(whole: &Arc<CatalogSnapshot>) {
         let catalog = whole.of(&home);
         for view in catalog.views() {
             let Some(def) = catalog.access().of(On::Object(view.id)) else { continue };
-            let grants = def.grants.iter().flatten().filter(|it| it.to != Some(def.owner));
-            for grant in grants.filter(|it| writes.iter().any(|right| it.rights.has(*right))) {
+            let grants = def.grants.iter().flatten().filter(|grant| grant.to != Some(def.owner));
+            for grant in grants.filter(|grant| writes.iter().any(|right| grant.rights.has(*right)))
+            {
                 let role = grant.to.map_or("PUBLIC", |role| catalog.access().name_of(role));
                 tracing::warn!(
                     database = home.as_deref(),
@@ -86,7 +87,8 @@ impl SchemaChanger {
     /// # Errors
     /// The cluster does not answer.
     pub async fn upgrade(self: &Arc<Self>) -> Result<Vec<SqlError>, SqlError> {
-        let (mut failed, mut warnings) = (self.upgrade.failed.lock().await, Vec::new());
+        let mut failed = self.upgrade.failed.lock().await;
+        let mut warnings = Vec::new();
         if self.upgrade.has_older_grants.load(Ordering::Relaxed) {
             log_widened_grants(&self.catalog.refresh().await?);
             self.upgrade.has_older_grants.store(false, Ordering::Relaxed);
@@ -116,7 +118,8 @@ impl SchemaChanger {
             }
             warnings.extend(self.rebuild_stale(&home, &mut failed).await?);
             for warning in &warnings[known..] {
-                let (message, detail) = (&warning.message, &warning.detail);
+                let message = &warning.message;
+                let detail = &warning.detail;
                 tracing::warn!(database = home.as_deref(), detail, "{message}");
             }
         }
@@ -128,7 +131,8 @@ impl SchemaChanger {
         home: &DatabaseName,
         failed: &mut BTreeSet<(ObjectId, IndexId)>,
     ) -> Result<Vec<SqlError>, SqlError> {
-        let (catalog, mut warnings) = (self.catalog.refresh().await?.of(home), Vec::new());
+        let catalog = self.catalog.refresh().await?.of(home);
+        let mut warnings = Vec::new();
         for table in catalog.tables() {
             for index in
                 table.indexes.iter().filter(|index| index.stale && index.replaces.is_none())

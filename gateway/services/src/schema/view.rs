@@ -47,7 +47,8 @@ pub struct CatalogView {
 impl CatalogView {
     /// The view of a transaction that has changed nothing.
     pub fn new(base: Committed, home: &DatabaseName) -> Self {
-        let (whole, catalog) = (base.catalog.clone(), base.catalog.of(home));
+        let whole = base.catalog.clone();
+        let catalog = base.catalog.of(home);
         Self { base, written: None, whole, unread: Vec::new(), catalog }
     }
 
@@ -92,7 +93,8 @@ impl CatalogView {
     /// # Errors
     /// `40001` if the copy has a name that the transaction has given to another object.
     pub(super) fn follow(&mut self, newest: Committed, unheld: &Rows) -> Result<(), SqlError> {
-        let is_written = |key: &Bytes| self.written.as_ref().is_some_and(|it| it.contains_key(key));
+        let is_written =
+            |key: &Bytes| self.written.as_ref().is_some_and(|written| written.contains_key(key));
         let whole = match newest.writes_since(&self.base) {
             _ if self.written.is_none() && unheld.is_empty() => Ok(newest.catalog.clone()),
             Some(writes) => {

@@ -184,8 +184,8 @@ impl Sequences {
         def: &SequenceDef,
         used: Option<i64>,
     ) -> Result<(), SqlError> {
-        let (increment, end) =
-            (i128::from(def.increment), if def.increment > 0 { def.max } else { def.min });
+        let increment = i128::from(def.increment);
+        let end = if def.increment > 0 { def.max } else { def.min };
         let skip = |state: SequenceState| {
             let last = i128::from(state.last);
             let left = (i128::from(end) - last) / increment;
@@ -449,7 +449,8 @@ impl SequenceAccess for Access {
 
     fn next(self: Arc<Self>, of: SequenceName<'_>, is_identity: bool) -> Result<Reply, SqlError> {
         let def = if is_identity { self.find(of)? } else { self.find_for(of, NEXT)? };
-        let (sequences, is_shared) = (&self.sequences, self.keeper(def).is_none());
+        let sequences = &self.sequences;
+        let is_shared = self.keeper(def).is_none();
         let has_counter = is_shared && sequences.has_counter(def);
         let ready = match has_counter {
             true => self.session.ahead.try_next(&sequences.kv, def),

@@ -110,7 +110,8 @@ impl Analyzer {
     /// without them, so a failure is only logged.
     pub async fn load(&self) {
         let load = async {
-            let (statistics, catalog) = (self.planner.statistics(), self.catalog.current());
+            let statistics = self.planner.statistics();
+            let catalog = self.catalog.current();
             let put = |storage, loaded| {
                 statistics.put(storage, Arc::new(loaded));
                 if let Some(table) = catalog.table_of_storage(storage) {
@@ -134,7 +135,8 @@ impl Analyzer {
 
     /// Gathers the statistics that are missing or stale.
     pub async fn analyze_due(&self, watch: &mut Watch) {
-        let (catalog, statistics) = (self.catalog.current(), self.planner.statistics());
+        let catalog = self.catalog.current();
+        let statistics = self.planner.statistics();
         let known = |storage| {
             let known = catalog.table_of_storage(storage).and_then(|table| statistics.of(table));
             known.as_ref().map(Arc::downgrade).unwrap_or_default()
@@ -161,7 +163,8 @@ impl Analyzer {
         for (storage, watched) in &mut watch.storages {
             let table = catalog.table_of_storage(*storage).filter(|table| table.before.is_none());
             let Some(table) = table.filter(|_| watched.rests_until <= now()) else { continue };
-            let (known, began) = (statistics.of(table), now());
+            let known = statistics.of(table);
+            let began = now();
             let before = known.as_ref().map_or(0.0, |known| known.rows);
             watched.is_missed &= !known.is_some_and(|known| known.covers(table));
             if !watched.is_missed && watched.changes as f64 <= CHANGES_MIN + CHANGES_SHARE * before

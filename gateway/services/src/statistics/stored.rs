@@ -40,11 +40,11 @@ fn key(kind: u8, storage: ObjectId) -> Bytes {
 
 /// The number that some bytes end with.
 fn number(bytes: &[u8]) -> u64 {
-    bytes.last_chunk().map_or(0, |own| u64::from_be_bytes(*own))
+    bytes.last_chunk().map_or(0, |last| u64::from_be_bytes(*last))
 }
 
 async fn newest(txn: &Txn) -> Result<u64, SqlError> {
-    Ok(txn.get(vec![prefix(NEWEST)]).await?.pop().flatten().map_or(0, |own| number(&own)))
+    Ok(txn.get(vec![prefix(NEWEST)]).await?.pop().flatten().map_or(0, |stored| number(&stored)))
 }
 
 /// The statistics of some storages. Those that cannot be read count as missing, and are gathered
@@ -53,7 +53,7 @@ async fn get(txn: &Txn, storages: &[ObjectId]) -> Result<Vec<Option<TableStatist
     let mut all = Vec::with_capacity(storages.len());
     for some in storages.chunks(BODIES_PER_REQUEST) {
         let values = txn.get(some.iter().map(|storage| key(BODY, *storage)).collect()).await?;
-        all.extend(values.into_iter().map(|own| serde_json::from_slice(&own?).ok()));
+        all.extend(values.into_iter().map(|value| serde_json::from_slice(&value?).ok()));
     }
     Ok(all)
 }
@@ -72,7 +72,8 @@ pub async fn put(
     storage: ObjectId,
     statistics: &TableStatistics,
 ) -> Result<u64, SqlError> {
-    let body = serde_json::to_vec(statistics).map_err(|own| SqlError::internal(own.to_string()))?;
+    let body =
+        serde_json::to_vec(statistics).map_err(|error| SqlError::internal(error.to_string()))?;
     let (body, mut attempts) = (Bytes::from(body), 0);
     loop {
         let txn = Txn::begin(kv.clone(), true);
@@ -120,11 +121,11 @@ impl Editions {
         while let Some(span) = left {
             let page = txn.scan(ScanRequest::all(span)).await?;
             let all = page.rows.iter().map(|(key, value)| (ObjectId(number(key)), number(value)));
-            let is_new = |(id, own): &(ObjectId, u64)| self.of_storages.get(id) < Some(own);
+            let is_new = |(id, edition): &(ObjectId, u64)| self.of_storages.get(id) < Some(edition);
             for some in all.filter(is_new).collect::<Vec<_>>().chunks(BODIES_PER_REQUEST) {
                 let storages: Vec<ObjectId> = some.iter().map(|(storage, _)| *storage).collect();
-                for ((storage, edition), own) in some.iter().zip(get(&txn, &storages).await?) {
-                    own.into_iter().for_each(|own| each(*storage, own));
+                for ((storage, edition), stored) in some.iter().zip(get(&txn, &storages).await?) {
+                    stored.into_iter().for_each(|statistics| each(*storage, statistics));
                     self.of_storages.insert(*storage, *edition);
                 }
             }

@@ -58,7 +58,7 @@ fn node_row(
     status: Option<&pb::StatusResponse>,
 ) -> Vec<Datum<'static>> {
     let reported =
-        |value: Option<&String>| value.filter(|it| !it.is_empty()).map_or(Datum::Null, text);
+        |value: Option<&String>| value.filter(|text| !text.is_empty()).map_or(Datum::Null, text);
     let state = match (load.up, node.standing()) {
         (_, pb::NodeStanding::Leaving) => String::from("leaving"),
         (_, pb::NodeStanding::Drained) => String::from("drained"),
@@ -86,7 +86,8 @@ fn node_row(
 
 /// The load of a node by the descriptors of ranges; how long it has been silent is not known.
 fn load_of(node_id: u64, up: bool, ranges: &[PlacedRange]) -> pb::NodeLoad {
-    let is_here = |it: &&PlacedRange| it.descriptor.replicas.iter().any(|r| r.node_id == node_id);
+    let is_here =
+        |range: &&PlacedRange| range.descriptor.replicas.iter().any(|r| r.node_id == node_id);
     let here = || ranges.iter().filter(is_here);
     pb::NodeLoad {
         node_id,
@@ -343,7 +344,8 @@ impl Admin<'_> {
         &self,
         of: Option<&SplitTarget>,
     ) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
-        let (store, cluster) = (self.gateway.catalog(), &self.gateway.cluster);
+        let store = self.gateway.catalog();
+        let cluster = &self.gateway.cluster;
         let fresh = futures::future::try_join(store.refresh(), cluster.report());
         let has_majority = self.by_majority(fresh).await.is_some();
         let catalog = store.current();

@@ -24,13 +24,17 @@ impl Admin<'_> {
         let mut counts = vec![BTreeMap::<&str, u64>::new(); ranges.len()];
         for sample in &samples {
             let place =
-                |key| ranges.partition_point(|it| it.descriptor.start <= key).checked_sub(1);
+                |key| ranges.partition_point(|range| range.descriptor.start <= key).checked_sub(1);
             for at in BTreeSet::from_iter(sample.keys.iter().filter_map(place)) {
                 *counts[at].entry(&sample.text).or_default() += 1;
             }
         }
-        let busy = ranges.iter().zip(counts).filter(|it| it.0.requests > 0 || !it.1.is_empty());
-        let mut busy = Vec::from_iter(busy.map(|(it, of)| (it, of.values().sum::<u64>(), of)));
+        let busy = ranges
+            .iter()
+            .zip(counts)
+            .filter(|counted| counted.0.requests > 0 || !counted.1.is_empty());
+        let mut busy =
+            Vec::from_iter(busy.map(|(range, of)| (range, of.values().sum::<u64>(), of)));
         busy.sort_by_key(|(range, total, _)| Reverse((range.requests, *total)));
         let mut rows = Vec::new();
         for (range, total, counts) in busy.into_iter().take(RANGES_MAX) {

@@ -23,7 +23,8 @@ impl Admin<'_> {
         }
         self.gateway.ready().await?;
         let catalog = self.txn.catalog();
-        let (access, role) = (catalog.access(), self.privileges().role);
+        let access = catalog.access();
+        let role = self.privileges().role;
         for table in tables_of(&catalog, &asked.tables)? {
             let owner = access.owner(On::Object(table.id));
             if access.is_superuser(role) || access.has_rights_of(role, owner) {
@@ -49,9 +50,10 @@ fn tables_of(
         }
     }
     let is_named = |table: &&Arc<TableDef>| {
-        let parent = |own: &&Arc<TableDef>| catalog.table_by_id(own.partition_of.as_ref()?.parent);
+        let parent =
+            |table: &&Arc<TableDef>| catalog.table_by_id(table.partition_of.as_ref()?.parent);
         let mut line = std::iter::successors(Some(*table), parent);
-        names.is_empty() || line.any(|own| names.contains(&own.name))
+        names.is_empty() || line.any(|table| names.contains(&table.name))
     };
     Ok(catalog.tables().filter(is_named).cloned().collect())
 }

@@ -39,8 +39,8 @@ impl Admin<'_> {
 
     pub(super) async fn statement_rows(&self) -> Rows {
         let request = pb::SessionsRequest { statements: true, ..Default::default() };
-        let (answers, sees_all) =
-            (self.gateway.sessions.ask_all(request).await, self.reads_all_stats());
+        let answers = self.gateway.sessions.ask_all(request).await;
+        let sees_all = self.reads_all_stats();
         let mut by_id = BTreeMap::<u64, pb::StatementTotals>::new();
         for more in answers.into_iter().flat_map(|answer| answer.statements) {
             let sum = by_id.entry(more.id).or_default();

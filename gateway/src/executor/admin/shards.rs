@@ -40,7 +40,8 @@ impl Admin<'_> {
     ) -> Result<Outcome, SqlError> {
         self.may_change_the_cluster("ISOLATE")?;
         let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
-        let (bucket, cluster) = (bucket_of(&catalog, table, values)?, &self.gateway.cluster);
+        let bucket = bucket_of(&catalog, table, values)?;
+        let cluster = &self.gateway.cluster;
         cluster.split_at(vec![bucket.start(), bucket.end()]).await?;
         if let Some(node) = node {
             cluster.lead_at(&bucket.start(), &bucket.end(), node).await?;
@@ -66,7 +67,8 @@ impl Admin<'_> {
             }
         };
         let cluster = &self.gateway.cluster;
-        let (ranges, report) = (cluster.range_of(&key).await?, cluster.report().await?);
+        let ranges = cluster.range_of(&key).await?;
+        let report = cluster.report().await?;
         let rows = ranges.iter().map(|range| {
             let leader = report.nodes.iter().find(|node| node.node_id == range.leader);
             vec![

@@ -65,7 +65,8 @@ impl Executor {
         };
         match std::mem::replace(&mut self.txn.state, State::Idle) {
             State::Block(open) => {
-                let (plain, before) = (open.is_plain(), open.txn.clone());
+                let plain = open.is_plain();
+                let before = open.txn.clone();
                 let token = open.token.clone();
                 let result = match checked {
                     Ok(()) => self.commit_open(open).await,
@@ -284,7 +285,8 @@ impl Executor {
                     .await?,
             );
         }
-        let (tables, advisory_checks) = (&self.txn.locks, self.advisory.commit_checks());
+        let tables = &self.txn.locks;
+        let advisory_checks = self.advisory.commit_checks();
         let locks = HeldLocks { tables, advisory_checks, base: base.as_ref() };
         let done = self.gateway.commit(&open.txn, &open.pin, Some(locks)).await;
         self.recorder.commit(before, &open.txn, &done);
@@ -338,7 +340,8 @@ impl Executor {
         names: &[Vec<String>],
         deferred: bool,
     ) -> Result<Outcome, SqlError> {
-        let (catalog, mut constraints) = (self.txn.catalog(), Vec::new());
+        let catalog = self.txn.catalog();
+        let mut constraints = Vec::new();
         for name in names {
             let path = &self.planner_settings.path;
             constraints.extend(constraints_named(&catalog, path, name, deferred)?);

@@ -160,9 +160,11 @@ impl Executor {
         owner: ObjectId,
         elements: &'a [String],
     ) -> futures::future::BoxFuture<'a, Result<(), SqlError>> {
-        let path = std::iter::once(schema).chain(self.planner_settings.path.iter().map(|it| &**it));
-        let path: Arc<[String]> = path.filter(|it| !is_temporary(it)).map(String::from).collect();
-        let setting = path.iter().map(|it| quoted(it)).collect::<Vec<_>>().join(", ");
+        let path =
+            std::iter::once(schema).chain(self.planner_settings.path.iter().map(|entry| &**entry));
+        let path: Arc<[String]> =
+            path.filter(|entry| !is_temporary(entry)).map(String::from).collect();
+        let setting = path.iter().map(|entry| quoted(entry)).collect::<Vec<_>>().join(", ");
         let role = (owner != self.privileges().role).then_some(owner);
         let overrides = Overrides { role, settings: vec![("search_path".into(), setting)] };
         nested(async move {
@@ -236,7 +238,8 @@ impl Executor {
 
     /// `REINDEX`. As in PostgreSQL, tables of other owners are skipped unless they are named.
     pub(crate) async fn reindex(&mut self, asked: &Reindex) -> Result<Outcome, SqlError> {
-        let (catalog, role) = (self.txn.catalog(), self.privileges().role);
+        let catalog = self.txn.catalog();
+        let role = self.privileges().role;
         let is_named = matches!(asked, Reindex::Index(_) | Reindex::Table(_));
         if let Reindex::Table(name) = asked {
             check_owner(&catalog, role, name)?;
@@ -340,11 +343,13 @@ impl Executor {
             return Ok(tag(op.tag()));
         }
         let catalog = self.txn.catalog();
-        let Some(view) = catalog.table(relation).filter(|it| it.materialized.is_some()) else {
+        let Some(view) = catalog.table(relation).filter(|table| table.materialized.is_some())
+        else {
             return self.fill(op, relation).await;
         };
         // The query is the owner's code. It gets no other role's rights, and leaves nothing behind.
-        let (settings, cursors) = (self.settings.saved(), self.cursors.shown());
+        let settings = self.settings.saved();
+        let cursors = self.cursors.shown();
         let owner = catalog.access().owner(On::Object(view.id));
         if owner != self.privileges().role {
             self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
@@ -365,7 +370,9 @@ impl Executor {
             _ => {
                 let catalog = self.txn.catalog();
                 let table = catalog.table(relation);
-                table.and_then(|table| table.materialized.as_ref()).map(|own| own.sql.clone())
+                table
+                    .and_then(|table| table.materialized.as_ref())
+                    .map(|materialized| materialized.sql.clone())
             }
         };
         let query = parse(&sql.unwrap_or_default())?.remove(0);
@@ -424,7 +431,8 @@ impl Executor {
                 Box::pin(self.gateway.schema.change_in_block(block, bound, style)).await?
             }
             State::Idle | State::Failed(_) => {
-                let (home, locker) = (Some(&self.client.home), self.locker(bound.op.tag()));
+                let home = Some(&self.client.home);
+                let locker = self.locker(bound.op.tag());
                 (Box::pin(self.gateway.schema.change_for(bound, home, style, &locker)).await?, true)
             }
         };

@@ -45,7 +45,8 @@ impl Executor {
         if matches!(op, DdlOp::Database(_) | DdlOp::Role(_)) {
             return Ok(false);
         }
-        let (catalog, privileges) = (self.txn.catalog(), self.privileges());
+        let catalog = self.txn.catalog();
+        let privileges = self.privileges();
         let op = &privileges.issued(&self.settings, op, false)?.op;
         let mut trial =
             self.client.watched(|| Ok(Trial::of(op, &catalog, &System, privileges.role)))?;
@@ -56,7 +57,8 @@ impl Executor {
         if is_alone && is_online(op) {
             trial.locks.limit(TableMode::ShareUpdateExclusive);
         }
-        let (Locker { locks, info }, wanted) = (self.locker(text), trial.locks.to_vec());
+        let Locker { locks, info } = self.locker(text);
+        let wanted = trial.locks.to_vec();
         let mark = locks.mark();
         locks.lock(&wanted, &info).await?;
         self.advisory.note_grant();
@@ -79,8 +81,10 @@ impl Executor {
         let is_meant = |table: &&Arc<TableDef>| {
             in_use.is_some_and(|error| error.table.as_deref() == Some(table.name.local()))
         };
-        if let Some(table) =
-            catalog.linked_tables(Link::Unfinished).filter(|it| is_being_changed(it)).find(is_meant)
+        if let Some(table) = catalog
+            .linked_tables(Link::Unfinished)
+            .filter(|table| is_being_changed(table))
+            .find(is_meant)
         {
             wait_for_change((self.gateway.catalog(), &locks), table, is_being_changed, &info)
                 .await?;
@@ -147,7 +151,8 @@ impl Executor {
 
     /// The locks for a relation of `LOCK TABLE`. A view stands for the relations that it reads.
     fn locks_of(&self, name: &QualifiedName, mode: TableMode) -> Result<LockSet, SqlError> {
-        let (catalog, privileges) = (self.txn.catalog(), self.privileges());
+        let catalog = self.txn.catalog();
+        let privileges = self.privileges();
         let id = catalog.id_of_relation(name).ok_or_else(|| SqlError::undefined_relation(name))?;
         if catalog.sequence_by_id(id).is_some() {
             return Err(SqlError::new(
@@ -155,7 +160,9 @@ impl Executor {
                 format!("cannot lock relation \"{name}\""),
             ));
         }
-        let (mut locks, mut left, mut seen) = (LockSet::default(), vec![(id, None)], Vec::new());
+        let mut locks = LockSet::default();
+        let mut left = vec![(id, None)];
+        let mut seen = Vec::new();
         while let Some((id, through)) = left.pop() {
             privileges.check_lock(id, through, !mode.is_weak())?;
             locks.add_table(&catalog, id, mode);

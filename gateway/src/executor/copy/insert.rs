@@ -36,7 +36,8 @@ impl BulkInsert {
             if !fills {
                 executor.privileges().check_copy(copy)?;
             }
-            let (catalog, planner) = (executor.txn.catalog(), executor.gateway.planner());
+            let catalog = executor.txn.catalog();
+            let planner = executor.gateway.planner();
             let plan = executor.client.watched(|| planner.copy_in(copy, &catalog, &options))?;
             if executor.txn.enter(&plan.relations(&catalog), (&executor.settings, text)).await? {
                 return Ok(plan);
@@ -85,7 +86,8 @@ impl BulkInsert {
     /// `23503` if a row violates a foreign key.
     pub(crate) async fn finish(mut self, executor: &mut Executor) -> Result<usize, SqlError> {
         self.begin_statement(executor).await?;
-        let (insert, events) = (self.plan.executable(), self.events);
+        let insert = self.plan.executable();
+        let events = self.events;
         let check =
             async |run: Run| supervised(&*run.session, insert.end_statement(events, &run)).await;
         executor.with_routines(&self.plan.demands(), check).await?;

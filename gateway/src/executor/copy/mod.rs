@@ -56,7 +56,8 @@ impl Incoming {
         self.maker.push(bytes, last)?;
         executor.client.activity.add_copy_progress(bytes.len(), 0, 0);
         while let Some(rows) = self.maker.next(last)? {
-            let (read, before) = (rows.len(), self.adding.rows);
+            let read = rows.len();
+            let before = self.adding.rows;
             let added = self.adding.add(executor, rows).await;
             added.map_err(|error| error.in_context(self.maker.of_lines()))?;
             let added = self.adding.rows - before;

@@ -11,7 +11,8 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::plan::Prepared;
 use quorate_proto::NodeId;
-use quorate_proto::pb::{self, statement_response::Outcome as Remote};
+use quorate_proto::pb::statement_response::Outcome as Remote;
+use quorate_proto::pb::{self};
 
 use super::destination::Measured;
 use super::guest::is_final;
@@ -111,7 +112,7 @@ impl Executor {
         if response.outcome() != Remote::Unknown {
             loan.answered(&mut response);
         }
-        let result = response.block.take().filter(|it| self.take_relations(it, exclusions));
+        let result = response.block.take().filter(|result| self.take_relations(result, exclusions));
         if !result.map_or(Ok(false), |result| loan.accept(result))? {
             plan.was_given_back(call.as_ref());
             self.gateway.metrics.returned.fetch_add(1, Ordering::Relaxed);
@@ -164,7 +165,7 @@ impl Executor {
         self.recorder.begin_transaction(false);
         self.txn.begin_borrowed(txn);
         let has_catalog = |executor: &Self| {
-            let version = executor.txn.open().map(|it| it.schema.view.base.catalog.version());
+            let version = executor.txn.open().map(|open| open.schema.view.base.catalog.version());
             version == Some(block.catalog_version)
         };
         if !has_catalog(self) {

@@ -77,7 +77,7 @@ impl Executor {
         if stays || !settings.forwards_statements || !self.can_travel() {
             return None;
         }
-        let latest = || prepared.latest.lock().as_ref().map(|it| it.plan.clone());
+        let latest = || prepared.latest.lock().as_ref().map(|planned| planned.plan.clone());
         let plan = current.cloned().or_else(latest).unwrap_or_else(|| described.clone());
         let call = self.gateway.calls.find(&plan, &statement.text);
         if rehearses {
@@ -90,7 +90,8 @@ impl Executor {
             Course::Observe => {
                 let (params, lifted) = (params.clone(), statement.lifted.clone());
                 let txn = self.txn.open().map(|open| &open.txn);
-                let before = txn.map_or((0, false), |it| (it.costs().rpc_rounds, it.has_writes()));
+                let before =
+                    txn.map_or((0, false), |txn| (txn.costs().rpc_rounds, txn.has_writes()));
                 self.forwarding.observed = Some(Observed { plan, params, lifted, call, before });
                 return None;
             }
@@ -113,20 +114,23 @@ impl Executor {
         if key.is_some() || !(is_unknown || self.gateway.catalog().has_groups()) {
             return key.map(Course::Go);
         }
-        Some(plan.course(values)).filter(|it| is_unknown || !matches!(it, Course::Follow(_)))
+        Some(plan.course(values))
+            .filter(|course| is_unknown || !matches!(course, Course::Follow(_)))
     }
 
     /// A key in the range of a statement's first rows, if its leader also leads the other tables.
     fn key_at_leader(&self, plan: &Prepared, reach: &Reach, values: Values<'_>) -> Option<Bytes> {
         let sender = self.gateway.kv().sender();
         let of_all = sender.common_leader(&reach.span.start, &reach.span.end);
-        if of_all.is_some() && of_all == sender.connector().own() {
+        if of_all.is_some() && of_all == sender.connector().this_node() {
             return Some(reach.span.start.clone());
         }
         let key = plan.key_in(reach, values).or_else(|| of_all.map(|_| reach.likely_key()))?;
         let leader = sender.common_leader(&key, &key)?;
         let mut others = reach.others.iter();
-        others.all(|it| sender.common_leader(&it.start, &it.end) == Some(leader)).then_some(key)
+        others
+            .all(|span| sender.common_leader(&span.start, &span.end) == Some(leader))
+            .then_some(key)
     }
 
     /// A key of the range that holds all tables, if there is one.

@@ -64,7 +64,7 @@ impl Executor {
         let statement = self.split(&request.text)?.pop();
         // The client has had the notices about the text.
         self.take_notices();
-        let statement = statement.filter(|it| it.kind == StatementKind::Plan);
+        let statement = statement.filter(|statement| statement.kind == StatementKind::Plan);
         let statement = statement.ok_or_else(|| SqlError::internal("not a forwarded statement"))?;
         self.prepare_described(statement, &request.declared_types).await
     }
@@ -186,11 +186,13 @@ impl Executor {
             Outcome::Empty | Outcome::Copy(_) => return Err(unsuited()),
         };
         // A schema change may have reached only one of the two nodes.
-        let types = prepared.latest.lock().as_ref().map(|it| messages::types_of(&it.plan));
+        let types =
+            prepared.latest.lock().as_ref().map(|planned| messages::types_of(&planned.plan));
         if types.as_ref() != Some(&request.types) {
             return Err(unsuited());
         }
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         while let Some(source) = &mut source
             && source.next().await?
         {

@@ -7,7 +7,8 @@ use quorate_planner::plan::Prepared;
 use quorate_planner::types::PgType;
 use quorate_planner::types::notice::Notice;
 use quorate_planner::types::value::{value_bytes, value_from};
-use quorate_proto::pb::{self, sql_value::Value};
+use quorate_proto::pb::sql_value::Value;
+use quorate_proto::pb::{self};
 
 const SEVERITIES: [&str; 5] = ["DEBUG", "LOG", "INFO", "NOTICE", "WARNING"];
 
@@ -17,7 +18,7 @@ fn malformed() -> SqlError {
 
 /// The types of a plan's parameters and columns.
 pub(super) fn types_of(plan: &Prepared) -> Vec<i64> {
-    let columns = plan.columns.iter().flat_map(|columns| columns.iter().map(|it| it.ty));
+    let columns = plan.columns.iter().flat_map(|columns| columns.iter().map(|column| column.ty));
     let number = |ty: PgType| i64::from(ty.oid()) << 32 | i64::from(ty.typmod().cast_unsigned());
     plan.param_types.iter().copied().chain(columns).map(number).collect()
 }
@@ -85,8 +86,10 @@ pub(super) fn notice(Notice { severity, mut fields }: Notice) -> pb::SqlNotice {
 }
 
 pub(super) fn notice_of(notice: pb::SqlNotice) -> Result<Notice, SqlError> {
-    let severity =
-        SEVERITIES.into_iter().find(|it| *it == notice.severity).ok_or_else(malformed)?;
+    let severity = SEVERITIES
+        .into_iter()
+        .find(|severity| *severity == notice.severity)
+        .ok_or_else(malformed)?;
     Ok(Notice { severity, fields: error_of(notice)? })
 }
 

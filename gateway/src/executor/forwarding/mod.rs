@@ -135,7 +135,7 @@ impl Executor {
         request.ticket = ticket.as_ref().map(Ticket::to_pb);
         request.range_id = route.range.range_id;
         request.range_version =
-            route.range.epoch.filter(|_| has_receipts).map_or(0, |it| it.version);
+            route.range.epoch.filter(|_| has_receipts).map_or(0, |epoch| epoch.version);
         // A session that can find out the outcome by itself need not wait for the answer.
         let needs_answer = may_write && !has_receipts;
         let timeout = if needs_answer { FORWARDING_TIMEOUT } else { ATTEMPT_TIMEOUT };
@@ -161,7 +161,7 @@ impl Executor {
             Fate::Canceled => return interrupted.map_or(Ok(Default::default()), Err),
             Fate::Committed(receipt) => pb::StatementResponse::decode(receipt)
                 .ok()
-                .filter(|it| it.outcome() == Remote::Done),
+                .filter(|response| response.outcome() == Remote::Done),
             Fate::Unknown => None,
         };
         response.ok_or_else(|| {
@@ -192,7 +192,7 @@ impl Executor {
             limit_ms: u32::try_from(limit.min(FORWARDED_RUN_MAX).as_millis()).ok()?,
             pid: self.client.backend_pid,
             sent_at: sender.clock().now().0,
-            from_node: sender.connector().own()?.0,
+            from_node: sender.connector().this_node()?.0,
             session: self.described_session(),
             ..pb::StatementRequest::default()
         })

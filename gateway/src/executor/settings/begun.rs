@@ -33,7 +33,8 @@ impl SessionSettings {
     /// Records the effect of a `BEGIN` outside a transaction.
     pub fn remember_begin(&mut self, modes: &TxnModes, before: Self) {
         if before.undo.is_empty() {
-            let [before, after] = [before, self.clone()].map(|it| Self { begun: None, ..it });
+            let [before, after] =
+                [before, self.clone()].map(|settings| Self { begun: None, ..settings });
             // Both get their parsed values now, so that no later block computes them.
             before.cached();
             after.cached();
@@ -43,13 +44,14 @@ impl SessionSettings {
 
     /// Repeats the recorded `BEGIN`, if it applies. Returns whether it did.
     pub fn repeat_begin(&mut self, modes: &TxnModes) -> bool {
-        let begun = self.begun.clone().filter(|it| it.modes == *modes && self.is_same(&it.before));
+        let begun =
+            self.begun.clone().filter(|begun| begun.modes == *modes && self.is_same(&begun.before));
         begun.inspect(|begun| self.take_values_of(&begun.after)).is_some()
     }
 
     /// Undoes the recorded `BEGIN`, if nothing was set since. Returns whether it did.
     pub(super) fn undo_begin(&mut self) -> bool {
-        let begun = self.begun.clone().filter(|it| self.is_same(&it.after));
+        let begun = self.begun.clone().filter(|begun| self.is_same(&begun.after));
         begun.inspect(|begun| self.take_values_of(&begun.before)).is_some()
     }
 }

@@ -80,12 +80,16 @@ impl CachedSettings {
             statement_timeout: limit("statement_timeout"),
             idle_in_block: limit("idle_in_transaction_session_timeout"),
             idle: limit("idle_session_timeout"),
-            log_after: settings.own_value("log_min_duration_statement").and_then(|own| span(own)),
+            log_after: settings
+                .own_value("log_min_duration_statement")
+                .and_then(|value| span(value)),
             application_name: settings.builtin("application_name").into(),
             session_user: settings
                 .values
                 .get(SESSION_USER)
-                .filter(|it| *it != NO_ROLE && settings.at_start.get(SESSION_USER) != Some(it))
+                .filter(|role| {
+                    *role != NO_ROLE && settings.at_start.get(SESSION_USER) != Some(role)
+                })
                 .cloned(),
             role: (role != NO_ROLE).then(|| role.into_owned()),
         }

@@ -127,7 +127,7 @@ fn is_custom(name: &str) -> bool {
 
 /// Whether a setting ends with its transaction, and is set by statements of its own.
 pub fn is_per_transaction(name: &str) -> bool {
-    PER_TRANSACTION.iter().any(|own| own.eq_ignore_ascii_case(name))
+    PER_TRANSACTION.iter().any(|setting| setting.eq_ignore_ascii_case(name))
 }
 
 /// The name of a setting as `SHOW` spells it.
@@ -181,7 +181,11 @@ impl SessionSettings {
                 ("max_clock_offset".into(), max_clock_offset),
                 (
                     "ssl".into(),
-                    String::from(if quorate_proto::tls::own().is_some() { "on" } else { "off" }),
+                    String::from(if quorate_proto::tls::node_certs().is_some() {
+                        "on"
+                    } else {
+                        "off"
+                    }),
                 ),
             ])),
             undo: Arc::default(),
@@ -251,12 +255,12 @@ impl SessionSettings {
             let error = SqlError::unsupported(format_args!("\"{name}\" = \"{value}\""));
             return Err(error.with_hint("Only \"none\" is."));
         }
-        let own = self.custom_name(name)?;
+        let custom = self.custom_name(name)?;
         if value.len() > TEXT_BYTES_MAX {
             let message = format!("the value of parameter \"{name}\" is too long");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        Ok((own, value.to_owned()))
+        Ok((custom, value.to_owned()))
     }
 
     /// Registers a custom name.
@@ -582,7 +586,10 @@ mod tests {
             let mut rolled_back = s.clone();
             s.transaction_ended(true);
             rolled_back.transaction_ended(false);
-            assert_eq!([s, rolled_back].map(|it| it.get("app.tenant").unwrap()), [left, "1"]);
+            assert_eq!(
+                [s, rolled_back].map(|settings| settings.get("app.tenant").unwrap()),
+                [left, "1"]
+            );
         }
     }
 

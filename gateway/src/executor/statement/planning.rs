@@ -52,7 +52,8 @@ impl StatementPlanner<'_> {
     }
 
     pub(crate) fn planned(&self, plan: &Arc<Prepared>, catalog: &Arc<CatalogSnapshot>) -> Planned {
-        let (catalog, settings) = (Arc::downgrade(catalog), self.options.clone());
+        let catalog = Arc::downgrade(catalog);
+        let settings = self.options.clone();
         Planned { plan: plan.clone(), catalog, settings }
     }
 

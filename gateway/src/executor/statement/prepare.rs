@@ -69,7 +69,8 @@ impl Executor {
             self.txn.catch_up();
         }
         self.update_plan_settings(&statement);
-        let (found_in, mut settled) = (Arc::downgrade(&self.txn.catalog()), None);
+        let found_in = Arc::downgrade(&self.txn.catalog());
+        let mut settled = None;
         self.planner().resolve_names(&mut statement).await?;
         let param_types = param_types.to_vec();
         let mut latest = None;
@@ -81,7 +82,8 @@ impl Executor {
                 (Some(plan), columns)
             }
             StatementKind::Ddl(op) => {
-                let (planner, catalog) = (self.gateway.planner(), self.txn.catalog());
+                let planner = self.gateway.planner();
+                let catalog = self.txn.catalog();
                 let settle = || {
                     self.client.watched(|| planner.settle_ddl(op, &catalog, &self.planner_settings))
                 };
@@ -129,7 +131,8 @@ impl Executor {
     ) -> Result<(Arc<Prepared>, Arc<CatalogSnapshot>), SqlError> {
         loop {
             let (plan, catalog) = self.planner().plan_and_catalog(statement, param_types).await?;
-            let (relations, locks) = (&plan.demands.relations, &self.txn.locks);
+            let relations = &plan.demands.relations;
+            let locks = &self.txn.locks;
             if self.planner_settings.past {
                 return Ok((plan, catalog));
             }
@@ -283,8 +286,10 @@ impl Executor {
                 )
                 .with_hint("You will need to rewrite or cast the expression."));
             }
-            let user_type =
-                prepared.declared.get(i).filter(|it| type_named(it, Names::UNKNOWN).is_err());
+            let user_type = prepared
+                .declared
+                .get(i)
+                .filter(|declared| type_named(declared, Names::UNKNOWN).is_err());
             let ty = user_type.cloned().unwrap_or_else(|| to.without_modifier().to_string());
             casts.push(format!("CAST({arg} AS {ty})"));
         }

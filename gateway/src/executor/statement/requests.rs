@@ -255,8 +255,12 @@ impl Executor {
         let role = overrides
             .role
             .map(|role| (ROLE.to_owned(), self.txn.catalog().access().name_of(role).to_owned()));
-        let settings: Vec<_> =
-            overrides.settings.iter().filter(|it| it.0 != SESSION_USER).chain(&role).collect();
+        let settings: Vec<_> = overrides
+            .settings
+            .iter()
+            .filter(|setting| setting.0 != SESSION_USER)
+            .chain(&role)
+            .collect();
         let saved = (!settings.is_empty()).then(|| self.settings.saved());
         let response = match settings
             .iter()

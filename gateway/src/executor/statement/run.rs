@@ -268,7 +268,8 @@ impl Executor {
                 }
                 None => attempt(plan, context, statement, looks_ahead).await,
             };
-            let has_run_commands = serving.is_some_and(|it| it.requests.link.commands_run() > 0);
+            let has_run_commands =
+                serving.is_some_and(|serving| serving.requests.link.commands_run() > 0);
             let is_rehearsal = rehearses && restarts == 0 && self.can_rehearse(&checkpoint);
             if outcome.is_ok() && (has_run_commands || !is_rehearsal) {
                 break outcome;
@@ -380,9 +381,10 @@ impl Executor {
             advisory: Some(self.advisory.clone()),
             deferred: Some(open.deferred.clone()),
             routines: admission.as_ref().map(|_| {
-                self.gateway
-                    .planner()
-                    .routines(&self.planner_settings, serving.map(|it| it.requests.link.clone()))
+                self.gateway.planner().routines(
+                    &self.planner_settings,
+                    serving.map(|serving| serving.requests.link.clone()),
+                )
             }),
             admission,
             notices: Some(self.notices.clone()),
@@ -410,7 +412,7 @@ fn restart_undoes_writes(plan: &Prepared) -> bool {
 }
 
 fn failed_with_conflict(outcome: &Result<Outcome, SqlError>) -> bool {
-    outcome.as_ref().is_err_and(|it| it.sqlstate == SqlState::SERIALIZATION_FAILURE)
+    outcome.as_ref().is_err_and(|error| error.sqlstate == SqlState::SERIALIZATION_FAILURE)
 }
 
 /// Runs a lone read until its first row. If that takes long, its snapshot moves out of its

@@ -29,7 +29,7 @@ impl Executor {
         let write = latest.as_ref().unwrap_or(plan).short_write(open.catalog())?;
         let row = write.row(params);
         let key = row.clone().unwrap_or_else(|| {
-            write.table.group().map_or_else(|| write.table.prefix(), |it| it.span().start)
+            write.table.group().map_or_else(|| write.table.prefix(), |group| group.span().start)
         });
         (open.txn.may_assume() && open.txn.is_remote(&key)).then_some(row)
     }

@@ -29,22 +29,22 @@ async fn state(session: &mut Executor, text: &str) -> SqlState {
 
 #[tokio::test]
 async fn nobody_else_writes_to_a_table_that_a_block_alters() {
-    let (_, _, mut own) = cluster();
-    let mut other = another(&own);
-    ok(&mut own, "CREATE TABLE t (id bigint PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
+    let (_, _, mut session) = cluster();
+    let mut other = another(&session);
+    ok(&mut session, "CREATE TABLE t (id bigint PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
         .await;
     for end in ["ROLLBACK", "COMMIT"] {
         // Rows committed after the snapshot was taken count too.
-        ok(&mut own, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await;
+        ok(&mut session, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await;
         ok(&mut other, "INSERT INTO t VALUES (2, 2)").await;
-        ok(&mut own, "CREATE UNIQUE INDEX tv ON t (v)").await;
-        assert_eq!(rows(&mut own, "SELECT * FROM t WHERE v = 1").await, 1);
+        ok(&mut session, "CREATE UNIQUE INDEX tv ON t (v)").await;
+        assert_eq!(rows(&mut session, "SELECT * FROM t WHERE v = 1").await, 1);
         let refused =
             state(&mut other, "SET LOCAL lock_timeout = 50; INSERT INTO t VALUES (3, 2)").await;
         assert_eq!(refused, SqlState::LOCK_NOT_AVAILABLE, "{end}");
         assert_eq!(rows(&mut other, "SELECT * FROM t").await, 2, "others read on");
-        ok(&mut own, end).await;
-        ok(&mut own, "DELETE FROM t WHERE id = 9").await;
+        ok(&mut session, end).await;
+        ok(&mut session, "DELETE FROM t WHERE id = 9").await;
         let duplicate = together(&mut other, false, "INSERT INTO t VALUES (3, 2)").await;
         match end {
             "COMMIT" => assert_eq!(duplicate.unwrap_err().sqlstate, SqlState::UNIQUE_VIOLATION),
@@ -56,17 +56,20 @@ async fn nobody_else_writes_to_a_table_that_a_block_alters() {
 
 #[tokio::test]
 async fn rows_from_after_the_snapshot_of_a_block_are_looked_at() {
-    let (_, _, mut own) = cluster();
-    let mut other = another(&own);
-    ok(&mut own, "CREATE TABLE t (id bigint PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
+    let (_, _, mut session) = cluster();
+    let mut other = another(&session);
+    ok(&mut session, "CREATE TABLE t (id bigint PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
         .await;
-    ok(&mut own, "BEGIN; SELECT * FROM t").await;
+    ok(&mut session, "BEGIN; SELECT * FROM t").await;
     ok(&mut other, "INSERT INTO t VALUES (2, 1), (3, NULL)").await;
-    assert_eq!(state(&mut own, "CREATE UNIQUE INDEX ON t (v)").await, SqlState::UNIQUE_VIOLATION);
-    ok(&mut own, "ROLLBACK; BEGIN; INSERT INTO t VALUES (4, 4)").await;
-    let null = state(&mut own, "ALTER TABLE t ALTER v SET NOT NULL").await;
+    assert_eq!(
+        state(&mut session, "CREATE UNIQUE INDEX ON t (v)").await,
+        SqlState::UNIQUE_VIOLATION
+    );
+    ok(&mut session, "ROLLBACK; BEGIN; INSERT INTO t VALUES (4, 4)").await;
+    let null = state(&mut session, "ALTER TABLE t ALTER v SET NOT NULL").await;
     assert_eq!(null, SqlState::NOT_NULL_VIOLATION);
-    ok(&mut own, "ROLLBACK").await;
+    ok(&mut session, "ROLLBACK").await;
     ok(&mut other, "INSERT INTO t VALUES (5, 1)").await;
     assert_eq!(rows(&mut other, "SELECT * FROM t").await, 4, "it is let go");
 }
@@ -238,10 +241,10 @@ async fn a_plan_outlives_the_changes_of_other_objects() {
 /// D1, D2: concurrent writers do not fail while an index is built, and the index matches the table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_go_on_while_an_index_is_built() {
-    let (_, _, mut own) = cluster();
-    ok(&mut own, "CREATE TABLE t (id bigint PRIMARY KEY, v int, w int)").await;
-    ok(&mut own, "INSERT INTO t SELECT n, n % 7, 0 FROM generate_series(1, 300) n").await;
-    let gateway = own.gateway.clone();
+    let (_, _, mut altering) = cluster();
+    ok(&mut altering, "CREATE TABLE t (id bigint PRIMARY KEY, v int, w int)").await;
+    ok(&mut altering, "INSERT INTO t SELECT n, n % 7, 0 FROM generate_series(1, 300) n").await;
+    let gateway = altering.gateway.clone();
     let fresh = tokio::spawn(async move {
         while gateway.catalog().refresh().await.is_ok() {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -250,7 +253,7 @@ async fn writers_go_on_while_an_index_is_built() {
     let done = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..3_i64)
         .map(|writer| {
-            let (mut session, done) = (another(&own), done.clone());
+            let (mut session, done) = (another(&altering), done.clone());
             tokio::spawn(async move {
                 let mut n = 0_i64;
                 while !done.load(Ordering::Relaxed) || n < 20 {
@@ -275,25 +278,28 @@ async fn writers_go_on_while_an_index_is_built() {
             })
         })
         .collect();
-    ok(&mut own, "CREATE INDEX tv ON t (v)").await;
-    ok(&mut own, "CREATE UNIQUE INDEX tu ON t (id, w)").await;
+    ok(&mut altering, "CREATE INDEX tv ON t (v)").await;
+    ok(&mut altering, "CREATE UNIQUE INDEX tu ON t (id, w)").await;
     done.store(true, Ordering::Relaxed);
     for writer in writers {
         writer.await.unwrap();
     }
     fresh.abort();
-    let all = rows(&mut own, "SELECT id FROM t").await;
+    let all = rows(&mut altering, "SELECT id FROM t").await;
     // Read through the index: each entry must refer to a row.
-    assert_eq!(rows(&mut own, "SELECT v, id FROM t WHERE v > -1 ORDER BY v").await, all);
+    assert_eq!(rows(&mut altering, "SELECT v, id FROM t WHERE v > -1 ORDER BY v").await, all);
     for v in 0..12 {
-        let by_index = rows(&mut own, &format!("SELECT id FROM t WHERE v = {v}")).await;
-        assert_eq!(rows(&mut own, &format!("SELECT id FROM t WHERE v + 0 = {v}")).await, by_index);
+        let by_index = rows(&mut altering, &format!("SELECT id FROM t WHERE v = {v}")).await;
+        assert_eq!(
+            rows(&mut altering, &format!("SELECT id FROM t WHERE v + 0 = {v}")).await,
+            by_index
+        );
     }
-    ok(&mut own, "INSERT INTO t VALUES (9001, 1, 1), (9002, 1, 1)").await;
-    let twice = together(&mut own, false, "CREATE UNIQUE INDEX ON t (v)").await.unwrap_err();
+    ok(&mut altering, "INSERT INTO t VALUES (9001, 1, 1), (9002, 1, 1)").await;
+    let twice = together(&mut altering, false, "CREATE UNIQUE INDEX ON t (v)").await.unwrap_err();
     assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
     assert!(twice.message.starts_with("could not create unique index"), "{twice}");
-    ok(&mut own, "INSERT INTO t VALUES (9003, 1, 1)").await;
+    ok(&mut altering, "INSERT INTO t VALUES (9003, 1, 1)").await;
 }
 
 #[tokio::test]

@@ -48,7 +48,10 @@ async fn a_change_that_would_damage_the_catalog_is_refused() {
         (WriteOp::delete(table_key(parent.id)), "another object still refers to it"),
     ] {
         let refusal = check_writes(&catalog, &[write]).unwrap_err();
-        assert!(refusal.detail.as_ref().is_some_and(|it| it.contains(reason)), "{refusal:?}");
+        assert!(
+            refusal.detail.as_ref().is_some_and(|detail| detail.contains(reason)),
+            "{refusal:?}"
+        );
     }
     assert!(check_writes(&catalog, &[put_table(&parent).unwrap()]).is_ok());
 }

@@ -20,7 +20,7 @@ fn rows(gateway: &Gateway, table: &str) -> Option<f64> {
         .planner()
         .statistics()
         .of(catalog.table(&QualifiedName::public(table)).unwrap())
-        .map(|own| own.rows)
+        .map(|statistics| statistics.rows)
 }
 
 #[tokio::test]

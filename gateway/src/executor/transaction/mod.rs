@@ -363,11 +363,15 @@ impl Transaction {
             |open: &Open| open.txn.heeded_grant() > Some(open.schema.view.base.read_at);
         // Roles and owners decide which policies apply, and are current at each statement.
         let has_old_roles = |open: &Open| {
-            let (known, newest) = (&open.schema.view.base.catalog, self.store.current());
+            let known = &open.schema.view.base.catalog;
+            let newest = self.store.current();
             known.binds_other_roles_than(&newest)
         };
-        if behind.is_some_and(|it| {
-            it.txn.takes_snapshot() || precedes_lock(it) || is_outdated(it) || has_old_roles(it)
+        if behind.is_some_and(|open| {
+            open.txn.takes_snapshot()
+                || precedes_lock(open)
+                || is_outdated(open)
+                || has_old_roles(open)
         }) {
             self.catch_up();
         }
@@ -402,7 +406,8 @@ impl Transaction {
         if relations.is_empty() || txn.as_of().is_some() {
             return Ok(true);
         }
-        let (view, must_wait) = (&schema.view, !self.locks.try_lock(relations));
+        let view = &schema.view;
+        let must_wait = !self.locks.try_lock(relations);
         txn.refuse_to_wait(|| must_wait)?;
         let entered =
             if !usage.take(view, relations, || self.statement_info(settings, text)).await? {

@@ -24,7 +24,7 @@ use crate::executor::advisory::Advisory;
 pub(crate) fn is_closed(table: &TableDef) -> bool {
     table.before.is_some()
         || table.held
-        || table.indexes.iter().any(|it| it.state == IndexState::Building)
+        || table.indexes.iter().any(|index| index.state == IndexState::Building)
 }
 
 /// Waits for a change of a table that no lock stands for: its gateway has died or runs an older
@@ -100,14 +100,15 @@ impl Usage {
         for table in relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id)) {
             table.check_usable()?;
             if table.partitioning.is_some() && catalog.damaged().next().is_some() {
-                catalog.with_partitions(table).iter().try_for_each(|it| it.check_usable())?;
+                catalog.with_partitions(table).iter().try_for_each(|table| table.check_usable())?;
             }
         }
         let has_changes = catalog.linked(Link::Unfinished).next().is_some();
         let written =
             relations.iter().filter(|(_, mode)| has_changes && *mode == TableMode::RowExclusive);
         let written = written.filter_map(|(id, _)| catalog.table_by_id(*id));
-        let closed = written.flat_map(|it| catalog.with_partitions(it)).find(|it| is_closed(it));
+        let closed =
+            written.flat_map(|table| catalog.with_partitions(table)).find(|table| is_closed(table));
         if let Some(table) = &closed {
             Box::pin(wait_for_change((self.pin.store(), &self.locks), table, is_closed, &info()))
                 .await?;
@@ -136,7 +137,7 @@ impl Usage {
         let tables = relations
             .iter()
             .filter_map(of)
-            .flat_map(|(all, mode)| all.into_iter().map(move |it| (it, mode)));
+            .flat_map(|(all, mode)| all.into_iter().map(move |table| (table, mode)));
         let mut hidden = Vec::new();
         for (table, mode) in tables.collect::<Vec<_>>() {
             let (is_readable, should_move) = match at_old_snapshot(&self.first_catalog, &table) {
@@ -146,7 +147,7 @@ impl Usage {
                     let has_key = indexes
                         .iter()
                         .filter_map(|id| table.index(*id))
-                        .any(|it| it.is_declared_unique());
+                        .any(|index| index.is_declared_unique());
                     let new = indexes.into_iter().map(|index| (table.id, index));
                     hidden.extend(new.filter(|index| !view.unread.contains(index)));
                     ((may_hide || hidden.is_empty()) && !(checks && has_key), checks)
@@ -199,7 +200,9 @@ impl NestedUsage {
             return Ok(false);
         }
         let snapshot = outer.or_else(|| (!txn.takes_snapshot()).then_some(&**txn as &dyn KvTxn));
-        if let Some(snapshot) = snapshot.filter(|it| it.read_ts() < view.base.changed_at) {
+        if let Some(snapshot) =
+            snapshot.filter(|snapshot| snapshot.read_ts() < view.base.changed_at)
+        {
             usage.check_snapshot(view, relations, (txn, snapshot), false).await?;
         }
         Ok(true)

@@ -17,7 +17,9 @@ impl Cluster {
             "SELECT relname, relkind FROM pg_class WHERE relnamespace = 'public'::regnamespace";
         let mut all = self.ok(&format!("{names} ORDER BY 1")).await;
         for line in all.clone() {
-            if let Some(name) = ["|r", "|v", "|p"].iter().find_map(|it| line.strip_suffix(it)) {
+            if let Some(name) =
+                ["|r", "|v", "|p"].iter().find_map(|suffix| line.strip_suffix(suffix))
+            {
                 all.extend(
                     self.ok(&format!("SELECT to_json(x)::text FROM {name} x ORDER BY 1")).await,
                 );

@@ -191,14 +191,14 @@ pub(super) struct Collected {
 const NULL: u32 = u32::MAX;
 
 fn put(to: &mut Vec<u8>, part: Option<&[u8]>) {
-    to.extend(part.map_or(NULL, |own| own.len() as u32).to_le_bytes());
+    to.extend(part.map_or(NULL, |bytes| bytes.len() as u32).to_le_bytes());
     to.extend(part.unwrap_or_default());
 }
 
 fn take<'a>(from: &mut &'a [u8]) -> SqlResult<Option<&'a [u8]>> {
     let damaged = || SqlError::corrupt("the rows of an aggregate are cut off");
     let (length, rest) = from.split_first_chunk().ok_or_else(damaged)?;
-    let length = Some(u32::from_le_bytes(*length)).filter(|own| *own != NULL);
+    let length = Some(u32::from_le_bytes(*length)).filter(|length| *length != NULL);
     let (part, rest) = rest.split_at_checked(length.unwrap_or(0) as usize).ok_or_else(damaged)?;
     *from = rest;
     Ok(length.map(|_| part))

@@ -80,16 +80,16 @@ impl Lowerer<'_, '_> {
         let keeps = call
             .filter
             .as_ref()
-            .map_or(Ok(lit(true)), |own| self.exprs().value(&self.bound(own)?, PgType::Bool));
+            .map_or(Ok(lit(true)), |expr| self.exprs().value(&self.bound(expr)?, PgType::Bool));
         let args = call.args.iter().chain(call.order.iter().map(|key| &key.expr)).map(value);
         let order = call.order.iter().map(|key| (key.expr.ty, key.direction)).collect();
-        let own = Call::new(
+        let aggregate = Call::new(
             call.name,
             types,
             call.ty,
             Input::Rows { is_distinct: call.is_distinct, order },
         );
-        Ok(own.udaf().call([keeps].into_iter().chain(args).collect::<SqlResult<_>>()?))
+        Ok(aggregate.udaf().call([keeps].into_iter().chain(args).collect::<SqlResult<_>>()?))
     }
 
     /// The value that a column has in the first row of each group.
@@ -179,7 +179,7 @@ impl Lowerer<'_, '_> {
         if !rest.is_empty() {
             return Ok(None);
         }
-        let meter = self.builder.meter(input).map(|own| (own, true));
+        let meter = self.builder.meter(input).map(|meter| (meter, true));
         travelling.extend(meter.iter().map(|_| (String::from("count"), None)));
         let reader = reader.summarizing(Aggregates { groups, calls: travelling })?;
         let names: Vec<String> = reader.schema().fields().iter().map(|_| self.new_name()).collect();
@@ -188,7 +188,7 @@ impl Lowerer<'_, '_> {
             .fields()
             .iter()
             .zip(&names)
-            .map(|(own, name)| Field::new(name, own.data_type().clone(), true));
+            .map(|(field, name)| Field::new(name, field.data_type().clone(), true));
         let (schema, mut states) = (
             Arc::new(Schema::new(fields.collect::<Vec<_>>())),
             names.iter().map(|name| unqualified(name)),
@@ -199,14 +199,14 @@ impl Lowerer<'_, '_> {
             .map(|((col, _), key)| key.alias(name_of(*col)))
             .collect();
         let merged = calls.iter().map(|(col, call)| {
-            let own = Call::new(
+            let aggregate = Call::new(
                 call.name,
                 call.args.iter().map(|arg| arg.ty.plain()).collect(),
                 call.ty,
                 Input::States,
             );
-            let states = states.by_ref().take(own.state_types().len()).collect();
-            own.udaf().call(states).alias(name_of(*col))
+            let states = states.by_ref().take(aggregate.state_types().len()).collect();
+            aggregate.udaf().call(states).alias(name_of(*col))
         });
         self.table(scan, (reader, schema), meter)?
             .aggregate(groups, merged.collect::<Vec<_>>())

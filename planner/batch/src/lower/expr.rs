@@ -43,16 +43,16 @@ pub fn is_detached(expr: &Expr) -> bool {
 pub fn can_fail(expr: &Expr) -> bool {
     expr.contains(&|part| {
         matches!(&part.kind, Kind::Cast { .. } | Kind::Variadic(_))
-            || matches!(&part.kind, Kind::Call(own) if own.0.name != "like")
+            || matches!(&part.kind, Kind::Call(function) if function.0.name != "like")
     })
 }
 
 /// An expression over the columns `own`, with constants for all else that it reads.
-pub fn with_constants(expr: &Expr, own: &Cols, frame: &Frame) -> SqlResult<Expr> {
+pub fn with_constants(expr: &Expr, defined: &Cols, frame: &Frame) -> SqlResult<Expr> {
     let (mut expr, session) = (expr.clone(), &frame.run()?.session);
     expr.replace(&mut |part| {
         let value = match part.kind {
-            Kind::Column(col) if !own.contains(&col) => frame[Slot::from(col)].clone(),
+            Kind::Column(col) if !defined.contains(&col) => frame[Slot::from(col)].clone(),
             Kind::Param(place) => frame.param(place).clone(),
             Kind::Session(which) => session.value(which),
             _ => return None,
@@ -70,7 +70,7 @@ fn fold(expr: &mut Expr) {
     let is_constant = !expr.args.is_empty() && expr.args.iter().all(|arg| arg.as_const().is_some());
     if is_constant
         && is_detached(expr)
-        && let Ok(value) = Formula::new(expr, 0).and_then(|mut own| own.value().cloned())
+        && let Ok(value) = Formula::new(expr, 0).and_then(|mut formula| formula.value().cloned())
     {
         *expr = Expr::constant(value, expr.ty);
     }
@@ -95,7 +95,7 @@ fn retype(number: &mut Expr, ty: PgType) {
     let converted = |value: &Datum<'_>| {
         let wanted = exact(value, number.ty).ok()?;
         nearest(&wanted, ty)
-            .filter(|own| exact(own, ty).is_ok_and(|own| own.compare(&wanted).is_eq()))
+            .filter(|value| exact(value, ty).is_ok_and(|numeric| numeric.compare(&wanted).is_eq()))
     };
     if let Some(value) =
         number.as_const().filter(|_| is_exact(ty) && is_exact(number.ty)).and_then(converted)
@@ -111,13 +111,13 @@ impl Lowering<'_> {
     /// An expression whose arrays are those of a type with the same representation of values.
     #[recursive::recursive]
     pub fn value(&self, expr: &Expr, ty: PgType) -> SqlResult<df::Expr> {
-        let (lowered, own) = match (&expr.kind, expr.args.as_slice()) {
+        let (lowered, lowered_type) = match (&expr.kind, expr.args.as_slice()) {
             (Kind::Const(value), _) if value.length() < LITERAL_BYTES_MAX => {
                 (lit(scalar(value, ty)?), ty)
             }
             (Kind::Column(col), _) => (column(*col), self.0[col.index()].ty),
-            (Kind::Call(own), [a, b])
-                if kernels::named(own.0.name).is_some() && is_ordinary(expr.ty) =>
+            (Kind::Call(function), [a, b])
+                if kernels::named(function.0.name).is_some() && is_ordinary(expr.ty) =>
             {
                 let operand = |place, arg: &Expr| {
                     let ty =
@@ -137,10 +137,14 @@ impl Lowering<'_> {
             _ if let Some(test) = self.test(expr)? => (test, PgType::Bool),
             _ => (self.by_rows(expr, Yield::Value(ty))?, ty),
         };
-        match own.arrow() == ty.arrow() {
+        match lowered_type.arrow() == ty.arrow() {
             true => Ok(lowered),
-            false if own.is_integer() && ty.is_integer() => Ok(df::cast(lowered, ty.arrow())),
-            false => formula::call(&Expr::column(Col(0), own), Yield::Value(ty), vec![lowered]),
+            false if lowered_type.is_integer() && ty.is_integer() => {
+                Ok(df::cast(lowered, ty.arrow()))
+            }
+            false => {
+                formula::call(&Expr::column(Col(0), lowered_type), Yield::Value(ty), vec![lowered])
+            }
         }
     }
 

@@ -61,8 +61,8 @@ pub fn runs(plan: &Plan) -> bool {
 pub fn takes(plan: &Plan, placement: Placement) -> bool {
     runs(plan)
         && match &plan.node {
-            Node::Lookup(own) => {
-                placement == Placement::Batches || own.has_fallen_back.load(Ordering::Relaxed)
+            Node::Lookup(lookup) => {
+                placement == Placement::Batches || lookup.has_fallen_back.load(Ordering::Relaxed)
             }
             Node::Hashed { .. } => false,
             _ => true,
@@ -79,8 +79,8 @@ fn is_hashed(left: &Plan, right: &Plan) -> bool {
 
 /// The conditions of a scan, with the constants of this execution.
 pub fn conditions(scan: &Scan, frame: &Frame) -> SqlResult<Vec<Expr>> {
-    let own = scan.table.columns.iter().map(|(_, col)| *col).chain(scan.table.key).collect();
-    scan.filter.iter().map(|condition| with_constants(condition, &own, frame)).collect()
+    let defined = scan.table.columns.iter().map(|(_, col)| *col).chain(scan.table.key).collect();
+    scan.filter.iter().map(|condition| with_constants(condition, &defined, frame)).collect()
 }
 
 /// The logical plan with the columns `plan.live`, and its feeds; `None` if the row executor is
@@ -91,8 +91,13 @@ pub fn lower(
     limit: Option<usize>,
 ) -> SqlResult<Option<(LogicalPlan, Vec<Feed>)>> {
     let planned = Arc::clone(builder.planned);
-    let mut lowerer =
-        Lowerer { builder, planned: &planned, own: plan.defined(), feeds: Vec::new(), names: 0 };
+    let mut lowerer = Lowerer {
+        builder,
+        planned: &planned,
+        defined: plan.defined(),
+        feeds: Vec::new(),
+        names: 0,
+    };
     if !takes(plan, planned.placement) {
         return Ok(None);
     }
@@ -104,7 +109,7 @@ struct Lowerer<'a, 'b> {
     builder: &'a mut Builder<'b>,
     planned: &'a Planned,
     /// The columns that the subtree defines.
-    own: Cols,
+    defined: Cols,
     feeds: Vec<Feed>,
     /// The helper columns so far.
     names: usize,
@@ -136,7 +141,7 @@ impl Lowerer<'_, '_> {
     }
 
     fn bound(&self, expr: &Expr) -> SqlResult<Expr> {
-        with_constants(expr, &self.own, self.builder.frame)
+        with_constants(expr, &self.defined, self.builder.frame)
     }
 
     /// An expression as the value of a column.
@@ -171,8 +176,8 @@ impl Lowerer<'_, '_> {
             Node::Op(Op::Distinct(keys)) => self.distinct(plan, keys)?,
             Node::Op(Op::Aggregate { keys, calls, .. }) => self.aggregate(plan, keys, calls)?,
             Node::Op(Op::Join(kind, on)) => self.join(plan, *kind, on)?,
-            Node::Lookup(own) if let Some((_, on)) = &own.fallback => {
-                self.join(plan, own.kind, on)?
+            Node::Lookup(lookup) if let Some((_, on)) = &lookup.fallback => {
+                self.join(plan, lookup.kind, on)?
             }
             _ => return Err(SqlError::internal("an operator that the batch engine lacks")),
         };
@@ -226,7 +231,7 @@ impl Lowerer<'_, '_> {
         let (reader, rest) =
             Reader::new(&scan.table, &conditions(scan, self.builder.frame)?, &columns)?;
         let schema = self.schema(reader.columns().iter().map(|(_, col)| *col));
-        let table = self.table(scan, (reader, schema), meter.map(|own| (own, false)))?;
+        let table = self.table(scan, (reader, schema), meter.map(|meter| (meter, false)))?;
         self.filter(table, &rest)
     }
 
@@ -239,8 +244,8 @@ impl Lowerer<'_, '_> {
         if conditions.len() > 8 {
             return self.filter(input, &[Expr::all(conditions.to_vec())]);
         }
-        conditions.iter().try_fold(input, |input, own| {
-            input.filter(self.exprs().value(&self.bound(own)?, PgType::Bool)?).or_sql()
+        conditions.iter().try_fold(input, |input, expr| {
+            input.filter(self.exprs().value(&self.bound(expr)?, PgType::Bool)?).or_sql()
         })
     }
 

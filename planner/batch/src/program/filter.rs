@@ -52,17 +52,17 @@ pub(super) fn travelling(
         // A condition that can fail must see only the rows that those before it have kept.
         let may_travel =
             place < 32 && is_detached(condition) && (rest.is_empty() || !can_fail(condition));
-        let own = may_travel
+        let encoded = may_travel
             .then(|| Encoder { columns, schema }.value(condition, PgType::Bool, 0))
             .flatten();
-        let both = own.and_then(|own| match filter.clone() {
-            None => Some(own),
+        let both = encoded.and_then(|encoded| match filter.clone() {
+            None => Some(encoded),
             Some(before) if !can_fail(condition) => {
-                Some(Arc::new(BinaryExpr::new(before, Operator::And, own)))
+                Some(Arc::new(BinaryExpr::new(before, Operator::And, encoded)))
             }
-            Some(before) => {
-                Some(Arc::new(CaseExpr::try_new(None, vec![(before, own)], Some(lit(false))).ok()?))
-            }
+            Some(before) => Some(Arc::new(
+                CaseExpr::try_new(None, vec![(before, encoded)], Some(lit(false))).ok()?,
+            )),
         });
         rest.extend(both.is_none().then(|| condition.clone()));
         filter = both.or(filter);
@@ -91,13 +91,13 @@ struct Encoder<'a> {
 impl Encoder<'_> {
     /// An expression with the arrays of a type; `None` if it cannot travel.
     fn value(&self, expr: &Expr, ty: PgType, depth: usize) -> Option<Physical> {
-        let arg = |own: &Expr, ty| (depth < 16).then(|| self.value(own, ty, depth + 1)).flatten();
-        let own: Physical = match (&expr.kind, expr.args.as_slice()) {
+        let arg = |expr: &Expr, ty| (depth < 16).then(|| self.value(expr, ty, depth + 1)).flatten();
+        let encoded: Physical = match (&expr.kind, expr.args.as_slice()) {
             (Kind::Const(value), _) if is_portable(ty) => {
                 Arc::new(Literal::new(scalar(value, ty).ok()?))
             }
             (Kind::Column(col), _) => {
-                let place = self.columns.iter().position(|own| own == col)?;
+                let place = self.columns.iter().position(|known| known == col)?;
                 Arc::new(Column::new(self.schema.field(place).name(), place))
             }
             (Kind::Compare(op), [a, b]) => match common_type(a.ty, b.ty) {
@@ -124,18 +124,19 @@ impl Encoder<'_> {
                 if rest.len() < 8 && !rest.iter().any(can_fail) =>
             {
                 let op = if expr.kind == Kind::And { Operator::And } else { Operator::Or };
-                let connect = |before, own| {
-                    Some(Arc::new(BinaryExpr::new(before, op, arg(own, PgType::Bool)?)) as Physical)
+                let connect = |before, expr| {
+                    let next = arg(expr, PgType::Bool)?;
+                    Some(Arc::new(BinaryExpr::new(before, op, next)) as Physical)
                 };
                 rest.iter().try_fold(arg(first, PgType::Bool)?, connect)?
             }
-            (Kind::Call(own), [text, pattern]) if own.0.name == "like" => {
+            (Kind::Call(function), [text, pattern]) if function.0.name == "like" => {
                 // Arrow reads a backslash before an ordinary character as itself.
                 pattern
                     .as_const()?
                     .bytes()
                     .ok()
-                    .filter(|own| !own.contains(&b'\\') && text.ty.is_string())?;
+                    .filter(|bytes| !bytes.contains(&b'\\') && text.ty.is_string())?;
                 Arc::new(LikeExpr::new(
                     false,
                     false,
@@ -143,13 +144,13 @@ impl Encoder<'_> {
                     arg(pattern, PgType::Text)?,
                 ))
             }
-            (Kind::Call(own), _) => self.call(own.0, expr, depth)?,
+            (Kind::Call(function), _) => self.call(function.0, expr, depth)?,
             _ => return None,
         };
-        match own.data_type(self.schema).ok()? {
-            same if same == ty.arrow() => Some(own),
+        match encoded.data_type(self.schema).ok()? {
+            same if same == ty.arrow() => Some(encoded),
             other if other.is_signed_integer() && ty.is_integer() => {
-                Some(Arc::new(CastExpr::new(own, ty.arrow(), None)))
+                Some(Arc::new(CastExpr::new(encoded, ty.arrow(), None)))
             }
             _ => None,
         }
@@ -158,15 +159,17 @@ impl Encoder<'_> {
     /// What Arrow compares in place of a value, if the other side has a key of the same kind.
     fn key(&self, side: &Expr, other: PgType, depth: usize) -> Option<Physical> {
         let side = match (side.as_const(), side.ty.plain(), other.plain()) {
-            (Some(value), own, PgType::Numeric(_))
-                if own.is_integer() || matches!(own, PgType::Numeric(_)) =>
+            (Some(value), value_type, PgType::Numeric(_))
+                if value_type.is_integer() || matches!(value_type, PgType::Numeric(_)) =>
             {
                 Expr::constant(
-                    cast(value, own, PgType::Numeric(None), false).ok()?,
+                    cast(value, value_type, PgType::Numeric(None), false).ok()?,
                     PgType::Numeric(None),
                 )
             }
-            (_, own, other) if own.without_modifier() == other.without_modifier() => side.clone(),
+            (_, side_type, other) if side_type.without_modifier() == other.without_modifier() => {
+                side.clone()
+            }
             (None, PgType::Numeric(_), other) if other.is_integer() => side.clone(),
             _ => return None,
         };
@@ -190,7 +193,7 @@ impl Encoder<'_> {
         let ignores_style = style::current() == FormatSettings::default()
             || types.iter().all(|ty| ty.is_number() || ty.is_string());
         let is_typed =
-            resolved.args.iter().zip(&types).all(|(wanted, own)| wanted.arrow() == own.arrow())
+            resolved.args.iter().zip(&types).all(|(wanted, ty)| wanted.arrow() == ty.arrow())
                 && resolved.ret.arrow() == expr.ty.arrow();
         if !(is_common
             && ignores_style

@@ -80,7 +80,7 @@ fn evaluate(
 ) -> SqlResult<ArrayRef> {
     watchdog::progress(rows);
     if let Some(done) = kernels::vectorized(name, arrays, ret, rows)
-        .map_or_else(|| membership::of_rows(name, types, arrays), |own| Ok(Some(own)))?
+        .map_or_else(|| membership::of_rows(name, types, arrays), |members| Ok(Some(members)))?
     {
         return Ok(done);
     }

@@ -25,21 +25,19 @@ use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::common::cast::as_boolean_array;
-
 use datafusion::arrow::ipc::writer::StreamWriter;
+use datafusion::common::cast::as_boolean_array;
 use datafusion::physical_expr::PhysicalExpr;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::watchdog::watched;
-use serde::{Deserialize, Serialize};
-
-use crate::error::OrSql as _;
-
 pub(crate) use reader::{Reader, Rows};
+use serde::{Deserialize, Serialize};
 pub(crate) use summary::Aggregates;
 use summary::Summary;
+
+use crate::error::OrSql as _;
 
 /// In the metadata of an output that has states of aggregates.
 const STATES: &str = "quorate.states";
@@ -102,7 +100,8 @@ impl ProgramEngine {
         }
         let filter = guarded(|| codec::decode(&parts.filter, &schema))?;
         let projected = Arc::new(schema.project(&parts.projection)?);
-        let summary = parts.aggregates.map(|own| guarded(|| Summary::new(own, &projected)));
+        let summary =
+            parts.aggregates.map(|aggregates| guarded(|| Summary::new(aggregates, &projected)));
         Ok(ProgramRun {
             summary: summary.transpose()?,
             halvings: parts.halvings,
@@ -169,7 +168,10 @@ impl ProgramRun {
         }
         let batch = self.decoder.finish()?;
         let mask = guarded(|| {
-            self.filter.evaluate(&batch).and_then(|own| own.into_array(batch.num_rows())).or_sql()
+            self.filter
+                .evaluate(&batch)
+                .and_then(|value| value.into_array(batch.num_rows()))
+                .or_sql()
         })?;
         let mut kept = filter_record_batch(&batch, as_boolean_array(&mask).or_sql()?)?
             .project(&self.projection)?;

@@ -37,19 +37,21 @@ impl Reader {
         let ids: Vec<_> =
             table.columns.iter().map(|(place, _)| table.def.columns[*place].id).collect();
         let layout = RowLayout::new(&table.def, &ids)?;
-        let (own, schema) =
+        let (table_columns, schema) =
             (Vec::from_iter(table.columns.iter().map(|(_, col)| *col)), layout.schema());
-        let (filter, mut rest) = filter::travelling(conditions, &own, &schema);
+        let (filter, mut rest) = filter::travelling(conditions, &table_columns, &schema);
         let mut filter = codec::encode(&filter)?;
         // JSON takes up to four characters for a byte.
         if filter.len() > PROGRAM_BYTES_MAX / 8 {
-            (filter, rest) =
-                (codec::encode(&filter::travelling(&[], &own, &schema).0)?, conditions.to_vec());
+            (filter, rest) = (
+                codec::encode(&filter::travelling(&[], &table_columns, &schema).0)?,
+                conditions.to_vec(),
+            );
         }
         let columns = if rest.is_empty() { wanted.to_vec() } else { table.columns.clone() };
         let projection: Vec<usize> = columns
             .iter()
-            .filter_map(|(_, col)| own.iter().position(|other| other == col))
+            .filter_map(|(_, col)| table_columns.iter().position(|other| other == col))
             .collect();
         let rows = Arc::new(schema.project(&projection)?);
         let parts =
@@ -105,7 +107,7 @@ impl Reader {
         let batches = reader.map(|batch| {
             batch
                 .map_err(Into::into)
-                .and_then(|own| values::batch(schema, own.columns().to_vec(), own.num_rows()))
+                .and_then(|batch| values::batch(schema, batch.columns().to_vec(), batch.num_rows()))
         });
         let batch = concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?;
         self.summary

@@ -56,7 +56,8 @@ pub(super) struct Access {
 impl Access {
     pub fn read(&mut self, column: ColumnId) {
         self.is_needed = true;
-        if let Some(columns) = self.need.columns.as_mut().filter(|own| !own.contains(&column)) {
+        if let Some(columns) = self.need.columns.as_mut().filter(|listed| !listed.contains(&column))
+        {
             columns.push(column);
         }
     }

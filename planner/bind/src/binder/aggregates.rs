@@ -93,7 +93,7 @@ impl Binder<'_> {
 
     pub(super) fn filter_of(&mut self, call: &Call<'_>) -> SqlResult<Option<Expr>> {
         let bind =
-            |own| self.in_place(Place::plain("FILTER"), |binder| binder.condition(own, "FILTER"));
+            |expr| self.in_place(Place::plain("FILTER"), |binder| binder.condition(expr, "FILTER"));
         call.filter.map(bind).transpose()
     }
 
@@ -104,7 +104,8 @@ impl Binder<'_> {
         // An aggregate of an enclosing query may stand in the arguments; `register` checks that.
         let place = self.level().place;
         let within = Place { has_aggregates: true, has_windows: true, has_sets: true, ..place };
-        let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
+        let windows = self.level().windows.len();
+        let sets = self.level().sets.len();
         let (written, order) = self.in_place(within, |binder| {
             let args = binder.arguments(name, call.args)?;
             let order = if call.within_group.is_empty() { call.order } else { call.within_group };
@@ -143,7 +144,8 @@ impl Binder<'_> {
         }
         match aggregates::named(name) {
             _ if let Some(fold) = fold => {
-                let (is_distinct, ty) = (call.is_distinct, fold.result.ty);
+                let is_distinct = call.is_distinct;
+                let ty = fold.result.ty;
                 let mut keys = args.iter().filter(|_| is_distinct);
                 keys.try_for_each(|arg| check_key(arg.ty, "equality"))?;
                 let plain = AggregateCall::plain(Fold::NAME, args, ty);
@@ -206,15 +208,16 @@ impl Binder<'_> {
             };
         };
         // There are no arrays of arrays, so each array is collected as a row.
-        let (mut value, ty) = (key.expr.clone(), key.expr.ty);
+        let mut value = key.expr.clone();
+        let ty = key.expr.ty;
         let is_array = matches!(ty, PgType::Array(_)) && name != "percentile_cont";
         if is_array {
-            if direct.iter().any(|own| matches!(own.ty, PgType::Array(_))) {
+            if direct.iter().any(|expr| matches!(expr.ty, PgType::Array(_))) {
                 return Err(SqlError::unsupported("several percentiles of arrays"));
             }
             value = share(vec![value], |array| {
-                let (row, is_null) =
-                    (self.numbered_row(array.clone())?, array[0].clone().is_null());
+                let row = self.numbered_row(array.clone())?;
+                let is_null = array[0].clone().is_null();
                 Ok(Expr::new(Kind::Case, row.ty, vec![is_null, Expr::null(row.ty), row]))
             })?;
         }
@@ -256,7 +259,7 @@ impl Binder<'_> {
             || call.args.iter().chain(&call.filter).chain(call.order.iter().map(|key| &key.expr));
         parts().for_each(|part| part.add_columns(&mut columns));
         let level = self.level_of(&columns, "aggregate functions")?;
-        let known = self.levels[level].aggregates.iter().find(|(_, own)| *own == call);
+        let known = self.levels[level].aggregates.iter().find(|(_, known)| *known == call);
         if let Some((col, _)) = known.filter(|_| !parts().any(Expr::is_volatile)) {
             return Ok(self.column(*col));
         }
@@ -275,7 +278,9 @@ impl Binder<'_> {
         }
         let level =
             self.level_of(&args.iter().flat_map(Expr::columns).collect(), "grouping operations")?;
-        if let Some((col, _)) = self.levels[level].groupings.iter().find(|(_, own)| *own == args) {
+        if let Some((col, _)) =
+            self.levels[level].groupings.iter().find(|(_, grouped)| *grouped == args)
+        {
             return Ok(self.column(*col));
         }
         let col = self.new_column("grouping", PgType::Int4);

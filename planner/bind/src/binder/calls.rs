@@ -111,7 +111,7 @@ fn missing_function(name: &str, args: &[Arg]) -> SqlError {
 
 /// Whether a name is that of a set-returning function.
 pub(super) fn returns_set(name: &str) -> bool {
-    REGISTRY.named(name).iter().any(|own| matches!(own.code, Code::Set(_)))
+    REGISTRY.named(name).iter().any(|function| matches!(function.code, Code::Set(_)))
         || !REGISTRY.named(&format!("{}{name}", names::ROWS_OF)).is_empty()
 }
 
@@ -209,7 +209,9 @@ impl Binder<'_> {
         function: &str,
         args: &[FunctionArg],
     ) -> SqlResult<Arguments> {
-        let (mut values, mut named, mut is_variadic) = (Vec::new(), Vec::new(), false);
+        let mut values = Vec::new();
+        let mut named = Vec::new();
+        let mut is_variadic = false;
         for (place, arg) in args.iter().enumerate() {
             let (name, value) = split_argument(arg);
             let value = match &*value {
@@ -220,7 +222,7 @@ impl Binder<'_> {
                 {
                     unknown(&form.value.to_uppercase())
                 }
-                FunctionArgExpr::Expr(own) => self.expr(own)?,
+                FunctionArgExpr::Expr(argument) => self.expr(argument)?,
                 FunctionArgExpr::QualifiedWildcard(name) => self.starred_row(name)?,
                 FunctionArgExpr::Wildcard if args.len() == 1 => continue,
                 _ => return Err(SqlError::syntax("syntax error at or near \"*\"")),
@@ -253,7 +255,8 @@ impl Binder<'_> {
                 Ok(Expr::constant(Datum::Int(value.ty.oid().into()), PgType::RegType))
             }
             (_, [_, _])
-                if let Some((_, symbol)) = OPERATORS.iter().find(|(own, _)| *own == name) =>
+                if let Some((_, symbol)) =
+                    OPERATORS.iter().find(|(function, _)| *function == name) =>
             {
                 let left = self.argument(args.remove(0), PgType::Jsonb, name)?;
                 self.operator(symbol, left, args.remove(0))
@@ -269,8 +272,8 @@ impl Binder<'_> {
             }
             ("set_limit", [_]) => {
                 let limit = self.convert(args.remove(0), PgType::Float4, false)?;
-                let (name, value) =
-                    ("pg_trgm.similarity_threshold", self.cast(limit, PgType::Text)?);
+                let name = "pg_trgm.similarity_threshold";
+                let value = self.cast(limit, PgType::Text)?;
                 let set =
                     self.call(SET_CONFIG, vec![Expr::text(name), value, Expr::boolean(false)])?;
                 self.cast(set, PgType::Float4)
@@ -286,7 +289,8 @@ impl Binder<'_> {
             ("current_timestamp" | "localtimestamp" | "current_time" | "localtime", [digits])
                 if let Some(Datum::Int(digits @ 0..)) = digits.as_const() =>
             {
-                let (now, digits) = (self.call(name, Vec::new())?, (*digits).min(6) as u8);
+                let now = self.call(name, Vec::new())?;
+                let digits = (*digits).min(6) as u8;
                 let moment = Moment::of(now.ty)
                     .ok_or_else(|| SqlError::internal("a clock without digits"))?;
                 self.cast(now, PgType::Rounded(moment, digits))
@@ -349,7 +353,7 @@ impl Binder<'_> {
                 // A stored default finds its sequence whatever the session's path is.
                 if let Some(text) = sequence.as_arg().text()
                     && let Ok(Some(oid)) =
-                        parts_of_name(text).and_then(|own| self.relation_oid(&own))
+                        parts_of_name(text).and_then(|parts| self.relation_oid(&parts))
                 {
                     let value = Expr::constant(Datum::Int(oid.into()), PgType::RegClass);
                     self.note_literal(sequence, Some(&value));
@@ -424,7 +428,8 @@ impl Binder<'_> {
             Code::Row(_) | Code::Session => Ok(Expr::new(Kind::Call(function), ty, args)),
             Code::SessionValue(value)
                 if self.may_have_changed_session()
-                    && let Some((_, changed)) = CHANGEABLE.iter().find(|it| it.0 == *value) =>
+                    && let Some((_, changed)) =
+                        CHANGEABLE.iter().find(|entry| entry.0 == *value) =>
             {
                 self.call(changed, args)
             }
@@ -451,7 +456,7 @@ impl Binder<'_> {
             |part: &Expr| matches!(&part.kind, Kind::Routine(call) if call.is_volatile());
         match condition.kind {
             _ if !self.calls.may_write => Ok(()),
-            Kind::And => condition.args.iter_mut().try_for_each(|it| self.follow_routines(it)),
+            Kind::And => condition.args.iter_mut().try_for_each(|expr| self.follow_routines(expr)),
             _ if condition.contains(&may_configure) => self.read_session_anew(condition),
             _ => Ok(()),
         }
@@ -459,7 +464,7 @@ impl Binder<'_> {
 
     fn read_session_anew(&mut self, expr: &mut Expr) -> SqlResult<()> {
         if let Kind::Session(value) = expr.kind
-            && let Some((_, changed)) = CHANGEABLE.iter().find(|it| it.0 == value)
+            && let Some((_, changed)) = CHANGEABLE.iter().find(|entry| entry.0 == value)
         {
             *expr = self.call(changed, Vec::new())?;
         }
@@ -473,7 +478,7 @@ impl Binder<'_> {
         if name == ANCESTORS {
             args = args
                 .into_iter()
-                .map(|own| self.cast(own, PgType::RegClass))
+                .map(|expr| self.cast(expr, PgType::RegClass))
                 .collect::<SqlResult<_>>()?;
         }
         let is_of_array = args.iter().any(|arg| {
@@ -500,10 +505,10 @@ impl Binder<'_> {
                 format!("set-returning functions are not allowed in {}", level.place.name);
             return error(SqlState::FEATURE_NOT_SUPPORTED, message);
         }
-        let is_same = |own: &&SetCall| own.function == call.function && own.args == call.args;
+        let is_same = |known: &&SetCall| known.function == call.function && known.args == call.args;
         let known =
-            level.sets.iter().find(is_same).filter(|own| !own.args.iter().any(Expr::is_volatile));
-        let column = known.map_or(call.column, |own| own.column);
+            level.sets.iter().find(is_same).filter(|call| !call.args.iter().any(Expr::is_volatile));
+        let column = known.map_or(call.column, |call| call.column);
         if column == call.column {
             level.sets.push(call);
         }
@@ -522,19 +527,20 @@ impl Binder<'_> {
         let fixed = args.len();
         args.extend(std::iter::repeat_n(Expr::new(Kind::Row, element, Vec::new()), 2));
         let (function, mut args, ty) = self.resolve(name, args)?;
-        let wanted = array_of(args.get(fixed).map_or(element, |own| own.ty).without_modifier())?;
+        let wanted = array_of(args.get(fixed).map_or(element, |expr| expr.ty).without_modifier())?;
         args.truncate(fixed);
         args.push(self.convert(array, wanted, false)?);
         Ok(Expr::new(Kind::Variadic(function), ty, args))
     }
 
     fn nullif(&mut self, mut args: Vec<Expr>) -> SqlResult<Expr> {
-        let (other, value) = (args.remove(1), args.remove(0));
+        let other = args.remove(1);
+        let value = args.remove(0);
         let mut ty = resolve::nullif_type(&value.as_arg(), &other.as_arg())?;
         ty = if value.ty.plain() == ty { value.ty } else { ty };
-        share(vec![value], |own| {
-            let is_equal = self.compare(CompareOp::Eq, own[0].clone(), other)?;
-            let value = self.convert(own[0].clone(), ty, false)?;
+        share(vec![value], |shared| {
+            let is_equal = self.compare(CompareOp::Eq, shared[0].clone(), other)?;
+            let value = self.convert(shared[0].clone(), ty, false)?;
             let null = match self.declared_type(&value) == ty {
                 true => self.cast(Expr::default(), ty)?,
                 false => Expr::null(ty),
@@ -550,12 +556,12 @@ impl Binder<'_> {
             let names = names.into_iter().map(|name| Datum::from(name.to_owned())).collect();
             PgArray::of(names).datum(PgType::Name).map(|value| Expr::constant(value, ty))
         };
-        let (temporary, own): (Vec<&str>, Vec<&str>) =
-            path.iter().map(String::as_str).partition(|own| is_temporary(own));
-        let system = (!own.contains(&"pg_catalog")).then_some("pg_catalog");
-        let all = temporary.into_iter().chain(system).chain(own.clone()).collect();
+        let (temporary, lasting): (Vec<&str>, Vec<&str>) =
+            path.iter().map(String::as_str).partition(|schema| is_temporary(schema));
+        let system = (!lasting.contains(&"pg_catalog")).then_some("pg_catalog");
+        let all = temporary.into_iter().chain(system).chain(lasting.clone()).collect();
         let condition = self.argument(with_implicit, PgType::Bool, "current_schemas")?;
-        Ok(Expr::new(Kind::Case, ty, vec![condition, array(all)?, array(own)?]))
+        Ok(Expr::new(Kind::Case, ty, vec![condition, array(all)?, array(lasting)?]))
     }
 
     /// Constructs such as `EXTRACT(… FROM …)`, as the calls that they stand for.
@@ -569,8 +575,9 @@ impl Binder<'_> {
                 return self.call("extract", args);
             }
             E::IsNormalized { expr, form, negated } => {
-                let args =
-                    [self.expr(expr)?].into_iter().chain(form.map(|own| unknown(&own.to_string())));
+                let args = [self.expr(expr)?]
+                    .into_iter()
+                    .chain(form.map(|form| unknown(&form.to_string())));
                 return self
                     .call("is_normalized", args.collect())
                     .map(|is| if *negated { is.negated() } else { is });
@@ -588,14 +595,17 @@ impl Binder<'_> {
             E::Substring { expr, substring_from, substring_for, shorthand, special: _ } => {
                 let from = substring_from.as_ref().or(substring_for.as_ref().map(|_| &one));
                 let args = [expr].into_iter().chain(from).chain(substring_for);
-                (if *shorthand { "substr" } else { "substring" }, args.map(|own| &**own).collect())
+                (
+                    if *shorthand { "substr" } else { "substring" },
+                    args.map(|expr| &**expr).collect(),
+                )
             }
             E::Overlay { expr, overlay_what, overlay_from, overlay_for } => (
                 "overlay",
                 [expr, overlay_what, overlay_from]
                     .into_iter()
                     .chain(overlay_for)
-                    .map(|own| &**own)
+                    .map(|expr| &**expr)
                     .collect(),
             ),
             E::Trim { trim_where, trim_what, expr, trim_characters } => {
@@ -636,7 +646,7 @@ fn in_order(
     positional: Vec<Expr>,
     named: Vec<(String, Expr)>,
 ) -> SqlResult<Vec<Expr>> {
-    let known = PARAMETERS.iter().find(|(own, ..)| *own == function);
+    let known = PARAMETERS.iter().find(|(name, ..)| *name == function);
     let (names, has_zeros) = known.map_or((&[][..], false), |(_, names, zeros)| (*names, *zeros));
     if named.is_empty() && !has_zeros {
         return Ok(positional);
@@ -648,7 +658,7 @@ fn in_order(
     let mut places: Vec<Option<Expr>> = positional.into_iter().map(Some).collect();
     places.resize(places.len().max(names.len()), None);
     for (name, value) in named {
-        let place = names.iter().position(|own| *own == name).ok_or_else(undefined)?;
+        let place = names.iter().position(|known| *known == name).ok_or_else(undefined)?;
         if places[place].replace(value).is_some() {
             return Err(undefined());
         }

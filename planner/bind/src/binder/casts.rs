@@ -49,7 +49,9 @@ fn is_digits(text: &str) -> bool {
 fn is_moment(text: &str, ty: PgType) -> bool {
     use PgType::{Date, Time, Timestamp, TimestampTz};
     let is_word = |word: &str| {
-        ["now", "today", "tomorrow", "yesterday"].iter().any(|own| word.eq_ignore_ascii_case(own))
+        ["now", "today", "tomorrow", "yesterday"]
+            .iter()
+            .any(|special| word.eq_ignore_ascii_case(special))
     };
     matches!(ty, Date | Time | Timestamp | TimestampTz | PgType::Simple(Simple::TimeTz))
         && text.split_whitespace().any(is_word)
@@ -77,11 +79,11 @@ impl Binder<'_> {
             let typed = self.typed(expr, to.without_modifier())?;
             return self.convert(typed, to, is_explicit);
         }
-        if let (Kind::Row, Some(own)) = (&expr.kind, RowType::in_type(to))
-            && own.types().len() == expr.args.len()
+        if let (Kind::Row, Some(row_type)) = (&expr.kind, RowType::in_type(to))
+            && row_type.types().len() == expr.args.len()
         {
             let fields = expr.args.into_iter().map(|value| (String::new(), value)).collect();
-            return self.row_of_type(fields, own, is_explicit);
+            return self.row_of_type(fields, row_type, is_explicit);
         }
         let through = |binder: &mut Self, name, expr| {
             let value = binder.call(name, vec![expr])?;
@@ -119,8 +121,8 @@ impl Binder<'_> {
                 .inspect(|value| self.note_literal(&expr, Some(value))),
             Kind::Param(place) => {
                 // A relation's name needs the catalog, which only a function has.
-                let own = if ty == PgType::RegClass { PgType::Text } else { ty };
-                let known = *self.params[*place].get_or_insert(own);
+                let param_type = if ty == PgType::RegClass { PgType::Text } else { ty };
+                let known = *self.params[*place].get_or_insert(param_type);
                 if allowed(known, ty) != Some(Context::Implicit)
                     && !known.is_string()
                     && !ty.is_string()
@@ -183,7 +185,8 @@ impl Binder<'_> {
         if is_assignable(&expr, to, Context::Assignment) {
             return self.convert(expr, to, false);
         }
-        let (to, from) = (to.sql_name(), expr.ty.sql_name());
+        let to = to.sql_name();
+        let from = expr.ty.sql_name();
         let message =
             format!("column \"{column}\" is of type {to} but expression is of type {from}");
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
@@ -223,7 +226,7 @@ impl Binder<'_> {
     ) -> SqlResult<(Vec<Expr>, PgType)> {
         self.prefer_explicit(&mut values)?;
         let mut ty = common_type(what, &values.iter().map(Expr::as_arg).collect::<Vec<_>>())?;
-        if values.iter().all(|own| own.ty == values[0].ty && own.ty.plain() == ty) {
+        if values.iter().all(|expr| expr.ty == values[0].ty && expr.ty.plain() == ty) {
             ty = values[0].ty;
         }
         let values = values.into_iter().map(|value| self.convert(value, ty, false));
@@ -255,7 +258,8 @@ impl Binder<'_> {
         };
         found(self.names()).or_else(|error| {
             // A text that has not been resolved yet may name a type of its author's search path.
-            let (catalog, is_written) = (self.context.catalog, self.reader.depth == 0);
+            let catalog = self.context.catalog;
+            let is_written = self.reader.depth == 0;
             let schemas =
                 catalog.schemas().filter(|_| !is_written).map(|def| def.name.local.clone());
             found(Names::new(catalog, &schemas.collect::<Vec<_>>())).map_err(|_| error)
@@ -325,16 +329,16 @@ impl Binder<'_> {
             // As a `numeric` it might have more digits than one can have here.
             (_, PgType::Float4 | PgType::Float8)
                 if let Some(digits) =
-                    signed_number(expr).filter(|own| own.contains(['e', 'E'])) =>
+                    signed_number(expr).filter(|digits| digits.contains(['e', 'E'])) =>
             {
                 Ok(unknown(&digits))
             }
             (ast::Expr::Array(array), _) if element_of(ty).is_some() => self.array(array, Some(ty)),
             (row, _)
-                if let Some(own) = RowType::in_type(ty)
+                if let Some(row_type) = RowType::in_type(ty)
                     && let Some(fields) = self.row_fields(row)? =>
             {
-                let count = own.types().len();
+                let count = row_type.types().len();
                 if fields.len() != count {
                     let amount = if fields.len() < count { "few" } else { "many" };
                     let message = format!("cannot cast type record to {}", ty.sql_name());
@@ -342,8 +346,11 @@ impl Binder<'_> {
                     return Err(error.with_detail(format!("Input has too {amount} columns.")));
                 }
                 let field = |(value, ty)| self.cast(value, ty);
-                let args =
-                    fields.into_iter().zip(own.types()).map(field).collect::<SqlResult<_>>()?;
+                let args = fields
+                    .into_iter()
+                    .zip(row_type.types())
+                    .map(field)
+                    .collect::<SqlResult<_>>()?;
                 Ok(Expr::new(Kind::Row, ty, args))
             }
             _ => self.expr(expr),

@@ -96,7 +96,7 @@ impl Binder<'_> {
         }
         self.prefer_explicit(args)?;
         let is_of_arrays =
-            name.starts_with("array_") && args.iter().any(|it| element_of(it.ty).is_some());
+            name.starts_with("array_") && args.iter().any(|expr| element_of(expr.ty).is_some());
         if is_of_arrays || matches!(name, "greatest" | "least" | "pg_array") {
             return Ok(None);
         }
@@ -108,7 +108,7 @@ impl Binder<'_> {
         Ok(all
             .first()
             .copied()
-            .filter(|first| all.iter().all(|it| it.collation() == first.collation())))
+            .filter(|first| all.iter().all(|collated| collated.collation() == first.collation())))
     }
 }
 
@@ -119,8 +119,8 @@ pub(super) fn plain_array(ty: PgType) -> Option<PgType> {
 
 /// Refuses a pattern for a text that is equal to others, as PostgreSQL does.
 pub(super) fn check_deterministic(operands: [&Expr; 2]) -> SqlResult<()> {
-    let mut all = operands.iter().filter_map(|it| Collated::in_type(it.ty));
-    if all.all(|it| it.collation().is_deterministic) {
+    let mut all = operands.iter().filter_map(|expr| Collated::in_type(expr.ty));
+    if all.all(|collated| collated.collation().is_deterministic) {
         return Ok(());
     }
     let message = "nondeterministic collations are not supported for patterns";

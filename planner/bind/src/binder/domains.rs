@@ -24,7 +24,7 @@ impl Bound {
     /// For each column of a query, the domain that it belongs to.
     pub fn domains(&self) -> Vec<Option<ObjectId>> {
         let Body::Query(query) = &self.body else { return Vec::new() };
-        query.outputs.iter().map(|it| self.columns[it.as_column()?.index()].domain).collect()
+        query.outputs.iter().map(|expr| self.columns[expr.as_column()?.index()].domain).collect()
     }
 }
 
@@ -103,7 +103,7 @@ impl Binder<'_> {
             }
             Kind::Let(Scope::Domain) => {
                 let is_check =
-                    |it: &&Expr| matches!(it.kind, Kind::Call(call) if call.0.name == CHECKED);
+                    |expr: &&Expr| matches!(expr.kind, Kind::Call(call) if call.0.name == CHECKED);
                 let name = string(expr.args.last().filter(is_check)?.args[2].as_const()?).ok()?;
                 Some(catalog.user_type(&QualifiedName::from_stored(name))?.id)
             }
@@ -114,7 +114,8 @@ impl Binder<'_> {
     /// The domain that all of some values have.
     pub(super) fn shared_domain(&self, values: &[Expr]) -> Option<ObjectId> {
         let (first, others) = values.split_first()?;
-        self.domain_of(first).filter(|id| others.iter().all(|it| self.domain_of(it) == Some(*id)))
+        self.domain_of(first)
+            .filter(|id| others.iter().all(|expr| self.domain_of(expr) == Some(*id)))
     }
 
     /// Notes that a column is read as a value of its base type. Such a cast has no node.
@@ -131,7 +132,7 @@ impl Binder<'_> {
             catalog
                 .type_by_id(*id)
                 .and_then(|def| def.domain())
-                .is_none_or(|it| may_refuse_null(&it, catalog))
+                .is_none_or(|domain| may_refuse_null(&domain, catalog))
         });
     }
 
@@ -140,7 +141,8 @@ impl Binder<'_> {
         let catalog = self.context.catalog;
         if let (Some(row), ast::DataType::Custom(name, _)) = (RowType::in_type(ty), name) {
             let table = object_name(name, self.names()).ok().and_then(|name| catalog.table(&name));
-            let table = table.filter(|table| table.columns.iter().any(|it| it.domain.is_some()));
+            let table =
+                table.filter(|table| table.columns.iter().any(|column| column.domain.is_some()));
             // Another table may have the same columns.
             self.row_tables.retain(|(known, _)| *known != row);
             self.row_tables.extend(table.map(|table| (row, &**table)));
@@ -173,21 +175,24 @@ impl Binder<'_> {
     /// A value of a table's row type, once its fields have passed their domains.
     pub(super) fn with_checked_fields(&mut self, value: Expr) -> SqlResult<Expr> {
         let Some(row) = RowType::in_type(value.ty) else { return Ok(value) };
-        let (ty, domains) = (value.ty, self.domains_of_fields(row));
-        if domains.is_empty() || value.as_const().is_some_and(|it| it.is_null()) {
+        let ty = value.ty;
+        let domains = self.domains_of_fields(row);
+        if domains.is_empty() || value.as_const().is_some_and(|value| value.is_null()) {
             return Ok(value);
         }
         share(vec![value], |value| {
             let field = |(place, ty)| Expr::new(Kind::Field(place), ty, value.clone());
             let fields = self.in_domains(row.types().enumerate().map(field).collect(), &domains)?;
-            let (is_null, checked) = (value[0].clone().is_null(), Expr::new(Kind::Row, ty, fields));
+            let is_null = value[0].clone().is_null();
+            let checked = Expr::new(Kind::Row, ty, fields);
             Ok(Expr::new(Kind::Case, ty, vec![is_null, Expr::null(ty), checked]))
         })
     }
 
     /// A view as a table whose columns have the domains that its query gives them.
     pub(super) fn with_domains(&self, view: &ViewDef) -> SqlResult<TableDef> {
-        let (mut table, catalog) = (view.as_table(), self.context.catalog);
+        let mut table = view.as_table();
+        let catalog = self.context.catalog;
         let binder = Binder::new(self.context, Purpose::default(), Vec::new());
         let query = ast::Statement::Query(tree::query(&view.sql)?);
         // An error in the query shows when the view is read.

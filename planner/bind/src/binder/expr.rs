@@ -147,10 +147,12 @@ impl Binder<'_> {
         branches: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> SqlResult<Expr> {
-        let operand =
-            operand.map(|own| self.expr(own).and_then(|own| self.known(own))).transpose()?;
+        let operand = operand
+            .map(|expr| self.expr(expr).and_then(|written| self.known(written)))
+            .transpose()?;
         share(operand.into_iter().collect(), |operand| {
-            let (mut conditions, mut results) = (Vec::new(), vec![Expr::default()]);
+            let mut conditions = Vec::new();
+            let mut results = vec![Expr::default()];
             for ast::CaseWhen { condition, result } in branches {
                 conditions.push(match operand.first() {
                     Some(operand) => {
@@ -162,7 +164,7 @@ impl Binder<'_> {
                 results.push(self.expr(result)?);
             }
             // PostgreSQL looks at ELSE first.
-            results[0] = otherwise.map_or(Ok(Expr::default()), |own| self.expr(own))?;
+            results[0] = otherwise.map_or(Ok(Expr::default()), |expr| self.expr(expr))?;
             let (mut results, ty) = self.unify("CASE", results)?;
             let otherwise = results.remove(0);
             let pairs = conditions.into_iter().zip(results).flat_map(<[Expr; 2]>::from);
@@ -186,14 +188,14 @@ impl Binder<'_> {
         match unnested(expr) {
             ast::Expr::Tuple(items) => {
                 for item in items {
-                    fields.extend(self.expanded(item)?.into_iter().map(|own| own.expr));
+                    fields.extend(self.expanded(item)?.into_iter().map(|output| output.expr));
                 }
             }
             ast::Expr::Function(call) if let Some(args) = super::calls::row_arguments(call) => {
                 for arg in args {
                     let all = match arg {
-                        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(own)) => {
-                            self.expanded(own)?
+                        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument)) => {
+                            self.expanded(argument)?
                         }
                         ast::FunctionArg::Unnamed(ast::FunctionArgExpr::QualifiedWildcard(
                             name,
@@ -204,7 +206,7 @@ impl Binder<'_> {
                             )));
                         }
                     };
-                    fields.extend(all.into_iter().map(|own| own.expr));
+                    fields.extend(all.into_iter().map(|output| output.expr));
                 }
             }
             _ => return Ok(None),
@@ -251,7 +253,7 @@ impl Binder<'_> {
         let columns = self.item(&qualifier)?.columns.clone();
         Ok(columns
             .iter()
-            .map(|own| Output { name: own.name.clone(), expr: self.read(own) })
+            .map(|attribute| Output { name: attribute.name.clone(), expr: self.read(attribute) })
             .collect())
     }
 
@@ -330,13 +332,16 @@ impl Binder<'_> {
                 AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) => {
                     refuse_present(&[(stride.is_some(), "a slice with a stride")])?;
                     for (bound, end) in [(lower_bound, i32::MIN), (upper_bound, i32::MAX)] {
-                        args.push(bound.as_ref().map_or(Ok(Expr::int(end)), |own| self.expr(own))?);
+                        args.push(
+                            bound.as_ref().map_or(Ok(Expr::int(end)), |expr| self.expr(expr))?,
+                        );
                     }
                 }
                 AccessExpr::Dot(_) => {}
             }
         }
-        if is_array && args[1..].iter().any(|own| !own.ty.is_number() && own.ty != PgType::Unknown)
+        if is_array
+            && args[1..].iter().any(|expr| !expr.ty.is_number() && expr.ty != PgType::Unknown)
         {
             return error(SqlState::DATATYPE_MISMATCH, "array subscript must have type integer");
         }
@@ -430,7 +435,7 @@ pub(super) fn field(row: Expr, name: &str) -> SqlResult<Expr> {
         );
         return error(SqlState::WRONG_OBJECT_TYPE, message);
     };
-    match ty.def().fields.iter().position(|(own, _)| own == name) {
+    match ty.def().fields.iter().position(|(field, _)| field == name) {
         Some(place) => Ok(Expr::new(Kind::Field(place), ty.def().fields[place].1, vec![row])),
         None if ty.is_anonymous() => Err(SqlError::new(
             SqlState::UNDEFINED_COLUMN,

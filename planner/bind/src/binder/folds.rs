@@ -33,7 +33,8 @@ fn positional(values: Vec<Expr>, is_variadic: bool) -> Arguments {
 impl Binder<'_> {
     /// Whether some user's aggregate has a name.
     pub(super) fn names_aggregate(&self, name: &ast::ObjectName) -> bool {
-        let (parts, catalog) = (name_parts(name), self.context.catalog);
+        let parts = name_parts(name);
+        let catalog = self.context.catalog;
         let routines = match marked_overload(&parts) {
             _ if !catalog.has_routines() => return false,
             Some(_) => Vec::from_iter(catalog.stored_routine(&parts)),
@@ -70,13 +71,15 @@ impl Binder<'_> {
     }
 
     fn fold(&mut self, found: &Candidate, written: &Arguments) -> SqlResult<Folding> {
-        let (def, catalog) = (&found.def, self.context.catalog);
+        let def = &found.def;
+        let catalog = self.context.catalog;
         let parts = def.aggregate.as_ref().ok_or_else(|| SqlError::internal("no aggregate"))?;
         let collation = self.shared_collation(written.values());
         let state = found.type_of(parts.state, catalog)?.without_modifier();
         let state = state.with_collated_texts(collation);
         // A value may become the state, so both must be stored alike.
-        let (mut args, mut params) = (Vec::new(), vec![Expr::new(Kind::Param(0), state, vec![])]);
+        let mut args = Vec::new();
+        let mut params = vec![Expr::new(Kind::Param(0), state, vec![])];
         for arg in self.with_inputs(found, written, None)?.1 {
             let ty = arg.ty.without_modifier();
             args.push(self.convert(arg, ty, false)?);
@@ -89,7 +92,7 @@ impl Binder<'_> {
         }
         let initial = match &parts.initial {
             Some(text) => self.convert(unknown(text), state, false)?.as_const().cloned(),
-            None if is_strict && params.get(1).is_none_or(|it| !is_stored_as(it.ty, state)) => {
+            None if is_strict && params.get(1).is_none_or(|expr| !is_stored_as(expr.ty, state)) => {
                 let message = "must not omit initial value when transition function is strict and \
                                transition type is not compatible with input type";
                 return error(SqlState::INVALID_FUNCTION_DEFINITION, message);
@@ -103,7 +106,8 @@ impl Binder<'_> {
             Some(function) => self.support_call(def, function, of_finish)?.0,
             None => of_finish.remove(0),
         };
-        let (name, step) = (def.name.local().to_owned(), self.convert(step, state, false)?);
+        let name = def.name.local().to_owned();
+        let step = self.convert(step, state, false)?;
         Ok((Arc::new(Fold { name, initial, step, is_strict, result }), args))
     }
 
@@ -122,7 +126,8 @@ impl Binder<'_> {
                 return Ok((value, is_strict));
             }
         };
-        let (catalog, written) = (self.context.catalog, positional(args, true));
+        let catalog = self.context.catalog;
+        let written = positional(args, true);
         let def = catalog.routine_by_id(id).ok_or_else(|| SqlError::internal("a lost function"))?;
         let Some(found) = chosen(&[def], (def.name.local(), &written), catalog)? else {
             let message = format!("function {} does not exist", written.shown(def.name.local()));

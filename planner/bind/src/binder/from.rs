@@ -35,8 +35,8 @@ impl Binder<'_> {
     /// Binds a list of `FROM` items, and adds them to the current query.
     pub(super) fn from(&mut self, list: &[ast::TableWithJoins]) -> SqlResult<Rel> {
         let mut rel = Rel::default();
-        for own in list {
-            let (next, items) = self.joins(own)?;
+        for joined in list {
+            let (next, items) = self.joins(joined)?;
             check_names(&self.level().items, &items)?;
             self.level().items.extend(items);
             rel = if rel == Rel::default() {
@@ -109,7 +109,7 @@ impl Binder<'_> {
                 };
                 let names: Vec<_> = item.columns.iter().map(|column| column.name.clone()).collect();
                 self.note_pinned(&items, &names);
-                item.stored.rows = items.drain(..).flat_map(|own| own.stored.rows).collect();
+                item.stored.rows = items.drain(..).flat_map(|item| item.stored.rows).collect();
                 (rel, item.aliased(alias.as_ref())?)
             }
             Factor::Function(function) => self
@@ -143,9 +143,9 @@ impl Binder<'_> {
             JoinConstraint::Using(names) => {
                 let mut names: Vec<Vec<String>> = names.iter().map(name_parts).collect();
                 alias = names
-                    .pop_if(|own| own[0] == quorate_syntax::clauses::JOIN_ALIAS)
-                    .and_then(|mut own| own.pop());
-                names.into_iter().filter_map(|mut own| own.pop()).collect()
+                    .pop_if(|parts| parts[0] == quorate_syntax::clauses::JOIN_ALIAS)
+                    .and_then(|mut parts| parts.pop());
+                names.into_iter().filter_map(|mut parts| parts.pop()).collect()
             }
             JoinConstraint::Natural => common_names(&left.1, &right.1),
             _ => Vec::new(),
@@ -153,8 +153,9 @@ impl Binder<'_> {
         [&left.1, &right.1].into_iter().for_each(|side| self.note_pinned(side, &names));
         let (mut on, mut columns) = self.using(&names, [shown(&left.1), shown(&right.1)], keeps)?;
         let others = shown(&left.1).iter().chain(shown(&right.1));
-        columns.extend(others.filter(|own| !names.contains(&own.name)).cloned());
-        let (mut left, mut right) = (left, right);
+        columns.extend(others.filter(|attribute| !names.contains(&attribute.name)).cloned());
+        let mut left = left;
+        let mut right = right;
         if let JoinConstraint::On(condition) = constraint {
             let count = left.1.len();
             left.1.append(&mut right.1);
@@ -166,7 +167,8 @@ impl Binder<'_> {
             right.1 = left.1.split_off(count);
             on = bound?.conjuncts();
         }
-        let (left, right) = (self.nullable(left, keeps.right), self.nullable(right, keeps.left));
+        let left = self.nullable(left, keeps.right);
+        let right = self.nullable(right, keeps.left);
         let rel = match keeps {
             Keeps { left: false, right: false } => left.0.join(JoinKind::Inner, right.0, on),
             Keeps { left: true, right: false } => left.0.join(JoinKind::Left, right.0, on),
@@ -174,8 +176,8 @@ impl Binder<'_> {
             Keeps { left: true, right: true } => left.0.join(JoinKind::Full, right.0, on),
         };
         let merged = self.merged_columns(&mut columns);
-        let (alias, mut sides) =
-            ([Item::new(alias, columns[..names.len()].to_vec())], [left.1, right.1].concat());
+        let alias = [Item::new(alias, columns[..names.len()].to_vec())];
+        let mut sides = [left.1, right.1].concat();
         check_names(&sides, &alias)?;
         sides.extend(alias);
         let sides = sides.into_iter().filter(|item| item.name.is_some());
@@ -202,9 +204,10 @@ impl Binder<'_> {
         sides: [&[Attribute]; 2],
         keeps: Keeps,
     ) -> SqlResult<(Vec<Expr>, Vec<Attribute>)> {
-        let (mut on, mut merged) = (Vec::new(), Vec::<Attribute>::new());
+        let mut on = Vec::new();
+        let mut merged = Vec::<Attribute>::new();
         for name in names {
-            if merged.iter().any(|own| own.name == *name) {
+            if merged.iter().any(|attribute| attribute.name == *name) {
                 return error(
                     SqlState::DUPLICATE_COLUMN,
                     format!("column name \"{name}\" appears more than once in USING clause"),
@@ -212,7 +215,7 @@ impl Binder<'_> {
             }
             let mut both = Vec::new();
             for (side, word) in sides.into_iter().zip(["left", "right"]) {
-                let mut found = side.iter().filter(|own| own.name == *name);
+                let mut found = side.iter().filter(|attribute| attribute.name == *name);
                 both.push(match (found.next(), found.next()) {
                     (Some(only), None) => self.read(only),
                     (None, _) => {
@@ -271,8 +274,8 @@ impl Binder<'_> {
             item.presence.get_or_insert(presence);
             item.columns
                 .iter()
-                .filter_map(|it| it.expr.as_column())
-                .for_each(|it| self.admit_null(it));
+                .filter_map(|attribute| attribute.expr.as_column())
+                .for_each(|col| self.admit_null(col));
             if !item.stored.rows.is_empty() {
                 item.stored.obstacle = Some("the nullable side of an outer join");
             }
@@ -285,7 +288,8 @@ impl Binder<'_> {
         let catalog = self.context.catalog;
         let tables = item.stored.rows.iter().filter_map(|row| catalog.table_by_id(row.table));
         let mut named = tables.filter(|table| {
-            let (schema, name) = (table.name.schema(), table.name.local());
+            let schema = table.name.schema();
+            let name = table.name.local();
             item.schema.as_deref() == Some(schema) && item.name.as_deref() == Some(name)
         });
         match named.any(|table| table.partitioning.is_some()) {
@@ -302,7 +306,7 @@ impl Binder<'_> {
         };
         let draw = match sample.seed {
             Some(seed) => {
-                let seed = self.literal(seed).and_then(|own| self.cast(own, PgType::Float8))?;
+                let seed = self.literal(seed).and_then(|expr| self.cast(expr, PgType::Float8))?;
                 let text = self.call("concat", vec![seed, self.column(row.key)])?;
                 self.call("pg_sample_draw", vec![text])?
             }

@@ -39,17 +39,18 @@ impl Binder<'_> {
             ast::GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
             _ => return Err(SqlError::syntax("syntax error at or near \"GROUP\"")),
         };
-        let (mut keys, mut sets) = (Vec::new(), vec![Vec::new()]);
+        let mut keys = Vec::new();
+        let mut sets = vec![Vec::new()];
         for item in items {
-            let own = self.in_place(Place::with_sets("GROUP BY"), |binder| {
+            let item_sets = self.in_place(Place::with_sets("GROUP BY"), |binder| {
                 binder.sets_of(item, list, &mut keys)
             })?;
-            if sets.len() * own.len() > SETS_MAX {
+            if sets.len() * item_sets.len() > SETS_MAX {
                 return too_many_sets();
             }
             sets = sets
                 .iter()
-                .flat_map(|set| own.iter().map(move |more| [&set[..], more].concat()))
+                .flat_map(|set| item_sets.iter().map(move |more| [&set[..], more].concat()))
                 .collect();
         }
         for set in &mut sets {
@@ -67,8 +68,8 @@ impl Binder<'_> {
         keys: &mut Vec<Expr>,
     ) -> SqlResult<Vec<Vec<usize>>> {
         let mut parts = |lists: &[Vec<ast::Expr>]| -> SqlResult<Vec<Vec<usize>>> {
-            let mut part = |own: &Vec<ast::Expr>| {
-                own.iter().map(|expr| self.key_of(expr, list, keys)).collect()
+            let mut part = |exprs: &Vec<ast::Expr>| {
+                exprs.iter().map(|expr| self.key_of(expr, list, keys)).collect()
             };
             lists.iter().map(&mut part).collect()
         };
@@ -87,7 +88,7 @@ impl Binder<'_> {
                 };
                 (0..1 << parts.len())
                     .rev()
-                    .map(|mask| chosen(mask).flat_map(|(_, own)| own.clone()).collect())
+                    .map(|mask| chosen(mask).flat_map(|(_, places)| places.clone()).collect())
                     .collect()
             }
             ast::Expr::GroupingSets(lists) => parts(lists)?,
@@ -108,7 +109,7 @@ impl Binder<'_> {
         let mut keys: Vec<usize> = Vec::new();
         for key in sets.flatten().flatten() {
             let place = list.place_named(key, "GROUP BY").ok().flatten();
-            let Some(place) = place.filter(|it| !keys.contains(it)) else { continue };
+            let Some(place) = place.filter(|place| !keys.contains(place)) else { continue };
             if self.is_input(key).unwrap_or(true) {
                 continue;
             }
@@ -141,7 +142,8 @@ impl Binder<'_> {
             true => self.expr(expr)?,
             false => self.listed_or_new(expr, list, "GROUP BY")?,
         };
-        let (key, level) = (self.known(key)?, self.level());
+        let key = self.known(key)?;
+        let level = self.level();
         let columns = key.columns();
         if level.aggregates.iter().any(|(col, _)| columns.contains(col)) {
             return error(
@@ -156,7 +158,7 @@ impl Binder<'_> {
             );
         }
         check_key(key.ty, "equality")?;
-        Ok(keys.iter().position(|own| *own == key).unwrap_or_else(|| {
+        Ok(keys.iter().position(|expr| *expr == key).unwrap_or_else(|| {
             keys.push(key);
             keys.len() - 1
         }))
@@ -175,7 +177,8 @@ impl Binder<'_> {
             keys.into_iter().map(|key| (self.key_column(&key), key)).collect();
         keys.iter().filter(|_| sets.len() > 1).for_each(|(col, _)| self.admit_null(*col));
         let mut calls = std::mem::take(&mut self.level().aggregates);
-        let (inputs, dependent) = (rel.defined(), self.dependent_columns(&keys, &sets));
+        let inputs = rel.defined();
+        let dependent = self.dependent_columns(&keys, &sets);
         let mut ungrouped = None;
         let mut grouped = |part: &Expr| {
             if let Some((col, key)) = keys.iter().find(|(_, key)| {
@@ -190,10 +193,10 @@ impl Binder<'_> {
             self.note_dependent(col);
             // All rows of a group have the same value, so any of them will do.
             let call = AggregateCall::plain("any_value", vec![part.clone()], part.ty);
-            let known = calls.iter().find(|(_, own)| *own == call).map(|(col, _)| *col);
-            let own = known.unwrap_or_else(|| self.key_column(part));
-            calls.extend(known.is_none().then_some((own, call)));
-            Some(Expr::column(own, part.ty))
+            let known = calls.iter().find(|(_, known)| *known == call).map(|(col, _)| *col);
+            let column = known.unwrap_or_else(|| self.key_column(part));
+            calls.extend(known.is_none().then_some((column, call)));
+            Some(Expr::column(column, part.ty))
         };
         above.into_iter().for_each(|expr| expr.replace(&mut grouped));
         if let Some(col) = ungrouped {
@@ -215,7 +218,7 @@ impl Binder<'_> {
                 found.map(|(col, _)| Expr::column(*col, part.ty))
             };
             cte.rel.replace(&mut renamed);
-            cte.outputs.iter_mut().for_each(|own| own.replace(&mut renamed));
+            cte.outputs.iter_mut().for_each(|expr| expr.replace(&mut renamed));
         }
         let set = (sets.len() > 1).then(|| self.new_column("set", PgType::Int4));
         let groupings = std::mem::take(&mut self.level().groupings).into_iter();
@@ -273,7 +276,7 @@ fn grouping_bits(
         return error(SqlState::GROUPING_ERROR, message);
     };
     let Some(set) = set else { return Ok(Expr::int(0)) };
-    let branch = |(number, own): (i32, &Vec<usize>)| {
+    let branch = |(number, grouped): (i32, &Vec<usize>)| {
         let is_it = Expr::test(
             Kind::Compare(CompareOp::Eq),
             [Expr::column(set, PgType::Int4), Expr::int(number)],
@@ -281,7 +284,9 @@ fn grouping_bits(
         [
             is_it,
             Expr::int(
-                places.iter().fold(0, |bits, place| bits << 1 | i32::from(!own.contains(place))),
+                places
+                    .iter()
+                    .fold(0, |bits, place| bits << 1 | i32::from(!grouped.contains(place))),
             ),
         ]
     };
@@ -294,5 +299,5 @@ fn grouping_bits(
 
 /// The values of some outputs.
 pub(super) fn values_of(outputs: &mut [Output]) -> impl Iterator<Item = &mut Expr> {
-    outputs.iter_mut().map(|own| &mut own.expr)
+    outputs.iter_mut().map(|output| &mut output.expr)
 }

@@ -93,7 +93,8 @@ impl Binder<'_> {
     /// The body in the place of a call; `None` if it is no single expression, or if it would then
     /// behave differently. A body with an error is left to fail when it is called.
     pub(super) fn inlined_call(&mut self, call: &RoutineCall, args: &[Expr]) -> Option<Expr> {
-        let (def, properties) = (&call.def, &call.def.properties);
+        let def = &call.def;
+        let properties = &call.def.properties;
         let is_plain = def.language == Language::Sql
             && !def.returns_set
             && !properties.is_security_definer
@@ -141,7 +142,8 @@ impl Binder<'_> {
         }
         body.replace(&mut |part| {
             let Kind::Param(at) = part.kind else { return None };
-            let (input, arg) = (binder.inputs[at], args[binder.inputs[at].variable].clone());
+            let input = binder.inputs[at];
+            let arg = args[binder.inputs[at].variable].clone();
             Some(match input.field {
                 Some(field) => Expr::new(Kind::Field(field), part.ty, vec![arg]),
                 None => arg,

@@ -43,11 +43,15 @@ impl<'t> Targets<'t> {
         names: &[ast::ObjectName],
         overriding: Overriding,
     ) -> SqlResult<Self> {
-        let (mut places, mut parts) = (Vec::new(), Vec::<(usize, Option<String>)>::new());
+        let mut places = Vec::new();
+        let mut parts = Vec::<(usize, Option<String>)>::new();
         for name in names {
             let place = place_of(def, &ast::ObjectName(name.0[..1].to_vec()))?;
-            let part = name.0.get(1).and_then(|own| own.as_ident()).map(|own| own.value.clone());
-            if parts.iter().any(|(own, other)| *own == place && (other.is_none() || part.is_none()))
+            let part =
+                name.0.get(1).and_then(|part| part.as_ident()).map(|ident| ident.value.clone());
+            if parts
+                .iter()
+                .any(|(known, other)| *known == place && (other.is_none() || part.is_none()))
             {
                 let message =
                     format!("column \"{}\" specified more than once", def.columns[place].name);
@@ -127,11 +131,12 @@ impl Binder<'_> {
                 bound.rel,
                 self.insert_row(
                     targets,
-                    bound.outputs.into_iter().map(|own| Some(own.expr)).collect(),
+                    bound.outputs.into_iter().map(|output| Some(output.expr)).collect(),
                 )?,
             ));
         };
-        let (first, mut rows) = (self.named.len(), Vec::with_capacity(values.rows.len()));
+        let first = self.named.len();
+        let mut rows = Vec::with_capacity(values.rows.len());
         self.define(query.with.as_ref())?;
         let place = Place { has_sets: values.rows.len() == 1, ..Place::list("VALUES") };
         for row in &values.rows {
@@ -146,7 +151,8 @@ impl Binder<'_> {
             return Ok((self.with_sets(Rel::default(), sets), rows.remove(0)));
         }
         let columns = targets.places.iter().map(|place| &targets.def.columns[*place]);
-        let columns: Vec<Col> = columns.map(|own| self.new_column(&own.name, own.ty)).collect();
+        let columns: Vec<Col> =
+            columns.map(|column| self.new_column(&column.name, column.ty)).collect();
         let given = columns.iter().map(|col| self.column(*col)).collect();
         Ok((Rel::leaf(Op::Values(columns, rows)), given))
     }
@@ -165,7 +171,9 @@ impl Binder<'_> {
                     values.push(self.value_or_default(cell, &targets.def.columns[*place])?)
                 }
                 None if super::expr::is_default(cell) => values.push(None),
-                None => values.extend(self.expanded(cell)?.into_iter().map(|own| Some(own.expr))),
+                None => {
+                    values.extend(self.expanded(cell)?.into_iter().map(|output| Some(output.expr)))
+                }
             }
         }
         targets.fit(values.len())?;
@@ -272,18 +280,20 @@ impl Binder<'_> {
         access: usize,
     ) -> SqlResult<Conflict> {
         let ast::OnConflict { conflict_target, action } = conflict;
-        let (def, target) = (&modify.table, conflict_target.as_ref());
+        let def = &modify.table;
+        let target = conflict_target.as_ref();
         if modify.leaves.is_empty() && written.bottom().is_view() && target.is_some() {
             return Err(no_arbiter());
         }
         let mut arbiters = Vec::new();
         for leaf in &modify.leaves {
             let indexes = leaf.def.indexes.iter();
-            let exclusion = indexes
-                .clone()
-                .find(|it| it.exclusion.is_some() && target.is_some_and(|by| names(by, it)));
+            let exclusion = indexes.clone().find(|index| {
+                index.exclusion.is_some() && target.is_some_and(|by| names(by, index))
+            });
             // A row must find those that the statement has written before it.
-            self.calls.may_write |= indexes.clone().any(|it| it.searched_exclusion().is_some());
+            self.calls.may_write |=
+                indexes.clone().any(|index| index.searched_exclusion().is_some());
             arbiters.push(match target {
                 _ if let Some(index) = exclusion => vec![as_arbiter(index, action)?],
                 Some(target) => self.arbiters(target, leaf, (written, access))?,
@@ -324,8 +334,8 @@ impl Binder<'_> {
         };
         self.level().items.push(item);
         let action = self.assignments(def, assignments)?;
-        let condition = selection.as_ref().map(|own| {
-            self.in_place(Place::plain("WHERE"), |binder| binder.condition(own, "WHERE"))
+        let condition = selection.as_ref().map(|expr| {
+            self.in_place(Place::plain("WHERE"), |binder| binder.condition(expr, "WHERE"))
         });
         let condition = condition.unwrap_or(Ok(Expr::boolean(true)))?;
         self.level().items.pop();
@@ -339,7 +349,8 @@ impl Binder<'_> {
         leaf: &RowShape,
         (written, access): (&Target, usize),
     ) -> SqlResult<Vec<IndexId>> {
-        let (def, named) = (&leaf.def, written.bottom());
+        let def = &leaf.def;
+        let named = written.bottom();
         let (parts, condition, is_written) = parts_of(target, named)?;
         let mut item = self.table_item(def, &leaf.row, None, u32::MAX);
         if is_written {
@@ -365,11 +376,11 @@ impl Binder<'_> {
             })
         };
         let fits = |index: &&IndexDef| {
-            let own: Vec<Expr> =
-                index.columns.iter().filter_map(|own| part(own.column)).map(bare).collect();
+            let parts: Vec<Expr> =
+                index.columns.iter().filter_map(|column| part(column.column)).map(bare).collect();
             let wanted: Vec<Expr> = wanted.iter().cloned().map(bare).collect();
-            own.iter().all(|part| wanted.contains(part))
-                && wanted.iter().all(|part| own.contains(part))
+            parts.iter().all(|part| wanted.contains(part))
+                && wanted.iter().all(|part| parts.contains(part))
                 && index
                     .predicate
                     .and_then(part)
@@ -407,14 +418,14 @@ impl Binder<'_> {
             .retain(|place| !names.is_empty() || table.columns[*place].generated.is_none());
         let columns: Vec<ColumnDef> =
             targets.places.iter().map(|place| table.columns[*place].clone()).collect();
-        if let Some(column) = columns.iter().find(|own| own.generated.is_some()) {
+        if let Some(column) = columns.iter().find(|column| column.generated.is_some()) {
             let message = format!("column \"{}\" is a generated column", column.name);
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
                 .with_detail("Generated columns cannot be used in COPY."));
         }
         let inputs: Vec<Col> = columns
             .iter()
-            .map(|own| self.new_column(&own.name, own.ty.without_modifier()))
+            .map(|column| self.new_column(&column.name, column.ty.without_modifier()))
             .collect();
         let given = inputs.iter().map(|col| Some(self.column(*col))).collect();
         let given = self.insert_row(&targets, given)?;
@@ -429,8 +440,8 @@ impl Binder<'_> {
         let mut source =
             Rel::leaf(Op::Input(inputs, crate::tree::InputRows::Supplied)).compute(values);
         if let Some(sql) = condition {
-            let (condition, item) =
-                (expression(sql)?, self.table_item(table, &row, None, u32::MAX));
+            let condition = expression(sql)?;
+            let item = self.table_item(table, &row, None, u32::MAX);
             let condition =
                 self.in_level(Place::stored("COPY FROM WHERE conditions"), |binder| {
                     binder.level().items.push(item);
@@ -498,7 +509,8 @@ fn parts_of(
             true,
         ));
     }
-    let name = |own: &ColumnDef| ast::Expr::Identifier(ast::Ident::with_quote('"', &own.name));
+    let name =
+        |column: &ColumnDef| ast::Expr::Identifier(ast::Ident::with_quote('"', &column.name));
     Ok((constraint_columns(def, &constraint)?.map(name).collect(), None, false))
 }
 

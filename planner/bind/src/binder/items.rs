@@ -156,7 +156,8 @@ impl Item {
         let Some(alias) = alias else { return Ok(self) };
         let name = folded(alias.name);
         if alias.columns.len() > self.columns.len() {
-            let (has, wants) = (self.columns.len(), alias.columns.len());
+            let has = self.columns.len();
+            let wants = alias.columns.len();
             let message = format!(
                 "table \"{name}\" has {has} columns available but {wants} columns specified"
             );
@@ -172,7 +173,9 @@ impl Item {
         let mut found = self.columns.iter().filter(|column| column.name == name);
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => ambiguous(name),
-            (first, _) => Ok(first.or_else(|| self.system.iter().find(|own| own.name == name))),
+            (first, _) => {
+                Ok(first.or_else(|| self.system.iter().find(|attribute| attribute.name == name)))
+            }
         }
     }
 }
@@ -191,7 +194,8 @@ pub(super) fn check_names(known: &[Item], more: &[Item]) -> SqlResult<()> {
         a.name == b.name && (a.schema.is_none() || b.schema.is_none() || a.schema == b.schema)
     };
     for item in more {
-        if let Some(name) = item.name.as_ref().filter(|_| known.iter().any(|own| clash(own, item)))
+        if let Some(name) =
+            item.name.as_ref().filter(|_| known.iter().any(|earlier| clash(earlier, item)))
         {
             let message = format!("table name \"{name}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message));

@@ -22,9 +22,10 @@ fn does_nothing(action: &MergeAction) -> bool {
     let is_mark = |name: &ast::ObjectName| name_parts(name) == [NOTHING];
     match action {
         MergeAction::Insert(insert) => insert.columns.iter().any(is_mark),
-        MergeAction::Update(update) => update.assignments.iter().any(
-            |own| matches!(&own.target, ast::AssignmentTarget::ColumnName(name) if is_mark(name)),
-        ),
+        MergeAction::Update(update) => {
+            let mut targets = update.assignments.iter().map(|assignment| &assignment.target);
+            targets.any(|to| matches!(to, ast::AssignmentTarget::ColumnName(name) if is_mark(name)))
+        }
         MergeAction::Delete { delete_token: _ } => false,
     }
 }
@@ -50,11 +51,11 @@ impl Binder<'_> {
         let on = self
             .in_place(Place::plain("JOIN conditions"), |binder| binder.condition(on, "JOIN/ON"))?;
         let presence = self.new_column("presence", PgType::Bool);
-        let (has_source, has_target) = (
-            self.column(presence).is_null().negated(),
-            self.column(target.key).is_null().negated(),
-        );
-        let (mut actions, mut closed, mut keeps) = (Vec::new(), Vec::new(), (false, false));
+        let has_source = self.column(presence).is_null().negated();
+        let has_target = self.column(target.key).is_null().negated();
+        let mut actions = Vec::new();
+        let mut closed = Vec::new();
+        let mut keeps = (false, false);
         for ast::MergeClause { clause_kind, predicate, action, when_token: _ } in clauses {
             let (items, case): (&[Item], _) = match clause_kind {
                 MergeClauseKind::Matched => {
@@ -78,7 +79,8 @@ impl Binder<'_> {
             self.level().items = items.to_vec();
             actions.push(self.merge_action(&written.def, (predicate.as_ref(), action), case)?);
         }
-        let (source, on) = (source.compute(vec![(presence, Expr::boolean(true))]), on.conjuncts());
+        let source = source.compute(vec![(presence, Expr::boolean(true))]);
+        let on = on.conjuncts();
         let source = match keeps {
             (false, false) => source.join(JoinKind::Inner, target.rel, on),
             (true, false) => source.join(JoinKind::Left, target.rel, on),
@@ -96,8 +98,9 @@ impl Binder<'_> {
         case: Expr,
     ) -> SqlResult<Action> {
         let place = Place::plain("MERGE WHEN conditions");
-        let own = predicate.map(|own| self.in_place(place, |binder| binder.condition(own, "WHEN")));
-        let condition = Expr::all([case].into_iter().chain(own.transpose()?).collect());
+        let when =
+            predicate.map(|expr| self.in_place(place, |binder| binder.condition(expr, "WHEN")));
+        let condition = Expr::all([case].into_iter().chain(when.transpose()?).collect());
         let action = match action {
             action if does_nothing(action) => {
                 // The statement reveals which rows exist.

@@ -339,7 +339,7 @@ impl<'a> Binder<'a> {
     #[recursive::recursive]
     fn declared_type(&self, expr: &Expr) -> PgType {
         let agreed = |branches: &mut dyn Iterator<Item = &Expr>| {
-            let is_same = branches.map(|own| self.declared_type(own)).all(|ty| ty == expr.ty);
+            let is_same = branches.map(|expr| self.declared_type(expr)).all(|ty| ty == expr.ty);
             if is_same { expr.ty } else { expr.ty.without_modifier() }
         };
         match &expr.kind {
@@ -347,10 +347,14 @@ impl<'a> Binder<'a> {
             Kind::Column(col) => self.facts[col.index()].declared,
             Kind::Cast { .. } | Kind::Field(_) | Kind::Operand(..) => expr.ty,
             Kind::Collate(_) => self.declared_type(&expr.args[0]),
-            Kind::Subquery(own) if own.value.ty == expr.ty => self.declared_type(&own.value),
+            Kind::Subquery(subquery) if subquery.value.ty == expr.ty => {
+                self.declared_type(&subquery.value)
+            }
             Kind::Call(call) if call.0.name == casts::FIT_NUMERIC => {
-                let number = |at: usize| expr.args[at].as_const().and_then(|it| it.int().ok());
-                let digits = [number(1), number(2)].map(|it| it.unwrap_or(i64::MAX));
+                let number =
+                    |at: usize| expr.args[at].as_const().and_then(|value| value.int().ok());
+                let digits =
+                    [number(1), number(2)].map(|digits_given| digits_given.unwrap_or(i64::MAX));
                 PgType::with_modifiers("numeric", &digits)
                     .ok()
                     .flatten()
@@ -358,10 +362,12 @@ impl<'a> Binder<'a> {
                     .unwrap_or(expr.ty)
             }
             Kind::Coalesce => agreed(&mut expr.args.iter()),
-            Kind::Call(own) if matches!(own.0.name, "greatest" | "least") => {
+            Kind::Call(function) if matches!(function.0.name, "greatest" | "least") => {
                 agreed(&mut expr.args.iter())
             }
-            Kind::Call(own) if matches!(own.0.name, "pg_subscript" | "pg_slice" | "pg_domain") => {
+            Kind::Call(function)
+                if matches!(function.0.name, "pg_subscript" | "pg_slice" | "pg_domain") =>
+            {
                 expr.ty
             }
             Kind::Case => agreed(&mut expr.args.iter().skip(1).step_by(2).chain(expr.args.last())),
@@ -421,7 +427,7 @@ impl<'a> Binder<'a> {
     /// A new column that holds the value of an expression.
     fn column_for(&mut self, name: &str, expr: &Expr) -> Col {
         let col = self.new_column(name, expr.ty);
-        let origin = expr.as_column().map_or((0, 0), |own| self.facts[own.index()].origin);
+        let origin = expr.as_column().map_or((0, 0), |col| self.facts[col.index()].origin);
         let declared = self.declared_type(expr);
         self.columns[col.index()].domain = self.domain_of(expr);
         let facts = &mut self.facts[col.index()];

@@ -49,17 +49,17 @@ pub struct Referring<'t> {
 /// The command that the body of a query is, if it writes.
 pub(super) fn written_by(body: &SetExpr) -> Option<&ast::Statement> {
     match body {
-        SetExpr::Insert(own)
-        | SetExpr::Update(own)
-        | SetExpr::Delete(own)
-        | SetExpr::Merge(own) => Some(own),
+        SetExpr::Insert(change)
+        | SetExpr::Update(change)
+        | SetExpr::Delete(change)
+        | SetExpr::Merge(change) => Some(change),
         _ => None,
     }
 }
 
 pub(super) fn place_of(table: &TableDef, name: &ast::ObjectName) -> SqlResult<usize> {
     let name = name_parts(name).into_iter().next().unwrap_or_default();
-    table.columns.iter().position(|own| !own.hidden && own.name == name).ok_or_else(|| {
+    table.columns.iter().position(|column| !column.hidden && column.name == name).ok_or_else(|| {
         let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
         SqlError::new(SqlState::UNDEFINED_COLUMN, message).about(Mention::Name, &name)
     })
@@ -67,7 +67,8 @@ pub(super) fn place_of(table: &TableDef, name: &ast::ObjectName) -> SqlResult<us
 
 /// `428C9` for a value of a column that always gets its own.
 pub(super) fn generated_always(column: &ColumnDef, message: String) -> SqlError {
-    let (error, name) = (SqlError::new(SqlState::GENERATED_ALWAYS, message), &column.name);
+    let error = SqlError::new(SqlState::GENERATED_ALWAYS, message);
+    let name = &column.name;
     match column.generated {
         Some(_) => error.with_detail(format!("Column \"{name}\" is a generated column.")),
         None => error.with_detail(format!(
@@ -128,7 +129,10 @@ impl Binder<'_> {
         name: &[String],
         event: TriggerEvent,
     ) -> SqlResult<(Target, Option<Opened>)> {
-        let mut tables = self.visible_variables().into_iter().flat_map(|it| it.transition_tables());
+        let mut tables = self
+            .visible_variables()
+            .into_iter()
+            .flat_map(|variables| variables.transition_tables());
         if let Some(table) = tables.find(|table| matches!(name, [only] if *only == table.name)) {
             let message = format!(
                 "relation \"{}\" cannot be the target of a modifying statement",
@@ -191,7 +195,8 @@ impl Binder<'_> {
         target: &Target,
         old: (Vec<Col>, Col),
     ) -> SqlResult<Modify> {
-        let (table, bottom) = (&target.def, target.bottom());
+        let table = &target.def;
+        let bottom = target.bottom();
         let leaves = if bottom.is_view() { Vec::new() } else { self.leaves(bottom) };
         let shape = |leaf| match command {
             Command::Delete => self.index_shape(leaf),
@@ -244,8 +249,8 @@ impl Binder<'_> {
                     [self.column(target.key), self.extra_parameter(PgType::Bytea)],
                 )
             }
-            Some(own) => {
-                self.in_place(Place::plain("WHERE"), |binder| binder.condition(own, "WHERE"))?
+            Some(predicate) => {
+                self.in_place(Place::plain("WHERE"), |binder| binder.condition(predicate, "WHERE"))?
             }
         };
         Ok(rel.filter(condition.conjuncts()))
@@ -278,7 +283,8 @@ impl Binder<'_> {
         def: &TableDef,
         list: &[ast::Assignment],
     ) -> SqlResult<Action> {
-        let (mut shared, mut all) = (Vec::new(), Vec::<(usize, Expr)>::new());
+        let mut shared = Vec::new();
+        let mut all = Vec::<(usize, Expr)>::new();
         for ast::Assignment { target, value } in list {
             let names = match target {
                 ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
@@ -296,7 +302,7 @@ impl Binder<'_> {
             })?;
             for (place, value) in places.into_iter().zip(values) {
                 let column = &def.columns[place];
-                if all.iter().any(|(own, _)| *own == place) {
+                if all.iter().any(|(known, _)| *known == place) {
                     return Err(SqlError::syntax(format!(
                         "multiple assignments to same column \"{}\"",
                         column.name
@@ -348,13 +354,14 @@ impl Binder<'_> {
             ast::Expr::Tuple(items) if items.len() == places.len() => items
                 .iter()
                 .zip(places)
-                .map(|(own, place)| self.value_or_default(own, &def.columns[*place]))
+                .map(|(expr, place)| self.value_or_default(expr, &def.columns[*place]))
                 .collect::<SqlResult<_>>()?,
             ast::Expr::Subquery(query) => {
                 let super::query::Bound { rel, outputs, .. } = self.subquery(query)?;
-                let value = self.numbered_row(outputs.into_iter().map(|own| own.expr).collect())?;
-                let (ty, subquery) =
-                    (value.ty, Subquery { kind: SubqueryKind::Scalar, rel, value });
+                let value =
+                    self.numbered_row(outputs.into_iter().map(|output| output.expr).collect())?;
+                let ty = value.ty;
+                let subquery = Subquery { kind: SubqueryKind::Scalar, rel, value };
                 let col = self.new_column("row", ty);
                 shared.push((col, Expr::new(Kind::Subquery(Box::new(subquery)), ty, Vec::new())));
                 let row = self.column(col);
@@ -386,7 +393,8 @@ impl Binder<'_> {
         list: Option<&[ast::SelectItem]>,
     ) -> SqlResult<Writing> {
         let Some(list) = list else { return Ok((modify, Vec::new())) };
-        let (def, access) = (&modify.table, self.unread_access(modify.table.id));
+        let def = &modify.table;
+        let access = self.unread_access(modify.table.id);
         let [old, new] =
             [&modify.old, &modify.new].map(|row| self.table_item(def, row, Some(access), u32::MAX));
         // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
@@ -415,25 +423,25 @@ impl Binder<'_> {
 
         for (name, item, row) in [("old", old, &modify.old), ("new", new, &modify.new)] {
             let item = Item { presence: key.map(|place| row[place]), ..item };
-            if items.iter().all(|own| own.name.as_deref() != Some(name)) {
+            if items.iter().all(|item| item.name.as_deref() != Some(name)) {
                 items.push(Item { name: Some(name.to_owned()), is_joined: true, ..item });
             }
         }
         let mut outputs =
             self.in_place(Place::list("RETURNING"), |binder| binder.select_list(list))?.outputs;
-        for own in &mut outputs {
-            own.expr = self.known(std::mem::take(&mut own.expr))?;
+        for output in &mut outputs {
+            output.expr = self.known(std::mem::take(&mut output.expr))?;
         }
         let values = self.as_declared(outputs.clone())?;
-        for (own, value) in outputs.iter_mut().zip(&values) {
+        for (output, value) in outputs.iter_mut().zip(&values) {
             // Readers of the result see it in the declared type.
-            let col = self.column_for(&own.name, &own.expr);
-            self.columns[col.index()].ty = self.declared_type(&own.expr);
+            let col = self.column_for(&output.name, &output.expr);
+            self.columns[col.index()].ty = self.declared_type(&output.expr);
             debug_assert_eq!(
                 value.ty.without_modifier(),
                 self.columns[col.index()].ty.without_modifier()
             );
-            own.expr = self.column(col);
+            output.expr = self.column(col);
         }
         modify.returning = Some(values);
         Ok((modify, outputs))
@@ -447,7 +455,8 @@ impl Binder<'_> {
     ) -> SqlResult<Bound> {
         let target = self.open_table(table, None, Rights::REFERENCES)?;
         let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
-        let (mut conditions, mut values) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
+        let mut values = Vec::new();
         for (place, types) in places.iter().zip(types) {
             let column = self.column(target.columns[*place]);
             let column = self.convert(column, types.searched(), false)?;
@@ -456,7 +465,8 @@ impl Binder<'_> {
         }
         let source = target.rel.filter(conditions);
         for (place, types) in places.into_iter().zip(types) {
-            let (column, new) = (&table.columns[place], self.extra_parameter(types.parent));
+            let column = &table.columns[place];
+            let new = self.extra_parameter(types.parent);
             values.push((
                 place,
                 match action {
@@ -466,9 +476,10 @@ impl Binder<'_> {
                 },
             ));
         }
-        let (command, own) = match action {
+        let (command, change) = match action {
             Referential::NoAction | Referential::Restrict => {
-                let (count, offset) = (Expr::int(1), Expr::null(PgType::Int8));
+                let count = Expr::int(1);
+                let offset = Expr::null(PgType::Int8);
                 let rel = source.then(Op::Limit { count, offset, ties: Vec::new() });
                 return self.finish(
                     Body::Query(Query { rel, outputs: Vec::new() }),
@@ -483,7 +494,7 @@ impl Binder<'_> {
         };
         let modify =
             self.new_modify(command, &Target::table(table), (target.columns, target.key))?;
-        let modify = self.with_triggers(Modify { source, actions: vec![own], ..modify })?;
+        let modify = self.with_triggers(Modify { source, actions: vec![change], ..modify })?;
         self.finish(Body::Modify(Box::new(modify)), None, None)
     }
 }

@@ -130,7 +130,8 @@ impl Binder<'_> {
 
     /// The parts of the qualifier of a `*`, which is noted.
     pub(super) fn starred(&mut self, qualifier: &ast::ObjectName) -> Vec<String> {
-        let (name, at) = (name_parts(qualifier), at_name(qualifier));
+        let name = name_parts(qualifier);
+        let at = at_name(qualifier);
         if self.takes_notes()
             && let Ok(item) = self.item(&name).cloned()
         {

@@ -46,13 +46,14 @@ fn negated_if(is_negated: bool, expr: Expr) -> Expr {
 
 /// Whether an operator of `pg_trgm` is meant. Numbers have `%` too, and `tsquery` has `<->`.
 fn are_texts(symbol: &str, operands: [&Expr; 2]) -> bool {
-    let is_word = |own: &Expr| own.as_arg().text().is_some_and(|text| text.parse::<f64>().is_err());
-    let decides = |own: &&Expr| match symbol {
-        _ if own.ty != PgType::Unknown => true,
-        "%" => is_word(own),
+    let is_word =
+        |expr: &Expr| expr.as_arg().text().is_some_and(|text| text.parse::<f64>().is_err());
+    let decides = |expr: &&Expr| match symbol {
+        _ if expr.ty != PgType::Unknown => true,
+        "%" => is_word(expr),
         _ => symbol != "<->",
     };
-    operands.iter().all(|own| is_text(own.ty)) && operands.iter().any(decides)
+    operands.iter().all(|expr| is_text(expr.ty)) && operands.iter().any(decides)
 }
 
 /// An operand of a comparison: a row constructor is compared field by field.
@@ -134,7 +135,8 @@ impl Binder<'_> {
                 }
             }
             (left, right, _) => {
-                let (left, right) = (self.side_value(left)?, self.side_value(right)?);
+                let left = self.side_value(left)?;
+                let right = self.side_value(right)?;
                 self.operator(&symbol, left, right)
             }
         }
@@ -163,7 +165,7 @@ impl Binder<'_> {
     /// `LIKE`, `ILIKE` and the operators of regular expressions, without their negation.
     fn pattern_match(&mut self, written: &str, value: Expr, pattern: Expr) -> SqlResult<Expr> {
         let symbol = written.trim_start_matches('!');
-        let is_bytes = |own: &Expr| matches!(own.ty, PgType::Bytea | PgType::Unknown);
+        let is_bytes = |expr: &Expr| matches!(expr.ty, PgType::Bytea | PgType::Unknown);
         if symbol == "~~"
             && is_bytes(&value)
             && is_bytes(&pattern)
@@ -196,7 +198,7 @@ impl Binder<'_> {
         if ignores_case {
             args = args
                 .into_iter()
-                .map(|own| self.call("lower", vec![own]))
+                .map(|expr| self.call("lower", vec![expr]))
                 .collect::<SqlResult<_>>()?;
         }
         self.call("like", args)
@@ -221,9 +223,9 @@ impl Binder<'_> {
             }
         };
         let ty = comparable(&left.as_arg(), &right.as_arg(), symbol)?.without_modifier();
-        let mut side = |own: Expr| match Comparator::of(own.ty, ty) {
-            Some(_) => Ok(own),
-            None => self.convert(own, ty, false).map(|own| relabelled(own, ty)),
+        let mut side = |expr: Expr| match Comparator::of(expr.ty, ty) {
+            Some(_) => Ok(expr),
+            None => self.convert(expr, ty, false).map(|converted| relabelled(converted, ty)),
         };
         Ok([side(left)?, side(right)?])
     }
@@ -270,26 +272,26 @@ impl Binder<'_> {
             Ok(negated_if(name.contains("NOT"), Expr::test(Kind::Same, args)))
         };
         match expr {
-            E::IsTrue(own) => truth(own, "IS TRUE", Datum::Bool(true)),
-            E::IsNotTrue(own) => truth(own, "IS NOT TRUE", Datum::Bool(true)),
-            E::IsFalse(own) => truth(own, "IS FALSE", Datum::Bool(false)),
-            E::IsNotFalse(own) => truth(own, "IS NOT FALSE", Datum::Bool(false)),
-            E::IsUnknown(own) => truth(own, "IS UNKNOWN", Datum::Null),
-            E::IsNotUnknown(own) => truth(own, "IS NOT UNKNOWN", Datum::Null),
-            E::IsNull(own) => self.null_test(own, true),
-            E::IsNotNull(own) => self.null_test(own, false),
+            E::IsTrue(operand) => truth(operand, "IS TRUE", Datum::Bool(true)),
+            E::IsNotTrue(operand) => truth(operand, "IS NOT TRUE", Datum::Bool(true)),
+            E::IsFalse(operand) => truth(operand, "IS FALSE", Datum::Bool(false)),
+            E::IsNotFalse(operand) => truth(operand, "IS NOT FALSE", Datum::Bool(false)),
+            E::IsUnknown(operand) => truth(operand, "IS UNKNOWN", Datum::Null),
+            E::IsNotUnknown(operand) => truth(operand, "IS NOT UNKNOWN", Datum::Null),
+            E::IsNull(operand) => self.null_test(operand, true),
+            E::IsNotNull(operand) => self.null_test(operand, false),
             E::IsDistinctFrom(left, right) => self.same(left, right, false).map(Expr::negated),
             E::IsNotDistinctFrom(left, right) => self.same(left, right, false),
             E::Between { expr, negated, low, high } => {
-                self.between(expr, low, high).map(|own| negated_if(*negated, own))
+                self.between(expr, low, high).map(|expr| negated_if(*negated, expr))
             }
             E::InList { expr, list, negated } => {
-                self.in_list(expr, list).map(|own| negated_if(*negated, own))
+                self.in_list(expr, list).map(|expr| negated_if(*negated, expr))
             }
             E::InSubquery { expr, subquery, negated } => {
                 let left = self.fields_or_value(expr)?;
                 self.quantified_query(left, "=", subquery, SubqueryKind::Any, false)
-                    .map(|own| negated_if(*negated, own))
+                    .map(|expr| negated_if(*negated, expr))
             }
             E::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.quantified(left, &symbol_of(compare_op), right, false)
@@ -310,8 +312,11 @@ impl Binder<'_> {
                 escape_char.as_ref(),
             ),
             E::SimilarTo { negated, expr, pattern, escape_char } => {
-                let (value, mut args) = (self.expr(expr)?, vec![self.expr(pattern)?]);
-                args.extend(escape_char.as_ref().map(|own| self.literal(&own.value)).transpose()?);
+                let value = self.expr(expr)?;
+                let mut args = vec![self.expr(pattern)?];
+                args.extend(
+                    escape_char.as_ref().map(|literal| self.literal(&literal.value)).transpose()?,
+                );
                 let pattern = self.call("similar_to_escape", args)?;
                 self.operator(if *negated { "!~" } else { "~" }, value, pattern)
             }
@@ -338,7 +343,8 @@ impl Binder<'_> {
         if is_any {
             return self.quantified(value, symbol, pattern, false);
         }
-        let (value, mut pattern) = (self.expr(value)?, self.expr(pattern)?);
+        let value = self.expr(value)?;
+        let mut pattern = self.expr(pattern)?;
         if let Some(escape) = escape {
             let args = vec![pattern, self.literal(&escape.value)?];
             pattern = self.call("pg_like_escape", args)?;
@@ -355,7 +361,7 @@ impl Binder<'_> {
 
     /// A row is NULL if all its fields are, and not NULL if none is.
     fn null_test(&mut self, operand: &ast::Expr, is_null: bool) -> SqlResult<Expr> {
-        let test = |own: Expr| negated_if(!is_null, own.is_null());
+        let test = |expr: Expr| negated_if(!is_null, expr.is_null());
         match self.side(operand)? {
             Side::Fields(fields) => Ok(Expr::all(fields.into_iter().map(test).collect())),
             Side::Value(row) if RowType::in_type(row.ty).is_some() => {
@@ -372,7 +378,7 @@ impl Binder<'_> {
             (left, right) => (vec![self.side_value(left)?], vec![self.side_value(right)?]),
         };
         check_lengths(&left, &right)?;
-        let is_vector = |it: &Expr| matches!(it.ty, PgType::Simple(Simple::Vector(_)));
+        let is_vector = |expr: &Expr| matches!(expr.ty, PgType::Simple(Simple::Vector(_)));
         if is_operator && left.iter().chain(&right).any(is_vector) {
             return self.call("cosine_distance", [left, right].concat());
         }
@@ -395,17 +401,19 @@ impl Binder<'_> {
             Ok(Expr::all(vec![above, binder.binary(value, &BinaryOperator::LtEq, high)?]))
         };
         // PostgreSQL evaluates the value once for each bound. Nested, that takes exponential time.
-        let is_nested = |own: &ast::Expr| match own {
+        let is_nested = |expr: &ast::Expr| match expr {
             ast::Expr::Between { expr: _, negated: _, low: _, high: _ } => {
                 std::ops::ControlFlow::Break(())
             }
             _ => std::ops::ControlFlow::Continue(()),
         };
         if symmetric.is_none() && quorate_syntax::walk::expressions(value, is_nested).is_break() {
-            let (value, low, high) = (self.expr(value)?, self.expr(low)?, self.expr(high)?);
-            return share(vec![value], |own| {
-                let above = self.compare(CompareOp::Ge, own[0].clone(), low)?;
-                Ok(Expr::all(vec![above, self.compare(CompareOp::Le, own[0].clone(), high)?]))
+            let value = self.expr(value)?;
+            let low = self.expr(low)?;
+            let high = self.expr(high)?;
+            return share(vec![value], |shared| {
+                let above = self.compare(CompareOp::Ge, shared[0].clone(), low)?;
+                Ok(Expr::all(vec![above, self.compare(CompareOp::Le, shared[0].clone(), high)?]))
             });
         }
         let mut ranges = vec![within(self, low, high)?];
@@ -419,10 +427,12 @@ impl Binder<'_> {
             Side::Fields(fields) => {
                 return share(fields, |fields| {
                     let equal = |item| match self.side(item)? {
-                        Side::Fields(own) => self.compare_rows(CompareOp::Eq, fields.clone(), own),
-                        Side::Value(own) => {
+                        Side::Fields(others) => {
+                            self.compare_rows(CompareOp::Eq, fields.clone(), others)
+                        }
+                        Side::Value(other) => {
                             let row = self.numbered_row(fields.clone())?;
-                            self.compare(CompareOp::Eq, row, own)
+                            self.compare(CompareOp::Eq, row, other)
                         }
                     };
                     Ok(Expr::any(list.iter().map(equal).collect::<SqlResult<_>>()?))
@@ -480,7 +490,8 @@ impl Binder<'_> {
             let left = self.fields_or_value(left)?;
             return self.quantified_query(left, symbol, query, SubqueryKind::Any, is_all);
         }
-        let (value, array) = (self.expr(left)?, self.expr(right)?);
+        let value = self.expr(left)?;
+        let array = self.expr(right)?;
         let element = match element_of(array.ty) {
             Some(element) => element,
             None if array.ty == PgType::Unknown => PgType::Unknown,
@@ -551,7 +562,7 @@ impl Binder<'_> {
         is_all: bool,
     ) -> SqlResult<Expr> {
         let Bound { rel, outputs, .. } = self.subquery(query)?;
-        let right: Vec<Expr> = outputs.into_iter().map(|own| own.expr).collect();
+        let right: Vec<Expr> = outputs.into_iter().map(|output| output.expr).collect();
         if left.len() > 1 && matches!(right.as_slice(), [one] if RowType::in_type(one.ty).is_some())
         {
             left = vec![self.numbered_row(left)?];
@@ -571,18 +582,19 @@ impl Binder<'_> {
         kind: SubqueryKind,
         is_all: bool,
     ) -> SqlResult<Expr> {
-        let (mut args, mut operands) = (Vec::new(), Vec::new());
-        for (own, other) in left.into_iter().zip(&right) {
-            let own = match comparison(symbol) {
-                Some(_) => self.comparable(symbol, own, other.clone()).map(|[own, _]| own)?,
-                None => self.known(own)?,
+        let mut args = Vec::new();
+        let mut operands = Vec::new();
+        for (field, other) in left.into_iter().zip(&right) {
+            let comparable = match comparison(symbol) {
+                Some(_) => self.comparable(symbol, field, other.clone()).map(|[expr, _]| expr)?,
+                None => self.known(field)?,
             };
             operands.push(Expr::new(
                 Kind::Operand(Scope::Construct, args.len()),
-                own.ty,
+                comparable.ty,
                 Vec::new(),
             ));
-            args.push(own);
+            args.push(comparable);
         }
         let test = match (comparison(symbol), right.len()) {
             (_, 1) => self.operator(symbol, operands.remove(0), right.remove(0))?,

@@ -72,7 +72,8 @@ impl Candidate {
         {
             return None;
         }
-        let (def, wanted) = (Arc::clone(def), Vec::new());
+        let def = Arc::clone(def);
+        let wanted = Vec::new();
         let mut candidate =
             Self { def, places, is_spread, element: None, compatible: None, wanted };
         candidate.substitute(written)?;
@@ -148,9 +149,16 @@ impl Candidate {
     }
 
     /// Of two candidates that want the same types, the lower rank is chosen.
-    fn rank(&self) -> (bool, bool) {
-        (self.def.inputs().any(|argument| argument.ty.is_polymorphic()), self.is_spread)
+    fn rank(&self) -> Rank {
+        let is_polymorphic = self.def.inputs().any(|argument| argument.ty.is_polymorphic());
+        Rank { is_polymorphic, is_spread: self.is_spread }
     }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_polymorphic: bool,
+    is_spread: bool,
 }
 
 /// The routine that a call means; `None` if none fits.
@@ -190,7 +198,9 @@ pub(super) fn chosen(
     }
     let mut best = all.into_iter();
     match (best.next(), best.next()) {
-        (Some(first), second) if second.as_ref().is_none_or(|it| first.rank() < it.rank()) => {
+        (Some(first), second)
+            if second.as_ref().is_none_or(|candidate| first.rank() < candidate.rank()) =>
+        {
             Ok(Some(first))
         }
         _ => {

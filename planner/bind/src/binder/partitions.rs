@@ -17,13 +17,16 @@ impl Binder<'_> {
         def: &TableDef,
         row: &[Col],
     ) -> SqlResult<Option<Expr>> {
-        let (catalog, mut table, mut all) = (self.context.catalog, def, Vec::new());
+        let catalog = self.context.catalog;
+        let mut table = def;
+        let mut all = Vec::new();
         while let Some(of) = &table.partition_of
             && let Some(parent) = catalog.table_by_id(of.parent)
             && let Some(by) = &parent.partitioning
         {
             let key = |sql: &String| {
-                let (place, item) = ("partition key expressions", self.row_item(def, row));
+                let place = "partition key expressions";
+                let item = self.row_item(def, row);
                 self.fixed_expr((sql, place), item, Self::declared_value)
             };
             let keys: Vec<Expr> = by.keys.iter().map(key).collect::<SqlResult<_>>()?;
@@ -60,7 +63,8 @@ impl Binder<'_> {
                 Ok(Expr::all(all))
             }
             Bound::List(values) => {
-                let (mut alternatives, mut listed) = (Vec::new(), Vec::new());
+                let mut alternatives = Vec::new();
+                let mut listed = Vec::new();
                 for sql in values {
                     match self.bound_value(sql, &keys[0])? {
                         Expr { kind: Kind::Const(Datum::Null), ty: _, args: _ } => {

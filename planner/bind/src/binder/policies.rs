@@ -69,7 +69,8 @@ impl Binder<'_> {
             );
             return error(SqlState::INSUFFICIENT_PRIVILEGE, message);
         }
-        let (def, columns) = (Arc::clone(def), columns.to_vec());
+        let def = Arc::clone(def);
+        let columns = columns.to_vec();
         Ok(Some(Secured { def, role, role_of, columns, key: None, leaf }))
     }
 
@@ -97,7 +98,7 @@ impl Binder<'_> {
     ) -> SqlResult<()> {
         if let Some(row) = self.secured_rows.get(&key).cloned() {
             let all = self.conditions(&row, command, false)?.into_iter();
-            restrict(rel, key, &mut all.flat_map(|(_, it)| it.conjuncts()).collect());
+            restrict(rel, key, &mut all.flat_map(|(_, expr)| expr.conjuncts()).collect());
         }
         Ok(())
     }
@@ -110,7 +111,8 @@ impl Binder<'_> {
         command: PolicyCommand,
         is_new: bool,
     ) -> SqlResult<Vec<(Option<String>, Expr)>> {
-        let (mut permissive, mut restrictive) = (Vec::new(), Vec::new());
+        let mut permissive = Vec::new();
+        let mut restrictive = Vec::new();
         for policy in self.context.catalog.policies(&row.def, row.role, command) {
             let PolicyDef { using, check, name, .. } = policy;
             let Some(sql) = check.as_ref().filter(|_| is_new).or(using.as_ref()) else { continue };
@@ -147,7 +149,7 @@ impl Binder<'_> {
             kind => matches!(kind, Kind::Subquery(_)),
         };
         // It would admit the rows that the role could see then.
-        if self.purpose.past && bound.as_ref().is_ok_and(|it| it.contains(&may_read)) {
+        if self.purpose.past && bound.as_ref().is_ok_and(|expr| expr.contains(&may_read)) {
             let name = row.def.name.local();
             let error =
                 SqlError::unsupported(format_args!("AS OF SYSTEM TIME on table \"{name}\""));
@@ -170,9 +172,11 @@ impl Binder<'_> {
         };
         let old = self.secured_rows.get(&modify.key).cloned();
         let old = old.unwrap_or_else(|| Secured { columns: modify.old.clone(), ..new.clone() });
-        let (is_merge, mut tests) = (modify.command == Command::Merge, Vec::new());
+        let is_merge = modify.command == Command::Merge;
+        let mut tests = Vec::new();
         let has = |effect| modify.actions.iter().any(|action| action.effect == effect);
-        let upserts = modify.conflict.iter().any(|it| it.action.effect == Effect::Update);
+        let upserts =
+            modify.conflict.iter().any(|conflict| conflict.action.effect == Effect::Update);
         if has(Effect::Insert) {
             tests.push((Guarded::Proposed, Insert));
             tests.extend((is_read && !is_merge).then_some((Guarded::Proposed, Select)));

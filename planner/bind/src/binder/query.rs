@@ -36,8 +36,11 @@ impl Bound {
     }
 
     pub fn into_item(self) -> (Rel, Item) {
-        let columns =
-            self.outputs.into_iter().map(|own| Attribute::new(own.name, own.expr)).collect();
+        let columns = self
+            .outputs
+            .into_iter()
+            .map(|output| Attribute::new(output.name, output.expr))
+            .collect();
         (self.rel, Item { stored: self.stored, ..Item::new(None, columns) })
     }
 }
@@ -140,7 +143,7 @@ impl Binder<'_> {
     pub(super) fn with_known_types(&mut self, mut bound: Bound) -> SqlResult<Bound> {
         let mut values = Vec::new();
         for Output { name, expr } in
-            bound.outputs.iter_mut().filter(|own| own.expr.ty == PgType::Unknown)
+            bound.outputs.iter_mut().filter(|output| output.expr.ty == PgType::Unknown)
         {
             let value = self.known(std::mem::take(expr))?;
             let col = self.column_for(name, &value);
@@ -199,9 +202,9 @@ impl Binder<'_> {
             let item = binder.adopt(Item { name: Some(name.to_owned()), ..item });
             binder.level().items.push(item);
             let finish = binder.order_and_distinct(tail, None, &mut list)?;
-            let is_listed = |own: &ast::OrderByExpr| {
+            let is_listed = |expr: &ast::OrderByExpr| {
                 matches!(
-                    super::expr::unnested(&own.expr),
+                    super::expr::unnested(&expr.expr),
                     ast::Expr::Identifier(_) | ast::Expr::Value(_)
                 )
             };
@@ -225,7 +228,7 @@ impl Binder<'_> {
         for (number, row) in listed.iter().enumerate() {
             let mut cells = Vec::new();
             for cell in &row.content {
-                cells.extend(self.expanded(cell)?.into_iter().map(|own| own.expr));
+                cells.extend(self.expanded(cell)?.into_iter().map(|output| output.expr));
             }
             if number == 0 {
                 columns.resize(cells.len(), Vec::new());
@@ -257,13 +260,13 @@ impl Binder<'_> {
     ) -> SqlResult<(Vec<Expr>, Output)> {
         let declared: Vec<PgType> = values
             .iter()
-            .map(|own| if own.ty == PgType::Unknown { own.ty } else { self.declared_type(own) })
+            .map(|expr| if expr.ty == PgType::Unknown { expr.ty } else { self.declared_type(expr) })
             .collect();
         let domain = self.shared_domain(&values);
         let (values, ty) = self.unify(what, values)?;
         let col = self.new_column(&name, ty);
         self.columns[col.index()].domain = domain;
-        if declared.iter().all(|own| *own == ty) {
+        if declared.iter().all(|known| *known == ty) {
             self.facts[col.index()].declared = ty;
         }
         Ok((values, Output { name, expr: self.column(col) }))
@@ -294,7 +297,8 @@ impl Binder<'_> {
         let op = Op::SetOperation(operator, columns_of(&outputs), lists);
         let mut rel = Rel { op, inputs: vec![left.rel, right.rel] };
         if is_distinct {
-            rel = rel.then(Op::Distinct(outputs.iter().map(|own| own.expr.clone()).collect()));
+            rel =
+                rel.then(Op::Distinct(outputs.iter().map(|output| output.expr.clone()).collect()));
         }
         Ok(Bound {
             rel,
@@ -305,5 +309,5 @@ impl Binder<'_> {
 }
 
 pub(super) fn columns_of(outputs: &[Output]) -> Vec<Col> {
-    outputs.iter().filter_map(|own| own.expr.as_column()).collect()
+    outputs.iter().filter_map(|output| output.expr.as_column()).collect()
 }

@@ -88,8 +88,8 @@ impl<'a> Binder<'a> {
     /// Locking a row needs the privilege to update its table, and the views that lead to it.
     pub(super) fn lock_access(&mut self, access: usize) {
         let Access { need, through, .. } = &self.accesses[access];
-        let (need, through) =
-            (Need { rights: Rights::UPDATE, columns: Some(Vec::new()), ..need.clone() }, *through);
+        let need = Need { rights: Rights::UPDATE, columns: Some(Vec::new()), ..need.clone() };
+        let through = *through;
         self.accesses.push(Access { need, is_needed: true, through: None });
         through.into_iter().for_each(|view| self.lock_access(view));
     }
@@ -120,7 +120,7 @@ impl<'a> Binder<'a> {
             }
             [table] => (path.collect(), table),
             [schema, table] if schema == TEMPORARY => {
-                (path.filter(|own| is_temporary(own)).collect(), table)
+                (path.filter(|schema| is_temporary(schema)).collect(), table)
             }
             [schema, table] => (vec![schema], table),
             [database, rest @ ..] if rest.len() == 2 => {
@@ -136,7 +136,8 @@ impl<'a> Binder<'a> {
     }
 
     pub(super) fn find_relation(&self, name: &[String]) -> SqlResult<Relation<'a>> {
-        let (catalog, (schemas, table)) = (&**self.context.catalog, self.schemas_for(name)?);
+        let catalog = &**self.context.catalog;
+        let (schemas, table) = self.schemas_for(name)?;
         for schema in schemas {
             let full = QualifiedName::new(schema, table);
             let found = catalog
@@ -147,7 +148,8 @@ impl<'a> Binder<'a> {
                 return Ok(found);
             }
             if let Some(query) = self.context.system.view(schema, table) {
-                let (schema, name) = (schema.to_owned(), table.to_owned());
+                let schema = schema.to_owned();
+                let name = table.to_owned();
                 return Ok(Relation::SystemView { schema, name, query });
             }
             if let Some(found) = self.context.system.table(schema, table, &self.context)? {
@@ -162,7 +164,8 @@ impl<'a> Binder<'a> {
 
     /// The oid of a relation of any kind. Knowing it needs no privilege.
     pub(super) fn relation_oid(&self, name: &[String]) -> SqlResult<Option<u32>> {
-        let (catalog, (schemas, table)) = (&**self.context.catalog, self.schemas_for(name)?);
+        let catalog = &**self.context.catalog;
+        let (schemas, table) = self.schemas_for(name)?;
         if let [.., schema, _] = name
             && schema != TEMPORARY
             && !catalog.has_schema(schema)
@@ -176,9 +179,11 @@ impl<'a> Binder<'a> {
             let full = QualifiedName::new(schema, table);
             let id = catalog
                 .table(&full)
-                .map(|own| own.id)
-                .or_else(|| catalog.view(&full).map(|own| own.id));
-            let oid = id.or_else(|| catalog.sequence(&full).map(|own| own.id)).map(ObjectId::oid);
+                .map(|table| table.id)
+                .or_else(|| catalog.view(&full).map(|view| view.id));
+            let oid = id
+                .or_else(|| catalog.sequence(&full).map(|sequence| sequence.id))
+                .map(ObjectId::oid);
             let oid =
                 oid.or_else(|| catalog.index(&full).map(|(table, index)| table.index_oid(index)));
             oid.or_else(|| self.context.system.oid(table).filter(|_| schema == "pg_catalog"))
@@ -205,7 +210,8 @@ impl<'a> Binder<'a> {
                 let Opened { rel, item, .. } =
                     self.open_table(def, alias.as_deref(), Rights::SELECT)?;
                 // The caller applies the alias to the item, which then remembers the hidden name.
-                let (schema, name) = (def.name.schema(), def.name.local());
+                let schema = def.name.schema();
+                let name = def.name.local();
                 Ok((
                     rel,
                     Item { name: Some(name.to_owned()), schema: Some(schema.to_owned()), ..item },
@@ -227,9 +233,13 @@ impl<'a> Binder<'a> {
 
     /// Records a dependency, and returns the size of the relation as the reader knows it.
     pub(super) fn note_read(&mut self, id: ObjectId, size: u32) -> u32 {
-        let size =
-            self.reader.known.iter().find(|(own, _)| *own == id).map_or(size, |(_, known)| *known);
-        if self.reader.depth == 0 && self.reads.iter().all(|(own, _)| *own != id) {
+        let size = self
+            .reader
+            .known
+            .iter()
+            .find(|(known, _)| *known == id)
+            .map_or(size, |(_, known)| *known);
+        if self.reader.depth == 0 && self.reads.iter().all(|(known, _)| *known != id) {
             self.reads.push((id, size));
         }
         size
@@ -245,7 +255,8 @@ impl<'a> Binder<'a> {
     ) -> SqlResult<Opened> {
         def.check_usable()?;
         let def = TableDef::readable(def);
-        let (schema, local) = (def.name.schema(), def.name.local());
+        let schema = def.name.schema();
+        let local = def.name.local();
         let name = alias.unwrap_or(local);
         let access = self.require(def.id, Rights::SELECT, Some(Vec::new()));
         if rights != Rights::SELECT {
@@ -253,8 +264,8 @@ impl<'a> Binder<'a> {
             self.target_reads.push(access);
         }
         let columns = self.row_columns(&def, name);
-        let (key, oid) =
-            (self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid));
+        let key = self.new_column("key", ROW_KEY);
+        let oid = self.new_column("tableoid", PgType::Oid);
         let rel = match def.partitioning {
             Some(_) => self.partitions(&def, &columns, [key, oid])?,
             None => self.scan(&def, alias, &columns, [key, oid])?,
@@ -287,12 +298,12 @@ impl<'a> Binder<'a> {
 
     /// New columns for a row of a table.
     pub(super) fn row_columns(&mut self, def: &TableDef, name: &str) -> Vec<Col> {
-        let column = |own: &ColumnDef| {
-            let col = self.new_column(&format!("{name}.{}", own.name), own.ty);
+        let column = |column: &ColumnDef| {
+            let col = self.new_column(&format!("{name}.{}", column.name), column.ty);
             self.columns[col.index()].domain =
-                own.domain.as_ref().and_then(|domain| ObjectId::of_oid(domain.oid));
+                column.domain.as_ref().and_then(|domain| ObjectId::of_oid(domain.oid));
             let facts = &mut self.facts[col.index()];
-            (facts.declared, facts.origin) = (own.ty, (def.id.oid(), def.column_number(own)));
+            (facts.declared, facts.origin) = (column.ty, (def.id.oid(), def.column_number(column)));
             col
         };
         def.columns.iter().map(column).collect()
@@ -306,12 +317,15 @@ impl<'a> Binder<'a> {
         access: Option<usize>,
         next: u32,
     ) -> Item {
-        let visible =
-            def.columns.iter().zip(columns).filter(|(own, _)| !own.hidden && own.id.0 < next);
-        let attribute = |(own, col): (&ColumnDef, &Col)| Attribute {
-            name: own.name.clone(),
+        let visible = def
+            .columns
+            .iter()
+            .zip(columns)
+            .filter(|(column, _)| !column.hidden && column.id.0 < next);
+        let attribute = |(column, col): (&ColumnDef, &Col)| Attribute {
+            name: column.name.clone(),
             expr: self.column(*col),
-            guard: access.map(|access| (access, own.id)),
+            guard: access.map(|access| (access, column.id)),
             source: None,
         };
         let key =
@@ -334,7 +348,9 @@ impl<'a> Binder<'a> {
         columns: &[Col],
         [key, oid]: [Col; 2],
     ) -> SqlResult<Rel> {
-        if def.materialized.as_ref().is_some_and(|own| !own.populated) && !self.purpose.fills {
+        if def.materialized.as_ref().is_some_and(|materialized| !materialized.populated)
+            && !self.purpose.fills
+        {
             let message = format!("materialized view \"{}\" has not been populated", def.name);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
@@ -345,7 +361,7 @@ impl<'a> Binder<'a> {
             Arc::make_mut(&mut def).indexes.retain(|index| index.id == IndexId::PRIMARY);
         }
         let parts = self.readable_parts(&mut def, columns);
-        let own = Expr::oid(def.id);
+        let table_oid = Expr::oid(def.id);
         let table = Table {
             def,
             alias: alias.map(str::to_owned),
@@ -353,13 +369,13 @@ impl<'a> Binder<'a> {
             key: Some(key),
             parts,
         };
-        Ok(Rel::leaf(Op::Table(Box::new(table))).compute(vec![(oid, own)]))
+        Ok(Rel::leaf(Op::Table(Box::new(table))).compute(vec![(oid, table_oid)]))
     }
 
     /// The tables that hold the rows of a table.
     pub(super) fn leaves(&self, def: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
         let mut all = self.context.catalog.with_partitions(def);
-        all.retain(|own| own.partitioning.is_none());
+        all.retain(|table| table.partitioning.is_none());
         all
     }
 
@@ -370,15 +386,16 @@ impl<'a> Binder<'a> {
         columns: &[Col],
         extra: [Col; 2],
     ) -> SqlResult<Rel> {
-        let (mut inputs, mut lists) = (Vec::new(), Vec::new());
+        let mut inputs = Vec::new();
+        let mut lists = Vec::new();
         for leaf in self.leaves(def).iter().map(TableDef::readable) {
             leaf.check_usable()?;
-            let own = self.row_columns(&leaf, leaf.name.local());
+            let leaf_columns = self.row_columns(&leaf, leaf.name.local());
             let own_extra =
                 [self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid)];
             let value = |column: &ColumnDef| {
                 let place = leaf.columns.iter().position(|other| other.name == column.name);
-                place.map_or(Expr::null(column.ty), |place| self.column(own[place]))
+                place.map_or(Expr::null(column.ty), |place| self.column(leaf_columns[place]))
             };
             lists.push(
                 def.columns
@@ -387,7 +404,7 @@ impl<'a> Binder<'a> {
                     .chain(own_extra.map(|col| self.column(col)))
                     .collect(),
             );
-            inputs.push(self.scan(&leaf, None, &own, own_extra)?);
+            inputs.push(self.scan(&leaf, None, &leaf_columns, own_extra)?);
         }
         Ok(Rel {
             op: Op::SetOperation(SetOperator::Append, [columns, &extra].concat(), lists),
@@ -405,12 +422,12 @@ impl<'a> Binder<'a> {
             return error(SqlState::STATEMENT_TOO_COMPLEX, "views are nested too deeply");
         }
         let reader = Reader {
-            role_of: view.filter(|own| !own.security_invoker).map(|own| own.id),
+            role_of: view.filter(|view| !view.security_invoker).map(|view| view.id),
             path: public_alone(),
             is_stored: true,
             is_fixed: false,
             is_resolved: true,
-            known: view.map(|own| own.reads.clone()).unwrap_or_default(),
+            known: view.map(|view| view.reads.clone()).unwrap_or_default(),
             first_level: self.levels.len(),
             first_named: self.named.len(),
             depth: self.reader.depth + 1,
@@ -430,7 +447,8 @@ impl<'a> Binder<'a> {
             ..Attribute::new(&def.name, self.column(col))
         };
         item.columns = view.columns.iter().zip(columns).take(count).map(attribute).collect();
-        let (schema, name) = (view.name.schema(), view.name.local());
+        let schema = view.name.schema();
+        let name = view.name.local();
         (item.name, item.schema) = (Some(name.to_owned()), Some(schema.to_owned()));
         Ok((rel, item))
     }
@@ -451,7 +469,8 @@ impl<'a> Binder<'a> {
             rel = rel.then(Op::Barrier);
         }
         // The view's own columns, so that a client sees them as the view's.
-        let (inner, mut values) = (std::mem::take(&mut item.columns), Vec::new());
+        let inner = std::mem::take(&mut item.columns);
+        let mut values = Vec::new();
         for (number, (def, attribute)) in (1..).zip(view.columns.iter().zip(inner)) {
             let value = self.as_view_column(attribute.expr, def)?;
             let col = self.column_for(&format!("{}.{}", view.name.local(), def.name), &value);
@@ -468,7 +487,8 @@ impl<'a> Binder<'a> {
         let oid = Expr::oid(def.id);
         let mut place =
             |is_called| self.call(SEQUENCE_PLACE, vec![oid.clone(), Expr::boolean(is_called)]);
-        let (last, called) = (place(false)?, place(true)?);
+        let last = place(false)?;
+        let called = place(true)?;
         let row = vec![
             last,
             Expr::constant(Datum::Int(0), PgType::Int8),
@@ -489,7 +509,7 @@ impl<'a> Binder<'a> {
     /// The number of a relation's rows changes without the catalog, so it is looked up for each
     /// row.
     fn with_estimated_rows(&mut self, rel: Rel, item: &mut Item) -> SqlResult<Rel> {
-        let place = |name: &str| item.columns.iter().position(|own| own.name == name);
+        let place = |name: &str| item.columns.iter().position(|attribute| attribute.name == name);
         let found = [("reltuples", "oid", -1), ("n_live_tup", "relid", 0)]
             .into_iter()
             .find_map(|(rows, oid, unknown)| Some((place(rows)?, place(oid)?, unknown)));
@@ -516,7 +536,8 @@ impl<'a> Binder<'a> {
     fn open_system(&mut self, schema: String, table: Arc<SystemTable>) -> SqlResult<(Rel, Item)> {
         let mut item =
             Item { schema: Some(schema), ..Item::new(Some(table.name.clone()), Vec::new()) };
-        let (mut columns, oid) = (Vec::new(), self.context.system.oid(&table.name).unwrap_or(0));
+        let mut columns = Vec::new();
+        let oid = self.context.system.oid(&table.name).unwrap_or(0);
         for (place, (name, ty)) in table.columns.iter().enumerate() {
             let col = self.new_column(&format!("{}.{name}", table.name), *ty);
             item.columns.push(Attribute::new(name, self.column(col)));
@@ -531,12 +552,12 @@ impl<'a> Binder<'a> {
         self.shows_statistics |= table.name == "pg_stats";
         let rel = Rel::leaf(Op::System(table, columns));
         let mut rel = self.with_estimated_rows(rel, &mut item)?;
-        if let Some(guard) = item.columns.pop_if(|own| own.name == SystemTable::GUARD) {
+        if let Some(guard) = item.columns.pop_if(|attribute| attribute.name == SystemTable::GUARD) {
             let column = item
                 .columns
                 .iter()
-                .find(|own| own.name == "column_name")
-                .map_or(Expr::text(""), |own| own.expr.clone());
+                .find(|attribute| attribute.name == "column_name")
+                .map_or(Expr::text(""), |attribute| attribute.expr.clone());
             rel = rel.filter(vec![self.call(IS_ACCESSIBLE, vec![guard.expr, column])?]);
         }
         Ok((rel.compute(vec![(col, Expr::constant(Datum::Int(oid.into()), PgType::Oid))]), item))

@@ -50,8 +50,8 @@ fn is_hidden(name: &[String], written: &Arguments, candidate: &Candidate) -> boo
 
 /// The type of the rows that a list of columns declares, if there is one.
 fn listed_type(def: &RoutineDef, columns: Columns<'_>) -> SqlResult<Option<PgType>> {
-    let (is_record, has_outputs) =
-        (def.result == RoutineType::Pseudo(Pseudo::Record), def.outputs().next().is_some());
+    let is_record = def.result == RoutineType::Pseudo(Pseudo::Record);
+    let has_outputs = def.outputs().next().is_some();
     let why = match columns {
         Some([]) if is_record && !has_outputs => "is required for functions returning \"record\"",
         Some([]) | None => return Ok(None),
@@ -71,7 +71,8 @@ impl Binder<'_> {
         name: &ast::ObjectName,
         written: &Arguments,
     ) -> SqlResult<Option<Candidate>> {
-        let (parts, catalog) = (name_parts(name), self.context.catalog);
+        let parts = name_parts(name);
+        let catalog = self.context.catalog;
         let is_marked = marked_overload(&parts).is_some();
         let routines = match is_marked {
             true => Vec::from_iter(catalog.stored_routine(&parts)),
@@ -132,8 +133,8 @@ impl Binder<'_> {
     pub(super) fn call_statement(mut self, written: &ast::Function) -> SqlResult<Bound> {
         let (call, args, outputs) = self.in_level(Place::stored("CALL arguments"), |binder| {
             let call = Call::of(written)?;
-            let (name, written) =
-                (name_parts(call.name).join("."), binder.arguments("", call.args)?);
+            let name = name_parts(call.name).join(".");
+            let written = binder.arguments("", call.args)?;
             let Some(found) = binder.routine(call.name, &written)? else {
                 return error(
                     SqlState::UNDEFINED_FUNCTION,
@@ -148,12 +149,19 @@ impl Binder<'_> {
                 return Err(error.with_hint("To call a function, use SELECT."));
             }
             let param = |place| {
-                let (_, value) =
-                    found.places.iter().zip(written.values()).find(|(it, _)| **it == place)?;
+                let (_, value) = found
+                    .places
+                    .iter()
+                    .zip(written.values())
+                    .find(|(given, _)| **given == place)?;
                 if let Kind::Param(param) = value.kind { Some(param) } else { None }
             };
-            let outputs =
-                found.def.arguments.iter().enumerate().filter(|(_, it)| it.mode.is_output());
+            let outputs = found
+                .def
+                .arguments
+                .iter()
+                .enumerate()
+                .filter(|(_, argument)| argument.mode.is_output());
             let outputs = outputs.map(|(place, _)| param(place)).collect();
             binder.with_inputs(&found, &written, None).map(|(call, args)| (call, args, outputs))
         })?;
@@ -178,8 +186,8 @@ impl Binder<'_> {
         let call = self.single("result", value);
         let outputs = self.all_fields(self.column(call.column)).ok();
         let results = outputs.as_ref().map(|outputs| self.results(outputs));
-        let (rel, outputs) =
-            (Rel::leaf(Op::Sets(vec![call], None)), self.as_declared(outputs.unwrap_or_default())?);
+        let rel = Rel::leaf(Op::Sets(vec![call], None));
+        let outputs = self.as_declared(outputs.unwrap_or_default())?;
         Ok(Bound {
             procedure: Some(procedure),
             ..self.finish(Body::Query(Query { rel, outputs }), results, None)?
@@ -201,8 +209,10 @@ impl Binder<'_> {
         written: &Arguments,
         columns: Columns<'_>,
     ) -> SqlResult<(RoutineCall, Vec<Expr>)> {
-        let (def, catalog) = (Arc::clone(&found.def), self.context.catalog);
-        let (mut types, mut args) = (Vec::new(), Vec::new());
+        let def = Arc::clone(&found.def);
+        let catalog = self.context.catalog;
+        let mut types = Vec::new();
+        let mut args = Vec::new();
         let collation = self.shared_collation(written.values());
         let collated = |ty: PgType| ty.with_collated_texts(collation);
         for (place, argument) in def.arguments.iter().enumerate() {

@@ -49,7 +49,7 @@ impl Binder<'_> {
     /// Records that the columns of an item are those of the current query's rows.
     pub(super) fn adopt(&mut self, item: Item) -> Item {
         let level = self.levels.len() - 1;
-        for column in item.columns.iter().filter_map(|own| own.expr.as_column()) {
+        for column in item.columns.iter().filter_map(|attribute| attribute.expr.as_column()) {
             self.facts[column.index()].level = level;
         }
         item
@@ -75,8 +75,8 @@ impl Binder<'_> {
     pub(super) fn column_in(level: &Level, name: &str) -> SqlResult<Option<Attribute>> {
         let mut found = None;
         for item in level.items.iter().filter(|item| !item.is_joined) {
-            if let Some(own) = item.find(name)?
-                && found.replace(own).is_some()
+            if let Some(attribute) = item.find(name)?
+                && found.replace(attribute).is_some()
             {
                 return ambiguous(name);
             }
@@ -96,7 +96,7 @@ impl Binder<'_> {
         };
         let is_it = |item: &&Item| {
             item.name.as_ref() == Some(table)
-                && schema.is_none_or(|own| item.schema.as_ref() == Some(own))
+                && schema.is_none_or(|schema| item.schema.as_ref() == Some(schema))
         };
         for level in self.open_levels() {
             let mut found = level.items.iter().filter(is_it);
@@ -119,7 +119,7 @@ impl Binder<'_> {
             let table = name.last().map_or("", String::as_str);
             let mut items = self.levels.iter().flat_map(|level| &level.items);
             let message = match items.any(|item| {
-                [&item.name, &item.hidden_name].iter().any(|own| own.as_deref() == Some(table))
+                [&item.name, &item.hidden_name].iter().any(|name| name.as_deref() == Some(table))
             }) {
                 true => format!("invalid reference to FROM-clause entry for table \"{table}\""),
                 false => format!("missing FROM-clause entry for table \"{table}\""),
@@ -174,21 +174,28 @@ impl Binder<'_> {
         if let Some(value) = &item.value {
             return Ok(value.clone());
         }
-        let fields = item.columns.iter().map(|own| (own.name.clone(), self.read(own))).collect();
-        let is_named = |ty: &RowType| ty.has_names(item.columns.iter().map(|it| it.name.as_str()));
+        let fields = item
+            .columns
+            .iter()
+            .map(|attribute| (attribute.name.clone(), self.read(attribute)))
+            .collect();
+        let is_named = |ty: &RowType| {
+            ty.has_names(item.columns.iter().map(|attribute| attribute.name.as_str()))
+        };
         let row = match item.row_type.filter(is_named) {
             Some(ty) => self.row_of_type(fields, ty, false)?,
             None => self.row(fields)?,
         };
         let Some(presence) = item.presence else { return Ok(row) };
-        let (ty, is_missing) = (row.ty, self.column(presence).is_null());
+        let ty = row.ty;
+        let is_missing = self.column(presence).is_null();
         Ok(Expr::new(Kind::Case, ty, vec![is_missing, Expr::null(ty), row]))
     }
 
     /// A composite value of an anonymous type.
     pub(super) fn row(&mut self, fields: Vec<(String, Expr)>) -> SqlResult<Expr> {
-        let ty = |own: &Expr| {
-            if own.ty == PgType::Unknown { PgType::Text } else { own.ty.without_modifier() }
+        let ty = |expr: &Expr| {
+            if expr.ty == PgType::Unknown { PgType::Text } else { expr.ty.without_modifier() }
         };
         let types: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), ty(value))).collect();
         let ty = self.anonymous_type(types)?;

@@ -35,9 +35,12 @@ impl Listed<'_> {
         Ok(match (unnested(expr), super::literals::signed_number(expr)) {
             (ast::Expr::Identifier(name), _) => {
                 let name = folded(name);
-                let mut named = self.outputs.iter().enumerate().filter(|(_, own)| own.name == name);
+                let mut named =
+                    self.outputs.iter().enumerate().filter(|(_, output)| output.name == name);
                 let first = named.next();
-                if named.any(|(_, own)| first.is_some_and(|(_, first)| first.expr != own.expr)) {
+                if named
+                    .any(|(_, output)| first.is_some_and(|(_, first)| first.expr != output.expr))
+                {
                     return Err(SqlError::new(
                         SqlState::AMBIGUOUS_COLUMN,
                         format!("{clause} \"{name}\" is ambiguous"),
@@ -63,10 +66,10 @@ impl Listed<'_> {
                 return Err(SqlError::syntax(format!("non-integer constant in {clause}")));
             }
             // Bound twice, a subquery would have other columns and so not be equal to itself.
-            (own, _) => self
+            (wanted, _) => self
                 .written
                 .iter()
-                .position(|written| written.is_some_and(|other| unnested(other) == own)),
+                .position(|written| written.is_some_and(|other| unnested(other) == wanted)),
         })
     }
 
@@ -151,7 +154,7 @@ impl Binder<'_> {
         self.note_star(at, &columns);
         Ok(columns
             .iter()
-            .map(|own| Output { name: own.name.clone(), expr: self.read(own) })
+            .map(|attribute| Output { name: attribute.name.clone(), expr: self.read(attribute) })
             .collect())
     }
 
@@ -190,7 +193,7 @@ impl Binder<'_> {
         let mut list = self.select_list(select.projection)?;
         let having = select
             .having
-            .map(|own| self.in_place(Place::HAVING, |binder| binder.condition(own, "HAVING")));
+            .map(|expr| self.in_place(Place::HAVING, |binder| binder.condition(expr, "HAVING")));
         let mut having = having.transpose()?;
         let qualify = select.qualify.map(|condition| self.qualify(condition, select.projection));
         let mut qualify = qualify.transpose()?;
@@ -243,7 +246,8 @@ impl Binder<'_> {
         distinct: Option<&ast::Distinct>,
         list: &mut Listed<'_>,
     ) -> SqlResult<Finish> {
-        let (mut order, mut sorted) = (Vec::new(), Vec::new());
+        let mut order = Vec::new();
+        let mut sorted = Vec::new();
         for item in tail.order {
             let (expr, direction) = order_item(item)?;
             let expr = self.listed_or_new(expr, list, "ORDER BY")?;
@@ -257,19 +261,20 @@ impl Binder<'_> {
                 for output in values_of(&mut list.outputs) {
                     *output = self.known(std::mem::take(output))?;
                 }
-                if !sorted.iter().all(|key| list.outputs.iter().any(|own| own.expr == *key)) {
+                if !sorted.iter().all(|key| list.outputs.iter().any(|output| output.expr == *key)) {
                     return invalid(
                         "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
                     );
                 }
-                Some((list.outputs.iter().map(|own| own.expr.clone()).collect(), false))
+                Some((list.outputs.iter().map(|output| output.expr.clone()).collect(), false))
             }
             Some(ast::Distinct::On(items)) => {
-                let key = |own| {
-                    self.listed_or_new(own, list, "DISTINCT ON").and_then(|own| self.known(own))
+                let key = |expr| {
+                    self.listed_or_new(expr, list, "DISTINCT ON")
+                        .and_then(|bound| self.known(bound))
                 };
                 let keys: Vec<Expr> = items.iter().map(key).collect::<SqlResult<_>>()?;
-                let leading = sorted.iter().take_while(|own| keys.contains(own)).count();
+                let leading = sorted.iter().take_while(|expr| keys.contains(expr)).count();
                 for key in keys.iter().filter(|key| !sorted[..leading].contains(key)) {
                     if leading < sorted.len() {
                         return invalid(
@@ -309,7 +314,8 @@ impl Binder<'_> {
         if tail.order.is_empty() && !keys.is_empty() || keys.iter().any(|key| has_set(key)) {
             rel = self.with_sets(rel, std::mem::take(&mut sets));
         }
-        let (mut early, mut late) = (Vec::new(), Vec::new());
+        let mut early = Vec::new();
+        let mut late = Vec::new();
         for Output { name, expr } in &mut outputs {
             let is_late =
                 !sets.is_empty() && has_set(expr) || expr.is_volatile() || expr.has_subquery();
@@ -362,15 +368,18 @@ impl Binder<'_> {
         {
             return;
         }
-        let known =
-            values.iter().find(|(_, own)| own == expr).filter(|_| may_share).map(|(col, _)| *col);
+        let known = values
+            .iter()
+            .find(|(_, known)| known == expr)
+            .filter(|_| may_share)
+            .map(|(col, _)| *col);
         let col = known.unwrap_or_else(|| self.column_for(name, expr));
         let value = std::mem::replace(expr, self.column(col));
         values.extend(known.is_none().then_some((col, value)));
     }
 
     fn limited(&mut self, rel: Rel, tail: &Tail<'_>, ties: Vec<Expr>) -> SqlResult<Rel> {
-        let tied = tail.count.as_ref().and_then(|own| super::calls::argument_of(own, WITH_TIES));
+        let tied = tail.count.as_ref().and_then(|expr| super::calls::argument_of(expr, WITH_TIES));
         if tied.is_some() && ties.is_empty() {
             return Err(SqlError::syntax("WITH TIES cannot be specified without ORDER BY clause"));
         }
@@ -380,10 +389,8 @@ impl Binder<'_> {
             self.refuse_own_columns(&value, clause)?;
             self.argument(value, PgType::Int8, clause)
         };
-        let (offset, count) = (
-            bind(tail.offset, "OFFSET")?,
-            bind(tied.as_deref().or(tail.count.as_deref()), "LIMIT")?,
-        );
+        let offset = bind(tail.offset, "OFFSET")?;
+        let count = bind(tied.as_deref().or(tail.count.as_deref()), "LIMIT")?;
         Ok(match (&tail.count, tail.offset) {
             (None, None) => rel,
             _ => rel.then(Op::Limit {
@@ -409,7 +416,7 @@ impl Binder<'_> {
                 .iter()
                 .filter(|item| item.name.is_some() && (table.is_none() || item.name == table));
             let items: Vec<Stored> = items.map(|item| item.stored.clone()).collect();
-            if let Some(what) = obstacle.or(items.iter().find_map(|own| own.obstacle)) {
+            if let Some(what) = obstacle.or(items.iter().find_map(|stored| stored.obstacle)) {
                 let message = match what.starts_with("the ") {
                     true => format!("{word} cannot be applied to {what}"),
                     false => format!("{word} is not allowed with {what}"),
@@ -422,18 +429,18 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
                     .about(Mention::Relation, table));
             }
-            for row in items.iter().flat_map(|own| &own.rows) {
+            for row in items.iter().flat_map(|stored| &stored.rows) {
                 self.lock_access(row.access);
                 self.admit(&mut rel, row.key, PolicyCommand::Update)?;
                 self.locks = self.locks.max(Some(strength));
                 let key = self.column(row.key);
-                match locks.iter_mut().find(|(own, _)| *own == key) {
-                    Some((_, own)) => {
-                        own.strength = own.strength.max(strength);
-                        own.wait = if [own.wait, wait].contains(&LockWait::NoWait) {
+                match locks.iter_mut().find(|(expr, _)| *expr == key) {
+                    Some((_, held)) => {
+                        held.strength = held.strength.max(strength);
+                        held.wait = if [held.wait, wait].contains(&LockWait::NoWait) {
                             LockWait::NoWait
                         } else {
-                            own.wait.max(wait)
+                            held.wait.max(wait)
                         };
                     }
                     None => locks.push((key, RowLock::of_query(strength, wait))),
@@ -485,8 +492,8 @@ impl Binder<'_> {
 
 /// Takes the calls of window functions out of a query, as one operator for each window.
 fn window_operators(level: &mut Level) -> Vec<Op> {
-    let (keys, mut calls) =
-        (std::mem::take(&mut level.window_keys), std::mem::take(&mut level.windows));
+    let keys = std::mem::take(&mut level.window_keys);
+    let mut calls = std::mem::take(&mut level.windows);
     let mut operators = Vec::from_iter((!keys.is_empty()).then_some(Op::Compute(keys)));
     while let Some((_, window, _)) = calls.last().cloned() {
         let over_it = calls.extract_if(.., |(_, other, _)| *other == window);

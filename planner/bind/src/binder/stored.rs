@@ -75,7 +75,7 @@ impl Binder<'_> {
         let call =
             if matches!(value.kind, Kind::Cast { .. }) { &mut value.args[0] } else { &mut value };
         if column.identity.is_some()
-            && matches!(call.kind, Kind::Call(own) if own.0.name == NEXTVAL)
+            && matches!(call.kind, Kind::Call(function) if function.0.name == NEXTVAL)
         {
             *call = self.call(NEXT_IDENTITY, std::mem::take(&mut call.args))?;
         }
@@ -122,7 +122,9 @@ impl Binder<'_> {
         def: &mut Arc<TableDef>,
         row: &[Col],
     ) -> Vec<(ColumnId, Expr)> {
-        let (mut parts, calls, access_count) = (Vec::new(), self.calls, self.accesses.len());
+        let mut parts = Vec::new();
+        let calls = self.calls;
+        let access_count = self.accesses.len();
         for part in &def.computed {
             let bound = self.index_part(def, row, part).ok();
             let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
@@ -146,7 +148,8 @@ impl Binder<'_> {
     /// All that is computed and checked for a row of a table.
     pub(super) fn row_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
         let row = self.row_columns(def, def.name.local());
-        let (mut generated, mut checks) = (Vec::new(), Vec::new());
+        let mut generated = Vec::new();
+        let mut checks = Vec::new();
         for (place, column) in def.columns.iter().enumerate() {
             if let Some(sql) = &column.generated {
                 let item = self.row_item(def, &row);
@@ -159,7 +162,8 @@ impl Binder<'_> {
             let Some(domain) = &column.domain else { continue };
             let value = self.column(row[place]);
             for (domain, name, condition) in self.domain_conditions(&value, domain, &domain.name)? {
-                let (name, kind) = (name.to_owned(), CheckKind::Domain(domain.to_owned()));
+                let name = name.to_owned();
+                let kind = CheckKind::Domain(domain.to_owned());
                 checks.push(Check { name, kind, condition });
             }
         }
@@ -175,7 +179,8 @@ impl Binder<'_> {
                 condition: condition(&check.sql)?,
             });
         }
-        let (bound, parts) = (self.partition_bound(def, &row)?, self.index_parts(def, &row)?);
+        let bound = self.partition_bound(def, &row)?;
+        let parts = self.index_parts(def, &row)?;
         Ok(RowShape {
             def: Arc::clone(def),
             row,
@@ -190,7 +195,9 @@ impl Binder<'_> {
     /// All that is computed for a stored row, to find its entries in the indexes.
     pub(super) fn index_shape(&mut self, def: &Arc<TableDef>) -> SqlResult<RowShape> {
         let (def, row) = (Arc::clone(def), self.row_columns(def, def.name.local()));
-        let (parts, generated, checks) = (self.index_parts(&def, &row)?, Vec::new(), Vec::new());
+        let parts = self.index_parts(&def, &row)?;
+        let generated = Vec::new();
+        let checks = Vec::new();
         Ok(RowShape {
             def,
             row,

@@ -60,12 +60,12 @@ impl Binder<'_> {
         self.refuse_sets_since(0, "functions in FROM")?;
         let own_name = outputs
             .first()
-            .and_then(|own| own.first())
+            .and_then(|outputs| outputs.first())
             .filter(|_| name == ROWS_FROM)
-            .map_or(&name, |own| &own.name)
+            .map_or(&name, |output| &output.name)
             .clone();
         let own_name = own_name.rsplit('.').next().unwrap_or_default().to_owned();
-        let alias = alias.filter(|own| own.name.value != UNNAMED_RECORD);
+        let alias = alias.filter(|alias| alias.name.value != UNNAMED_RECORD);
         let is_scalar = calls.len() == 1
             && outputs[0].len() == 1
             && outputs[0][0].expr.as_column() == Some(calls[0].column);
@@ -78,8 +78,10 @@ impl Binder<'_> {
             values.extend(expr.as_column().is_none().then_some((col, expr)));
             columns.push(Attribute::new(name, self.column(col)));
         }
-        let value =
-            columns.first().filter(|_| is_scalar && !is_numbered).map(|own| own.expr.clone());
+        let value = columns
+            .first()
+            .filter(|_| is_scalar && !is_numbered)
+            .map(|attribute| attribute.expr.clone());
         let number = is_numbered.then(|| self.new_column("ordinality", PgType::Int8));
         columns.extend(number.map(|col| Attribute::new("ordinality", self.column(col))));
         let item = Item { value, ..Item::new(Some(own_name), columns) };
@@ -126,7 +128,7 @@ impl Binder<'_> {
     fn routine_rows(&mut self, written: &ast::ObjectName, value: Expr) -> SqlResult<Called> {
         let mut name = super::expr::name_parts(written).pop().unwrap_or_default();
         if let Kind::Routine(call) = &value.kind
-            && let Some(output) = call.def.outputs().find_map(|it| it.name.as_ref())
+            && let Some(output) = call.def.outputs().find_map(|argument| argument.name.as_ref())
         {
             name.clone_from(output);
         }
@@ -191,7 +193,7 @@ impl Binder<'_> {
             ("populate_record", [base, source]) => (Some(base), source),
             _ => return Ok(None),
         };
-        let ty = base.and_then(|own| RowType::in_type(own.ty));
+        let ty = base.and_then(|expr| RowType::in_type(expr.ty));
         let def = ty.map(RowType::def);
         let fields = def.as_ref().map_or(defined, |def| &def.fields);
         if fields.is_empty() {
@@ -210,7 +212,7 @@ impl Binder<'_> {
             false => self.single(name, source),
         };
         let row = self.populated(
-            base.filter(|own| RowType::in_type(own.ty).is_some()),
+            base.filter(|expr| RowType::in_type(expr.ty).is_some()),
             self.column(call.column),
             fields,
         )?;
@@ -238,14 +240,14 @@ impl Binder<'_> {
             source = self.set_in_list(&format!("{kind}_array_elements"), vec![source])?;
         }
         let ty = args[0].ty;
-        super::sharing::share(vec![args.remove(0), source], |own| {
+        super::sharing::share(vec![args.remove(0), source], |shared| {
             let def = RowType::in_type(ty).map(RowType::def);
             let fields = def.as_ref().map_or(&[][..], |def| &def.fields);
-            let fields = self.populated(Some(&own[0]), own[1].clone(), fields)?;
+            let fields = self.populated(Some(&shared[0]), shared[1].clone(), fields)?;
             let domains = RowType::in_type(ty).map(|ty| self.domains_of_fields(ty));
             let row =
                 Expr::new(Kind::Row, ty, self.in_domains(fields, &domains.unwrap_or_default())?);
-            Ok(Expr::new(Kind::Case, ty, vec![own[1].clone().is_null(), own[0].clone(), row]))
+            Ok(Expr::new(Kind::Case, ty, vec![shared[1].clone().is_null(), shared[0].clone(), row]))
         })
     }
 
@@ -261,21 +263,21 @@ impl Binder<'_> {
             let member = self.call("pg_json_get", vec![object.clone(), Expr::text(name)])?;
             let text = self.call("pg_json_text", vec![object.clone(), Expr::text(name)])?;
             let value = match RowType::in_type(*ty) {
-                Some(own) => Expr::new(
+                Some(row_type) => Expr::new(
                     Kind::Row,
                     *ty,
-                    self.populated(None, member.clone(), &own.def().fields)?,
+                    self.populated(None, member.clone(), &row_type.def().fields)?,
                 ),
                 None if matches!(ty, PgType::Json | PgType::Jsonb) => {
                     self.convert(member.clone(), *ty, false)?
                 }
                 None if element_of(*ty).is_some() => self
                     .call("pg_json_items", vec![member.clone()])
-                    .and_then(|own| self.convert(own, *ty, false))?,
+                    .and_then(|expr| self.convert(expr, *ty, false))?,
                 None => self.convert(text.clone(), *ty, false)?,
             };
-            let missing = base.map_or(Expr::null(*ty), |own| {
-                Expr::new(Kind::Field(place), *ty, vec![own.clone()])
+            let missing = base.map_or(Expr::null(*ty), |expr| {
+                Expr::new(Kind::Field(place), *ty, vec![expr.clone()])
             });
             let case = Expr::new(
                 Kind::Case,
@@ -295,26 +297,29 @@ impl Binder<'_> {
     ) -> SqlResult<Option<(Rel, Item)>> {
         let table =
             |name: &str| ast::ObjectName::from(["pg_catalog", name].map(ast::Ident::new).to_vec());
-        if let (Some((_, own)), []) = (TABLES.iter().find(|(own, _)| *own == name), args) {
-            return self.relation(&table(own), None).map(Some);
+        if let (Some((_, table_name)), []) =
+            (TABLES.iter().find(|(function, _)| *function == name), args)
+        {
+            return self.relation(&table(table_name), None).map(Some);
         }
         if name != "pg_partition_tree" || args.len() != 1 {
             return Ok(None);
         }
         let of = self.fixed_arguments(name, args)?.remove(0);
-        let of = self.cast(of, PgType::Text).and_then(|own| self.call(RELATION_OID, vec![own]))?;
+        let of =
+            self.cast(of, PgType::Text).and_then(|expr| self.call(RELATION_OID, vec![expr]))?;
         let (rel, mut item) = self.relation(&table("quorate_partitions"), None)?;
         let column = |name: &str| {
             item.columns
                 .iter()
-                .find(|own| own.name == name)
-                .map(|own| own.expr.clone())
+                .find(|attribute| attribute.name == name)
+                .map(|attribute| attribute.expr.clone())
                 .unwrap_or_default()
         };
         let (root, level) = (column("quorate_root"), column("level"));
         let order = vec![SortKey { expr: level, direction: Default::default() }];
         let rel = rel.filter(vec![self.compare(CompareOp::Eq, root, of)?]).then(Op::Sort(order));
-        item.columns.retain(|own| own.name != "quorate_root");
+        item.columns.retain(|attribute| attribute.name != "quorate_root");
         Ok(Some((rel, item)))
     }
 }

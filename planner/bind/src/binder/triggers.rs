@@ -29,8 +29,12 @@ struct Changes {
 
 impl Changes {
     fn of(modify: &Modify) -> Self {
-        let (mut events, mut updated, columns) = (Vec::new(), Vec::new(), &modify.table.columns);
-        for action in modify.actions.iter().chain(modify.conflict.iter().map(|it| &it.action)) {
+        let mut events = Vec::new();
+        let mut updated = Vec::new();
+        let columns = &modify.table.columns;
+        for action in
+            modify.actions.iter().chain(modify.conflict.iter().map(|conflict| &conflict.action))
+        {
             match action.effect {
                 Effect::Insert => events.push(TriggerEvent::Insert),
                 Effect::Delete => events.push(TriggerEvent::Delete),
@@ -90,9 +94,13 @@ impl Binder<'_> {
 
     /// The transition table of a name, in the function of a trigger.
     pub(super) fn transition_table(&mut self, name: &str) -> Option<(Rel, Item)> {
-        let table =
-            self.visible_variables()?.transition_tables().iter().find(|it| it.name == name)?;
-        let (mut columns, mut attributes) = (Vec::new(), Vec::new());
+        let table = self
+            .visible_variables()?
+            .transition_tables()
+            .iter()
+            .find(|table| table.name == name)?;
+        let mut columns = Vec::new();
+        let mut attributes = Vec::new();
         for (column, ty) in &table.row.def().fields {
             let col = self.new_column(&format!("{name}.{column}"), *ty);
             columns.push(col);
@@ -152,7 +160,8 @@ impl Binder<'_> {
         all: &[(&TableDef, &TriggerDef)],
         changes: &Changes,
     ) -> SqlResult<Triggers> {
-        let (mut triggers, catalog) = (Triggers::default(), self.context.catalog);
+        let mut triggers = Triggers::default();
+        let catalog = self.context.catalog;
         for (owner, def) in all {
             let enabled = catalog.enabled_for(def, table);
             let def = &TriggerDef { enabled, ..TriggerDef::clone(def) };
@@ -163,7 +172,8 @@ impl Binder<'_> {
             if triggers.list.is_empty() && def.is_for_each_row {
                 triggers.rows = self.trigger_rows(table);
             }
-            let (mut call, mut assignment) = (None, None);
+            let mut call = None;
+            let mut assignment = None;
             match &def.function {
                 TriggerFunction::Routine(id) => {
                     let gone = || {

@@ -50,7 +50,8 @@ impl Visitor for Calls<'_> {
             return ControlFlow::Continue(());
         };
         let parts = name_parts(&call.name);
-        let (name, routine) = (&parts[parts.len() - 1], self.catalog.stored_routine(&parts));
+        let name = &parts[parts.len() - 1];
+        let routine = self.catalog.stored_routine(&parts);
         let (folds, expands) = match routine {
             Some(def) => (def.kind == RoutineKind::Aggregate, def.returns_set),
             None => (aggregates::is_one(name) || !call.within_group.is_empty(), returns_set(name)),
@@ -103,7 +104,9 @@ fn place_in(def: &TableDef, item: &SelectItem) -> Result<Option<usize>, &'static
         ast::Expr::CompoundIdentifier(parts) => parts.last().map(folded),
         _ => None,
     };
-    Ok(name.and_then(|name| def.columns.iter().position(|it| !it.hidden && it.name == name)))
+    Ok(name.and_then(|name| {
+        def.columns.iter().position(|column| !column.hidden && column.name == name)
+    }))
 }
 
 impl ViewBase {
@@ -141,11 +144,12 @@ impl ViewBase {
             Some(view) => Some(Arc::new(view.as_table())),
             None => catalog
                 .table_by_id(*id)
-                .filter(|it| it.materialized.is_none())
+                .filter(|table| table.materialized.is_none())
                 .map(TableDef::readable),
         });
-        let is_named =
-            |def: &Arc<TableDef>| name_parts(name).last().is_some_and(|it| it == def.name.local());
+        let is_named = |def: &Arc<TableDef>| {
+            name_parts(name).last().is_some_and(|last| last == def.name.local())
+        };
         let def = def.filter(is_named).ok_or(NOT_SINGLE)?;
         let mut aliased = TableDef::clone(&def);
         let visible = aliased.columns.iter_mut().filter(|column| !column.hidden);
@@ -164,7 +168,8 @@ impl ViewBase {
             Some(view) => Self::of(catalog, &view.sql, &view.reads).ok()?.writable(catalog)?,
             None => vec![true; self.def.columns.len()],
         };
-        let leads = |place: &Option<usize>| place.is_some_and(|it| below.get(it) == Some(&true));
+        let leads =
+            |place: &Option<usize>| place.is_some_and(|place| below.get(place) == Some(&true));
         Some(self.places.iter().map(leads).collect())
     }
 }

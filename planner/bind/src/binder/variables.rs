@@ -155,7 +155,8 @@ impl<'a> Binder<'a> {
     pub(super) fn variable(&mut self, name: &[String]) -> SqlResult<Option<Expr>> {
         let Some(variables) = self.visible_variables() else { return Ok(None) };
         let Some((variable, length)) = variables.find(name) else { return Ok(None) };
-        let (ty, record) = (variables.type_of(variable), &name[length - 1]);
+        let ty = variables.type_of(variable);
+        let record = &name[length - 1];
         let def = RowType::in_type(ty).map(RowType::def);
         let fields = def.as_ref().map(|def| &def.fields);
         let field =

@@ -53,7 +53,7 @@ impl Target {
 
     /// The view whose owner uses that relation.
     pub fn role_of(&self) -> Option<ObjectId> {
-        self.layers.first().filter(|it| !it.view.security_invoker).map(|it| it.view.id)
+        self.layers.first().filter(|layer| !layer.view.security_invoker).map(|layer| layer.view.id)
     }
 }
 
@@ -97,7 +97,8 @@ impl Layer {
         for (place, _) in &action.values {
             let Some(below) = self.base.places[*place] else {
                 let verb = if action.effect == Effect::Insert { "insert into" } else { "update" };
-                let (column, view) = (&self.view.columns[*place].name, self.view.name.local());
+                let column = &self.view.columns[*place].name;
+                let view = self.view.name.local();
                 let message = format!("cannot {verb} column \"{column}\" of view \"{view}\"");
                 let why =
                     "View columns that are not columns of their base relation are not updatable.";
@@ -125,7 +126,9 @@ impl Binder<'_> {
         event: TriggerEvent,
     ) -> SqlResult<(Target, Opened)> {
         let mut triggers = view.rules.triggers.iter();
-        if triggers.any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event)) {
+        if triggers
+            .any(|trigger| trigger.timing == Timing::InsteadOf && trigger.events.contains(&event))
+        {
             return self.open_for_triggers(view, event);
         }
         let mut base = match base_of(self, view, event) {
@@ -147,7 +150,8 @@ impl Binder<'_> {
                 }
             })?;
         base.def = def;
-        let (view, old) = (Arc::clone(view), below.columns);
+        let view = Arc::clone(view);
+        let old = below.columns;
         let access_of_base = self.target_reads[of_base];
         let layer = Layer { view, base, old, access: access_of_base, shown: Vec::new() };
         let (values, condition) = self.seen_through(&layer, below.item)?;
@@ -171,12 +175,14 @@ impl Binder<'_> {
         view: &ViewDef,
         event: TriggerEvent,
     ) -> SqlResult<(Target, Opened)> {
-        let (def, access) = (Arc::new(self.with_domains(view)?), self.unread_access(view.id));
+        let def = Arc::new(self.with_domains(view)?);
+        let access = self.unread_access(view.id);
         let (rel, columns) = match event {
             TriggerEvent::Insert => (Default::default(), self.row_columns(&def, "old")),
             _ => self.view_query(view, access).map(|(rel, _, columns)| (rel, columns))?,
         };
-        let (item, key) = (self.view_item(&def, &columns, access), self.new_column("key", ROW_KEY));
+        let item = self.view_item(&def, &columns, access);
+        let key = self.new_column("key", ROW_KEY);
         let rel = rel.compute(vec![(key, Expr::null(ROW_KEY))]);
         Ok((Target { def, layers: Vec::new() }, Opened { rel, item, columns, key }))
     }
@@ -199,7 +205,8 @@ impl Binder<'_> {
                     let value = binder.known(output.expr)?;
                     values.push(binder.as_view_column(value, column)?);
                 }
-                let condition = select.selection.as_ref().map(|it| binder.condition(it, "WHERE"));
+                let condition =
+                    select.selection.as_ref().map(|expr| binder.condition(expr, "WHERE"));
                 Ok((values, condition.transpose()?))
             })
         })
@@ -244,10 +251,11 @@ impl Binder<'_> {
         first: usize,
     ) -> SqlResult<bool> {
         target.layers.iter().for_each(|layer| self.accesses[layer.access].is_needed = false);
-        let upserts = modify.conflict.iter().any(|it| it.action.effect == Effect::Update);
+        let upserts =
+            modify.conflict.iter().any(|conflict| conflict.action.effect == Effect::Update);
         // The conditions of the views read the row that an upsert has found.
         let is_read = upserts && !target.layers.is_empty()
-            || self.target_reads[first..].iter().any(|it| self.accesses[*it].is_needed);
+            || self.target_reads[first..].iter().any(|read| self.accesses[*read].is_needed);
         let mut cascades = false;
         for layer in target.layers.iter().rev() {
             self.accesses[layer.access].is_needed = is_read;
@@ -309,7 +317,8 @@ impl Binder<'_> {
 
     /// Gives the values of an action to the base's columns, for which the view needs privileges.
     fn lower_action(&mut self, action: &mut Action, layer: &Layer) -> SqlResult<()> {
-        let (base, places) = (&layer.base.def, layer.places(action)?);
+        let base = &layer.base.def;
+        let places = layer.places(action)?;
         let given = std::mem::take(&mut action.values).into_iter().map(|(_, value)| value);
         match action.effect {
             Effect::Insert => {
@@ -336,14 +345,17 @@ impl Binder<'_> {
             (std::mem::replace(row, below.clone()), below)
         };
         let mut rows = vec![lowered(&mut modify.new, "new")];
-        rows.extend(modify.conflict.iter_mut().map(|it| lowered(&mut it.excluded, "excluded")));
+        rows.extend(
+            modify.conflict.iter_mut().map(|conflict| lowered(&mut conflict.excluded, "excluded")),
+        );
         match modify.command {
             Command::Insert => rows.push(lowered(&mut modify.old, "old")),
             _ => modify.old.clone_from(&layer.old),
         }
         let leaf = modify.leaf;
         for (above, below) in rows {
-            let (mut values, mut failure) = (Vec::<Option<Expr>>::new(), Ok(()));
+            let mut values = Vec::<Option<Expr>>::new();
+            let mut failure = Ok(());
             let mut value_of = |part: &Expr| {
                 let place = above.iter().position(|col| Some(*col) == part.as_column())?;
                 if values.get(place).is_none_or(Option::is_none) {
@@ -355,7 +367,7 @@ impl Binder<'_> {
                 }
                 // No two subqueries may define the same columns.
                 let value = values.get_mut(place)?;
-                value.take_if(|it| it.has_subquery()).or_else(|| value.clone())
+                value.take_if(|expr| expr.has_subquery()).or_else(|| value.clone())
             };
             modify.exprs_mut().into_iter().for_each(|expr| expr.replace(&mut value_of));
             failure?;

@@ -62,7 +62,7 @@ fn forget_bounds(rel: &mut Rel) {
 fn conflicts(table: &TableDef, index: &IndexDef) -> String {
     let sql = |id| match table.part(id) {
         Some(part) if part.hidden => format!("({})", part.name),
-        part => quoted(part.map_or("", |it| &it.name)),
+        part => quoted(part.map_or("", |column| &column.name)),
     };
     let parts = Vec::from_iter(index.columns.iter().map(|part| sql(part.column)));
     let list = parts.iter().zip(0..).map(|(sql, place)| format!(", {sql} AS p{place}"));
@@ -82,7 +82,7 @@ fn conflicts(table: &TableDef, index: &IndexDef) -> String {
             "SELECT FROM (SELECT p{last} && {before} AS hit FROM {rows} a) b WHERE hit"
         );
     }
-    let operators = index.exclusion.iter().flat_map(|it| &it.parts).zip(0..);
+    let operators = index.exclusion.iter().flat_map(|exclusion| &exclusion.parts).zip(0..);
     let on =
         operators.map(|((operator, _), at)| format!(" AND a.p{at} {} b.p{at}", operator.sign()));
     format!("SELECT FROM {rows} a JOIN {rows} b ON a.key < b.key{}", on.collect::<String>())
@@ -128,7 +128,8 @@ impl Binder<'_> {
                 self.as_stored(None, |binder| binder.query(&query))?.rel
             }
         };
-        let (count, offset) = (Expr::int(most), Expr::null(PgType::Int8));
+        let count = Expr::int(most);
+        let offset = Expr::null(PgType::Int8);
         let rel = rows.then(Op::Limit { count, offset, ties: Vec::new() });
         let results = outputs.iter().map(|value| OutColumn::new("key", value.ty)).collect();
         self.finish(Body::Query(Query { rel, outputs }), Some(results), None)
@@ -144,7 +145,10 @@ impl Binder<'_> {
         let readable = TableDef::readable(table);
         let value = |id: &ColumnId| {
             let name = &table.column(*id)?.name;
-            let place = readable.columns.iter().position(|it| it.name == *name && !it.hidden)?;
+            let place = readable
+                .columns
+                .iter()
+                .position(|column| column.name == *name && !column.hidden)?;
             Some(self.column(opened.columns[place]))
         };
         let values: Option<_> = ids.iter().map(value).collect();
@@ -164,7 +168,8 @@ impl Binder<'_> {
             self.values_of(table, &child, &key.columns)?,
             self.values_of(parent, &referenced, &key.parent_columns)?,
         );
-        let (mut given, mut equal) = (Vec::new(), Vec::new());
+        let mut given = Vec::new();
+        let mut equal = Vec::new();
         for ((value, sought), types) in pairs.zip(KeyTypes::of(key, table, parent)?) {
             given.push(value.clone().is_null().negated());
             let value = if types.crosses_kinds() { self.cast(value, types.common)? } else { value };
@@ -185,7 +190,8 @@ impl Binder<'_> {
         let values = self.values_of(table, &opened, &ids)?;
         let given = values.iter().filter(|_| !index.nulls_equal);
         let given = given.map(|value| value.clone().is_null().negated()).collect();
-        let keys = Vec::from_iter(values.into_iter().map(|it| (self.column_for("key", &it), it)));
+        let keys =
+            Vec::from_iter(values.into_iter().map(|expr| (self.column_for("key", &expr), expr)));
         let shown = keys.iter().map(|(column, _)| self.column(*column)).collect();
         let count = self.new_column("count", PgType::Int8);
         let call = AggregateCall::plain("count", Vec::new(), PgType::Int8);

@@ -27,7 +27,7 @@ impl Binder<'_> {
     pub(super) fn added_columns(
         &mut self,
         clauses: &[&ast::Cte],
-        own: &[Output],
+        outputs: &[Output],
     ) -> SqlResult<Vec<(Added, Output)>> {
         let (mut kinds, mut all) = (Vec::new(), Vec::<(Added, Output)>::new());
         for clause in clauses {
@@ -35,7 +35,7 @@ impl Binder<'_> {
                 .ok_or_else(|| SqlError::syntax("syntax error in a SEARCH or CYCLE clause"))?;
             let (kind, names, name) = &calls[0];
             let places =
-                names.iter().map(|name| place_of(name, own)).collect::<SqlResult<Vec<_>>>()?;
+                names.iter().map(|name| place_of(name, outputs)).collect::<SqlResult<Vec<_>>>()?;
             match (kind.as_str(), calls.get(1)) {
                 ("cycle", Some((_, marks, path))) => {
                     let marks = if marks.is_empty() {
@@ -57,9 +57,12 @@ impl Binder<'_> {
                 _ => kinds.push((Added::Path(places), name.clone())),
             }
         }
-        let values: Vec<Expr> = own.iter().map(|own| own.expr.clone()).collect();
+        let values: Vec<Expr> = outputs.iter().map(|output| output.expr.clone()).collect();
         for (added, name) in kinds {
-            if own.iter().chain(all.iter().map(|(_, known)| known)).any(|known| known.name == name)
+            if outputs
+                .iter()
+                .chain(all.iter().map(|(_, known)| known))
+                .any(|known| known.name == name)
             {
                 return Err(SqlError::syntax(format!(
                     "column name \"{name}\" already used in WITH query column list"
@@ -89,10 +92,11 @@ impl Binder<'_> {
                 self.call("array_append", vec![path, row])
             }
             (Added::Level(places), _) => {
-                let depth = match before.first().filter(|own| RowType::in_type(own.ty).is_some()) {
-                    Some(own) => self.operator(
+                let depth = match before.first().filter(|expr| RowType::in_type(expr.ty).is_some())
+                {
+                    Some(before) => self.operator(
                         "+",
-                        Expr::new(Kind::Field(0), PgType::Int8, vec![own.clone()]),
+                        Expr::new(Kind::Field(0), PgType::Int8, vec![before.clone()]),
                         Expr::int(1),
                     )?,
                     None => Expr::constant(Datum::Int(0), PgType::Int8),
@@ -129,7 +133,7 @@ fn calls_of(clause: &ast::Cte) -> Option<Vec<(String, Vec<&ast::Expr>, String)>>
         };
         let ast::FunctionArguments::List(list) = &call.args else { return None };
         let args = list.args.iter().map(|arg| match arg {
-            ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(own)) => Some(own),
+            ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument)) => Some(argument),
             _ => None,
         });
         calls.push((call.name.to_string(), args.collect::<Option<_>>()?, folded(alias)));
@@ -138,9 +142,9 @@ fn calls_of(clause: &ast::Cte) -> Option<Vec<(String, Vec<&ast::Expr>, String)>>
 }
 
 fn place_of(name: &ast::Expr, columns: &[Output]) -> SqlResult<usize> {
-    let place = columns
-        .iter()
-        .position(|own| matches!(name, ast::Expr::Identifier(name) if folded(name) == own.name));
+    let place = columns.iter().position(
+        |output| matches!(name, ast::Expr::Identifier(name) if folded(name) == output.name),
+    );
     place.map_or_else(
         || {
             error(

@@ -42,7 +42,7 @@ impl Binder<'_> {
     ) -> SqlResult<()> {
         for ast::NamedWindowDefinition(name, window) in definitions {
             let name = folded(name);
-            if self.level().named_windows.iter().any(|(own, _)| *own == name) {
+            if self.level().named_windows.iter().any(|(known, _)| *known == name) {
                 return windowing(format!("window \"{name}\" is already defined"));
             }
             let spec = match window {
@@ -57,7 +57,7 @@ impl Binder<'_> {
 
     fn named_window(&mut self, name: &ast::Ident) -> SqlResult<WindowSpec> {
         let name = folded(name);
-        match self.level().named_windows.iter().find(|(own, _)| *own == name) {
+        match self.level().named_windows.iter().find(|(known, _)| *known == name) {
             Some((_, spec)) => Ok(spec.clone()),
             None => Err(SqlError::new(
                 SqlState::UNDEFINED_OBJECT,
@@ -70,7 +70,8 @@ impl Binder<'_> {
     /// A window with the clauses that it copies from a named one.
     fn completed(&mut self, spec: &WindowSpec) -> SqlResult<WindowSpec> {
         let Some(name) = &spec.window_name else { return Ok(spec.clone()) };
-        let (mut base, name) = (self.named_window(name)?, folded(name));
+        let mut base = self.named_window(name)?;
+        let name = folded(name);
         if !spec.partition_by.is_empty() {
             return windowing(format!("cannot override PARTITION BY clause of window \"{name}\""));
         }
@@ -96,9 +97,9 @@ impl Binder<'_> {
             ..Place::SELECT
         };
         let mut window = self.in_place(place, |binder| {
-            let partition = binder.exprs(partition_by)?.into_iter().map(|own| binder.known(own));
+            let partition = binder.exprs(partition_by)?.into_iter().map(|expr| binder.known(expr));
             let partition: Vec<Expr> = partition.collect::<SqlResult<_>>()?;
-            partition.iter().try_for_each(|own| check_key(own.ty, "equality"))?;
+            partition.iter().try_for_each(|expr| check_key(expr.ty, "equality"))?;
             Ok(Window { partition, order: binder.sort_keys(order_by)? })
         })?;
         let order = window.order.iter_mut().map(|key| &mut key.expr);
@@ -126,7 +127,8 @@ impl Binder<'_> {
     fn frame(&mut self, frame: &ast::WindowFrame, order: &[SortKey]) -> SqlResult<Frame> {
         use WindowFrameBound::{CurrentRow, Following, Preceding};
         let ast::WindowFrame { units, start_bound, end_bound } = frame;
-        let (start, end) = (start_bound, end_bound.as_ref().unwrap_or(&CurrentRow));
+        let start = start_bound;
+        let end = end_bound.as_ref().unwrap_or(&CurrentRow);
         match (start, end) {
             (Following(None), _) => return windowing("frame start cannot be UNBOUNDED FOLLOWING"),
             (_, Preceding(None)) => return windowing("frame end cannot be UNBOUNDED PRECEDING"),
@@ -212,11 +214,11 @@ impl Binder<'_> {
                 format!("{unsupported} and offset type {}", offset.ty.sql_name()),
             );
         }
-        let (offset, own) =
-            (self.convert(offset, wanted, false)?, self.convert(key.expr.clone(), wide, false)?);
+        let offset = self.convert(offset, wanted, false)?;
+        let ordered_by = self.convert(key.expr.clone(), wide, false)?;
         let operator = if is_before == key.direction.descending { "pg_add" } else { "pg_sub" };
-        let edge = self.call(operator, vec![own.clone(), offset.clone()])?;
-        Ok(vec![offset, edge, own])
+        let edge = self.call(operator, vec![ordered_by.clone(), offset.clone()])?;
+        Ok(vec![offset, edge, ordered_by])
     }
 
     pub(super) fn window_call(
@@ -226,7 +228,8 @@ impl Binder<'_> {
         over: &ast::WindowType,
     ) -> SqlResult<Expr> {
         let place = self.level().place;
-        let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
+        let windows = self.level().windows.len();
+        let sets = self.level().sets.len();
         let written = self.arguments(name, call.args)?;
         let is_plain = call.order.is_empty() && call.within_group.is_empty() && !call.is_distinct;
         let (fold, (function, args, ty)) = match self.user_aggregate(call.name, &written)? {
@@ -246,7 +249,7 @@ impl Binder<'_> {
         let nested = args
             .iter()
             .flat_map(Expr::columns)
-            .any(|col| self.level().windows.iter().any(|own| own.0 == col));
+            .any(|col| self.level().windows.iter().any(|entry| entry.0 == col));
         if nested || self.level().windows.len() > windows {
             return windowing("window function calls cannot be nested");
         }
@@ -263,9 +266,9 @@ impl Binder<'_> {
         }
         let call =
             WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame, fold };
-        let known = self.level().windows.iter().find(|own| own.1 == window && own.2 == call);
+        let known = self.level().windows.iter().find(|entry| entry.1 == window && entry.2 == call);
         if let Some(col) =
-            known.map(|own| own.0).filter(|_| !call.args.iter().any(Expr::is_volatile))
+            known.map(|entry| entry.0).filter(|_| !call.args.iter().any(Expr::is_volatile))
         {
             return Ok(self.column(col));
         }

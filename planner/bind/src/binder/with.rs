@@ -25,12 +25,13 @@ const INLINED_MAX: usize = 300;
 type Rest<'r> = &'r mut dyn FnMut(&mut dyn FnMut(&mut Rel));
 
 fn mentions(query: &ast::Query, name: &str) -> bool {
-    let found = walk::relations(query, |own| match super::expr::name_parts(own).as_slice() {
-        [only] if only == name => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
+    let found =
+        walk::relations(query, |relation| match super::expr::name_parts(relation).as_slice() {
+            [only] if only == name => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        });
     let hides =
-        |with: &ast::With| with.cte_tables.iter().any(|own| folded(&own.alias.name) == name);
+        |with: &ast::With| with.cte_tables.iter().any(|cte| folded(&cte.alias.name) == name);
     found.is_break() && !query.with.as_ref().is_some_and(hides)
 }
 
@@ -42,15 +43,15 @@ fn is_clause(cte: &ast::Cte) -> bool {
 /// The queries of a `WITH RECURSIVE`, each after those that it reads.
 fn in_order(with: &ast::With) -> SqlResult<Vec<&ast::Cte>> {
     let ast::With { recursive, cte_tables, with_token: _ } = with;
-    let mut left: Vec<&ast::Cte> = cte_tables.iter().filter(|own| !is_clause(own)).collect();
+    let mut left: Vec<&ast::Cte> = cte_tables.iter().filter(|cte| !is_clause(cte)).collect();
     let mut ordered = Vec::new();
     while *recursive && !left.is_empty() {
-        let waits = |own: &ast::Cte| {
+        let waits = |cte: &ast::Cte| {
             left.iter().any(|other| {
-                !std::ptr::eq(own, *other) && mentions(&own.query, &folded(&other.alias.name))
+                !std::ptr::eq(cte, *other) && mentions(&cte.query, &folded(&other.alias.name))
             })
         };
-        let Some(next) = left.iter().position(|own| !waits(own)) else {
+        let Some(next) = left.iter().position(|cte| !waits(cte)) else {
             return error(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "mutual recursion between WITH items is not implemented",
@@ -79,7 +80,7 @@ impl Binder<'_> {
             let ast::Cte { alias, query, materialized, from, closing_paren_token: _ } = cte;
             refuse_present(&[(from.is_some(), "FROM after a WITH query")])?;
             let (name, id) = (folded(&alias.name), CteId(self.ctes.len()));
-            if self.named[first..].iter().any(|own| own.name == name) {
+            if self.named[first..].iter().any(|named| named.name == name) {
                 return error(
                     SqlState::DUPLICATE_ALIAS,
                     format!("WITH query name \"{name}\" specified more than once"),
@@ -87,8 +88,9 @@ impl Binder<'_> {
             }
             self.ctes.push(None);
             let recurs = with.recursive && mentions(query, &name);
-            let after = with.cte_tables.iter().skip_while(|own| !std::ptr::eq(*own, cte)).skip(1);
-            let clauses: Vec<&ast::Cte> = after.take_while(|own| is_clause(own)).collect();
+            let after =
+                with.cte_tables.iter().skip_while(|earlier| !std::ptr::eq(*earlier, cte)).skip(1);
+            let clauses: Vec<&ast::Cte> = after.take_while(|cte| is_clause(cte)).collect();
             if !recurs && !clauses.is_empty() {
                 return Err(SqlError::syntax("WITH query is not recursive"));
             }
@@ -117,7 +119,7 @@ impl Binder<'_> {
                     && !bound.rel.is_volatile();
                 self.ctes[id.0] = Some(Cte {
                     rel: bound.rel,
-                    outputs: bound.outputs.iter().map(|own| own.expr.clone()).collect(),
+                    outputs: bound.outputs.iter().map(|output| output.expr.clone()).collect(),
                 });
                 (bound.outputs, State::Ready { may_inline })
             };
@@ -154,7 +156,7 @@ impl Binder<'_> {
     /// The rows of the `WITH` query of a name, if there is one.
     pub(super) fn read_named(&mut self, name: &str) -> SqlResult<Option<(Rel, Item)>> {
         let visible = &mut self.named[self.reader.first_named..];
-        let Some(named) = visible.iter_mut().rev().find(|own| own.name == name) else {
+        let Some(named) = visible.iter_mut().rev().find(|named| named.name == name) else {
             return Ok(None);
         };
         named.readers += 1;
@@ -171,18 +173,18 @@ impl Binder<'_> {
         };
         let columns: Vec<Col> = outputs
             .iter()
-            .map(|own| self.column_for(&format!("{name}.{}", own.name), &own.expr))
+            .map(|output| self.column_for(&format!("{name}.{}", output.name), &output.expr))
             .collect();
         let attributes = outputs
             .into_iter()
             .zip(&columns)
-            .map(|(own, col)| Attribute::new(own.name, self.column(*col)));
+            .map(|(output, col)| Attribute::new(output.name, self.column(*col)));
         let mut item = Item::new(Some(name.to_owned()), attributes.collect());
         item.system = item.columns.split_off(columns.len() - hidden);
         let cte = self.ctes[id.0].as_ref();
         let outer = cte
             .iter()
-            .flat_map(|own| own.rel.outer_columns())
+            .flat_map(|query| query.rel.outer_columns())
             .map(|col| self.column(col))
             .collect();
         let op = match iteration {
@@ -191,7 +193,7 @@ impl Binder<'_> {
                 id,
                 columns,
                 outer,
-                is_volatile: cte.is_some_and(|own| own.rel.is_volatile()),
+                is_volatile: cte.is_some_and(|query| query.rel.is_volatile()),
             },
         };
         Ok(Some((Rel::leaf(op), item)))
@@ -223,7 +225,7 @@ impl Binder<'_> {
             hidden: 0,
         });
         self.define(query.with.as_ref())?;
-        let mut start = self.branch(left).and_then(|own| self.with_known_types(own))?;
+        let mut start = self.branch(left).and_then(|bound| self.with_known_types(bound))?;
         let (added, first): (Vec<Added>, Vec<Output>) = self
             .added_columns(clauses, &renamed(start.outputs.clone(), &cte.alias)?)?
             .into_iter()
@@ -317,14 +319,14 @@ impl Binder<'_> {
             .outputs
             .iter()
             .zip(all)
-            .map(|(own, column)| self.convert(own.expr.clone(), column.expr.ty, false));
+            .map(|(output, column)| self.convert(output.expr.clone(), column.expr.ty, false));
         let row = row.collect::<SqlResult<Vec<_>>>()?;
-        for (place, own) in added.iter().enumerate() {
+        for (place, column) in added.iter().enumerate() {
             step.outputs.push(Output {
                 name: String::new(),
-                expr: self.added_value(own, &row, &before[place..])?,
+                expr: self.added_value(column, &row, &before[place..])?,
             });
-            step.rel = step.rel.filter(self.goes_on(own, &before[place])?.into_iter().collect());
+            step.rel = step.rel.filter(self.goes_on(column, &before[place])?.into_iter().collect());
         }
         Ok(step)
     }
@@ -398,12 +400,15 @@ fn check_step(rel: &Rel, id: CteId, name: &str, is_distinct: bool) -> SqlResult<
 fn check_places(rel: &Rel, id: CteId, name: &str) -> SqlResult<()> {
     fn reads(rel: &Rel, id: CteId) -> bool {
         rel.contains(&|op| {
-            matches!(op, Op::WorkTable { id: own, .. } if *own == id) || in_subquery(op, id)
+            matches!(op, Op::WorkTable { id: table_id, .. } if *table_id == id)
+                || in_subquery(op, id)
         })
     }
     fn in_subquery(op: &Op, id: CteId) -> bool {
         op.exprs().iter().any(|expr| {
-            expr.contains(&|own| matches!(&own.kind, Kind::Subquery(own) if reads(&own.rel, id)))
+            expr.contains(
+                &|part| matches!(&part.kind, Kind::Subquery(subquery) if reads(&subquery.rel, id)),
+            )
         })
     }
     let has = |place: usize| reads(&rel.inputs[place], id);
@@ -423,7 +428,7 @@ fn check_places(rel: &Rel, id: CteId, name: &str) -> SqlResult<()> {
 /// Whether the work table is an item of the `FROM` clause that a relation is.
 fn is_direct(rel: &Rel, id: CteId) -> bool {
     match &rel.op {
-        Op::WorkTable { id: own, .. } => *own == id,
+        Op::WorkTable { id: table_id, .. } => *table_id == id,
         Op::Filter(_) | Op::Join(..) => rel.inputs.iter().any(|input| is_direct(input, id)),
         _ => false,
     }
@@ -432,7 +437,7 @@ fn is_direct(rel: &Rel, id: CteId) -> bool {
 /// The columns of the work table, if the rows of a relation still have them.
 fn work_table(rel: &Rel, id: CteId) -> Option<&[Col]> {
     match &rel.op {
-        Op::WorkTable { id: own, columns, .. } if *own == id => Some(columns),
+        Op::WorkTable { id: table_id, columns, .. } if *table_id == id => Some(columns),
         Op::Filter(_) | Op::Join(..) | Op::Compute(_) | Op::Window(..) => {
             rel.inputs.iter().find_map(|input| work_table(input, id))
         }
@@ -443,8 +448,8 @@ fn work_table(rel: &Rel, id: CteId) -> Option<&[Col]> {
 /// Puts a query in the place of its reader.
 #[recursive::recursive]
 fn inline(rel: &mut Rel, id: CteId, cte: &mut Option<Cte>) {
-    if let Op::Cte { id: own, columns, .. } = &rel.op
-        && let Some(Cte { rel: rows, outputs }) = cte.take_if(|_| *own == id)
+    if let Op::Cte { id: cte_id, columns, .. } = &rel.op
+        && let Some(Cte { rel: rows, outputs }) = cte.take_if(|_| *cte_id == id)
     {
         *rel = rows.compute(columns.iter().copied().zip(outputs).collect());
         return;

@@ -44,7 +44,8 @@ fn is_constant(expr: &Expr) -> bool {
 
 /// A number that PostgreSQL shows in quotes: a negative one, or an integer that is no `integer`.
 fn quoted_number(expr: &Expr, ty: PgType) -> Option<Value> {
-    let digits = signed_number(expr).filter(|it| !matches!(expr, Expr::Nested(_)) && it != "-0")?;
+    let digits =
+        signed_number(expr).filter(|digits| !matches!(expr, Expr::Nested(_)) && digits != "-0")?;
     let is_bare =
         !digits.starts_with('-') && (ty == PgType::Int4 || digits.contains(['.', 'e', 'E']));
     (!is_bare).then_some(Value::SingleQuotedString(digits))

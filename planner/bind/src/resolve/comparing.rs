@@ -78,7 +78,9 @@ fn normalized_rel(mut rel: Rel) -> Rel {
     match &mut rel.op {
         Op::Table(table) => (table.alias, table.parts) = (None, Vec::new()),
         Op::Filter(all) | Op::Join(_, all) => *all = Expr::all(std::mem::take(all)).conjuncts(),
-        Op::Aggregate { calls, .. } => calls.iter_mut().for_each(|(_, it)| it.ty = general(it.ty)),
+        Op::Aggregate { calls, .. } => {
+            calls.iter_mut().for_each(|(_, call)| call.ty = general(call.ty))
+        }
         Op::Window(_, calls) => calls.iter_mut().for_each(|(_, call)| call.ty = general(call.ty)),
         _ => {}
     }

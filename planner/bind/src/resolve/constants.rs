@@ -11,7 +11,8 @@ use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Ident, Value};
 use crate::tree::Expr;
 
 pub(super) fn cast(operand: ast::Expr, data_type: DataType) -> ast::Expr {
-    let (kind, expr) = (ast::CastKind::DoubleColon, Box::new(operand));
+    let kind = ast::CastKind::DoubleColon;
+    let expr = Box::new(operand);
     ast::Expr::Cast { kind, expr, data_type, array: false, format: None }
 }
 

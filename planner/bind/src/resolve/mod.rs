@@ -133,11 +133,13 @@ impl<'a> Resolver<'a> {
         let types = |bound: &Bound| -> Vec<_> {
             columns_of(bound).iter().map(|(_, ty)| (ty.oid(), ty.typmod())).collect()
         };
-        let (wanted_types, wanted) = (types(&original), meaning(original));
+        let wanted_types = types(&original);
+        let wanted = meaning(original);
         // Gives the stored form, and whether it has the tree of the original.
         let checked = |sql: String| {
             let (bound, _, uses) = self.later(|binder| binder.noted_query(&*tree::query(&sql)?))?;
-            let (reads, columns) = (bound.reads.clone(), columns_of(&bound));
+            let reads = bound.reads.clone();
+            let columns = columns_of(&bound);
             (types(&bound) == wanted_types)
                 .then(|| (ResolvedQuery { sql, reads, uses, columns }, meaning(bound) == wanted))
         };
@@ -179,7 +181,8 @@ impl<'a> Resolver<'a> {
         let whole = tree::expression(sql)?;
         let (inner, stated) = settings::split(&whole)?;
         let (inner, stated) = if role.is_fixed() { (inner, stated) } else { (&whole, None) };
-        let (mut expr, settings) = (inner.clone(), stated.unwrap_or_else(style::current));
+        let mut expr = inner.clone();
+        let settings = stated.unwrap_or_else(style::current);
         rewrite::prepare(&mut expr, sql.len());
         let (original, notes) = style::with(settings, || self.binder().noted(&expr, table, role))?;
         self.check_schemas(notes.objects())?;

@@ -78,7 +78,8 @@ pub(super) fn name_all(
     let mut all: HashMap<At, Named> = HashMap::new();
     for note in &notes.items {
         let mut columns: Vec<String> = note.columns.iter().map(|(name, _)| name.clone()).collect();
-        let (mut natural, mut places) = (columns.clone(), (0..columns.len()).map(Some).collect());
+        let mut natural = columns.clone();
+        let mut places = (0..columns.len()).map(Some).collect();
         let mut relation = None;
         if let Some(id) = note.relation {
             let name = catalog.name_by_id(id)?;
@@ -108,7 +109,8 @@ pub(super) fn name_all(
         let wanted = relation.filter(|_| !note.has_alias).map_or(&*note.name, |[_, local]| local);
         let is_taken =
             |name: &str| note.outer.iter().any(|at| all.get(at).is_some_and(|n| n.name == name));
-        let (name, renames) = (free(wanted, is_taken), columns != natural);
+        let name = free(wanted, is_taken);
+        let renames = columns != natural;
         let relation = relation.map(|parts| parts.map(String::from));
         all.insert(note.at, Named { relation, name, columns, renames, places });
     }

@@ -261,7 +261,8 @@ impl<'r> Rewriter<'r> {
     }
 
     fn name(&self, parts: &[Ident]) -> Option<Vec<Ident>> {
-        let (at, last) = (at_ident(&parts[0]), folded(parts.last()?));
+        let at = at_ident(&parts[0]);
+        let last = folded(parts.last()?);
         match (self.notes.columns.get(&at), self.row(at)) {
             (Some(source), _) => self.column(*source, &last),
             (_, Some(item)) => Some(vec![Ident { span: parts[0].span, ..ident(item) }]),

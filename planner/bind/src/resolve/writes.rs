@@ -60,7 +60,8 @@ impl Edits<'_> {
     /// A renamed relation keeps its earlier name as an alias, because columns may have that.
     fn relation(&mut self, name: &ast::ObjectName, id: Option<ObjectId>, has_alias: bool) {
         let text = id.and_then(|id| {
-            let (written, full) = (name_parts(name).pop()?, self.name_sql(id)?);
+            let written = name_parts(name).pop()?;
+            let full = self.name_sql(id)?;
             Some(match has_alias || written == self.renamed.name_by_id(id)?.local() {
                 true => full,
                 false => format!("{full} AS {}", deparse::name(&written)),
@@ -171,7 +172,8 @@ pub(super) fn with_qualified_names(
 ) -> Option<String> {
     let mut edits = Edits { notes, names, renamed, all: BTreeMap::new() };
     let _ = walk::visit(statement, &mut edits);
-    let (mut text, mut copied) = (String::new(), 0);
+    let mut text = String::new();
+    let mut copied = 0;
     for (start, (end, new)) in edits.all {
         text.extend([sql.get(copied..start)?, &new]);
         copied = end;

@@ -402,9 +402,11 @@ impl Expr {
     /// Whether each evaluation may give another value, or has an effect.
     pub fn is_volatile(&self) -> bool {
         self.contains(&|part| match &part.kind {
-            Kind::Call(own) | Kind::Variadic(own) => own.0.volatility == Volatility::Volatile,
+            Kind::Call(function) | Kind::Variadic(function) => {
+                function.0.volatility == Volatility::Volatile
+            }
             Kind::Routine(call) => call.is_volatile() || call.follows_setting,
-            Kind::Subquery(own) => own.value.is_volatile() || own.rel.is_volatile(),
+            Kind::Subquery(subquery) => subquery.value.is_volatile() || subquery.rel.is_volatile(),
             _ => false,
         })
     }
@@ -448,7 +450,7 @@ impl Expr {
         match &self.kind {
             Kind::Column(col) => drop(to.insert(*col)),
             Kind::Planned(_, outer) => to.extend(outer),
-            Kind::Subquery(own) => to.extend(own.outer_columns()),
+            Kind::Subquery(subquery) => to.extend(subquery.outer_columns()),
             _ => {}
         }
         self.args.iter().for_each(|arg| arg.add_columns(to));
@@ -468,9 +470,9 @@ impl Expr {
             *self = replacement;
             return;
         }
-        if let Kind::Subquery(own) = &mut self.kind {
-            own.value.replace(new);
-            own.rel.replace(new);
+        if let Kind::Subquery(subquery) = &mut self.kind {
+            subquery.value.replace(new);
+            subquery.rel.replace(new);
         }
         self.args.iter_mut().for_each(|arg| arg.replace(new));
     }

@@ -1,6 +1,5 @@
 //! Relational operators.
 
-use super::Kind;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Direction;
 
-use super::{Col, Cols, CteId, Expr, Function};
+use super::{Col, Cols, CteId, Expr, Function, Kind};
 
 /// An operator with its inputs.
 #[derive(Debug, Clone, PartialEq)]
@@ -357,14 +356,17 @@ impl WindowFunction {
 
     /// The function of a name, unless it is an aggregate.
     pub fn named(name: &str) -> Option<Self> {
-        Self::NAMED.iter().find(|(own, _)| *own == name).map(|(_, function)| *function)
+        Self::NAMED.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 
     /// The function's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Aggregate(name) => name,
-            _ => Self::NAMED.iter().find(|(_, own)| *own == self).map_or("", |(name, _)| name),
+            _ => Self::NAMED
+                .iter()
+                .find(|(_, function)| *function == self)
+                .map_or("", |(name, _)| name),
         }
     }
 }
@@ -412,10 +414,10 @@ macro_rules! visit_expressions {
         pub fn $name<'a>(&'a $($mutable)? self) -> Vec<&'a $($mutable)? Expr> {
             let mut all = Vec::new();
             let key = |key: &'a $($mutable)? SortKey| &$($mutable)? key.expr;
-            let value = |own: &'a $($mutable)? (Col, Expr)| &$($mutable)? own.1;
+            let value = |pair: &'a $($mutable)? (Col, Expr)| &$($mutable)? pair.1;
             match self {
                 Op::Table(_) | Op::System(..) | Op::Input(..) | Op::Barrier => {}
-                Op::Filter(own) | Op::Join(_, own) | Op::Distinct(own) => all.extend(own),
+                Op::Filter(exprs) | Op::Join(_, exprs) | Op::Distinct(exprs) => all.extend(exprs),
                 Op::Cte { outer, .. } => all.extend(outer),
                 Op::Values(_, lists)
                 | Op::SetOperation(_, _, lists)
@@ -498,7 +500,7 @@ impl Op {
             }
             Op::Compute(values) => firsts(values).collect(),
             Op::Aggregate { keys, calls, sets } => {
-                firsts(keys).chain(firsts(calls)).chain(sets.as_ref().map(|own| own.1)).collect()
+                firsts(keys).chain(firsts(calls)).chain(sets.as_ref().map(|sets| sets.1)).collect()
             }
             Op::Window(_, calls) => firsts(calls).collect(),
             Op::Filter(_)

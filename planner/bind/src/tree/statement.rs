@@ -312,7 +312,7 @@ impl Modify {
     /// All expressions that are evaluated for a row of the source.
     pub fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         let mut all = Vec::new();
-        let conflict = self.conflict.iter_mut().map(|own| &mut own.action);
+        let conflict = self.conflict.iter_mut().map(|conflict| &mut conflict.action);
         for Action { condition, shared, values, .. } in self.actions.iter_mut().chain(conflict) {
             all.push(condition);
             all.extend(shared.iter_mut().map(|(_, value)| value));

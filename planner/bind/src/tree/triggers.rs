@@ -79,13 +79,13 @@ impl BoundTrigger {
 impl Triggers {
     /// Whether a trigger may change the new row of an update.
     pub fn may_change_updates(&self) -> bool {
-        self.list.iter().any(|it| it.is_for(Timing::Before, TriggerEvent::Update))
+        self.list.iter().any(|trigger| trigger.is_for(Timing::Before, TriggerEvent::Update))
     }
 
     /// All their expressions.
     pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
-        self.list.iter_mut().flat_map(|it| {
-            it.assignment.iter_mut().map(|(_, value)| value).chain([&mut it.condition])
+        self.list.iter_mut().flat_map(|trigger| {
+            trigger.assignment.iter_mut().map(|(_, value)| value).chain([&mut trigger.condition])
         })
     }
 }

@@ -208,7 +208,7 @@ impl Definitions {
     ) -> Result<(), SqlError> {
         let columns = tables.iter().flat_map(|table| &table.columns).map(|column| column.ty);
         let is_copied = |id: &ObjectId| {
-            renumbering.objects.contains_key(id) || self.types.iter().any(|it| it.id == *id)
+            renumbering.objects.contains_key(id) || self.types.iter().any(|def| def.id == *id)
         };
         let mut types = columns.chain(self.types.iter().map(TypeDef::ty));
         let Some(ty) = types.find(|ty| !named_rows(*ty).iter().all(is_copied)) else {

@@ -87,12 +87,12 @@ impl CatalogSnapshot {
     }
 
     /// All databases with their oids, beginning with one's own.
-    pub fn numbered_databases<'a>(&'a self, own: &'a str) -> Vec<(u32, &'a str)> {
+    pub fn numbered_databases<'a>(&'a self, current: &'a str) -> Vec<(u32, &'a str)> {
         let others = self.other_databases.iter().map(|(name, _)| name.as_str());
         let first = self.home.is_some().then_some(MAIN);
-        let others = others.chain(first).filter(|name| *name != own);
+        let others = others.chain(first).filter(|name| *name != current);
         let others = (FIRST_OTHER_OID..).zip(others);
-        std::iter::once((DATABASE_OID, own)).chain(others).collect()
+        std::iter::once((DATABASE_OID, current)).chain(others).collect()
     }
 
     /// The database that this catalog belongs to.
@@ -144,18 +144,25 @@ impl CatalogSnapshot {
         added: &[Object],
     ) -> SqlResult<()> {
         let mut all = self.seen_from.lock().clone();
-        let has_schemas = removed.iter().chain(added).any(|it| matches!(it, Object::Schema(_)));
+        let has_schemas =
+            removed.iter().chain(added).any(|object| matches!(object, Object::Schema(_)));
         let databases = (has_schemas && !all.is_empty()).then(|| self.named_databases());
         if let Some(databases) = &databases {
             let ids: std::collections::HashMap<_, _> = databases.iter().cloned().collect();
             all.retain(|home, seen| {
-                home.as_deref().is_none_or(|it| ids.get(it) == Some(&seen.home_id))
+                home.as_deref().is_none_or(|name| ids.get(name) == Some(&seen.home_id))
             });
         }
         for (home, seen) in &mut all {
             let mut next = Self::clone(seen);
-            removed.iter().filter_map(|it| seen_in(home, it)).for_each(|it| next.remove(&it));
-            added.iter().filter_map(|it| seen_in(home, it)).try_for_each(|it| next.insert(it))?;
+            removed
+                .iter()
+                .filter_map(|object| seen_in(home, object))
+                .for_each(|object| next.remove(&object));
+            added
+                .iter()
+                .filter_map(|object| seen_in(home, object))
+                .try_for_each(|object| next.insert(object))?;
             let databases = databases.as_ref().unwrap_or(&seen.other_databases).clone();
             *seen = self.completed(next, databases);
         }
@@ -165,7 +172,8 @@ impl CatalogSnapshot {
 
     /// The id of a database: that of its schema `public`.
     pub fn database_id(&self, name: Option<&str>) -> ObjectId {
-        if let Some((_, id)) = self.other_databases.iter().find(|(own, _)| Some(&**own) == name) {
+        if let Some((_, id)) = self.other_databases.iter().find(|(known, _)| Some(&**known) == name)
+        {
             return *id;
         }
         let public = name.map(|name| SchemaName::in_database(Some(name), PUBLIC));

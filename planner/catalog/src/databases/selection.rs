@@ -57,11 +57,12 @@ impl Definitions {
         self.views.retain(|view| there.contains(&view.id));
         self.keep_connected_views(tables);
         there.retain(|id| {
-            tables.iter().any(|it| it.id == *id) || self.views.iter().any(|it| it.id == *id)
+            tables.iter().any(|table| table.id == *id)
+                || self.views.iter().any(|view| view.id == *id)
         });
         self.keep_needed_by(tables, &there);
         let types = self.types.iter().map(|def| &def.name);
-        let sequences = self.sequences.iter().map(|own| &own.definition.name);
+        let sequences = self.sequences.iter().map(|backup| &backup.definition.name);
         let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
         let others = others.chain(self.routines.iter().map(|def| &def.name));
         let others = others.chain(self.collations.iter().map(|def| &def.name));
@@ -69,7 +70,7 @@ impl Definitions {
             tables.iter().map(|table| &table.name).chain(others).collect();
         self.schemas.retain(|def| names.iter().any(|name| *name.parent() == def.name));
         let types = self.types.iter().map(|def| def.id);
-        let sequences = self.sequences.iter().map(|own| own.definition.id);
+        let sequences = self.sequences.iter().map(|backup| backup.definition.id);
         let schemas = self.schemas.iter().map(|def| def.id);
         let routines = self.routines.iter().map(|def| def.id);
         there.extend(types.chain(sequences).chain(schemas).chain(routines));
@@ -82,15 +83,15 @@ impl Definitions {
     /// `None` is the first database.
     pub fn move_database(&mut self, homes: (Option<&str>, Option<&str>), tables: &[&TableDef]) {
         let mut kept = Vec::from_iter(tables.iter().map(|table| table.id));
-        let [from, to] =
-            [homes.0, homes.1].map(|it| it.map(|name| SchemaName::in_database(Some(name), PUBLIC)));
+        let [from, to] = [homes.0, homes.1]
+            .map(|home| home.map(|name| SchemaName::in_database(Some(name), PUBLIC)));
         let public = self.schemas.iter().find(|def| Some(&def.name) == from.as_ref()).cloned();
         self.schemas.retain(|def| Some(&def.name) != from.as_ref());
         let mut keep =
             |id, name: &mut QualifiedName| moved_to(name, homes).then(|| kept.push(id)).is_some();
         self.types.retain_mut(|def| keep(def.id, &mut def.name));
         self.collations.retain_mut(|def| keep(def.id, &mut def.name));
-        self.sequences.retain_mut(|it| keep(it.definition.id, &mut it.definition.name));
+        self.sequences.retain_mut(|backup| keep(backup.definition.id, &mut backup.definition.name));
         self.views.retain_mut(|def| keep(def.id, &mut def.name));
         self.routines.retain_mut(|def| keep(def.id, &mut def.name));
         self.schemas.retain_mut(|def| {
@@ -140,8 +141,9 @@ impl Definitions {
 
     /// Drops the objects of other databases, which may have the same names.
     fn keep_databases_of(&mut self, tables: &[&TableDef]) {
-        let is_there =
-            |name: &QualifiedName| tables.iter().any(|it| it.name.database() == name.database());
+        let is_there = |name: &QualifiedName| {
+            tables.iter().any(|table| table.name.database() == name.database())
+        };
         self.types.retain(|def| is_there(&def.name));
         self.collations.retain(|def| is_there(&def.name));
         self.sequences.retain(|sequence| is_there(&sequence.definition.name));
@@ -152,9 +154,9 @@ impl Definitions {
     fn keep_connected_views(&mut self, tables: &[&TableDef]) {
         let mut kept: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
         let reads =
-            |view: &ViewDef, ids: &[ObjectId]| view.reads.iter().any(|it| ids.contains(&it.0));
+            |view: &ViewDef, ids: &[ObjectId]| view.reads.iter().any(|read| ids.contains(&read.0));
         while let Some(view) =
-            self.views.iter().find(|it| !kept.contains(&it.id) && reads(it, &kept))
+            self.views.iter().find(|view| !kept.contains(&view.id) && reads(view, &kept))
         {
             kept.push(view.id);
         }
@@ -162,7 +164,7 @@ impl Definitions {
             self.views.iter().any(|view| kept.contains(&view.id) && reads(view, &[id]))
         };
         while let Some(view) =
-            self.views.iter().find(|it| !kept.contains(&it.id) && is_read(it.id, &kept))
+            self.views.iter().find(|view| !kept.contains(&view.id) && is_read(view.id, &kept))
         {
             kept.push(view.id);
         }

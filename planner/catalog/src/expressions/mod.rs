@@ -77,7 +77,8 @@ fn fields_in(expr: &Expr) -> Vec<*const Expr> {
 
 /// The columns that an expression names, each once.
 pub fn columns_in(expr: &Expr) -> Vec<String> {
-    let (mut found, fields) = (Vec::new(), fields_in(expr));
+    let mut found = Vec::new();
+    let fields = fields_in(expr);
     let _ = walk::expressions(expr, |part| {
         if let Some(name) = column(part).filter(|name| !found.contains(name))
             && !fields.contains(&std::ptr::from_ref(part))

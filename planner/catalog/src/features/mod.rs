@@ -71,7 +71,8 @@ impl CatalogChange {
     /// # Errors
     /// `XX001` for a malformed definition.
     pub fn needs(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<Feature>> {
-        let (changed, span) = (after(catalog, self)?, catalog_span());
+        let changed = after(catalog, self)?;
+        let span = catalog_span();
         let mut needs = Needs::new(&changed);
         for write in self.writes.iter().filter(|write| span.contains(&write.key)) {
             needs.row(&RowChange::of(catalog, &write.key, write.value.as_deref())?);

@@ -127,7 +127,10 @@ impl Needs<'_> {
         for IndexColumn { column, descending: _, nulls_first, class } in columns {
             self.add_if(nulls_first.is_some() || class.is_some(), Feature::Expressions);
             let sorts_anew = |ty| has_sort_bytes(ty) && ty != PgType::Simple(Simple::Citext);
-            self.add_if(table.part(*column).is_some_and(|it| sorts_anew(it.ty)), Feature::MoreKeys);
+            self.add_if(
+                table.part(*column).is_some_and(|column| sorts_anew(column.ty)),
+                Feature::MoreKeys,
+            );
         }
         match state {
             IndexState::Building | IndexState::Public | IndexState::Unread => {}

@@ -45,14 +45,18 @@ impl Needs<'_> {
 
     pub(super) fn number(&mut self, digits: &str) {
         let number = Numeric::parse(digits);
-        self.add_if(number.is_ok_and(|it| is_long(&it.to_bytes())), Feature::LongNumerics);
+        self.add_if(
+            number.is_ok_and(|numeric| is_long(&numeric.to_bytes())),
+            Feature::LongNumerics,
+        );
     }
 
     fn cast(&mut self, to: &ast::DataType) {
         let Ok(ty) = pg_type(to, Names::new(self.catalog, &public_alone())) else { return };
         let mut stored = Needs::new(self.catalog);
         stored.ty(ty);
-        self.newest = self.newest.max(stored.newest.filter(|it| *it >= FIRST_UNKNOWN_TYPE));
+        self.newest =
+            self.newest.max(stored.newest.filter(|feature| *feature >= FIRST_UNKNOWN_TYPE));
     }
 }
 

@@ -34,7 +34,9 @@ impl IndexDef {
     /// The places of the columns in the order in which they were written.
     pub fn written_order(&self) -> Vec<usize> {
         let mut places = Vec::from_iter(0..self.columns.len());
-        self.exclusion.iter().for_each(|it| places.sort_by_key(|place| it.parts[*place].1));
+        self.exclusion
+            .iter()
+            .for_each(|exclusion| places.sort_by_key(|place| exclusion.parts[*place].1));
         places
     }
 
@@ -44,7 +46,7 @@ impl IndexDef {
         let Some(exclusion) = &self.exclusion else { return false };
         let last = self.columns.last().and_then(|part| table.part(part.column));
         matches!(exclusion.parts[exclusion.equal()..], [(Operator::Overlaps, _)])
-            && last.is_some_and(|it| matches!(it.ty, PgType::Simple(Simple::Range(_))))
+            && last.is_some_and(|column| matches!(column.ty, PgType::Simple(Simple::Range(_))))
     }
 
     /// `23P01` for stored rows that conflict.

@@ -198,7 +198,8 @@ impl IndexDef {
 
     /// For an index that `REINDEX` is building: the index as it was recorded before.
     pub fn as_recorded(&self) -> Option<Self> {
-        let (noted, comment) = (Some(self.noted.clone()?), self.comment.clone());
+        let noted = Some(self.noted.clone()?);
+        let comment = self.comment.clone();
         Some(Self { noted, comment, ..Self::of(self.id, self.name.clone(), Vec::new()) })
     }
 

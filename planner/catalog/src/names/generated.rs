@@ -48,7 +48,8 @@ pub fn constraint_name(
 fn made_name(table: &str, columns: &str, label: &str) -> String {
     let signs = label.len() + 1 + usize::from(!columns.is_empty());
     let room = NAME_BYTES_MAX.saturating_sub(signs);
-    let (mut first, mut second) = (table.len(), columns.len());
+    let mut first = table.len();
+    let mut second = columns.len();
     while first + second > room {
         match first > second {
             true => first -= 1,

@@ -7,12 +7,21 @@ use sqlparser::tokenizer::Token;
 
 use super::syntax::{written, written_temporary};
 
+/// The options that every `DROP` has.
+#[derive(Debug, Clone, Copy)]
+pub struct DropOptions {
+    /// `IF EXISTS`
+    pub if_exists: bool,
+    /// `CASCADE`
+    pub cascade: bool,
+}
+
 /// Reads names of objects.
 pub trait ReadObjects {
     /// The name of an object.
     fn object(&mut self) -> SqlResult<QualifiedName>;
-    /// The rest of a `DROP`: the names, `IF EXISTS` and `CASCADE`.
-    fn dropped(&mut self) -> SqlResult<(Vec<QualifiedName>, bool, bool)>;
+    /// The rest of a `DROP`.
+    fn dropped(&mut self) -> SqlResult<(Vec<QualifiedName>, DropOptions)>;
     /// The name of a new relation, which may be temporary.
     fn new_relation(&mut self, temporary: bool) -> SqlResult<QualifiedName>;
     /// The name of a relation, followed by the name of one of its columns.
@@ -24,14 +33,14 @@ impl ReadObjects for Reader<'_> {
         written(&self.parts()?)
     }
 
-    fn dropped(&mut self) -> SqlResult<(Vec<QualifiedName>, bool, bool)> {
+    fn dropped(&mut self) -> SqlResult<(Vec<QualifiedName>, DropOptions)> {
         let if_exists = self.take_all(&["if", "exists"]);
         let mut names = vec![self.object()?];
         while self.take_token(&Token::Comma) {
             names.push(self.object()?);
         }
         let cascade = !self.take("restrict") && self.take("cascade");
-        self.end().map(|()| (names, if_exists, cascade))
+        self.end().map(|()| (names, DropOptions { if_exists, cascade }))
     }
 
     fn new_relation(&mut self, temporary: bool) -> SqlResult<QualifiedName> {

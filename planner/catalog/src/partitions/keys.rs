@@ -60,16 +60,16 @@ pub fn copy_in<'t>(
 
 /// The keys of its parent that a partition does not enforce.
 pub fn missing<'p>(table: &TableDef, parent: &'p TableDef) -> Vec<&'p IndexDef> {
-    let lacks = |key: &&IndexDef| !keys(table).any(|own| enforces((table, own), (parent, key)));
+    let lacks = |key: &&IndexDef| !keys(table).any(|index| enforces((table, index), (parent, key)));
     keys(parent).filter(lacks).collect()
 }
 
 /// Whether an index of a partition refuses all rows that a key of its parent refuses.
 pub fn enforces(
-    (table, own): (&TableDef, &IndexDef),
+    (table, index): (&TableDef, &IndexDef),
     (parent, key): (&TableDef, &IndexDef),
 ) -> bool {
-    shape(table, own) == shape(parent, key)
-        && (own.nulls_equal || !key.nulls_equal)
-        && (own.deferred.is_none() || key.deferred.is_some())
+    shape(table, index) == shape(parent, key)
+        && (index.nulls_equal || !key.nulls_equal)
+        && (index.deferred.is_none() || key.deferred.is_some())
 }

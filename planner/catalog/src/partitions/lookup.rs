@@ -35,8 +35,8 @@ impl Partitioning {
             };
             // An expression could send values that the key takes for equal to several partitions.
             let is_split = |name: &String| {
-                let text = table.column_named(name).and_then(|it| Collated::in_type(it.ty));
-                text.is_some_and(|it| !it.collation().is_deterministic)
+                let text = table.column_named(name).and_then(|column| Collated::in_type(column.ty));
+                text.is_some_and(|collated| !collated.collation().is_deterministic)
                     && self
                         .keys
                         .iter()
@@ -89,7 +89,7 @@ impl CatalogSnapshot {
         let of = table.partition_of.as_ref()?;
         let parent = self.table_by_id(of.parent)?;
         let keys = &parent.partitioning.as_ref()?.keys;
-        let own = of.bound.condition(keys).unwrap_or_else(|| {
+        let condition = of.bound.condition(keys).unwrap_or_else(|| {
             let others = self.partitions(parent.id).filter_map(|other| other.partition_of.as_ref());
             let others: Vec<String> =
                 others.filter_map(|of| Some(format!("({})", of.bound.condition(keys)?))).collect();
@@ -99,8 +99,8 @@ impl CatalogSnapshot {
             }
         });
         Some(match self.partition_condition(parent) {
-            Some(outer) => format!("({outer}) AND ({own})"),
-            None => own,
+            Some(outer) => format!("({outer}) AND ({condition})"),
+            None => condition,
         })
     }
 

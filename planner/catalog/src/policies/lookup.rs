@@ -64,7 +64,8 @@ impl TableDef {
         let exists = |name: &QualifiedName| exists(&name.with_database(database));
         for policy in &self.rules.policies {
             if let Some(missing) = policy.relations().iter().find(|name| !exists(name)) {
-                let (name, table) = (&policy.name, self.name.local());
+                let name = &policy.name;
+                let table = self.name.local();
                 let message = format!(
                     "policy {name} on table {table} reads relation \"{}\", which does not exist",
                     missing.local()
@@ -90,7 +91,8 @@ impl CatalogSnapshot {
 
     /// Whether some policy may bind other roles in a later catalog, although its table is the same.
     pub fn binds_other_roles_than(&self, later: &Self) -> bool {
-        let (access, later) = (self.access(), later.access());
+        let access = self.access();
+        let later = later.access();
         let has_other_owner = |table: &Arc<TableDef>| {
             let on = On::Object(table.id);
             table.rules.has_row_security && access.owner(on) != later.owner(on)
@@ -98,7 +100,7 @@ impl CatalogSnapshot {
         let differs = |role: &Arc<RoleDef>| {
             later
                 .role(role.id)
-                .is_none_or(|it| it.can != role.can || it.member_of != role.member_of)
+                .is_none_or(|known| known.can != role.can || known.member_of != role.member_of)
         };
         let is_given_away = |view: &Arc<ViewDef>| {
             access.owner(On::Object(view.id)) != later.owner(On::Object(view.id))

@@ -24,9 +24,13 @@ pub fn change_entry(
 ) {
     let usual = built_in(maker, scope, sort);
     let new = DefaultPrivileges { maker, scope, sort, grants: usual.clone() };
-    let mut entry = all.iter().position(|it| it.is_for_same(&new)).map_or(new, |at| all.remove(at));
+    let mut entry = all
+        .iter()
+        .position(|privileges| privileges.is_for_same(&new))
+        .map_or(new, |at| all.remove(at));
     change(&mut entry.grants);
-    if entry.grants.len() != usual.len() || usual.iter().any(|it| !entry.grants.contains(it)) {
+    if entry.grants.len() != usual.len() || usual.iter().any(|grant| !entry.grants.contains(grant))
+    {
         all.push(entry);
     }
 }
@@ -96,13 +100,20 @@ impl CatalogSnapshot {
         schema: Option<&str>,
     ) -> Option<Vec<Grant>> {
         let all = self.default_privileges();
-        let of =
-            |scope| all.iter().find(|it| (it.maker, it.scope, it.sort) == (maker, scope, sort));
-        let (general, added) = (of(Scope::Database), schema.and_then(|it| of(self.scope_of(it)?)));
+        let of = |scope| {
+            all.iter().find(|privileges| {
+                (privileges.maker, privileges.scope, privileges.sort) == (maker, scope, sort)
+            })
+        };
+        let general = of(Scope::Database);
+        let added = schema.and_then(|schema| of(self.scope_of(schema)?));
         general.or(added)?;
         let usual = || built_in(maker, Scope::Database, sort);
         let mut grants = general.map_or_else(usual, |entry| entry.grants.clone());
-        added.iter().flat_map(|entry| &entry.grants).for_each(|it| add_grant(&mut grants, it));
+        added
+            .iter()
+            .flat_map(|entry| &entry.grants)
+            .for_each(|grant| add_grant(&mut grants, grant));
         Some(grants)
     }
 }

@@ -82,14 +82,14 @@ impl Rules {
     /// The method of the first matching rule.
     pub fn method(&self, client: Client<'_>, access: &Access) -> Method {
         let id = |name: &str| access.role_named(name).map(|role| role.id);
-        let any = |names: &[Name], own: &str| {
+        let any = |names: &[Name], given: &str| {
             names.iter().any(|name| match name {
                 Name::All => true,
-                Name::SameUser => own == client.user,
+                Name::SameUser => given == client.user,
                 Name::MemberOf(role) => {
-                    id(own).zip(id(role)).is_some_and(|(own, role)| access.is_member(own, role))
+                    id(given).zip(id(role)).is_some_and(|(id, role)| access.is_member(id, role))
                 }
-                Name::Exact(name) => name == own,
+                Name::Exact(name) => name == given,
             })
         };
         let is_in = |net: IpNet| client.address.is_some_and(|at| net.contains(&at.to_canonical()));

@@ -420,12 +420,13 @@ impl Access {
     pub fn settings(&self, database: On, role: Option<ObjectId>) -> Vec<(&str, &str)> {
         let in_database = |role: Option<ObjectId>| {
             let all = self.of(database).into_iter().flat_map(|def| &def.settings);
-            all.filter(move |own| own.role == role).map(|own| (&own.name, &own.value))
+            all.filter(move |setting| setting.role == role)
+                .map(|setting| (&setting.name, &setting.value))
         };
         let of_role = role
             .and_then(|id| self.role(id))
             .into_iter()
-            .flat_map(|own| &own.settings)
+            .flat_map(|role| &role.settings)
             .map(|(name, to)| (name, to));
         let all = self
             .system
@@ -484,14 +485,14 @@ impl Access {
 
     /// A role.
     pub fn role(&self, id: ObjectId) -> Option<&Arc<RoleDef>> {
-        self.roles.get(&id).or_else(|| ROLES.iter().find(|own| own.id == id))
+        self.roles.get(&id).or_else(|| ROLES.iter().find(|role| role.id == id))
     }
 
     /// A role by name.
     pub fn role_named(&self, name: &str) -> Option<&Arc<RoleDef>> {
         self.names
             .get(name)
-            .map_or_else(|| ROLES.iter().find(|own| own.name == name), |id| self.role(*id))
+            .map_or_else(|| ROLES.iter().find(|role| role.name == name), |id| self.role(*id))
     }
 
     /// A role by name, or `42704`.
@@ -532,7 +533,8 @@ impl Access {
     /// The role and those it is a direct or indirect member of. With `inherited`, only those whose
     /// privileges it inherits.
     fn with_memberships(&self, who: ObjectId, inherited: bool) -> BTreeSet<ObjectId> {
-        let (mut found, mut left) = (BTreeSet::new(), vec![who]);
+        let mut found = BTreeSet::new();
+        let mut left = vec![who];
         while let Some(id) = left.pop() {
             if !found.insert(id) {
                 continue;
@@ -572,14 +574,15 @@ impl Access {
         if self.is_superuser(who) {
             return sort.all();
         }
-        let (def, roles) = (self.of(on), self.with_memberships(who, true));
-        let own = match def.and_then(|def| def.grants.as_ref()) {
+        let def = self.of(on);
+        let roles = self.with_memberships(who, true);
+        let granted_rights = match def.and_then(|def| def.grants.as_ref()) {
             Some(grants) => granted(grants, &roles, |grant| grant.rights),
             None if roles.contains(&self.owner(on)) => sort.all(),
             None if matches!(on, On::Public(_)) => Rights::USAGE,
             None => sort.of_everybody(),
         };
-        roles.iter().fold(own, |all, role| all.and(predefined::rights(*role, sort)))
+        roles.iter().fold(granted_rights, |all, role| all.and(predefined::rights(*role, sort)))
     }
 
     /// What a role may grant on an object.
@@ -595,9 +598,9 @@ impl Access {
     /// What a role may do with a column, beside what it may with the whole table.
     pub fn column_rights(&self, who: ObjectId, table: ObjectId, column: ColumnId) -> Rights {
         let def = self.of(On::Object(table));
-        let own = def.and_then(|def| def.columns.iter().find(|(id, _)| *id == column));
+        let entry = def.and_then(|def| def.columns.iter().find(|(id, _)| *id == column));
         let roles = self.with_memberships(who, true);
-        own.map_or(Rights::default(), |(_, grants)| granted(grants, &roles, |grant| grant.rights))
+        entry.map_or(Rights::default(), |(_, grants)| granted(grants, &roles, |grant| grant.rights))
     }
 }
 
@@ -606,8 +609,8 @@ fn granted(
     roles: &BTreeSet<ObjectId>,
     which: impl Fn(&Grant) -> Rights,
 ) -> Rights {
-    let own = grants.iter().filter(|grant| grant.to.is_none_or(|to| roles.contains(&to)));
-    own.fold(Rights::default(), |all, grant| all.and(which(grant)))
+    let held = grants.iter().filter(|grant| grant.to.is_none_or(|to| roles.contains(&to)));
+    held.fold(Rights::default(), |all, grant| all.and(which(grant)))
 }
 
 /// `42501`: a right is missing.

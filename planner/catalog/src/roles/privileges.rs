@@ -81,8 +81,8 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
         if !need.is_stored && !need.is_call() {
             check_schema(catalog, who, name)?;
         }
-        let own = access.rights(who, On::Object(need.relation), sort);
-        let missing = need.rights.without(own);
+        let held = access.rights(who, On::Object(need.relation), sort);
+        let missing = need.rights.without(held);
         if !missing.any() {
             continue;
         }

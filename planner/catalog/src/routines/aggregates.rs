@@ -69,7 +69,10 @@ fn support_function(
     let fits = |def: &RoutineDef| {
         def.kind == RoutineKind::Function
             && def.inputs().count() == types.len()
-            && def.inputs().zip(types).all(|(it, given)| accepts(it.ty, *given, catalog))
+            && def
+                .inputs()
+                .zip(types)
+                .all(|(argument, given)| accepts(argument.ty, *given, catalog))
     };
     let fitting = catalog.visible_routines(&name.candidates).into_iter().filter(|def| fits(def));
     match (fitting.min_by_key(|def| def.input_types() != types), name.written.last()) {

@@ -136,7 +136,7 @@ impl RoutineType {
                 let name = ty.sql_name();
                 // An extension has its types in `public`.
                 let is_hidden = quorate_types::simple::is_of_extension(name)
-                    && !path.iter().any(|it| it == PUBLIC);
+                    && !path.iter().any(|schema| schema == PUBLIC);
                 if is_hidden { format!("{PUBLIC}.{name}") } else { name.to_owned() }
             }
             Self::Pseudo(pseudo) => pseudo.name().to_owned(),
@@ -151,7 +151,8 @@ impl RoutineType {
 
 /// A name in SQL, with its schema unless that is in `path`.
 pub fn visible_name(full: &QualifiedName, path: &[String]) -> String {
-    let (schema, name) = (full.schema(), full.local());
+    let schema = full.schema();
+    let name = full.local();
     let name = quorate_syntax::deparse::name(name);
     match path.iter().any(|searched| searched == schema) {
         true => name,
@@ -180,7 +181,8 @@ impl RoutineDef {
     /// The name by which a stored text calls the routine. Its first part, in the place of a
     /// database, marks the overload.
     pub fn stored_name(&self) -> [String; 3] {
-        let (schema, name) = (self.name.schema(), self.name.local());
+        let schema = self.name.schema();
+        let name = self.name.local();
         [format!("#{}", self.overload), schema.to_owned(), name.to_owned()]
     }
 }
@@ -282,7 +284,8 @@ impl RoutineName {
             };
         };
         let inputs = arguments.iter().filter(|argument| argument.mode.is_input());
-        let types: Vec<_> = inputs.map(|it| it.ty.resolve(catalog)).collect::<SqlResult<_>>()?;
+        let types: Vec<_> =
+            inputs.map(|argument| argument.ty.resolve(catalog)).collect::<SqlResult<_>>()?;
         // A procedure may also be named by the types of all its arguments.
         let has_all = |def: &RoutineDef| {
             def.kind == RoutineKind::Procedure
@@ -291,7 +294,8 @@ impl RoutineName {
         };
         let path = [PUBLIC.to_owned()];
         let shown: Vec<_> = types.iter().map(|ty| ty.sql(catalog, &path)).collect();
-        let (call, word) = (format!("{name}({})", shown.join(", ")), self.word());
+        let call = format!("{name}({})", shown.join(", "));
+        let word = self.word();
         match all.into_iter().find(|def| def.input_types() == types || has_all(def)) {
             Some(def) if self.kind.is_none_or(|kind| kind.includes(def.kind)) => Ok(def),
             Some(_) => {

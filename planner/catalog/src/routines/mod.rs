@@ -234,7 +234,10 @@ impl RoutineDef {
 
     /// The users' functions that an aggregate is made of.
     pub fn support_functions(&self) -> impl Iterator<Item = ObjectId> {
-        let all = self.aggregate.iter().flat_map(|it| it.finish.iter().chain([&it.step]));
+        let all = self
+            .aggregate
+            .iter()
+            .flat_map(|aggregate| aggregate.finish.iter().chain([&aggregate.step]));
         all.filter_map(|function| match function {
             aggregates::SupportFunction::Routine(id) => Some(*id),
             aggregates::SupportFunction::BuiltIn(_) => None,

@@ -54,10 +54,11 @@ pub fn arguments(r: &mut Reader<'_>) -> SqlResult<Vec<Argument<WrittenType>>> {
     let tokens = is_open.then(|| r.until_closed()).flatten().ok_or_else(|| r.error())?;
     // An aggregate without arguments is written with a star.
     let tokens = if matches!(tokens, [only] if only.token == Token::Mul) { &[] } else { tokens };
-    if tokens.windows(2).any(|it| is_word(it.first(), "order") && is_word(it.get(1), "by")) {
+    if tokens.windows(2).any(|pair| is_word(pair.first(), "order") && is_word(pair.get(1), "by")) {
         return Err(SqlError::unsupported("an ordered-set aggregate"));
     }
-    let (mut list, mut all) = (Reader::new(tokens, r.text), Vec::new());
+    let mut list = Reader::new(tokens, r.text);
+    let mut all = Vec::new();
     while !tokens.is_empty() && (all.is_empty() || list.take_token(&Token::Comma)) {
         let tokens = list.until_comma();
         let is_default =
@@ -85,7 +86,8 @@ fn mode(r: &mut Reader<'_>) -> Option<Mode> {
 
 /// `[mode] [name] [mode] type`. The first word is a name unless all words form one type.
 fn argument(r: &mut Reader<'_>) -> SqlResult<Argument<WrittenType>> {
-    let (first_mode, start) = (mode(r), r.at);
+    let first_mode = mode(r);
+    let start = r.at;
     let _ = written_type(r);
     let has_name = r.at < r.tokens.len() && r.tokens.len() > start + 1;
     r.at = start;

@@ -123,9 +123,9 @@ impl Decoding {
         // The columns of a value come by id, and so do those that are wanted of it.
         let mut wanted = self.in_value.iter().copied().peekable();
         read_columns(value, |id, bytes| {
-            while let Some((own, at)) = wanted.next_if(|(own, _)| *own <= id) {
+            while let Some((wanted_id, at)) = wanted.next_if(|(wanted_id, _)| *wanted_id <= id) {
                 let value = match bytes {
-                    _ if own != id => self.missing(own, at)?,
+                    _ if wanted_id != id => self.missing(wanted_id, at)?,
                     Some(bytes) => value_from(bytes, self.ty(at))?,
                     None => Datum::Null,
                 };
@@ -133,7 +133,7 @@ impl Decoding {
             }
             Ok(())
         })?;
-        wanted.try_for_each(|(own, at)| each(at, &self.missing(own, at)?))
+        wanted.try_for_each(|(id, at)| each(at, &self.missing(id, at)?))
     }
 
     fn decode_key(
@@ -201,7 +201,7 @@ impl TableDecoder {
 
     /// Decodes one row. After an error the decoder must not be used again.
     pub fn append(&mut self, key: &[u8], value: &[u8]) -> SqlResult<()> {
-        self.decoding.decode(key, value, |at, own| self.builders[at].append(own))?;
+        self.decoding.decode(key, value, |at, value| self.builders[at].append(value))?;
         self.rows += 1;
         Ok(())
     }

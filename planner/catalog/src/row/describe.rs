@@ -108,7 +108,7 @@ fn describe(
 ) -> Option<KeyDescription> {
     let (storage, index) = keys::table_and_index(key)?;
     let table = catalog.table_of_storage(ObjectId(storage))?;
-    let index = table.index(IndexId(index)).filter(|own| own.inverted.is_none())?;
+    let index = table.index(IndexId(index)).filter(|index| index.inverted.is_none())?;
     let mut rest = keys::split_table_key(key)?.2;
     // A duplicate under an internal key violates the primary key.
     let is_row = whole && index.id == IndexId::PRIMARY && !table.has_hidden_key();

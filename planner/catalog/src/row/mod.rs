@@ -83,8 +83,8 @@ pub fn primary_key_of_entry(
     value: &[u8],
 ) -> SqlResult<Bytes> {
     let values = index_columns(table, index, key, value)?;
-    let own = index.columns.len();
-    let any_null = values[..own].iter().any(|(_, value)| matches!(value, Datum::Null));
+    let key_length = index.columns.len();
+    let any_null = values[..key_length].iter().any(|(_, value)| matches!(value, Datum::Null));
     let all_in_key = !index.unique || (any_null && !index.nulls_equal);
     let mut primary = table.index_prefix(IndexId::PRIMARY).to_vec();
     for part in &table.primary().columns {
@@ -92,7 +92,7 @@ pub fn primary_key_of_entry(
         let at = at.ok_or_else(|| corrupt("an index entry without a part of the key"))?;
         let ty = column_type(table, part.column)?;
         // Of some types a key has only what the value is sorted by.
-        let sorted = (all_in_key || at < own) && keyenc::has_sort_bytes(ty);
+        let sorted = (all_in_key || at < key_length) && keyenc::has_sort_bytes(ty);
         keyenc::encode(&values[at].1, if sorted { PgType::Bytea } else { ty }, &mut primary)?;
     }
     table.stored_key(IndexId::PRIMARY, primary.into())

@@ -48,7 +48,8 @@ impl<'a> Table<'a> {
     fn add_row(&mut self, (key, value): Written<'_>) {
         let table = self.definition;
         let columns = table.visible_columns();
-        let columns = columns.filter(|it| value.is_some() || has_column(table.primary(), it));
+        let columns =
+            columns.filter(|column| value.is_some() || has_column(table.primary(), column));
         let ids: Vec<ColumnId> = columns.map(|column| column.id).collect();
         let Ok(layout) = RowLayout::new(table, &ids) else { return };
         // A row that cannot be decoded only weakens the advice.
@@ -73,7 +74,7 @@ impl<'a> Table<'a> {
         let is_free = table.materialized.is_none() && !table.is_reference();
         let is_allowed = table.shard_key().map_or(is_free, |key| key.id == column.id);
         let leads =
-            |index: &IndexDef| index.columns.first().is_some_and(|it| it.column == column.id);
+            |index: &IndexDef| index.columns.first().is_some_and(|known| known.column == column.id);
         let signs = [
             (4, leads(table.primary())),
             (3, table.foreign_keys.iter().any(|key| key.columns.first() == Some(&column.id))),
@@ -89,7 +90,9 @@ impl<'a> Table<'a> {
     fn column_with(&self, value: &Datum<'_>) -> Option<(u32, &'a ColumnDef)> {
         let columns = self.definition.visible_columns();
         let columns = columns.filter(|column| self.values.get(&column.id) == Some(value));
-        columns.filter_map(|it| Some((self.rank(it)?, it))).min_by_key(|(rank, _)| Reverse(*rank))
+        columns
+            .filter_map(|column| Some((self.rank(column)?, column)))
+            .min_by_key(|(rank, _)| Reverse(*rank))
     }
 }
 
@@ -121,7 +124,8 @@ pub fn advise(catalog: &CatalogSnapshot, writes: &[Written<'_>]) -> Advice {
     let best = values.filter(|value| **value != Datum::Null).max_by_key(score);
     let best = best.filter(|value| score(value).0 >= tables.len().min(2));
     let group = tables.iter().find_map(Table::group).unwrap_or(NEW_GROUP);
-    let (mut statements, mut remarks) = (Vec::new(), Vec::new());
+    let mut statements = Vec::new();
+    let mut remarks = Vec::new();
     for table in &tables {
         let Some((_, key)) = best.and_then(|value| table.column_with(value)) else {
             remarks.push(format!("The rows of {} share no key with the others.", name(table)));
@@ -130,12 +134,14 @@ pub fn advise(catalog: &CatalogSnapshot, writes: &[Written<'_>]) -> Advice {
         let definition = table.definition;
         let new_key = definition.sharding.is_none() && !definition.has_hidden_key();
         let indexes = table.indexes.iter().copied().chain(new_key.then(|| definition.primary()));
-        let outside = indexes.filter(|it| it.inverted.is_some() || !has_column(it, key));
-        let outside: Vec<String> = outside.map(|it| it.name.sql()).collect();
+        let outside = indexes.filter(|index| index.inverted.is_some() || !has_column(index, key));
+        let outside: Vec<String> = outside.map(|index| index.name.sql()).collect();
         let is_member =
             table.group() == Some(group) || tables.len() == 1 && definition.sharding.is_some();
         if !is_member && (tables.len() > 1 || outside.is_empty()) {
-            let (table, key, group) = (name(table), literal(&key.name), literal(group));
+            let table = name(table);
+            let key = literal(&key.name);
+            let group = literal(group);
             statements.push(format!(
                 "ALTER TABLE {table} SET (shard_key = {key}, shard_group = {group});"
             ));

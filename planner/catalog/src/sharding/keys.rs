@@ -26,18 +26,21 @@ impl TableDef {
         let index = self.index(index).filter(|index| index.inverted.is_none())?;
         let place = index.columns.iter().position(|part| part.column == sharding.key)?;
         // The rows that may conflict must be adjacent.
-        let is_spread = index.exclusion.as_ref().is_some_and(|it| place >= it.equal());
+        let is_spread =
+            index.exclusion.as_ref().is_some_and(|exclusion| place >= exclusion.equal());
         (!is_spread).then_some((&sharding.group, place))
     }
 
     /// The bucket of a plain key, and the key up to the end of its shard key. `None` if the key
     /// ends earlier or the index lies in no group.
     pub fn bucket_in<'k>(&self, index: IndexId, key: &'k [u8]) -> Option<(Bucket, &'k [u8])> {
-        let ((group, place), (.., columns)) = (self.group_of(index)?, split_table_key(key)?);
+        let (group, place) = self.group_of(index)?;
+        let (.., columns) = split_table_key(key)?;
         let parts = &self.index(index)?.columns;
         let ty = |place: usize| Some(self.part(parts[place].column)?.ty);
         let skip = |rest, place| Some(keyenc::decode(rest, ty(place)?).ok()?.1);
-        let (from, ty) = ((0..place).try_fold(columns, skip)?, ty(place)?);
+        let from = (0..place).try_fold(columns, skip)?;
+        let ty = ty(place)?;
         let (value, rest) = keyenc::decode(from, ty).ok()?;
         let bucket = group.bucket_of_column(&value, ty, &from[..from.len() - rest.len()]);
         Some((bucket, &key[..key.len() - rest.len()]))
@@ -67,7 +70,9 @@ impl TableDef {
         };
         let last = number(self.bucket_in(index, &span.end)).unwrap_or(group.count() - 1);
         let last = last.saturating_sub(u16::from(Bug::BucketsOverlooked.is_injected()));
-        (number(first).unwrap_or(0)..=last).map(|it| within(group.bucket(it), &span)).collect()
+        (number(first).unwrap_or(0)..=last)
+            .map(|number| within(group.bucket(number), &span))
+            .collect()
     }
 
     /// The stored spans of an index, ascending.
@@ -84,8 +89,11 @@ impl TableDef {
     pub fn spans(&self) -> Vec<Span> {
         let outside = Span::of_prefix(self.prefix());
         let groups = self.sharding.iter().map(|sharding| &sharding.group);
-        let buckets = groups.flat_map(|group| (0..group.count()).map(|it| group.bucket(it)));
-        std::iter::once(outside.clone()).chain(buckets.map(|it| within(it, &outside))).collect()
+        let buckets =
+            groups.flat_map(|group| (0..group.count()).map(|number| group.bucket(number)));
+        std::iter::once(outside.clone())
+            .chain(buckets.map(|bucket| within(bucket, &outside)))
+            .collect()
     }
 
     /// The key in this table's storage for a stored key of a copy that has other ids. The start of

@@ -58,7 +58,8 @@ impl TableDef {
         catalog: &'c CatalogSnapshot,
         name: Option<&'c str>,
     ) -> impl Iterator<Item = &'c Arc<TableDef>> + use<'c> {
-        let (id, tables) = (self.id, name.map(|_| catalog.linked_tables(Link::Sharded)));
+        let id = self.id;
+        let tables = name.map(|_| catalog.linked_tables(Link::Sharded));
         tables.into_iter().flatten().filter(move |table| {
             table.id != id && table.group().is_some_and(|group| group.name.as_deref() == name)
         })
@@ -67,11 +68,14 @@ impl TableDef {
     /// Refuses placements that contradict each other, because a group's ranges have only one.
     pub fn check_group_placement(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
         let placement = |table: &TableDef| {
-            Some((table.replicas, table.constraints.clone())).filter(|it| *it != (None, None))
+            Some((table.replicas, table.constraints.clone()))
+                .filter(|placement| *placement != (None, None))
         };
         let (Some(wanted), Some(group)) = (placement(self), self.group()) else { return Ok(()) };
         let mut fellows = self.fellows(catalog, group.name.as_deref());
-        let Some(other) = fellows.find(|it| placement(it).is_some_and(|it| it != wanted)) else {
+        let Some(other) =
+            fellows.find(|table| placement(table).is_some_and(|found| found != wanted))
+        else {
             return Ok(());
         };
         let name = other.name.local();
@@ -85,7 +89,8 @@ pub fn joined(member: &TableDef, ty: PgType, buckets: Option<&Buckets>) -> SqlRe
     let (Some(key), Some(group)) = (member.shard_key(), member.group()) else {
         return Err(SqlError::internal("a member of a group has no shard key"));
     };
-    let (name, table) = (group.name.as_deref().unwrap_or_default(), member.name.local());
+    let name = group.name.as_deref().unwrap_or_default();
+    let table = member.name.local();
     if family(key.ty) != family(ty) {
         let message = format!("a shard key of type {ty} does not fit shard group \"{name}\"");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)

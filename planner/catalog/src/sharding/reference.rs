@@ -7,17 +7,17 @@ use crate::tables::TableDef;
 impl TableDef {
     /// Whether the table has the parameter `reference`.
     pub fn is_reference(&self) -> bool {
-        self.reference.is_some_and(|it| it.is_wanted)
+        self.reference.is_some_and(|reference| reference.is_wanted)
     }
 
     /// Whether gateways may keep copies of the table.
     pub fn is_frozen(&self) -> bool {
-        self.reference.is_some_and(|it| it.is_frozen)
+        self.reference.is_some_and(|reference| reference.is_frozen)
     }
 
     /// Prepares the end of a freeze, for a change that raises the version.
     pub fn thaw(&mut self) {
-        if let Some(reference) = self.reference.as_mut().filter(|it| it.is_frozen) {
+        if let Some(reference) = self.reference.as_mut().filter(|reference| reference.is_frozen) {
             (reference.is_frozen, reference.thawed_at) = (false, self.version + 1);
         }
     }

@@ -310,7 +310,8 @@ impl RowChange {
             .ok_or_else(|| SqlError::corrupt("a row that is not of the catalog"))?;
         let id = ObjectId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
         let rights = |on| Ok(Self::Rights(on, value.map(decode).transpose()?));
-        let stands_in = |table: &&Arc<TableDef>| table.damage.iter().any(|it| it.key == key);
+        let stands_in =
+            |table: &&Arc<TableDef>| table.damage.iter().any(|damage| damage.key == key);
         let stand_in = object_in(key).and_then(|id| catalog.table_by_id(id)).filter(stands_in);
         let change = match rest {
             _ if stand_in.is_some() && value.is_none() => object(Object::Table, stand_in, None),
@@ -362,7 +363,8 @@ impl RowChange {
             [ACCESS_TAG, OF_PUBLIC, ..] => On::Public(id),
             _ => return None,
         };
-        let (grants, (columns, settings, defaults)) = (Some(Vec::new()), Default::default());
+        let grants = Some(Vec::new());
+        let (columns, settings, defaults) = Default::default();
         let def = AccessDef { on, owner: FIRST, grants, columns, settings, defaults };
         Some(Self::Rights(on, Some(def)))
     }

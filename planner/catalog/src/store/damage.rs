@@ -31,7 +31,7 @@ impl BadRow {
         let name =
             json.ok().and_then(|json| json.get("name")?.as_str().map(QualifiedName::from_stored));
         let table =
-            decode_table(value).ok().filter(|it| table_key(id) == key && it.check().is_ok());
+            decode_table(value).ok().filter(|table| table_key(id) == key && table.check().is_ok());
         let damage = Damage { key: Bytes::copy_from_slice(key), reason, is_overwritten: false };
         Self { damage, id, name, table }
     }
@@ -76,7 +76,8 @@ impl TableDef {
     /// `XX001`
     pub fn check_usable(&self) -> SqlResult<()> {
         let Some(damage) = &self.damage else { return Ok(()) };
-        let (name, sql) = (self.name.dotted(), self.name.without_database());
+        let name = self.name.dotted();
+        let sql = self.name.without_database();
         Err(SqlError::corrupt(format!("\"{name}\" is damaged: {}", damage.reason))
             .with_hint(format!("DROP TABLE {} removes it.", sql.sql())))
     }

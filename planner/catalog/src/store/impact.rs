@@ -71,7 +71,8 @@ fn stays_readable(old: &Arc<TableDef>, new: &Arc<TableDef>) -> bool {
     if Arc::ptr_eq(old, new) {
         return true;
     }
-    let (old, new) = (TableDef::readable(old), TableDef::readable(new));
+    let old = TableDef::readable(old);
+    let new = TableDef::readable(new);
     let stays = |index: &IndexDef| !is_read(index) || new.index(index.id).is_some_and(is_read);
     old.storage_id == new.storage_id
         && old.rules.row_security() == new.rules.row_security()
@@ -88,8 +89,9 @@ fn family(catalog: &CatalogSnapshot, id: ObjectId) -> Vec<Arc<TableDef>> {
 /// Whether a statement that reads a relation by the old catalog may miss later writes.
 pub fn disturbs_readers(old: &CatalogSnapshot, new: &CatalogSnapshot, id: ObjectId) -> bool {
     let Some(table) = old.table_by_id(id) else { return is_reshaped(old, new, id) };
-    let stays =
-        |old: &Arc<TableDef>| new.table_by_id(old.id).is_some_and(|it| stays_readable(old, it));
+    let stays = |old: &Arc<TableDef>| {
+        new.table_by_id(old.id).is_some_and(|table| stays_readable(old, table))
+    };
     !old.with_partitions(table).iter().all(stays)
 }
 
@@ -100,7 +102,8 @@ pub fn disturbs_writers(
     id: ObjectId,
     holds: &[ObjectId],
 ) -> bool {
-    let (before, after) = (family(old, id), family(new, id));
+    let before = family(old, id);
+    let after = family(new, id);
     let keys_to = |catalog, parent| -> Vec<_> {
         referring(catalog, parent).map(|(child, key)| (child.id, enforced(key))).collect()
     };
@@ -143,7 +146,7 @@ pub fn is_reshaped(old: &CatalogSnapshot, new: &CatalogSnapshot, id: ObjectId) -
         let of_table = catalog.table_by_id(id).map(TableDef::readable);
         let of_view = catalog.view_by_id(id).into_iter().flat_map(|view| &view.columns);
         let columns = of_table.iter().flat_map(|table| &table.columns).chain(of_view);
-        columns.map(|it: &ColumnDef| (it.id, it.name.clone(), it.ty)).collect()
+        columns.map(|column: &ColumnDef| (column.id, column.name.clone(), column.ty)).collect()
     }
     let Some(name) = name_of(old, id) else { return false };
     name_of(new, id) != Some(name)
@@ -162,7 +165,8 @@ pub fn is_of_session(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
 impl CatalogChange {
     /// The keys of the catalog that the change writes, without that of the version.
     fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        let (span, version) = (catalog_span(), version_key());
+        let span = catalog_span();
+        let version = version_key();
         let keys = self.writes.iter().map(|write| &write.key);
         keys.filter(move |key| span.contains(key) && **key != version).map(|key| &key[..])
     }
@@ -181,9 +185,10 @@ fn parents_only_of<'a>(
     table: Option<&'a Arc<TableDef>>,
     other: Option<&'a Arc<TableDef>>,
 ) -> impl Iterator<Item = ObjectId> + 'a {
-    let keys = |table: Option<&'a Arc<TableDef>>| table.into_iter().flat_map(|it| &it.foreign_keys);
+    let keys =
+        |table: Option<&'a Arc<TableDef>>| table.into_iter().flat_map(|table| &table.foreign_keys);
     let is_missing =
-        move |key: &&ForeignKeyDef| keys(other).all(|it| enforced(it) != enforced(key));
+        move |key: &&ForeignKeyDef| keys(other).all(|known| enforced(known) != enforced(key));
     keys(table).filter(is_missing).map(|key| key.parent)
 }
 
@@ -236,7 +241,8 @@ impl LockSet {
     }
 
     fn add_object(&mut self, (old, new): (&CatalogSnapshot, &CatalogSnapshot), id: ObjectId) {
-        let (before, after) = (old.table_by_id(id), new.table_by_id(id));
+        let before = old.table_by_id(id);
+        let after = new.table_by_id(id);
         let is_alike = before.zip(after).is_none_or(|(a, b)| is_written_alike(a, b));
         let query = |catalog: &CatalogSnapshot| Some(catalog.view_by_id(id)?.sql.clone());
         let is_exclusive = is_reshaped(old, new, id)
@@ -250,10 +256,11 @@ impl LockSet {
         self.add_table(old, id, mode);
         let above = |table: Option<&Arc<TableDef>>| Some(table?.partition_of.as_ref()?.parent);
         let parents =
-            [above(before), above(after)].map(|it| it.filter(|_| above(before) != above(after)));
+            [above(before), above(after)].map(|id| id.filter(|_| above(before) != above(after)));
         for parent in parents.iter().flatten().filter_map(|id| old.table_by_id(*id)) {
-            let is_default =
-                |it: &&Arc<TableDef>| it.partition_of.iter().any(|of| of.bound == Bound::Default);
+            let is_default = |table: &&Arc<TableDef>| {
+                table.partition_of.iter().any(|of| of.bound == Bound::Default)
+            };
             if let Some(default) = old.partitions(parent.id).find(is_default) {
                 self.add_table(old, default.id, TableMode::ShareRowExclusive);
             }
@@ -314,10 +321,11 @@ pub enum AtOldSnapshot {
 /// How a table of the present can be read at a snapshot from the time of an old catalog.
 pub fn at_old_snapshot(old: &CatalogSnapshot, table: &Arc<TableDef>) -> AtOldSnapshot {
     let Some(before) = old.table_by_id(table.id) else { return AtOldSnapshot::Absent };
-    let (before, table) = (TableDef::readable(before), TableDef::readable(table));
+    let before = TableDef::readable(before);
+    let table = TableDef::readable(table);
     let may_have_nulls = |column: &ColumnDef| {
         let was_nullable =
-            before.column(column.id).map_or(column.missing.is_none(), |it| it.nullable);
+            before.column(column.id).map_or(column.missing.is_none(), |column| column.nullable);
         !column.nullable && was_nullable
     };
     if before.storage_id != table.storage_id || table.columns.iter().any(may_have_nulls) {

@@ -19,11 +19,15 @@ use super::snapshot::CatalogSnapshot;
 pub fn decode_catalog<'a>(
     rows: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> SqlResult<CatalogSnapshot> {
-    let (empty, mut catalog) = (CatalogSnapshot::default(), CatalogSnapshot::default());
-    let (mut objects, mut bad) = (Vec::new(), Vec::new());
+    let empty = CatalogSnapshot::default();
+    let mut catalog = CatalogSnapshot::default();
+    let mut objects = Vec::new();
+    let mut bad = Vec::new();
     for (key, value) in rows {
         match RowChange::of(&empty, key, Some(value)) {
-            Ok(change) => objects.extend(catalog.apply(change).1.map(|it| (it, key, value))),
+            Ok(change) => {
+                objects.extend(catalog.apply(change).1.map(|object| (object, key, value)))
+            }
             Err(error) if object_in(key).is_some() => {
                 bad.push(BadRow::new(key, value, error.message.clone()));
             }
@@ -73,7 +77,9 @@ impl CatalogSnapshot {
         &self,
         rows: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> SqlResult<Loaded> {
-        let (mut next, mut removed, mut added) = (self.clone(), Vec::new(), Vec::new());
+        let mut next = self.clone();
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
         let mut last_values = BTreeMap::new();
         last_values.extend(rows);
         for (key, value) in last_values {
@@ -131,7 +137,8 @@ impl CatalogSnapshot {
                 known.extend(def.before.iter().flat_map(|before| links_of(before)));
             }
             let links = Link::all_to(object.id()).into_iter().filter(|_| !exists(object.id()));
-            let is_sound = |id: &_| next.table_by_id(*id).is_none_or(|it| it.damage.is_none());
+            let is_sound =
+                |id: &_| next.table_by_id(*id).is_none_or(|table| table.damage.is_none());
             if links.flat_map(|link| next.linked(link)).any(|id| is_sound(&id)) {
                 return Err(blame(&object.name(), "another object still refers to it"));
             }

@@ -82,11 +82,13 @@ impl Link {
     /// A link for each run of letters and digits in a text. An expression that names an object has
     /// all the links of the name.
     pub(crate) fn of_words(text: &str) -> impl Iterator<Item = Self> {
-        text.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty()).map(|word| {
-            let mut hasher = DefaultHasher::new();
-            word.to_lowercase().hash(&mut hasher);
-            Self::HasWord(hasher.finish())
-        })
+        text.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()).map(
+            |word| {
+                let mut hasher = DefaultHasher::new();
+                word.to_lowercase().hash(&mut hasher);
+                Self::HasWord(hasher.finish())
+            },
+        )
     }
 }
 

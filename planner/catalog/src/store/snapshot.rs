@@ -388,8 +388,8 @@ impl CatalogSnapshot {
         for (table, index) in indexes {
             if let Some(def) = self.tables.get_mut(table) {
                 let all = Arc::make_mut(def).indexes.iter_mut();
-                let hidden = all.filter(|it| it.id == *index && it.id != IndexId::PRIMARY);
-                hidden.for_each(|it| it.state = IndexState::Unread);
+                let hidden = all.filter(|known| known.id == *index && known.id != IndexId::PRIMARY);
+                hidden.for_each(|index| index.state = IndexState::Unread);
             }
         }
         self
@@ -418,7 +418,9 @@ impl CatalogSnapshot {
             (_, Some(view)) => view.columns.iter().collect(),
             _ => return RowType::in_type(self.user_type(name)?.ty()),
         };
-        Some(RowType::anonymous(columns.iter().map(|own| (own.name.clone(), own.ty)).collect()))
+        Some(RowType::anonymous(
+            columns.iter().map(|column| (column.name.clone(), column.ty)).collect(),
+        ))
     }
 
     /// A stamp that differs between any two catalogs that a plan can distinguish, since a plan may

@@ -16,12 +16,15 @@ pub type Constraint = (ObjectId, String);
 
 /// Whether a table's constraint is deferrable; `None` if the table has none of this name.
 fn is_deferrable(table: &TableDef, name: &str) -> Option<bool> {
-    let key = table.foreign_keys.iter().find(|it| it.name == name).map(|it| it.deferrable);
-    let index = table.index_named(name).filter(|it| it.constraint || table.is_primary_key(it));
-    let trigger = table.rules.triggers.iter().find(|it| it.name == name);
-    key.or(index.map(|it| it.deferred.is_some()))
-        .or(trigger.and_then(|it| it.constraint).map(|it| it != Deferral::NotDeferrable))
-        .or(table.checks.iter().any(|it| it.name == name).then_some(false))
+    let key = table.foreign_keys.iter().find(|key| key.name == name).map(|key| key.deferrable);
+    let index =
+        table.index_named(name).filter(|index| index.constraint || table.is_primary_key(index));
+    let trigger = table.rules.triggers.iter().find(|trigger| trigger.name == name);
+    key.or(index.map(|index| index.deferred.is_some()))
+        .or(trigger
+            .and_then(|trigger| trigger.constraint)
+            .map(|deferral| deferral != Deferral::NotDeferrable))
+        .or(table.checks.iter().any(|check| check.name == name).then_some(false))
 }
 
 /// The constraints of a name in its schema, or else in the first schema of the path that has any.
@@ -43,12 +46,12 @@ pub fn constraints_named(
     };
     let has_it = |table: &&Arc<TableDef>| is_deferrable(table, name).is_some();
     let mut tables = Vec::from_iter(catalog.tables().filter(has_it));
-    let is_used = |schema: &&str| tables.iter().any(|it| it.name.schema() == *schema);
+    let is_used = |schema: &&str| tables.iter().any(|table| table.name.schema() == *schema);
     let Some(schema) = schemas.into_iter().find(is_used) else {
         let message = format!("constraint \"{name}\" does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     };
-    tables.retain(|it| it.name.schema() == schema);
+    tables.retain(|table| table.name.schema() == schema);
     let mut found = Vec::new();
     for table in tables {
         if defers && is_deferrable(table, name) == Some(false) {
@@ -56,11 +59,11 @@ pub fn constraints_named(
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         found.push((table.id, name.to_owned()));
-        let key = table.index_named(name).filter(|it| it.constraint);
+        let key = table.index_named(name).filter(|index| index.constraint);
         for partition in catalog.with_partitions(table).iter().skip(1) {
             // The key of a partition has a name of its own.
             let copy = key.and_then(|key| copy_in(partition, (table, key)));
-            found.push((partition.id, copy.map_or(name, |it| it.name.local()).to_owned()));
+            found.push((partition.id, copy.map_or(name, |index| index.name.local()).to_owned()));
         }
     }
     Ok(found)

@@ -202,7 +202,9 @@ impl TableDef {
     /// The id from which on columns are younger than a query with this number in its `Reads`.
     pub fn first_unknown_column(&self, size: u32) -> u32 {
         match self.partitioning {
-            Some(_) => self.visible_columns().nth(size as usize).map_or(u32::MAX, |own| own.id.0),
+            Some(_) => {
+                self.visible_columns().nth(size as usize).map_or(u32::MAX, |column| column.id.0)
+            }
             None => size,
         }
     }
@@ -244,7 +246,7 @@ impl TableDef {
 
     /// `pg_attribute.attnum` of a column; 0 for a hidden one.
     pub fn column_number(&self, column: &ColumnDef) -> i16 {
-        let place = self.visible_columns().position(|own| own.id == column.id);
+        let place = self.visible_columns().position(|known| known.id == column.id);
         place.and_then(|place| i16::try_from(place + 1).ok()).unwrap_or(0)
     }
 
@@ -281,8 +283,8 @@ impl TableDef {
         if index.id == IndexId::PRIMARY {
             return Vec::new();
         }
-        let own = |id: ColumnId| index.columns.iter().any(|c| c.column == id);
-        self.primary().columns.iter().map(|c| c.column).filter(|id| !own(*id)).collect()
+        let is_indexed = |id: ColumnId| index.columns.iter().any(|c| c.column == id);
+        self.primary().columns.iter().map(|c| c.column).filter(|id| !is_indexed(*id)).collect()
     }
 
     /// Every plain key of the table's rows and indexes starts with this.

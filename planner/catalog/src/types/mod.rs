@@ -81,7 +81,8 @@ impl DomainUse {
 
     /// The constraints of each level with the type that they check, for values of type `ty`.
     pub fn checks_mut(&mut self, mut ty: PgType) -> Vec<(&mut Vec<CheckDef>, PgType)> {
-        let (mut all, mut next) = (Vec::new(), Some(self));
+        let mut all = Vec::new();
+        let mut next = Some(self);
         while let Some(Self { checks, base, is_array, .. }) = next {
             ty = element_of(ty).filter(|_| *is_array).unwrap_or(ty);
             all.push((checks, ty));
@@ -124,17 +125,20 @@ impl TypeDef {
     /// What its values are kept as.
     pub fn ty(&self) -> PgType {
         match &self.kind {
-            TypeKind::Enum(own) => PgType::Enum(*own),
+            TypeKind::Enum(enum_type) => PgType::Enum(*enum_type),
             TypeKind::Domain(domain) => domain.ty,
-            TypeKind::Composite(own) => own.ty(),
+            TypeKind::Composite(row_type) => row_type.ty(),
         }
     }
 
     /// What a column of it remembers; `None` for what is no domain.
     pub fn domain(&self) -> Option<DomainUse> {
         let TypeKind::Domain(domain) = &self.kind else { return None };
-        let (nullable, checks) = (domain.nullable, domain.checks.clone());
-        let (oid, name, base) = (self.id.oid(), self.name.clone(), domain.base.clone());
+        let nullable = domain.nullable;
+        let checks = domain.checks.clone();
+        let oid = self.id.oid();
+        let name = self.name.clone();
+        let base = domain.base.clone();
         Some(DomainUse { oid, name, nullable, checks, base, is_array: false })
     }
 
@@ -147,14 +151,15 @@ impl TypeDef {
     #[must_use]
     pub fn with_id(&self, id: ObjectId) -> Self {
         let kind = match &self.kind {
-            TypeKind::Enum(own) => {
-                let (oid, array_oid) = (id.oid(), array_oid(id));
-                TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..own.def().clone() }))
+            TypeKind::Enum(enum_type) => {
+                let oid = id.oid();
+                let array_oid = array_oid(id);
+                TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..enum_type.def().clone() }))
             }
             TypeKind::Domain(_) => self.kind.clone(),
-            TypeKind::Composite(own) => {
+            TypeKind::Composite(row_type) => {
                 let oids = (id.oid(), array_oid(id));
-                TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&own.def()) }))
+                TypeKind::Composite(RowType::of(RowDef { oids, ..RowDef::clone(&row_type.def()) }))
             }
         };
         Self { id, name: self.name.clone(), kind }

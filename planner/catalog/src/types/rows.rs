@@ -32,7 +32,8 @@ impl TableDef {
     /// The type of a column that stores rows of this table.
     pub fn row_type(&self) -> RowType {
         let table = self.before.as_deref().filter(|_| self.is_copied()).unwrap_or(self);
-        let fields = table.visible_columns().map(|it| (it.name.clone(), it.ty)).collect();
+        let fields =
+            table.visible_columns().map(|column| (column.name.clone(), column.ty)).collect();
         RowType::of(RowDef {
             oids: self.id.row_type_oids(),
             name: self.name.without_database(),
@@ -72,7 +73,7 @@ impl CatalogSnapshot {
 
     /// A type with the current definitions of all composite types in it.
     pub fn current(&self, ty: PgType) -> PgType {
-        if let Some(element) = element_of(ty).filter(|it| RowType::in_type(*it).is_some()) {
+        if let Some(element) = element_of(ty).filter(|ty| RowType::in_type(*ty).is_some()) {
             return array_of(self.current(element)).unwrap_or(ty);
         }
         let Some(row) = RowType::in_type(ty) else { return ty };

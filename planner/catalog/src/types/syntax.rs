@@ -108,7 +108,8 @@ pub fn type_named(text: &str, names: Names<'_>) -> SqlResult<PgType> {
 pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
     let element = text.trim_end_matches("[]");
     let def = names.catalog()?.user_type(&object_named(element, names).ok()?)?;
-    let (name, brackets) = (def.name.sql_with_schema(), &text[element.len()..]);
+    let name = def.name.sql_with_schema();
+    let brackets = &text[element.len()..];
     Some(format!("{name}{brackets}"))
 }
 
@@ -139,7 +140,7 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     // Users may make types of these names.
     const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path \
         polygon cid xid xid8 pg_lsn pg_snapshot";
-    let undefined = || match LACKING.split(' ').any(|own| own == last) {
+    let undefined = || match LACKING.split(' ').any(|name| name == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
         false => undefined_type(&QualifiedName::unqualified(&last)),
     };
@@ -157,7 +158,8 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
     // A user's type may be older than one of these, and keeps its name.
     let is_recent = last == "tid" || last != "citext" && is_of_extension(&last);
-    let is_defined = || object_name(name, names).is_ok_and(|it| cast_target(&it, names).is_some());
+    let is_defined =
+        || object_name(name, names).is_ok_and(|name| cast_target(&name, names).is_some());
     if let Some(found) = found.filter(|_| !is_recent || !is_defined()) {
         return Ok(found);
     }

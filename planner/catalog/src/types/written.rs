@@ -84,7 +84,8 @@ impl NewType {
             }
             Self::Known(ty) => Ok((*ty, None)),
             Self::Collated(base, name) => {
-                let ((ty, def), collation) = (base.resolve(catalog)?, catalog.collation(name)?);
+                let (ty, def) = base.resolve(catalog)?;
+                let collation = catalog.collation(name)?;
                 collation.iter().try_for_each(Collation::check_options)?;
                 Ok((collations::collated(ty, collation.as_ref())?, def))
             }

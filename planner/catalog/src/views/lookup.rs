@@ -29,7 +29,8 @@ impl TableDef {
     /// Whether a trigger runs instead of a command.
     pub fn has_instead_trigger(&self, event: TriggerEvent) -> bool {
         let mut triggers = self.rules.triggers.iter();
-        triggers.any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event))
+        triggers
+            .any(|trigger| trigger.timing == Timing::InsteadOf && trigger.events.contains(&event))
     }
 }
 
@@ -38,7 +39,10 @@ pub fn reading(catalog: &CatalogSnapshot, of: &[ObjectId]) -> Vec<(ObjectId, Obj
     let read = |reads: &Reads| reads.iter().map(|(id, _)| *id).find(|id| of.contains(id));
     let views = catalog.views().filter_map(|view| Some((view.id, read(&view.reads)?)));
     let tables = catalog.linked_tables(Link::Materialized).filter_map(|table| {
-        table.materialized.as_ref().and_then(|own| Some((table.id, read(&own.reads)?)))
+        table
+            .materialized
+            .as_ref()
+            .and_then(|materialized| Some((table.id, read(&materialized.reads)?)))
     });
     views.chain(tables).collect()
 }

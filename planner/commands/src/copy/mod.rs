@@ -22,7 +22,9 @@ pub struct Copy {
 impl Copy {
     /// Rows for all columns of a table.
     pub fn into_table(name: &QualifiedName) -> Self {
-        let (of, from, condition) = (Of::Table(name.to_owned(), Vec::new()), true, None);
+        let of = Of::Table(name.to_owned(), Vec::new());
+        let from = true;
+        let condition = None;
         Self { of, from, options: CopyOptions::default(), condition }
     }
 }

@@ -1,6 +1,7 @@
 //! Creates and drops collations.
 
 use quorate_catalog::collations::{CollationDef, missing};
+use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_types::PgType;
@@ -29,7 +30,8 @@ impl CollationOp {
                 Ok(())
             }
             Self::Create { name, new, .. } => {
-                let (id, text) = (ObjectId(ids()).unmarked(), new.text(catalog, name)?);
+                let id = ObjectId(ids()).unmarked();
+                let text = new.text(catalog, name)?;
                 let def = CollationDef { id, name: name.clone(), text };
                 change.writes.push(codec::put_collation(&def)?);
                 Ok(())
@@ -37,7 +39,12 @@ impl CollationOp {
             Self::Drop { names, if_exists, cascade } => {
                 let id_of = |name: &QualifiedName| catalog.collation_named(name).map(|def| def.id);
                 drop_each(catalog, names, id_of, change, |left, name, change| {
-                    drop(left, name, (*if_exists, *cascade), change)
+                    drop(
+                        left,
+                        name,
+                        DropOptions { if_exists: *if_exists, cascade: *cascade },
+                        change,
+                    )
                 })
             }
         }
@@ -62,7 +69,7 @@ impl NewCollation {
 fn drop(
     catalog: &CatalogSnapshot,
     name: &QualifiedName,
-    (if_exists, cascade): (bool, bool),
+    DropOptions { if_exists, cascade }: DropOptions,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     match catalog.collation_named(name) {

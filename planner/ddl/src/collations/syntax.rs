@@ -1,6 +1,6 @@
 //! `CREATE COLLATION`, `DROP COLLATION`, and `COLLATE` where sqlparser does not read it.
 
-use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
 use quorate_syntax::tokens::is_word;
 use quorate_types::collation::BYTEWISE;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -19,7 +19,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         return Ok(None);
     }
     if verb == "drop" {
-        let (names, if_exists, cascade) = r.dropped()?;
+        let (names, DropOptions { if_exists, cascade }) = r.dropped()?;
         return Ok(Some(DdlOp::Collation(CollationOp::Drop { names, if_exists, cascade })));
     }
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
@@ -35,7 +35,9 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 
 fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-    let (mut locale, mut is_icu, mut is_deterministic) = (None, false, true);
+    let mut locale = None;
+    let mut is_icu = false;
+    let mut is_deterministic = true;
     for (name, value) in given {
         match (name.as_str(), value.as_deref().unwrap_or_default()) {
             ("locale" | "lc_collate", value) => locale = Some(value),
@@ -75,7 +77,8 @@ pub(crate) fn take(
     let at = tokens.iter().position(|token| words.iter().any(|word| is_word(Some(token), word)));
     let Some(at) = at.filter(|at| is_word(tokens.get(*at), "collate")) else { return Ok(None) };
     let mut r = Reader::new(&tokens[at + 1..], text);
-    let (name, length) = (r.object()?, r.at);
+    let name = r.object()?;
+    let length = r.at;
     tokens.drain(at..=at + length);
     Ok(Some(name))
 }

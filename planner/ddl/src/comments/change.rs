@@ -40,7 +40,8 @@ pub(crate) fn comment(
             let Some((table, index)) = catalog.index(name) else {
                 return Err(SqlError::undefined_relation(name));
             };
-            let (mut table, id) = (TableDef::clone(table), index.id);
+            let mut table = TableDef::clone(table);
+            let id = index.id;
             for index in table.indexes.iter_mut().filter(|index| index.id == id) {
                 index.comment.clone_from(&text);
             }
@@ -82,7 +83,7 @@ fn on_view(
         Commented::Column(_, column) => Some(column),
         _ => None,
     };
-    match view.columns.iter_mut().find(|own| Some(&own.name) == column) {
+    match view.columns.iter_mut().find(|known| Some(&known.name) == column) {
         Some(column) => column.comment = text,
         None => view.comment = text,
     }

@@ -17,7 +17,7 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     let at = if is_word(tokens.first(), "constraint") { 2 } else { 0 };
     let next = tokens.get(at + 1);
     is_word(tokens.get(at), "exclude")
-        && (is_word(next, "using") || next.is_some_and(|it| it.token == Token::LParen))
+        && (is_word(next, "using") || next.is_some_and(|token| token.token == Token::LParen))
 }
 
 /// Removes the exclusion constraints from a `CREATE TABLE` and returns them.
@@ -34,7 +34,9 @@ pub fn take(
     let Some(list) = Reader::new(&tokens[open + 1..], text).until_closed() else {
         return Ok(Vec::new());
     };
-    let (mut r, mut all, mut kept) = (Reader::new(list, text), Vec::new(), Vec::new());
+    let mut r = Reader::new(list, text);
+    let mut all = Vec::new();
+    let mut kept = Vec::new();
     while r.peek().is_some() {
         let element = r.until_comma();
         match begins(element) {
@@ -44,10 +46,8 @@ pub fn take(
         r.advance();
     }
     if !all.is_empty() {
-        let (end, kept) = (
-            open + 1 + list.len(),
-            kept.join(&TokenWithSpan::new(Token::Comma, tokens[open].span)),
-        );
+        let end = open + 1 + list.len();
+        let kept = kept.join(&TokenWithSpan::new(Token::Comma, tokens[open].span));
         tokens.splice(open + 1..end, kept);
     }
     Ok(all)
@@ -60,11 +60,13 @@ fn bracketed<'t>(r: &mut Reader<'t>) -> SqlResult<&'t [TokenWithSpan]> {
 }
 
 fn operator(tokens: &[TokenWithSpan]) -> SqlResult<Operator> {
-    let text: String = tokens.iter().map(|it| print::token(&it.token).to_lowercase()).collect();
-    let sign = text.strip_prefix("operator(").and_then(|it| it.strip_suffix(')')).unwrap_or(&text);
+    let text: String =
+        tokens.iter().map(|token| print::token(&token.token).to_lowercase()).collect();
+    let sign =
+        text.strip_prefix("operator(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(&text);
     let sign =
         sign.trim_start_matches("pg_catalog.").trim_start_matches("public.").replace("!=", "<>");
-    let found = Operator::ALL.into_iter().find(|it| it.sign() == sign);
+    let found = Operator::ALL.into_iter().find(|operator| operator.sign() == sign);
     found.ok_or_else(|| SqlError::unsupported(format_args!("an exclusion constraint with {sign}")))
 }
 
@@ -80,10 +82,11 @@ pub(crate) fn read(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<NewExclusi
         return Err(SqlError::unsupported(format_args!("an exclusion constraint using {method}")));
     }
     let mut index = Vec::from(["CREATE", "INDEX", "ON", "t"].map(word));
-    let (mut list, mut operators) = (Reader::new(bracketed(r)?, r.text), Vec::new());
+    let mut list = Reader::new(bracketed(r)?, r.text);
+    let mut operators = Vec::new();
     while list.peek().is_some() {
         let element = list.until_comma();
-        let with = element.iter().rposition(|it| is_word(Some(it), "with"));
+        let with = element.iter().rposition(|token| is_word(Some(token), "with"));
         let with = with.ok_or_else(|| list.error())?;
         index.push(made(if operators.is_empty() { Token::LParen } else { Token::Comma }));
         index.extend_from_slice(&element[..with]);

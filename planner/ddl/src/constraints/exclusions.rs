@@ -14,7 +14,8 @@ use crate::messages::short_name;
 impl NewExclusion {
     /// Adds the constraint to a table, with an index that has yet to be built.
     pub(crate) fn add(&self, catalog: &CatalogSnapshot, table: &mut TableDef) -> SqlResult<()> {
-        let (new, refuse) = (&self.index, |what| Err(SqlError::unsupported(what)));
+        let new = &self.index;
+        let refuse = |what| Err(SqlError::unsupported(what));
         if table.partitioning.is_some() {
             return refuse("an exclusion constraint on a partitioned table");
         }
@@ -38,15 +39,17 @@ impl NewExclusion {
             return refuse("an exclusion constraint that names a column twice");
         }
         for (part, (operator, _)) in columns.iter().zip(&parts) {
-            let ty = table.part(part.column).map_or(PgType::Unknown, |it| it.ty);
+            let ty = table.part(part.column).map_or(PgType::Unknown, |column| column.ty);
             let is_range = matches!(ty, PgType::Simple(Simple::Range(_) | Simple::Multirange(_)));
             if *operator == Operator::Overlaps && !is_range {
                 return refuse("an exclusion constraint with && on other types than ranges");
             }
         }
-        let include = new.include.iter().map(|name| column(table, name, true).map(|it| it.id));
+        let include =
+            new.include.iter().map(|name| column(table, name, true).map(|column| column.id));
         let include = include.collect::<SqlResult<_>>()?;
-        let predicate = new.predicate.as_ref().map(|it| compute(table, it)).transpose()?;
+        let predicate =
+            new.predicate.as_ref().map(|expression| compute(table, expression)).transpose()?;
         let exclusion = Exclusion { method: self.method.clone(), parts };
         table.indexes.push(IndexDef {
             unique: exclusion.equal() == columns.len() && self.deferred.is_none(),
@@ -67,11 +70,12 @@ impl NewExclusion {
 /// would not be tested.
 pub(crate) fn refuse_change_of_excluded(table: &TableDef, name: &str) -> SqlResult<()> {
     let reads = |id: ColumnId| match table.part(id) {
-        Some(part) if part.hidden => columns_of(&part.name).iter().any(|it| it == name),
-        part => part.is_some_and(|it| it.name == name),
+        Some(part) if part.hidden => columns_of(&part.name).iter().any(|column| column == name),
+        part => part.is_some_and(|column| column.name == name),
     };
     let all = table.indexes.iter().filter(|index| index.searched_exclusion().is_some());
-    let mut ids = all.flat_map(|it| it.columns.iter().map(|part| part.column).chain(it.predicate));
+    let mut ids =
+        all.flat_map(|index| index.columns.iter().map(|part| part.column).chain(index.predicate));
     match ids.any(reads) {
         true => {
             Err(SqlError::unsupported("changing the type of a column of an exclusion constraint")

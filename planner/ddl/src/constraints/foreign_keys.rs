@@ -43,10 +43,10 @@ fn invalid(message: String) -> SqlError {
 
 /// Whether a table, or one of its partitions, has no unique index over these columns.
 fn lacks_key(catalog: &CatalogSnapshot, table: &TableDef, columns: &[ColumnId]) -> bool {
-    let stored = catalog.table_by_id(table.id).filter(|it| it.partitioning.is_some());
-    let partitions = stored.map(|it| catalog.with_partitions(it)).unwrap_or_default();
+    let stored = catalog.table_by_id(table.id).filter(|table| table.partitioning.is_some());
+    let partitions = stored.map(|table| catalog.with_partitions(table)).unwrap_or_default();
     let mut all = partitions.iter().skip(1).map(AsRef::as_ref).chain([table]);
-    all.any(|it| key_index(it, &same_columns(table, columns, it)).is_none())
+    all.any(|leaf| key_index(leaf, &same_columns(table, columns, leaf)).is_none())
 }
 
 /// Checks that each column can be compared with the one that it references.
@@ -55,15 +55,15 @@ fn check_types(
     (table, columns): (&TableDef, &[ColumnId]),
     (parent, parent_columns): (&TableDef, &[ColumnId]),
 ) -> SqlResult<()> {
-    for (own, other) in columns.iter().zip(parent_columns) {
-        let (Some(own), Some(other)) = (table.column(*own), parent.column(*other)) else {
+    for (child_id, other) in columns.iter().zip(parent_columns) {
+        let (Some(column), Some(other)) = (table.column(*child_id), parent.column(*other)) else {
             continue;
         };
-        if KeyTypes::new(own.ty, other.ty).is_none() {
+        if KeyTypes::new(column.ty, other.ty).is_none() {
             let message = format!("foreign key constraint \"{name}\" cannot be implemented");
             let detail = format!(
                 "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-                own.name, other.name, own.ty, other.ty
+                column.name, other.name, column.ty, other.ty
             );
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail));
         }
@@ -97,7 +97,7 @@ impl NewForeignKey {
         };
         [table, parent]
             .iter()
-            .try_for_each(|it| partitions::change::check_enforced(catalog, it))?;
+            .try_for_each(|table| partitions::change::check_enforced(catalog, table))?;
         let find = |table: &TableDef, name: &String| {
             table.column_named(name).map(|column| column.id).ok_or_else(|| {
                 let message = format!(
@@ -137,7 +137,9 @@ impl NewForeignKey {
         let name = self.named(table);
         check_types(&name, (table, &columns), (parent, &parent_columns))?;
         let Self { on_delete, on_update, full, deferrable, deferred, .. } = *self;
-        let (parent, valid, comment) = (parent.id, true, None);
+        let parent = parent.id;
+        let valid = true;
+        let comment = None;
         Ok(ForeignKeyDef {
             name,
             position: next_position(catalog, table, parent),
@@ -225,7 +227,7 @@ pub(crate) fn before_drop(
     let gone: Vec<ObjectId> = names.iter().filter_map(|n| catalog.table(n)).map(|t| t.id).collect();
     let dropped = gone.iter().filter_map(|id| catalog.table_by_id(*id));
     let above: Vec<_> =
-        dropped.flat_map(|table| catalog.ancestors(table)).map(|it| it.id).collect();
+        dropped.flat_map(|table| catalog.ancestors(table)).map(|table| table.id).collect();
     let children = gone.iter().chain(&above).flat_map(|id| catalog.linked(Link::RefersTo(*id)));
     let children = std::collections::BTreeSet::from_iter(children.filter(|id| !gone.contains(id)));
     for table in children.into_iter().filter_map(|id| catalog.table_by_id(id)) {
@@ -265,7 +267,7 @@ pub fn truncated(
             }
             let message = format!("truncate cascades to table \"{}\"", child.name);
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            let inner = catalog.with_partitions(child).into_iter().map(|it| it.name.clone());
+            let inner = catalog.with_partitions(child).into_iter().map(|table| table.name.clone());
             let new: Vec<QualifiedName> = inner.filter(|name| !all.contains(name)).collect();
             all.extend(new);
         }

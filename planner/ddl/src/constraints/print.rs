@@ -28,8 +28,10 @@ impl Shown<'_> {
             };
             let parts = Vec::from_iter(index.written_order().into_iter().map(part)).join(", ");
             let predicate = index.predicate.and_then(|id| table.part(id));
-            let only = predicate.map(|it| format!(" WHERE ({})", self.expression(&it.name)));
-            let (only, deferral) = (only.unwrap_or_default(), deferral(index.deferred));
+            let only =
+                predicate.map(|column| format!(" WHERE ({})", self.expression(&column.name)));
+            let only = only.unwrap_or_default();
+            let deferral = deferral(index.deferred);
             return format!("EXCLUDE USING {} ({parts}){more}{only}{deferral}", exclusion.method);
         }
         let word = match (table.is_primary_key(index), index.nulls_equal) {

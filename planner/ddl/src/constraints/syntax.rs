@@ -120,13 +120,15 @@ pub(crate) fn primary_key(key: &ast::PrimaryKeyConstraint) -> SqlResult<NewKey> 
 pub(crate) fn use_index(key: &ast::ConstraintUsingIndex, primary: bool) -> SqlResult<UseIndex> {
     let ast::ConstraintUsingIndex { name, index_name, characteristics } = key;
     let ignores_deferral = deferral(characteristics.as_ref())?.is_some();
-    let (name, index) = (name.as_ref().map(folded), folded(index_name));
+    let name = name.as_ref().map(folded);
+    let index = folded(index_name);
     Ok(UseIndex { name, index, primary, ignores_deferral })
 }
 
 /// A key over these columns, without options. Their directions change no result.
 fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
-    let (mut columns, mut include) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut include = Vec::new();
     for part @ IndexColumn { column, operator_class } in parts {
         match (&column.expr, operator_class) {
             (ast::Expr::Identifier(name), None) => columns.push(folded(name)),
@@ -136,6 +138,8 @@ fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
             _ => return Err(SqlError::syntax(format!("syntax error at or near \"{part}\""))),
         }
     }
-    let (name, nulls_equal, ignores_deferral) = (name.map(folded), false, false);
+    let name = name.map(folded);
+    let nulls_equal = false;
+    let ignores_deferral = false;
     Ok(NewKey { name, columns, include, nulls_equal, deferred: None, ignores_deferral })
 }

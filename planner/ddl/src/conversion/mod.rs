@@ -171,15 +171,15 @@ impl Conversion<'_> {
                     self.catalog.routine_by_id(*id).is_some_and(|def| def.lacks_form())
                 };
                 let sql = part.generated.as_deref().unwrap_or_default();
-                let is_collated = |it: &quorate_bind::tree::Expr| {
-                    Collated::in_type(element_of(it.ty).unwrap_or(it.ty)).is_some()
+                let is_collated = |expr: &quorate_bind::tree::Expr| {
+                    Collated::in_type(element_of(expr.ty).unwrap_or(expr.ty)).is_some()
                 };
                 self.catalog.named_in(sql).into_iter().any(|id| is_old(&id))
                     && (build.plain().over_row(table, &[(sql, None)], "an index"))
                         .is_ok_and(|bound| bound.bound.1[0].contains(&is_collated))
             };
             let affected =
-                Vec::from_iter(table.computed.iter().filter(is_affected).map(|it| it.id));
+                Vec::from_iter(table.computed.iter().filter(is_affected).map(|column| column.id));
             if affected.is_empty() {
                 continue;
             }
@@ -195,8 +195,8 @@ impl Conversion<'_> {
 
     /// The stored form of a query whose columns must keep their types.
     fn query(&mut self, id: ObjectId, sql: &str, reads: &Reads) -> Option<ResolvedQuery> {
-        let (name, columns) =
-            (self.catalog.name_by_id(id)?.to_owned(), self.catalog.columns_by_id(id));
+        let name = self.catalog.name_by_id(id)?.to_owned();
+        let columns = self.catalog.columns_by_id(id);
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
         self.attempt((&name, sql), |build| {
             let resolved = |sql: &str| build.resolver().query(sql, reads, &names);
@@ -205,7 +205,7 @@ impl Conversion<'_> {
                     .columns
                     .iter()
                     .map(|(_, ty)| ty.oid())
-                    .eq(columns.iter().map(|it| it.ty.oid()))
+                    .eq(columns.iter().map(|column| column.ty.oid()))
             };
             match resolved(sql) {
                 Ok(query) if keeps_types(&query) => Ok(query),
@@ -245,7 +245,9 @@ impl Conversion<'_> {
 }
 
 fn is_ready(table: &TableDef) -> bool {
-    table.before.is_none() && !table.held && !table.indexes.iter().any(|it| it.is_being_built())
+    table.before.is_none()
+        && !table.held
+        && !table.indexes.iter().any(|index| index.is_being_built())
 }
 
 /// A query with the meaning that releases up to format 12 gave to two of its forms.

@@ -22,7 +22,7 @@ use crate::routines::bind::own_path;
 fn may_be_standard(def: &RoutineDef) -> bool {
     def.language == Language::Sql
         && def.statements().join(";\n") == def.body
-        && !def.inputs().any(|it| it.ty.is_polymorphic())
+        && !def.inputs().any(|argument| argument.ty.is_polymorphic())
 }
 
 /// The routines that run as their owner or are immutable, that a definition calls, or that any of
@@ -75,7 +75,8 @@ pub(super) fn convert(
 }
 
 fn warning(def: &RoutineDef, error: &SqlError) -> SqlError {
-    let (kind, name) = (def.kind.word(), def.name.sql());
+    let kind = def.kind.word();
+    let name = def.name.sql();
     let message = format!("the body of {kind} {name} cannot be resolved: {}", error.message);
     SqlError::new(SqlState::WARNING, message)
         .with_detail("Each call still looks its names up along the caller's search path.")

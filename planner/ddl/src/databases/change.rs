@@ -2,6 +2,7 @@
 
 use quorate_catalog::databases::missing;
 use quorate_catalog::databases::scopes::kept_in;
+use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::schemas::SchemaDef;
 use quorate_catalog::store::codec;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
@@ -56,7 +57,13 @@ impl DatabaseOp {
                 let all = whole.kept_schemas().map(|def| def.name.clone());
                 let names =
                     Vec::from_iter(all.filter(|schema| schema.database.as_ref() == Some(name)));
-                schemas::change::drop(whole, id, &names, (false, true), change)?;
+                schemas::change::drop(
+                    whole,
+                    id,
+                    &names,
+                    DropOptions { if_exists: false, cascade: true },
+                    change,
+                )?;
                 change.notices.clear();
                 Ok(())
             }

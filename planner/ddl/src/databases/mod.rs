@@ -22,7 +22,7 @@ pub enum DatabaseOp {
     Rename {
         /// The database's name.
         name: String,
-        /// Its new name.
+        /// The new name.
         to: String,
     },
     /// `DROP DATABASE`

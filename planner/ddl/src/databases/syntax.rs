@@ -33,7 +33,9 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
 
 /// The options of a `CREATE DATABASE`. Only the template and the owner have an effect.
 fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
-    let (mut template, mut owner, mut others) = (None, None, Vec::new());
+    let mut template = None;
+    let mut owner = None;
+    let mut others = Vec::new();
     r.take("with");
     while r.peek().is_some() {
         let option = match r.take_all(&["connection", "limit"]) {
@@ -68,7 +70,8 @@ fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
         }
     }
     let begun = |name: &String| !matches!(&**name, "template0" | "template1" | "default");
-    let (template, warnings) = (template.filter(begun), warnings(&others)?);
+    let template = template.filter(begun);
+    let warnings = warnings(&others)?;
     Ok(DatabaseOp::Create { name, template, owner, warnings })
 }
 

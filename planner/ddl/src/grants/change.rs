@@ -55,10 +55,11 @@ impl AccessOp {
                     }
                     Err(missing) => return Err(missing),
                 };
-                let own = |def: &&SequenceDef| {
+                let is_of_table = |def: &&SequenceDef| {
                     def.owner.is_some_and(|(table, _)| On::Object(table) == on)
                 };
-                let sequences = catalog.sequences().filter(own).map(|def| On::Object(def.id));
+                let sequences =
+                    catalog.sequences().filter(is_of_table).map(|def| On::Object(def.id));
                 let all = std::iter::once(on).chain(sequences);
                 all.into_iter().try_for_each(|on| give(access, on, owner, change))
             }
@@ -99,11 +100,13 @@ impl AccessOp {
             let makers = match &makers[..] {
                 [] => vec![by],
                 names => {
-                    let ids = names.iter().map(|it| Ok(catalog.access().expect_role(it)?.id));
+                    let ids = names.iter().map(|name| Ok(catalog.access().expect_role(name)?.id));
                     ids.collect::<SqlResult<_>>()?
                 }
             };
-            let (sort, revokes, is_new_format) = (*sort, *revoke, issuer.has_database_defaults);
+            let sort = *sort;
+            let revokes = *revoke;
+            let is_new_format = issuer.has_database_defaults;
             let alteration = Alteration { sort, makers, grants, revokes };
             return alteration.apply(catalog, schemas, is_new_format, change);
         }
@@ -191,11 +194,11 @@ fn grantor(access: &Access, def: &AccessDef, by: ObjectId, rights: Rights) -> Ob
     if access.has_rights_of(by, def.owner) {
         return def.owner;
     }
-    let own = |grant: &&Grant| grant.to.is_some_and(|to| access.has_rights_of(by, to));
+    let is_held = |grant: &&Grant| grant.to.is_some_and(|to| access.has_rights_of(by, to));
     let options = |grant: &&Grant| {
         ((grant.options.0 & rights.0).count_ones(), u32::from(grant.to == Some(by)))
     };
-    let best = def.grants.iter().flatten().filter(own).max_by_key(options);
+    let best = def.grants.iter().flatten().filter(is_held).max_by_key(options);
     best.and_then(|grant| grant.to).unwrap_or(by)
 }
 
@@ -279,12 +282,20 @@ fn objects_of(
             for schema in schemas {
                 catalog.schema_object(schema)?;
             }
-            let own = |name: &&QualifiedName| schemas.iter().any(|schema| name.schema() == schema);
+            let is_inside =
+                |name: &&QualifiedName| schemas.iter().any(|schema| name.schema() == schema);
             let names: Vec<&QualifiedName> = match sort {
-                Sort::Sequence => catalog.sequences().map(|def| &def.name).filter(own).collect(),
+                Sort::Sequence => {
+                    catalog.sequences().map(|def| &def.name).filter(is_inside).collect()
+                }
                 _ => {
                     let views = catalog.views().map(|view| &view.name);
-                    catalog.tables().map(|table| &table.name).chain(views).filter(own).collect()
+                    catalog
+                        .tables()
+                        .map(|table| &table.name)
+                        .chain(views)
+                        .filter(is_inside)
+                        .collect()
                 }
             };
             let found = names.into_iter();

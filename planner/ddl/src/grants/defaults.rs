@@ -51,7 +51,7 @@ impl Alteration {
             return self.apply_to_roles(catalog, &scopes, change);
         }
         for (maker, scope) in
-            self.makers.iter().flat_map(|it| scopes.iter().map(move |at| (it, at)))
+            self.makers.iter().flat_map(|id| scopes.iter().map(move |at| (id, at)))
         {
             let entry = (*maker, *scope, self.sort);
             change_entry(&mut row.defaults, entry, |grants| self.change(*maker, grants));
@@ -76,13 +76,14 @@ impl Alteration {
                     Scope::Public => Some(id_of(catalog.database())),
                     Scope::Schema(id) => Some(id),
                 };
-                let known =
-                    role.defaults.extract_if(.., |it| (it.schema, it.sort) == (schema, sort));
-                let mut grants = Vec::from_iter(known.map(|it| it.grant));
+                let known = role
+                    .defaults
+                    .extract_if(.., |grant| (grant.schema, grant.sort) == (schema, sort));
+                let mut grants = Vec::from_iter(known.map(|grant| grant.grant));
                 self.change(role.id, &mut grants);
                 // `PUBLIC` may execute routines without an entry.
                 if (sort, schema) == (Sort::Routine, None)
-                    && self.grants.iter().any(|it| it.to.is_none())
+                    && self.grants.iter().any(|grant| grant.to.is_none())
                 {
                     role.hides_routines = self.revokes;
                     grants.retain(|grant| grant.to.is_some());

@@ -14,6 +14,14 @@ use crate::roles::syntax::{role, roles};
 use crate::routines;
 use crate::statement::{DdlOp, Parsed};
 
+/// How a statement begins.
+#[derive(Clone, Copy)]
+struct Verb {
+    revoke: bool,
+    /// `REVOKE GRANT OPTION FOR`
+    option: bool,
+}
+
 /// The statement that begins with `GRANT` or `REVOKE`.
 pub fn grant(revoke: bool, r: &mut Reader<'_>) -> SqlResult<Parsed> {
     let option = revoke && r.take_all(&["grant", "option", "for"]);
@@ -40,17 +48,13 @@ pub fn grant(revoke: bool, r: &mut Reader<'_>) -> SqlResult<Parsed> {
         let tag = if revoke { "REVOKE" } else { "GRANT" };
         return Ok(Parsed::Skipped(tag, Some(notice)));
     };
-    let op = to_whom(what, on, (revoke, option), r)?;
+    let op = to_whom(what, on, Verb { revoke, option }, r)?;
     r.end()?;
     Ok(Parsed::Change(DdlOp::Access(op)))
 }
 
-fn to_whom(
-    what: Vec<Named>,
-    on: Objects,
-    (revoke, option): (bool, bool),
-    r: &mut Reader<'_>,
-) -> SqlResult<AccessOp> {
+fn to_whom(what: Vec<Named>, on: Objects, verb: Verb, r: &mut Reader<'_>) -> SqlResult<AccessOp> {
+    let Verb { revoke, option } = verb;
     if !r.take(if revoke { "from" } else { "to" }) {
         return Err(r.error());
     }
@@ -58,7 +62,8 @@ fn to_whom(
     let roles = roles.map(|name| (name != "public").then_some(name)).collect();
     let option = option || r.take_all(&["with", "grant", "option"]);
     let granted_by = r.take_all(&["granted", "by"]).then(|| role(r)).transpose()?;
-    let (cascade, issuer) = (r.take("cascade"), Issuer::default());
+    let cascade = r.take("cascade");
+    let issuer = Issuer::default();
     r.take("restrict");
     Ok(AccessOp::Grant { what, on, roles, revoke, cascade, option, granted_by, issuer })
 }
@@ -123,7 +128,7 @@ fn several(r: &mut Reader<'_>) -> SqlResult<(Sort, Option<RoutineKind>)> {
 fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     // A table may have the name of a kind of object.
     let next = r.tokens.get(r.at + 1);
-    if next.is_some_and(|it| matches!(it.token, Token::Comma | Token::Period))
+    if next.is_some_and(|token| matches!(token.token, Token::Comma | Token::Period))
         || is_word(next, "to")
         || is_word(next, "from")
     {
@@ -184,7 +189,8 @@ pub fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
     if !r.take_all(&["default", "privileges"]) {
         return Ok(None);
     }
-    let (mut makers, mut schemas) = (Vec::new(), Vec::new());
+    let mut makers = Vec::new();
+    let mut schemas = Vec::new();
     loop {
         if r.take_all(&["for", "role"]) || r.take_all(&["for", "user"]) {
             makers = roles(r)?;
@@ -205,7 +211,7 @@ pub fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
     }
     let (sort, _) = several(r)?;
     let on = Objects::Later { sort, makers, schemas };
-    let op = to_whom(what, on, (revoke, option), r)?;
+    let op = to_whom(what, on, Verb { revoke, option }, r)?;
     r.end()?;
     Ok(Some(Parsed::Change(DdlOp::Access(op))))
 }
@@ -277,7 +283,9 @@ pub fn owner(r: &mut Reader<'_>) -> SqlResult<Option<Parsed>> {
     if !r.take_all(&["owner", "to"]) {
         return Ok(None);
     }
-    let (to, tag, issuer) = (role(r)?, (*tag).to_owned(), Issuer::default());
+    let to = role(r)?;
+    let tag = (*tag).to_owned();
+    let issuer = Issuer::default();
     if r.take_token(&Token::Comma) {
         return Ok(None);
     }
@@ -292,7 +300,10 @@ pub(crate) fn table_owner(
     name: &QualifiedName,
     if_exists: bool,
 ) -> SqlResult<DdlOp> {
-    let (name, tag, issuer) = (name.to_owned(), String::from("ALTER TABLE"), Issuer::default());
-    let (sort, to) = (Sort::Table, role(r)?);
+    let name = name.to_owned();
+    let tag = String::from("ALTER TABLE");
+    let issuer = Issuer::default();
+    let sort = Sort::Table;
+    let to = role(r)?;
     Ok(DdlOp::Access(AccessOp::Owner { sort, name, routine: None, if_exists, to, tag, issuer }))
 }

@@ -26,9 +26,9 @@ fn resolve_expressions(new: &mut NewIndex, table: &TableDef, build: &Build<'_>) 
         }
     }
     let predicate = new.predicate.iter_mut();
-    predicate
-        .into_iter()
-        .try_for_each(|it| build.resolve(&mut it.sql, Some(table), &Role::Predicate))
+    predicate.into_iter().try_for_each(|expression| {
+        build.resolve(&mut expression.sql, Some(table), &Role::Predicate)
+    })
 }
 
 /// Finds out the types of the expressions of an index.
@@ -61,7 +61,7 @@ pub(crate) fn settle_index_expressions(
     if new.noted.is_none() || new.inverted.is_some() {
         resolve_expressions(new, table, build)?;
     }
-    let condition = new.predicate.as_ref().map(|own| own.sql.clone());
+    let condition = new.predicate.as_ref().map(|expression| expression.sql.clone());
     for expression in new.expressions() {
         let is_condition = condition.as_ref() == Some(&expression.sql);
         let message = if is_condition { PREDICATE } else { NOT_IMMUTABLE };

@@ -29,9 +29,12 @@ impl IndexOp {
     ) -> SqlResult<()> {
         match self {
             Self::Create(new) => new.create(catalog, change),
-            Self::Rebuild { index, online, if_stale } => {
-                rebuilds::begin(catalog, index, (*online, *if_stale), change)
+            Self::Rebuild { index, if_stale: true, .. }
+                if catalog.index(index).is_some_and(|(_, found)| !found.stale) =>
+            {
+                Ok(())
             }
+            Self::Rebuild { index, online, .. } => rebuilds::begin(catalog, index, *online, change),
             Self::Drop { names, if_exists, .. } => {
                 names.iter().try_for_each(|name| drop(catalog, name, *if_exists, change))
             }
@@ -70,7 +73,8 @@ impl NewIndex {
             Some(name) => table.name.with_local(&short_name(name)),
             None => free_name(catalog, &table, &self.names(), "idx"),
         };
-        let is_recorded = |own: &IndexDef| self.rebuilds && own.name == name && !own.has_entries();
+        let is_recorded =
+            |index: &IndexDef| self.rebuilds && index.name == name && !index.has_entries();
         let recorded = table.indexes.iter().position(is_recorded);
         if recorded.is_none() && self.rebuilds {
             return Ok(());
@@ -84,12 +88,16 @@ impl NewIndex {
             return self.record(table, IndexDef::of(id, name, Vec::new()), sql, change);
         }
         let recorded = recorded.map(|place| table.indexes.remove(place));
-        let (noted, comment) = recorded.map_or((None, None), |own| (own.noted, own.comment));
+        let (noted, comment) = recorded.map_or((None, None), |index| (index.noted, index.comment));
         let columns = parts_of(&mut table, &self.parts, self.inverted.is_some())?;
         let by = table.partitioning.clone().filter(|_| self.unique);
         let include = self.include.iter().map(|name| column(&table, name, false).map(|c| c.id));
         let include = include.collect::<SqlResult<_>>()?;
-        let predicate = self.predicate.as_ref().map(|own| compute(&mut table, own)).transpose()?;
+        let predicate = self
+            .predicate
+            .as_ref()
+            .map(|expression| compute(&mut table, expression))
+            .transpose()?;
         table.indexes.push(IndexDef {
             unique: self.unique,
             state: if self.online { IndexState::DeleteOnly } else { IndexState::Building },
@@ -118,7 +126,7 @@ impl NewIndex {
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         let names = self.column_names().into_iter();
-        let columns = names.map(|name| column(&table, name, false).map(|own| own.id));
+        let columns = names.map(|name| column(&table, name, false).map(|column| column.id));
         let noted = Noted { sql: sql.to_owned(), columns: columns.collect::<SqlResult<_>>()? };
         let name = &index.name;
         let message = format!("index \"{name}\" is recorded but not built, so no query uses it");
@@ -237,8 +245,10 @@ pub(crate) fn add_constraint(
     };
     let index = IndexDef::of(IndexId(table.next_index_id), name, key_columns(table, &key.columns)?);
     table.next_index_id += 1;
-    let (nulls_equal, deferred, unique) = (key.nulls_equal, key.deferred, key.deferred.is_none());
-    let include = key.include.iter().map(|name| column(table, name, true).map(|own| own.id));
+    let nulls_equal = key.nulls_equal;
+    let deferred = key.deferred;
+    let unique = key.deferred.is_none();
+    let include = key.include.iter().map(|name| column(table, name, true).map(|column| column.id));
     let index = IndexDef { include: include.collect::<SqlResult<_>>()?, ..index };
     table.indexes.push(IndexDef { unique, constraint: true, nulls_equal, deferred, ..index });
     Ok(())

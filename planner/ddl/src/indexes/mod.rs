@@ -150,7 +150,7 @@ impl NewIndex {
                 PartOf::Expression(expression, _) => names.extend(&expression.columns),
             }
         }
-        names.extend(self.predicate.iter().flat_map(|own| &own.columns));
+        names.extend(self.predicate.iter().flat_map(|expression| &expression.columns));
         names
     }
 
@@ -158,8 +158,11 @@ impl NewIndex {
     pub fn rename_columns(&mut self, names: &[&str]) -> SqlResult<()> {
         let old: Vec<String> = self.column_names().into_iter().cloned().collect();
         let new = |name: &str| {
-            let place = old.iter().position(|own| own == name)?;
-            names.get(place).filter(|own| **own != name).map(|own| (*own).to_owned())
+            let place = old.iter().position(|known| known == name)?;
+            names
+                .get(place)
+                .filter(|new_name| **new_name != name)
+                .map(|new_name| (*new_name).to_owned())
         };
         let mut plain: Vec<&mut String> = self.include.iter_mut().collect();
         let mut expressions: Vec<&mut NewExpression> = self.predicate.iter_mut().collect();
@@ -174,7 +177,7 @@ impl NewIndex {
             plain.extend(columns);
         }
         for name in plain {
-            new(name).into_iter().for_each(|own| *name = own);
+            new(name).into_iter().for_each(|renamed| *name = renamed);
         }
         Ok(())
     }

@@ -15,13 +15,10 @@ use crate::messages::under_way;
 pub(crate) fn begin(
     catalog: &CatalogSnapshot,
     name: &QualifiedName,
-    (online, if_stale): (bool, bool),
+    online: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let Some((table, index)) = catalog.index(name) else { return Ok(()) };
-    if if_stale && !index.stale {
-        return Ok(());
-    }
     if index.is_being_built() || table.indexes.iter().any(|copy| copy.replaces == Some(index.id)) {
         return Err(under_way(&table.name));
     }

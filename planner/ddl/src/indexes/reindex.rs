@@ -42,7 +42,7 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
         }
         Reindex::Schema(name) => {
-            catalog.tables().filter(|own| own.name.schema() == name).cloned().collect()
+            catalog.tables().filter(|table| table.name.schema() == name).cloned().collect()
         }
         Reindex::Database => catalog.tables().cloned().collect(),
         Reindex::System => Vec::new(),
@@ -88,9 +88,10 @@ fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
     let text = format!("CREATE INDEX ON t {}", noted.sql);
     let parsed = from_tree(&tokenize(&text)?, &text)?;
     let Some(DdlOp::Index(IndexOp::Create(mut new))) = parsed else { return Err(damaged()) };
-    let names = noted.columns.iter().map(|id| table.column(*id).map(|own| own.name.as_str()));
+    let names = noted.columns.iter().map(|id| table.column(*id).map(|column| column.name.as_str()));
     new.rename_columns(&names.collect::<Option<Vec<_>>>().ok_or_else(damaged)?)?;
-    let (name, table) = (Some(index.name.local().to_owned()), table.name.clone());
+    let name = Some(index.name.local().to_owned());
+    let table = table.name.clone();
     Ok(NewIndex { name, table, only: true, rebuilds: true, ..new })
 }
 

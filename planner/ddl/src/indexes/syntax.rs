@@ -55,11 +55,7 @@ pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
         online: false,
         // How `ON ONLY` is spelled for the parser.
         only: *concurrently,
-        name: name
-            .as_ref()
-            .map(|name| written_name(name))
-            .transpose()?
-            .map(|name| name.local().to_owned()),
+        name: name.as_ref().map(written_name).transpose()?.map(|name| name.local().to_owned()),
         if_not_exists: *if_not_exists,
         unique: *unique,
         table: written_name(table_name)?,

@@ -26,7 +26,8 @@ fn alter(table: &TableDef, alteration: Alteration) -> DdlOp {
 /// The change that gives a partition a key or another index of its parent.
 fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
     let include = key.include.iter().map(|id| name(parent, *id)).collect();
-    let (nulls_equal, deferred) = (key.nulls_equal, key.deferred);
+    let nulls_equal = key.nulls_equal;
+    let deferred = key.deferred;
     if key.constraint {
         let columns = key.columns.iter().map(|part| name(parent, part.column)).collect();
         let new =
@@ -76,7 +77,7 @@ pub(crate) fn missing_keys(
     let mut changes = Vec::new();
     for table in catalog.with_partitions(attached) {
         for column in parent.visible_columns().filter(|column| !column.nullable) {
-            if table.column_named(&column.name).is_some_and(|own| own.nullable) {
+            if table.column_named(&column.name).is_some_and(|column| column.nullable) {
                 changes.push(alter(&table, Alteration::SetNullable(column.name.clone(), false)));
             }
         }

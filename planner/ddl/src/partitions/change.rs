@@ -48,7 +48,7 @@ pub(crate) fn make_partition(
             shares_hashes = of_a.abs_diff(*of_b) % a.min(b) == 0;
         }
         if shares_hashes
-            || spans.iter().any(|own| of.spans.iter().any(|theirs| overlap(own, theirs)))
+            || spans.iter().any(|span| of.spans.iter().any(|theirs| overlap(span, theirs)))
         {
             return wrong(format!(
                 "partition \"{}\" would overlap partition \"{}\"",
@@ -57,9 +57,9 @@ pub(crate) fn make_partition(
             ));
         }
     }
-    let column = |key: &String| table.columns.iter().find(|own| quoted(&own.name) == *key);
+    let column = |key: &String| table.columns.iter().find(|column| quoted(&column.name) == *key);
     let columns: Option<Vec<ColumnId>> =
-        by.keys.iter().map(|key| column(key).map(|own| own.id)).collect();
+        by.keys.iter().map(|key| column(key).map(|column| column.id)).collect();
     table.partition_of = Some(PartitionOf {
         parent: parent.id,
         bound: bound.clone(),
@@ -72,7 +72,7 @@ pub(crate) fn make_partition(
 /// Refuses a change of a partition key column.
 pub(crate) fn refuse_key_change(table: &TableDef, column: &str, what: &str) -> SqlResult<()> {
     let by = table.partitioning.as_ref();
-    if by.is_some_and(|by| by.columns().iter().any(|own| own == column)) {
+    if by.is_some_and(|by| by.columns().iter().any(|known| known == column)) {
         let message = format!(
             "cannot {what} column \"{column}\" because it is part of the partition key of relation \
              \"{}\"",
@@ -95,12 +95,17 @@ pub(crate) fn attach(
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
     let other = catalog.expect_table(parent)?;
-    let above = |own: &&Arc<TableDef>| catalog.table_by_id(own.partition_of.as_ref()?.parent);
-    if std::iter::successors(Some(other), above).any(|own| own.id == table.id) {
+    let above = |table: &&Arc<TableDef>| catalog.table_by_id(table.partition_of.as_ref()?.parent);
+    if std::iter::successors(Some(other), above).any(|known| known.id == table.id) {
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed"));
     }
     check_columns(table, other)?;
-    if table.rules.triggers.iter().any(|it| it.is_for_each_row && it.has_transition_tables()) {
+    if table
+        .rules
+        .triggers
+        .iter()
+        .any(|trigger| trigger.is_for_each_row && trigger.has_transition_tables())
+    {
         return Err(SqlError::unsupported(
             "a partition with a row trigger that has transition tables",
         ));
@@ -115,8 +120,11 @@ pub(crate) fn attach(
 /// A partition has the columns of its parent, in any order.
 fn check_columns(table: &TableDef, parent: &TableDef) -> SqlResult<()> {
     let wrong = |message: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-    let (child, of) = (&table.name, &parent.name);
-    if let Some(more) = table.visible_columns().find(|it| parent.column_named(&it.name).is_none()) {
+    let child = &table.name;
+    let of = &parent.name;
+    if let Some(more) =
+        table.visible_columns().find(|column| parent.column_named(&column.name).is_none())
+    {
         let name = &more.name;
         return wrong(format!(
             "table \"{child}\" contains column \"{name}\" not found in parent \"{of}\""
@@ -144,7 +152,9 @@ fn take_constraints(
     of: &TableDef,
 ) -> SqlResult<()> {
     let mut checks = of.checks.clone();
-    checks.retain(|new| table.checks.iter().all(|own| own.name != new.name && own.sql != new.sql));
+    checks.retain(|new| {
+        table.checks.iter().all(|check| check.name != new.name && check.sql != new.sql)
+    });
     let mut keys = catalog.foreign_keys_like(&of.name, table);
     keys.retain(|new| {
         let Some(known) = table.foreign_keys.iter().find(|known| acts_alike(known, new)) else {
@@ -188,7 +198,8 @@ pub(crate) fn detach(
     table: &mut TableDef,
     parent: &QualifiedName,
 ) -> SqlResult<()> {
-    let (def, parent) = (catalog.expect_table(parent)?, parent.local());
+    let def = catalog.expect_table(parent)?;
+    let parent = parent.local();
     if def.partitioning.is_none() {
         let message = format!("table \"{parent}\" is not partitioned");
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
@@ -211,8 +222,8 @@ fn switched_off(table: &TableDef, what: &str, command: &str) -> SqlError {
 
 /// Refuses a new foreign key from or to a table that would not enforce it.
 pub(crate) fn check_enforced(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
-    let partitions = catalog.table_by_id(table.id).map(|it| catalog.with_partitions(it));
-    match partitions.iter().flatten().find(|it| it.rules.skips_foreign_keys) {
+    let partitions = catalog.table_by_id(table.id).map(|table| catalog.with_partitions(table));
+    match partitions.iter().flatten().find(|table| table.rules.skips_foreign_keys) {
         Some(table) => {
             Err(switched_off(table, "add a foreign key", "Run ENABLE TRIGGER ALL first."))
         }
@@ -223,10 +234,13 @@ pub(crate) fn check_enforced(catalog: &CatalogSnapshot, table: &TableDef) -> Sql
 /// Refuses to detach a partition that would still be an exception if it were attached again.
 fn check_detachable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
     let triggers = catalog.ancestors(table).flat_map(|ancestor| &ancestor.rules.triggers);
-    let excepted =
-        triggers.flat_map(|it| &it.exceptions).filter_map(|(id, _)| catalog.table_by_id(*id));
+    let excepted = triggers
+        .flat_map(|trigger| &trigger.exceptions)
+        .filter_map(|(id, _)| catalog.table_by_id(*id));
     for partition in excepted {
-        if partition.id == table.id || catalog.ancestors(partition).any(|it| it.id == table.id) {
+        if partition.id == table.id
+            || catalog.ancestors(partition).any(|known| known.id == table.id)
+        {
             let hint = "Enable its triggers as they are enabled for its parent.";
             return Err(switched_off(partition, "detach a partition", hint));
         }
@@ -243,11 +257,13 @@ pub(crate) fn refuse_drop(
     let parent = table.partition_of.as_ref().and_then(|of| catalog.table_by_id(of.parent));
     let Some(parent) = parent else { return Ok(()) };
     let needs_it = |key: &IndexDef| {
-        let enforcing = keys(table).filter(|own| enforces((table, own), (parent, key)));
-        enforcing.map(|own| own.id).eq([index.id])
+        let enforcing = keys(table).filter(|index| enforces((table, index), (parent, key)));
+        enforcing.map(|index| index.id).eq([index.id])
     };
     let Some(key) = keys(parent).find(|key| needs_it(key)) else { return Ok(()) };
-    let (name, of, key) = (index.name.local(), table.name.local(), key.name.local());
+    let name = index.name.local();
+    let of = table.name.local();
+    let key = key.name.local();
     Err(match index.constraint {
         true => SqlError::new(
             SqlState::INVALID_TABLE_DEFINITION,

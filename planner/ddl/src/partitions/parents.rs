@@ -33,7 +33,8 @@ impl DdlOp {
         if alterations.contains(&Alteration::Only)
             && let Some(parent) = catalog.table(table)
             && catalog.partitions(parent.id).next().is_some()
-            && let Some(message) = alterations.iter().find_map(|it| refusal(catalog, parent, it))
+            && let Some(message) =
+                alterations.iter().find_map(|alteration| refusal(catalog, parent, alteration))
         {
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
                 .with_hint("Do not specify the ONLY keyword."));
@@ -53,7 +54,9 @@ fn refusal(
     let is_column = |name: &str| parent.column_named(name).is_some();
     let is_check = |name: &str| parent.checks.iter().any(|check| check.name == name);
     let is_nullable_below = |name: &str| {
-        catalog.partitions(parent.id).any(|it| it.column_named(name).is_some_and(|it| it.nullable))
+        catalog
+            .partitions(parent.id)
+            .any(|table| table.column_named(name).is_some_and(|column| column.nullable))
     };
     let is_inherited =
         || !catalog.row_triggers(parent).is_empty() || catalog.has_foreign_keys(parent);

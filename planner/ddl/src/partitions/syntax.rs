@@ -88,7 +88,8 @@ pub(crate) fn of_partition(
     if !attaches && !r.take_all(&["detach", "partition"]) {
         return Ok(None);
     }
-    let (table, parent) = (r.object()?, parent.to_owned());
+    let table = r.object()?;
+    let parent = parent.to_owned();
     let alteration = match attaches {
         true => Alteration::Attach(parent, partition_bound(r.rest())?.into()),
         false => Alteration::Detach(parent),

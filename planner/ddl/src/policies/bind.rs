@@ -40,7 +40,8 @@ fn changed_columns(
     before: &CatalogSnapshot,
     change: &CatalogChange,
 ) -> SqlResult<BTreeMap<(ObjectId, ColumnId), (String, bool)>> {
-    let (mut changed, type_of) = (BTreeMap::new(), |it: &ColumnDef| (it.ty.oid(), it.ty.typmod()));
+    let mut changed = BTreeMap::new();
+    let type_of = |column: &ColumnDef| (column.ty.oid(), column.ty.typmod());
     for write in &change.writes {
         let Some(Definition::Table(new)) = codec::definition_in(write)? else { continue };
         for old in before.table_by_id(new.id).iter().flat_map(|old| old.visible_columns()) {
@@ -79,7 +80,7 @@ pub(crate) fn protect_columns(
             let uses = policy.texts().filter_map(|sql| build.resolver().policy(sql, old).ok());
             let mut columns = uses.flat_map(|(_, uses)| uses.columns);
             let Some(((of, _), (column, is_dropped))) =
-                columns.find_map(|it| changed.get_key_value(&it))
+                columns.find_map(|column| changed.get_key_value(&column))
             else {
                 continue;
             };
@@ -90,7 +91,7 @@ pub(crate) fn protect_columns(
             );
             let (state, message) = match (is_dropped, cascades) {
                 (true, true) => {
-                    left.rules.policies.retain(|it| it.name != policy.name);
+                    left.rules.policies.retain(|known| known.name != policy.name);
                     let message = format!("drop cascades to {what}");
                     change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
                     continue;

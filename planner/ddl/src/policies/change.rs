@@ -69,7 +69,7 @@ impl PolicyOp {
         }
         let old = catalog.expect_table(&self.table)?;
         let place = |policy: &String| {
-            old.rules.policies.iter().position(|it| it.name == *policy).ok_or_else(|| {
+            old.rules.policies.iter().position(|known| known.name == *policy).ok_or_else(|| {
                 let message = format!("policy \"{policy}\" for table \"{name}\" does not exist");
                 SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             })
@@ -83,7 +83,8 @@ impl PolicyOp {
         let policies = &mut table.rules.policies;
         match &self.action {
             &PolicyAction::Create(ref name, command, is_restrictive, ref clauses) => {
-                let (name, (roles, using, check, comment)) = (free(name)?, Default::default());
+                let name = free(name)?;
+                let (roles, using, check, comment) = Default::default();
                 let mut policy =
                     PolicyDef { id, name, command, is_restrictive, roles, using, check, comment };
                 clauses.apply(catalog, &mut policy)?;

@@ -18,7 +18,8 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let (name, table) = triggers::syntax::named(r)?;
     let action = match verb {
         "create" => {
-            let (is_restrictive, command) = (r.take("as") && is_restrictive(r)?, command(r)?);
+            let is_restrictive = r.take("as") && is_restrictive(r)?;
+            let command = command(r)?;
             PolicyAction::Create(name, command, is_restrictive, clauses(r)?)
         }
         "drop" => {
@@ -54,9 +55,10 @@ fn is_restrictive(r: &mut Reader<'_>) -> SqlResult<bool> {
 
 fn command(r: &mut Reader<'_>) -> SqlResult<PolicyCommand> {
     match r.take("for") {
-        true => {
-            PolicyCommand::ALL.into_iter().find(|it| r.take(it.word())).ok_or_else(|| r.error())
-        }
+        true => PolicyCommand::ALL
+            .into_iter()
+            .find(|command| r.take(command.word()))
+            .ok_or_else(|| r.error()),
         false => Ok(PolicyCommand::All),
     }
 }

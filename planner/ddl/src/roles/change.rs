@@ -19,7 +19,7 @@ use super::{NewPassword, RoleOp, RoleOptions};
 impl RoleOptions {
     fn apply(&self, role: &mut RoleDef) -> SqlResult<()> {
         let can = &mut role.can;
-        for (wanted, own) in [
+        for (wanted, attribute) in [
             (self.superuser, &mut can.superuser),
             (self.inherit, &mut can.inherit),
             (self.create_role, &mut can.create_role),
@@ -28,7 +28,7 @@ impl RoleOptions {
             (self.replication, &mut can.replication),
             (self.bypass_rls, &mut can.bypass_rls),
         ] {
-            *own = wanted.unwrap_or(*own);
+            *attribute = wanted.unwrap_or(*attribute);
         }
         if let Some(most) = self.sessions_max {
             role.sessions_max = u32::try_from(most).ok();
@@ -75,7 +75,7 @@ impl RoleOp {
             }
             Self::Set { name, setting, value } => {
                 let mut role = RoleDef::clone(access.expect_role(name)?);
-                role.settings.retain(|(own, _)| setting.as_ref().is_some_and(|s| s != own));
+                role.settings.retain(|(name, _)| setting.as_ref().is_some_and(|s| s != name));
                 let set = setting.clone().zip(value.clone());
                 role.settings.extend(set);
                 put(&role, change)
@@ -84,17 +84,17 @@ impl RoleOp {
                 let mut system = access.system.clone();
                 // Resetting all settings keeps the authentication rules: they must be reset by
                 // name.
-                system.0.retain(|own, _| setting.as_ref().map_or(own == HBA, |set| set != own));
+                system.0.retain(|name, _| setting.as_ref().map_or(name == HBA, |set| set != name));
                 system.0.extend(setting.clone().zip(value.clone()));
                 change.writes.push(codec::put_system(&system)?);
                 Ok(())
             }
             Self::SetInDatabase { database, role, setting, value } => {
                 let role = role.as_ref().map(|name| access.expect_role(name)).transpose()?;
-                let role = role.map(|own| own.id);
+                let role = role.map(|role| role.id);
                 let mut def = access.row_of(catalog.database_named(database)?);
-                let is_other = |own: &String| setting.as_ref().is_some_and(|name| name != own);
-                def.settings.retain(|own| own.role != role || is_other(&own.name));
+                let is_other = |known: &String| setting.as_ref().is_some_and(|name| name != known);
+                def.settings.retain(|setting| setting.role != role || is_other(&setting.name));
                 let new = setting.clone().zip(value.clone());
                 def.settings.extend(new.map(|(name, value)| DatabaseSetting { role, name, value }));
                 codec::put_access(&def).map(|write| change.writes.push(write))
@@ -199,7 +199,8 @@ fn join(
         return Ok(());
     };
     if access.may_become(of, role.id) && !access.is_superuser(of) || of == role.id {
-        let (of, member) = (access.name_of(of), &role.name);
+        let of = access.name_of(of);
+        let member = &role.name;
         let message = format!("role \"{of}\" is a member of role \"{member}\"");
         return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
     }
@@ -235,8 +236,11 @@ fn drop_role(
     for def in access.objects() {
         let named = def.named_roles().contains(&(Part::Grant, role.id));
         let what = catalog.object_in_words(def.on);
-        let defaults = def.defaults.iter().filter(|it| it.roles().any(|named| named == role.id));
-        let makers = defaults.map(|it| access.name_of(it.maker));
+        let defaults = def
+            .defaults
+            .iter()
+            .filter(|privileges| privileges.roles().any(|named| named == role.id));
+        let makers = defaults.map(|privileges| access.name_of(privileges.maker));
         uses.extend(makers.map(|maker| format!("default privileges of role {maker}")));
         if def.owner == role.id {
             uses.push(format!("owner of {what}"));
@@ -250,7 +254,7 @@ fn drop_role(
         uses.extend(named.map(|policy| format!("target of policy {} on {table}", policy.name)));
     }
     for other in access.roles() {
-        let named = other.defaults.iter().any(|own| own.grant.to == Some(role.id));
+        let named = other.defaults.iter().any(|grant| grant.grant.to == Some(role.id));
         if named || other.id == role.id && !role.defaults.is_empty() {
             uses.push(format!("default privileges of role {}", other.name));
         }

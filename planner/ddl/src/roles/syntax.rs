@@ -65,7 +65,8 @@ fn in_database(r: &mut Reader<'_>) -> SqlResult<Option<RoleOp>> {
 fn create(r: &mut Reader<'_>, user: bool) -> SqlResult<RoleOp> {
     let name = r.name()?;
     let mut options = RoleOptions { login: Some(user), ..RoleOptions::default() };
-    let (mut member_of, mut members) = (Vec::new(), Vec::new());
+    let mut member_of = Vec::new();
+    let mut members = Vec::new();
     r.take("with");
     while r.peek().is_some() {
         if r.take_all(&["in", "role"]) || r.take_all(&["in", "group"]) {
@@ -92,7 +93,8 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
     if let Some((setting, value)) = assignment(r)? {
         return Ok(RoleOp::Set { name, setting, value });
     }
-    let (add, drop) = (r.take_all(&["add", "user"]), r.take_all(&["drop", "user"]));
+    let add = r.take_all(&["add", "user"]);
+    let drop = r.take_all(&["drop", "user"]);
     if add || drop {
         // ALTER GROUP
         return Ok(RoleOp::Members {

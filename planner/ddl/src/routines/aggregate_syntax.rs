@@ -24,7 +24,8 @@ impl<'r, 'a> Clauses<'r, 'a> {
     fn read(r: &'r mut Reader<'a>) -> SqlResult<Self> {
         let is_open = r.take_token(&Token::LParen);
         let tokens = is_open.then(|| r.until_closed()).flatten().ok_or_else(|| r.error())?;
-        let (mut list, mut all) = (Reader::new(tokens, r.text), Vec::new());
+        let mut list = Reader::new(tokens, r.text);
+        let mut all = Vec::new();
         while all.is_empty() || list.take_token(&Token::Comma) {
             let name = list.name()?;
             list.take_token(&Token::Eq);
@@ -87,7 +88,8 @@ fn base_type(r: &mut Reader<'_>) -> SqlResult<Option<Argument<WrittenType>>> {
 
 /// What follows `CREATE AGGREGATE`.
 pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine> {
-    let (name, start) = (r.object()?, r.at);
+    let name = r.object()?;
+    let start = r.at;
     let has_list = r.take_token(&Token::LParen) && r.until_closed().is_some() && r.peek().is_some();
     r.at = start;
     let listed = has_list.then(|| arguments(r)).transpose()?;
@@ -103,7 +105,8 @@ pub(super) fn create(r: &mut Reader<'_>, replaces: bool) -> SqlResult<NewRoutine
     if arguments.iter().any(|argument| argument.mode.is_output() || argument.default.is_some()) {
         return Err(SqlError::unsupported("an output or a default among an aggregate's arguments"));
     }
-    let (state, step) = (clauses.take("stype", written_type)?, clauses.take("sfunc", function)?);
+    let state = clauses.take("stype", written_type)?;
+    let step = clauses.take("sfunc", function)?;
     let extra = clauses.take("finalfunc_extra", text)?.map(|word| word.to_lowercase());
     let aggregate = NewAggregate {
         state: state.ok_or_else(|| invalid("aggregate stype must be specified"))?,

@@ -85,13 +85,14 @@ fn settle_aggregate(
     build: &Build<'_>,
 ) -> SqlResult<()> {
     // A polymorphic aggregate is tried with one type.
-    let (element, array) = (PgType::Uuid, array_of(PgType::Uuid)?);
+    let element = PgType::Uuid;
+    let array = array_of(PgType::Uuid)?;
     let tried = |ty: RoutineType| match ty {
         RoutineType::Pseudo(Pseudo::AnyArray | Pseudo::AnyCompatibleArray) => Ok(array),
         ty => Ok(ty.values(build.catalog)?.unwrap_or(element)),
     };
-    let types = def.inputs().map(|it| tried(it.ty)).collect::<SqlResult<Vec<_>>>()?;
-    let polymorphic = def.inputs().map(|it| it.ty).find(|ty| ty.is_polymorphic());
+    let types = def.inputs().map(|argument| tried(argument.ty)).collect::<SqlResult<Vec<_>>>()?;
+    let polymorphic = def.inputs().map(|argument| argument.ty).find(|ty| ty.is_polymorphic());
     let result = match build.plain().aggregate_result(def, &types) {
         Err(_) if polymorphic.is_some() => return Ok(()),
         result => result?,

@@ -76,7 +76,8 @@ fn check_arguments(def: &RoutineDef, catalog: &CatalogSnapshot) -> SqlResult<()>
         return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
     }
     for (place, argument) in def.arguments.iter().enumerate() {
-        let (earlier, mode) = (&def.arguments[..place], argument.mode);
+        let earlier = &def.arguments[..place];
+        let mode = argument.mode;
         let clashes = |other: &Argument| {
             other.name == argument.name
                 && (other.mode.is_input() && mode.is_input()
@@ -88,8 +89,8 @@ fn check_arguments(def: &RoutineDef, catalog: &CatalogSnapshot) -> SqlResult<()>
         let is_passed = mode.is_input() || def.kind == RoutineKind::Procedure;
         let follows_default = earlier.iter().any(|other| other.default.is_some());
         let is_array = match argument.ty {
-            RoutineType::Pseudo(it) => {
-                matches!(it, Pseudo::AnyArray | Pseudo::AnyCompatibleArray)
+            RoutineType::Pseudo(pseudo) => {
+                matches!(pseudo, Pseudo::AnyArray | Pseudo::AnyCompatibleArray)
             }
             ty => ty.values(catalog)?.and_then(element_of).is_some(),
         };
@@ -115,13 +116,16 @@ fn check_pseudo_types(def: &RoutineDef) -> SqlResult<()> {
     {
         return invalid("cannot determine result data type");
     }
-    let takes = |pseudo| def.arguments.iter().any(|it| it.ty == RoutineType::Pseudo(pseudo));
+    let takes =
+        |pseudo| def.arguments.iter().any(|argument| argument.ty == RoutineType::Pseudo(pseudo));
     match def.language {
         Language::Sql if def.is_trigger() => invalid("SQL functions cannot return type trigger"),
         Language::Sql if takes(Pseudo::Trigger) || takes(Pseudo::Record) => {
             invalid("SQL functions cannot have arguments of a pseudo-type")
         }
-        _ if def.has_standard_body() && def.inputs().any(|it| it.ty.is_polymorphic()) => {
+        _ if def.has_standard_body()
+            && def.inputs().any(|argument| argument.ty.is_polymorphic()) =>
+        {
             invalid("SQL function with unquoted function body cannot have polymorphic arguments")
         }
         _ if takes(Pseudo::Trigger) => Err(SqlError::unsupported("an argument of type trigger")),
@@ -158,8 +162,8 @@ fn check_replaces(new: &RoutineDef, old: &RoutineDef, catalog: &CatalogSnapshot)
     } else {
         return Ok(());
     };
-    let (word, signature) =
-        (old.kind.word().to_uppercase(), old.signature(catalog, &[PUBLIC.to_owned()]));
+    let word = old.kind.word().to_uppercase();
+    let signature = old.signature(catalog, &[PUBLIC.to_owned()]);
     invalid(message).map_err(|e| e.with_hint(format!("Use DROP {word} {signature} first.")))
 }
 
@@ -175,14 +179,17 @@ impl NewRoutine {
     /// `42P13` for a definition that contradicts itself or its predecessor, `42723`, `42704`.
     pub fn definition(&self, catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<RoutineDef> {
         let resolved = |Argument { name, mode, ty, default }: &Argument<WrittenType>| {
-            let (name, default) = (name.clone(), default.clone());
+            let name = name.clone();
+            let default = default.clone();
             Ok(Argument { name, mode: *mode, ty: ty.resolve(catalog)?, default })
         };
         let arguments: Vec<Argument> =
             self.arguments.iter().map(resolved).collect::<SqlResult<_>>()?;
         let inputs: Vec<_> = arguments.iter().map(|argument| argument.ty).collect();
-        let aggregate =
-            self.aggregate.as_ref().map(|it| it.resolve(&inputs, catalog).map(Box::new));
+        let aggregate = self
+            .aggregate
+            .as_ref()
+            .map(|aggregate| aggregate.resolve(&inputs, catalog).map(Box::new));
         let aggregate = aggregate.transpose()?;
         let mut def = RoutineDef {
             id,
@@ -211,7 +218,9 @@ impl NewRoutine {
             None => Ok(def),
             Some(old) if self.replaces => {
                 check_replaces(&def, old, catalog)?;
-                let (id, overload, comment) = (old.id, old.overload, old.comment.clone());
+                let id = old.id;
+                let overload = old.overload;
+                let comment = old.comment.clone();
                 Ok(RoutineDef { id, overload, comment, ..def })
             }
             Some(_) => {
@@ -224,7 +233,8 @@ impl NewRoutine {
     }
 
     fn result(&self, arguments: &[Argument], catalog: &CatalogSnapshot) -> SqlResult<RoutineType> {
-        let outputs: Vec<_> = arguments.iter().filter(|it| it.mode.is_output()).collect();
+        let outputs: Vec<_> =
+            arguments.iter().filter(|argument| argument.mode.is_output()).collect();
         let implied = match (self.kind, outputs.as_slice()) {
             (RoutineKind::Procedure, []) => Some(RoutineType::BuiltIn(PgType::Void)),
             (RoutineKind::Function | RoutineKind::Aggregate, []) => None,

@@ -52,7 +52,8 @@ fn returned(statement: &Statement) -> Option<&Expr> {
 
 impl Shown<'_> {
     fn localized(&self, def: &RoutineDef, sql: &str) -> Option<Statement> {
-        let mut statement = tree::query_or_write(sql).ok().filter(|it| !tree::writes(it))?;
+        let mut statement =
+            tree::query_or_write(sql).ok().filter(|statement| !tree::writes(statement))?;
         self.localize(&mut statement);
         name_inputs(&mut statement, def, sql);
         Some(statement)
@@ -115,7 +116,11 @@ impl Shown<'_> {
             Mode::InOut => "INOUT ",
             Mode::Variadic => "VARIADIC ",
         };
-        let written = argument.name.as_ref().map(|it| name(it) + " ").unwrap_or_default();
+        let written = argument
+            .name
+            .as_ref()
+            .map(|argument_name| name(argument_name) + " ")
+            .unwrap_or_default();
         let default = argument.default.as_ref().filter(|_| with_default);
         let default = default.map(|sql| format!(" DEFAULT {}", self.expression(sql)));
         let ty = argument.ty.sql(self.catalog, self.path);
@@ -125,13 +130,16 @@ impl Shown<'_> {
     /// The list in the brackets of `CREATE FUNCTION`.
     pub fn arguments(&self, def: &RoutineDef, with_defaults: bool) -> String {
         let listed = def.arguments.iter().filter(|argument| argument.mode != Mode::Table);
-        listed.map(|it| self.argument(def, it, with_defaults)).collect::<Vec<_>>().join(", ")
+        listed
+            .map(|argument| self.argument(def, argument, with_defaults))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// What follows `RETURNS`; `None` for a procedure.
     pub fn result(&self, def: &RoutineDef) -> Option<String> {
         let columns = def.arguments.iter().filter(|argument| argument.mode == Mode::Table);
-        let columns: Vec<_> = columns.map(|it| self.argument(def, it, false)).collect();
+        let columns: Vec<_> = columns.map(|argument| self.argument(def, argument, false)).collect();
         let ty = def.result.sql(self.catalog, self.path);
         (def.kind != RoutineKind::Procedure).then(|| match def.returns_set {
             _ if !columns.is_empty() => format!("TABLE({})", columns.join(", ")),
@@ -142,7 +150,8 @@ impl Shown<'_> {
 
     /// The statement that creates a routine.
     pub fn routine(&self, def: &RoutineDef) -> String {
-        let (word, properties) = (def.kind.word(), &def.properties);
+        let word = def.kind.word();
+        let properties = &def.properties;
         let mut lines = vec![format!(
             "CREATE OR REPLACE {} {}({})",
             word.to_uppercase(),
@@ -160,7 +169,8 @@ impl Shown<'_> {
             (properties.is_security_definer, " SECURITY DEFINER"),
             (properties.is_leakproof, " LEAKPROOF"),
         ];
-        let mut clauses: String = words.iter().filter(|it| it.0).map(|it| it.1).collect();
+        let mut clauses: String =
+            words.iter().filter(|clause| clause.0).map(|clause| clause.1).collect();
         let cost = properties.cost.iter().filter(|cost| *cost != "100");
         clauses.extend(cost.map(|cost| format!(" COST {cost}")));
         let rows = properties.rows.iter().filter(|rows| *rows != "1000");
@@ -172,7 +182,8 @@ impl Shown<'_> {
             let values: Vec<String> = values.iter().map(|value| literal(value)).collect();
             lines.push(format!(" SET {} TO {}", name(setting), values.join(", ")));
         }
-        let (source, mut quote) = (self.source(def), format!("${word}"));
+        let source = self.source(def);
+        let mut quote = format!("${word}");
         while source.contains(&quote) {
             quote.push('x');
         }

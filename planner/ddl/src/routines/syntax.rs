@@ -94,8 +94,10 @@ fn redundant() -> SqlError {
 }
 
 fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<NewRoutine> {
-    let (name, mut arguments) = (r.object()?, arguments(r)?);
-    let (mut result, mut returns_set) = (None, false);
+    let name = r.object()?;
+    let mut arguments = arguments(r)?;
+    let mut result = None;
+    let mut returns_set = false;
     if kind == RoutineKind::Function
         && !is_word(r.tokens.get(r.at + 1), "null")
         && r.take("returns")
@@ -114,7 +116,9 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
             result = Some(written_type(r)?);
         }
     }
-    let (mut language, mut body, mut properties) = (None, None, Vec::new());
+    let mut language = None;
+    let mut body = None;
+    let mut properties = Vec::new();
     while r.peek().is_some() {
         let is_repeated = if r.take("language") {
             language.replace(self::language(r)?).is_some()
@@ -219,8 +223,11 @@ fn add_property(r: &mut Reader<'_>, all: &mut Vec<Property>) -> SqlResult<()> {
     } else if r.take("set") {
         setting(r)?
     } else if r.take("reset") {
-        Property::Reset((!r.take("all")).then(|| r.parts()).transpose()?.map(|it| it.join(".")))
-    } else if let Some(word) = ["window", "support", "transform"].into_iter().find(|it| r.take(it))
+        Property::Reset(
+            (!r.take("all")).then(|| r.parts()).transpose()?.map(|parts| parts.join(".")),
+        )
+    } else if let Some(word) =
+        ["window", "support", "transform"].into_iter().find(|word| r.take(word))
     {
         return Err(SqlError::unsupported(format_args!("{} in a routine", word.to_uppercase())));
     } else {
@@ -235,7 +242,8 @@ fn add_property(r: &mut Reader<'_>, all: &mut Vec<Property>) -> SqlResult<()> {
 }
 
 fn positive(r: &mut Reader<'_>, clause: &str) -> SqlResult<String> {
-    let (is_negative, error) = (r.take_token(&Token::Minus), r.error());
+    let is_negative = r.take_token(&Token::Minus);
+    let error = r.error();
     let Some(Token::Number(digits, _)) = r.advance().map(|next| &next.token) else {
         return Err(error);
     };

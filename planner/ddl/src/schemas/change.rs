@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_catalog::kv::WriteOp;
 use quorate_catalog::names::moved_name;
+use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::schemas::lookup::NO_PUBLIC;
 use quorate_catalog::schemas::{SYSTEM_SCHEMAS, SchemaDef};
@@ -68,7 +69,13 @@ impl SchemaOp {
             }
             Self::Drop { names, if_exists, cascade } => {
                 let names = Vec::from_iter(names.iter().map(|name| SchemaName::new(name)));
-                drop(catalog, id, &names, (*if_exists, *cascade), change)
+                drop(
+                    catalog,
+                    id,
+                    &names,
+                    DropOptions { if_exists: *if_exists, cascade: *cascade },
+                    change,
+                )
             }
             Self::Rename(name, to) => rename(catalog, name, &short_name(to), change),
             Self::Comment(name, text) => {
@@ -98,8 +105,8 @@ pub(crate) fn for_temporary(
 
 /// What is in a schema, for messages.
 fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
-    let own = |name: &QualifiedName| name.parent() == schema;
-    let tables = catalog.tables().filter(|table| own(&table.name)).map(|table| {
+    let is_inside = |name: &QualifiedName| name.parent() == schema;
+    let tables = catalog.tables().filter(|table| is_inside(&table.name)).map(|table| {
         let kind = if table.materialized.is_some() { "materialized view" } else { "table" };
         format!("{kind} {}", table.name.sql())
     });
@@ -107,9 +114,9 @@ fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
     let free = catalog.sequences().filter(|def| def.owner.is_none());
     let free = free.map(|def| ("sequence", &def.name));
     let types = ColumnBasis::all(catalog).into_iter().map(|basis| (basis.word(), basis.name()));
-    let others = views.chain(free).chain(types).filter(|(_, name)| own(name));
+    let others = views.chain(free).chain(types).filter(|(_, name)| is_inside(name));
     let others = others.map(|(kind, name)| format!("{kind} {}", name.sql()));
-    let routines = catalog.routines().filter(|def| own(&def.name));
+    let routines = catalog.routines().filter(|def| is_inside(&def.name));
     tables.chain(others).chain(routines.map(|def| def.described(catalog))).collect()
 }
 
@@ -118,7 +125,7 @@ pub(crate) fn drop(
     catalog: &CatalogSnapshot,
     id: ObjectId,
     schemas: &[SchemaName],
-    (if_exists, cascade): (bool, bool),
+    DropOptions { if_exists, cascade }: DropOptions,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let mut all: Vec<String> = Vec::new();
@@ -176,12 +183,14 @@ fn drop_contents(
     schemas: &[SchemaName],
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let own = |name: &QualifiedName| schemas.contains(name.parent());
-    let tables: Vec<&Arc<TableDef>> = catalog.tables().filter(|table| own(&table.name)).collect();
-    for basis in ColumnBasis::all(catalog).into_iter().filter(|basis| own(basis.name())) {
-        let mut others = catalog.tables().filter(|table| !own(&table.name));
+    let is_inside = |name: &QualifiedName| schemas.contains(name.parent());
+    let tables: Vec<&Arc<TableDef>> =
+        catalog.tables().filter(|table| is_inside(&table.name)).collect();
+    for basis in ColumnBasis::all(catalog).into_iter().filter(|basis| is_inside(basis.name())) {
+        let mut others = catalog.tables().filter(|table| !is_inside(&table.name));
         if let Some(table) = others.find(|table| table.columns.iter().any(|c| basis.is_of(c))) {
-            let (word, name) = (basis.word(), basis.name().sql());
+            let word = basis.word();
+            let name = basis.name().sql();
             let what = format!("table {} has a column of {word} {name}", table.name);
             let error =
                 SqlError::unsupported(format_args!("dropping a {word} that other schemas use"));
@@ -189,9 +198,9 @@ fn drop_contents(
         }
         change.writes.push(WriteOp::delete(codec::type_key(basis.id())));
     }
-    let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
+    let views = catalog.views().filter(|view| is_inside(&view.name)).map(|view| view.id);
     change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
-    let routines = catalog.routines().filter(|def| own(&def.name));
+    let routines = catalog.routines().filter(|def| is_inside(&def.name));
     change.writes.extend(routines.map(|def| WriteOp::delete(codec::routine_key(def.id))));
     let names: Vec<QualifiedName> = tables.iter().map(|table| table.name.clone()).collect();
     foreign_keys::before_drop(catalog, &names, true, change)?;
@@ -201,7 +210,7 @@ fn drop_contents(
             None => drop_table(catalog, &table.name, false, change)?,
         }
     }
-    let free = catalog.sequences().filter(|def| own(&def.name) && def.owner.is_none());
+    let free = catalog.sequences().filter(|def| is_inside(&def.name) && def.owner.is_none());
     free.for_each(|def| sequences::change::forget(def, change));
     Ok(())
 }
@@ -219,25 +228,25 @@ fn rename(
         });
     };
     check_new(catalog, to)?;
-    let own = |object: &QualifiedName| object.schema() == name;
-    if catalog.types().any(|def| own(&def.name)) {
+    let is_inside = |object: &QualifiedName| object.schema() == name;
+    if catalog.types().any(|def| is_inside(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has types"));
     }
-    if catalog.collations().any(|def| own(&def.name)) {
+    if catalog.collations().any(|def| is_inside(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has collations"));
     }
-    for view in catalog.views().filter(|view| own(&view.name)) {
+    for view in catalog.views().filter(|view| is_inside(&view.name)) {
         let name = view.name.with_schema(to);
         change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
     }
-    for def in catalog.routines().filter(|def| own(&def.name)) {
+    for def in catalog.routines().filter(|def| is_inside(&def.name)) {
         let name = def.name.with_schema(to);
         change.writes.push(codec::put_routine(&RoutineDef { name, ..RoutineDef::clone(def) })?);
     }
-    let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| own(&def.name)).collect();
+    let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| is_inside(&def.name)).collect();
     for table in catalog.tables() {
         let mut new = TableDef::clone(table);
-        if own(&table.name) {
+        if is_inside(&table.name) {
             move_table(&mut new, to);
         }
         move_sequences(&mut new, &moved, to);

@@ -57,9 +57,8 @@ fn element_kind(tokens: &[TokenWithSpan]) -> Option<usize> {
     let mut words = tokens.iter().map(word);
     let kind = match words.next()??.as_str() {
         "grant" if !is_word(tokens.get(1), "option") => String::from("grant"),
-        "create" => {
-            words.find(|it| !BEFORE_KIND.split(' ').any(|known| it.as_deref() == Some(known)))??
-        }
+        "create" => words
+            .find(|word| !BEFORE_KIND.split(' ').any(|known| word.as_deref() == Some(known)))??,
         _ => return None,
     };
     ELEMENTS.iter().position(|known| *known == kind)
@@ -69,7 +68,8 @@ fn element_kind(tokens: &[TokenWithSpan]) -> Option<usize> {
 fn elements(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
     let mut all = Vec::new();
     while r.peek().is_some() {
-        let (start, tokens) = (r.at, r.tokens);
+        let start = r.at;
+        let tokens = r.tokens;
         let kind = element_kind(&tokens[start..]).ok_or_else(|| r.error())?;
         while r.advance().is_some() && element_kind(&tokens[r.at..]).is_none() {}
         all.push((kind, r.text_of(&tokens[start..r.at.min(tokens.len())]).to_owned()));

@@ -72,8 +72,8 @@ impl SequenceOptions {
         let (least, greatest) = bounds(def.ty);
         let (min, max) = if def.increment > 0 { (1, greatest) } else { (least, -1) };
         let again = is_new || self.ty.is_some();
-        def.min = self.min.map_or(if is_new { min } else { def.min }, |own| own.unwrap_or(min));
-        def.max = self.max.map_or(if is_new { max } else { def.max }, |own| own.unwrap_or(max));
+        def.min = self.min.map_or(if is_new { min } else { def.min }, |given| given.unwrap_or(min));
+        def.max = self.max.map_or(if is_new { max } else { def.max }, |given| given.unwrap_or(max));
         if again && (def.max > greatest || def.min < least) {
             let (end, value) =
                 if def.max > greatest { ("MAXVALUE", def.max) } else { ("MINVALUE", def.min) };
@@ -83,7 +83,8 @@ impl SequenceOptions {
             )));
         }
         if def.min >= def.max {
-            let (min, max) = (def.min, def.max);
+            let min = def.min;
+            let max = def.max;
             return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
         }
         let first = if def.increment > 0 { def.min } else { def.max };
@@ -112,8 +113,13 @@ impl SequenceOptions {
     /// As [`SequenceOptions::apply`].
     pub fn create(&self, id: ObjectId, name: QualifiedName) -> SqlResult<SequenceDef> {
         let ty = self.ty.unwrap_or(PgType::Int8);
-        let (start, increment, min, max) = (1, 1, 1, bounds(ty).1);
-        let (cycle, cache, owner) = (false, 1, None);
+        let start = 1;
+        let increment = 1;
+        let min = 1;
+        let max = bounds(ty).1;
+        let cycle = false;
+        let cache = 1;
+        let owner = None;
         let new = SequenceDef { id, name, ty, start, increment, min, max, cycle, cache, owner };
         self.apply(new, true)
     }
@@ -168,7 +174,8 @@ pub(crate) fn alter(
     if let Some(restart) = options.restart {
         let last = restart.unwrap_or(def.start);
         if !(def.min..=def.max).contains(&last) {
-            let (min, max) = (def.min, def.max);
+            let min = def.min;
+            let max = def.max;
             let message = format!("RESTART value ({last}) must be between {min} and {max}");
             return Err(invalid(message));
         }
@@ -220,7 +227,8 @@ fn renamed(default: &str, from: &QualifiedName, to: &QualifiedName) -> Option<St
     if !may_contain(default, from.local()) {
         return None;
     }
-    let (mut expr, found) = (expressions::parse(default).ok()?, Cell::new(false));
+    let mut expr = expressions::parse(default).ok()?;
+    let found = Cell::new(false);
     rename_sequences(&mut expr, |text| {
         let name = match parts_of_name(text).ok()?.as_slice() {
             [.., schema, name] => QualifiedName::new(schema, name),

@@ -2,7 +2,7 @@
 //! stand in any order.
 
 use quorate_catalog::names::Names;
-use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
 use quorate_catalog::type_named;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::SqlResult;
@@ -91,7 +91,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
             DdlOp::Sequence(SequenceOp::Create { name, if_not_exists, options: options(r)? })
         }
         "drop" => {
-            let (names, if_exists, cascade) = r.dropped()?;
+            let (names, DropOptions { if_exists, cascade }) = r.dropped()?;
             DdlOp::Sequence(SequenceOp::Drop { names, if_exists, cascade })
         }
         _ => {

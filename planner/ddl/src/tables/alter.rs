@@ -63,7 +63,8 @@ pub(super) fn alter(
                 alteration.apply(catalog, &mut table, change)?;
                 let sequence = column.sequence.clone().unwrap_or_default();
                 if table.next_column_id > known {
-                    let (name, id) = (&column.name, ObjectId(ids()).unmarked());
+                    let name = &column.name;
+                    let id = ObjectId(ids()).unmarked();
                     count_by(catalog, &mut table, name, &sequence, id, change)?;
                     let def = table.columns[expect_column(&table, &short_name(name))?].clone();
                     let default = def.default.map(|default| default.sql);
@@ -118,7 +119,8 @@ pub(crate) fn drop_dependent_column(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     if table.primary().columns.iter().any(|part| part.column == column.id) {
-        let (column, table) = (&column.name, &table.name);
+        let column = &column.name;
+        let table = &table.name;
         let message = format!("cannot cascade to column {column} in the key of table {table}");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("Drop the column first, with ALTER TABLE."));
@@ -234,7 +236,11 @@ impl Alteration {
             }),
             Self::RetypeExpression(id, ty) => {
                 check_type(*ty)?;
-                table.computed.iter_mut().filter(|own| own.id == *id).for_each(|own| own.ty = *ty);
+                table
+                    .computed
+                    .iter_mut()
+                    .filter(|column| column.id == *id)
+                    .for_each(|column| column.ty = *ty);
                 Ok(())
             }
             other => other.apply_to_constraints(catalog, table, change),
@@ -266,7 +272,7 @@ impl Alteration {
             }
             Self::AddExclusion(new) => new.add(catalog, table),
             Self::AddPrimaryKey(key) => add_primary_key(catalog, table, key),
-            Self::UseIndex(own) => own.apply(catalog, table),
+            Self::UseIndex(key) => key.apply(catalog, table),
             Self::DropConstraint { name, if_exists, .. } => {
                 refuse_dropped_key(catalog, table, name)?;
                 drop_constraint(catalog, table, name, *if_exists, change)
@@ -320,7 +326,8 @@ fn add_foreign_key(
     let taken = table.foreign_keys.iter().any(|known| known.name == key.name)
         || table.checks.iter().any(|check| check.name == key.name);
     if taken {
-        let (name, of) = (&key.name, &table.name);
+        let name = &key.name;
+        let of = &table.name;
         let message = format!("constraint \"{name}\" for relation \"{of}\" already exists");
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
@@ -469,7 +476,8 @@ fn forget_column(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let Some(column) = table.column_named(name) else { return Ok(()) };
-    let (id, what) = (column.id, format!("column {name} of table {}", table.name));
+    let id = column.id;
+    let what = format!("column {name} of table {}", table.name);
     foreign_keys::refuse_if_referred(catalog, table, &what, |key| {
         key.parent_columns.contains(&id)
     })?;
@@ -633,7 +641,8 @@ fn set_type(
     let (ty, of) = ty.resolve(catalog)?;
     super::sharding::check_type_change(catalog, table, (&table.columns[at], ty))?;
     let domain = of.and_then(|def| def.domain_of(ty));
-    let (id, from) = (table.columns[at].id, table.columns[at].ty);
+    let id = table.columns[at].id;
+    let from = table.columns[at].ty;
     if table.rules.triggers.iter().any(|trigger| trigger_reads(table, trigger, name)) {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -703,7 +712,7 @@ fn refuse_dropped_key(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -
     let what = format!("constraint {name} on table {}", table.name);
     foreign_keys::refuse_if_referred(catalog, table, &what, |key| {
         quorate_catalog::tables::foreign_keys::key_index(table, &key.parent_columns)
-            .is_some_and(|own| own.id == index.id)
+            .is_some_and(|known| known.id == index.id)
     })
 }
 

@@ -23,7 +23,8 @@ pub(crate) fn alter(
         return missing("relation", name, if_exists, change);
     }
     // Each alteration of a view starts from the stored definition, and would undo the others.
-    let sets_options = alterations.iter().any(|own| matches!(own, Alteration::SetViewOptions(_)));
+    let sets_options =
+        alterations.iter().any(|alteration| matches!(alteration, Alteration::SetViewOptions(_)));
     if sets_options && alterations.len() > 1 {
         return Err(SqlError::unsupported("changing the options of a view beside other actions"));
     }
@@ -97,8 +98,8 @@ fn rename(
         change.writes.push(codec::put_sequence(&SequenceDef { name, ..def.clone() })?);
     } else if let Some((table, index)) = catalog.index(from) {
         let mut table = TableDef::clone(table);
-        for own in table.indexes.iter_mut().filter(|own| own.id == index.id) {
-            own.name.clone_from(&name);
+        for renamed in table.indexes.iter_mut().filter(|known| known.id == index.id) {
+            renamed.name.clone_from(&name);
         }
         changed(table, change)?;
     }

@@ -61,7 +61,8 @@ fn alteration(
             let mut keys = Keys::of(table);
             let column = new_column(column_def, &mut keys)?;
             let if_not_exists = *if_not_exists;
-            let (value, computed) = (None, false);
+            let value = None;
+            let computed = false;
             let unique = keys.uniques.len() + usize::from(keys.primary.is_some());
             let constraints = unique + keys.checks.len() + keys.foreign.len();
             out.push(Alteration::AddColumn { if_not_exists, column, value, computed, constraints });
@@ -73,7 +74,8 @@ fn alteration(
             return Ok(());
         }
         Op::DropColumn { column_names, if_exists, drop_behavior, has_column_keyword: _ } => {
-            let (if_exists, cascade) = (*if_exists, || cascades(drop_behavior).then(Vec::new));
+            let if_exists = *if_exists;
+            let cascade = || cascades(drop_behavior).then(Vec::new);
             let drop =
                 |name| Alteration::DropColumn { name: folded(name), if_exists, cascade: cascade() };
             out.extend(column_names.iter().map(drop));
@@ -187,7 +189,7 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     r.end()?;
     if kind != ["table"] {
         let tag = format!("ALTER {}", kind.join(" ").to_uppercase());
-        if alterations.iter().any(|own| !own.is_for_any_relation()) {
+        if alterations.iter().any(|alteration| !alteration.is_for_any_relation()) {
             return Err(SqlError::unsupported(format_args!("this form of {tag}")));
         }
         return Ok(Some(DdlOp::Table(TableOp::AlterRelation {
@@ -253,7 +255,8 @@ fn action(
     Ok(Some(if let Some(given) = options::parameters(r)? {
         match kind {
             ["table"] | ["materialized", _] => {
-                let (table, options) = (name.to_owned(), options::of_table(&given)?);
+                let table = name.to_owned();
+                let options = options::of_table(&given)?;
                 then(DdlOp::Table(TableOp::SetOptions { table, if_exists, options }))
             }
             ["index"] => Alteration::Nothing,

@@ -70,7 +70,9 @@ impl TableOp {
 /// Resolves the expressions over rows that a statement gives a table. `table` is the result of the
 /// statement.
 fn resolve_expressions(op: &mut DdlOp, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
-    let (mut columns, mut checks, mut keys) = (Vec::new(), Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut checks = Vec::new();
+    let mut keys = Vec::new();
     match op {
         DdlOp::Table(TableOp::Create {
             columns: new, checks: conditions, partitioning, ..
@@ -141,7 +143,8 @@ fn after_retyping(
     before: &TableDef,
     build: &Build<'_>,
 ) -> SqlResult<Vec<Alteration>> {
-    let (scope, mut alterations) = (retyped.clone(), Vec::new());
+    let scope = retyped.clone();
+    let mut alterations = Vec::new();
     let is_retyped = |name: &String| {
         scope.column_named(name).map(|new| new.ty) != before.column_named(name).map(|old| old.ty)
     };
@@ -223,8 +226,11 @@ pub(crate) fn with_generated_columns(
     for alteration in alterations {
         if let Alteration::DropColumn { name, cascade: Some(_), .. } = &alteration {
             let reads_it = |sql: &String| columns_of(sql).contains(name);
-            for column in table.columns.iter().filter(|it| it.generated.iter().any(reads_it)) {
-                let (name, cascade) = (column.name.clone(), Some(Vec::new()));
+            for column in
+                table.columns.iter().filter(|column| column.generated.iter().any(reads_it))
+            {
+                let name = column.name.clone();
+                let cascade = Some(Vec::new());
                 all.push(Alteration::DropColumn { name, if_exists: true, cascade });
             }
         }
@@ -239,7 +245,8 @@ pub(crate) fn settle_dependents(
     table: &TableDef,
     build: &Build<'_>,
 ) -> SqlResult<()> {
-    let (mut retyped, mut defaults) = (table.clone(), Vec::new());
+    let mut retyped = table.clone();
+    let mut defaults = Vec::new();
     let place = |name: &str| table.position(table.column_named(name)?.id);
     for alteration in alterations.iter_mut() {
         match alteration {
@@ -304,7 +311,7 @@ pub(crate) fn settle_alterations(
                     build.check_calls(&build.plain().default(&target)?)?;
                 }
                 let default = column.default.as_ref();
-                *computed = default.is_some_and(|own| changes_each_time(&own.sql, build.catalog));
+                *computed = default.is_some_and(|expr| changes_each_time(&expr.sql, build.catalog));
             }
             Alteration::SetDefault(name, Some(default)) => {
                 let found = table.and_then(|table| table.column_named(name));
@@ -400,7 +407,8 @@ fn check_generated(build: &Build<'_>, table: &TableDef) -> SqlResult<()> {
             return refused(message);
         }
         if column.default.is_some() {
-            let (name, of) = (&column.name, &table.name);
+            let name = &column.name;
+            let of = &table.name;
             let message = format!(
                 "both default and generation expression specified for column \"{name}\" of table \
                  \"{of}\""

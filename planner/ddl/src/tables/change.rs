@@ -124,8 +124,8 @@ pub(crate) fn create_table(
              name that doesn't conflict with any existing type.",
         ));
     } else {
-        let own = (columns.as_slice(), primary_key.as_ref(), uniques.as_slice());
-        let (columns, primary_key, uniques) = like::parts(catalog, likes, own)?;
+        let declared = (columns.as_slice(), primary_key.as_ref(), uniques.as_slice());
+        let (columns, primary_key, uniques) = like::parts(catalog, likes, declared)?;
         let keys = (primary_key.as_ref(), uniques.as_slice());
         let mut table = new_table(catalog, &name, &columns, keys, ObjectId(ids()))?;
         for like in likes {
@@ -335,7 +335,7 @@ pub(crate) fn remove(catalog: &CatalogSnapshot, table: &TableDef, change: &mut C
     let key = table
         .damage
         .as_ref()
-        .map_or_else(|| quorate_catalog::table_key(table.id), |it| it.key.clone());
+        .map_or_else(|| quorate_catalog::table_key(table.id), |damage| damage.key.clone());
     change.writes.push(WriteOp::delete(key));
     for def in sequences::change::owned(catalog, table.id, None) {
         sequences::change::forget(def, change);

@@ -87,7 +87,8 @@ impl CopyPlan {
             }
         }
         let shape = style::with(FormatSettings::default(), || build.plain().table(finished));
-        let (shape, finished) = (shape?, Target::detached(finished)?);
+        let shape = shape?;
+        let finished = Target::detached(finished)?;
         Ok(Self { catalog: Arc::clone(build.catalog), origins, fills, shape, finished })
     }
 
@@ -103,7 +104,8 @@ fn unlike(error: SqlError, targets: &[(String, &ColumnDef)]) -> SqlError {
     let ([(_, column)], SqlState::DATATYPE_MISMATCH) = (targets, error.sqlstate) else {
         return error;
     };
-    let (name, ty) = (&column.name, column.ty.sql_name());
+    let name = &column.name;
+    let ty = column.ty.sql_name();
     let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
     let hint = format!("You might need to specify \"USING {name}::{}\".", column.ty);
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint)

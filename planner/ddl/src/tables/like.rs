@@ -65,8 +65,9 @@ pub(super) fn parts(
     likes: &[Like],
     (columns, primary, uniques): (&[NewColumn], Option<&NewKey>, &[NewKey]),
 ) -> SqlResult<Parts> {
-    let (mut all, mut primary, mut uniques) =
-        (columns.to_vec(), primary.cloned(), uniques.to_vec());
+    let mut all = columns.to_vec();
+    let mut primary = primary.cloned();
+    let mut uniques = uniques.to_vec();
     // From the last one on, so that the places of the others stay.
     for like in likes.iter().rev() {
         let source = catalog.expect_table(&like.source)?;
@@ -126,19 +127,19 @@ impl Like {
         let source = catalog.expect_table(&self.source)?;
         let including = self.including;
         for of in source.visible_columns() {
-            let Some(at) = table.columns.iter().position(|own| own.name == of.name) else {
+            let Some(at) = table.columns.iter().position(|column| column.name == of.name) else {
                 continue;
             };
-            let own = &mut table.columns[at];
-            own.domain.clone_from(&of.domain);
+            let copy = &mut table.columns[at];
+            copy.domain.clone_from(&of.domain);
             if including.comments {
-                own.comment.clone_from(&of.comment);
+                copy.comment.clone_from(&of.comment);
             }
             if including.generated {
-                own.generated.clone_from(&of.generated);
+                copy.generated.clone_from(&of.generated);
             }
             if including.defaults && of.identity.is_none() {
-                own.default.clone_from(&of.default);
+                copy.default.clone_from(&of.default);
             }
         }
         if including.constraints {
@@ -205,9 +206,9 @@ fn taken_over(source: &TableDef, id: ColumnId, table: &mut TableDef) -> ColumnId
     if !part.hidden {
         return table.column_named(&part.name).map_or(id, |column| column.id);
     }
-    let same = |own: &&ColumnDef| own.generated == part.generated && own.ty == part.ty;
-    if let Some(own) = table.computed.iter().find(same) {
-        return own.id;
+    let same = |column: &&ColumnDef| column.generated == part.generated && column.ty == part.ty;
+    if let Some(known) = table.computed.iter().find(same) {
+        return known.id;
     }
     let id = ColumnId(table.next_column_id);
     table.next_column_id += 1;
@@ -222,7 +223,9 @@ pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Like>>
     let table = tokens.iter().take(5).any(|token| is_word(Some(token), "table"));
     let open = tokens.iter().position(|token| token.token == Token::LParen);
     let (Some(open), true) = (open, create && table) else { return Ok(likes) };
-    let (mut at, mut depth, mut columns) = (open + 1, 0, 0);
+    let mut at = open + 1;
+    let mut depth = 0;
+    let mut columns = 0;
     let mut begins = true;
     while at < tokens.len() {
         if begins && is_word(tokens.get(at), "like") {

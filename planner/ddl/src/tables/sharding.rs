@@ -110,7 +110,9 @@ impl ShardOptions {
         let named = self.group.iter().flatten();
         named.flat_map(|name| {
             let tables = catalog.linked_tables(Link::Sharded);
-            tables.filter(move |it| it.group().is_some_and(|it| it.name.as_ref() == Some(name)))
+            tables.filter(move |table| {
+                table.group().is_some_and(|group| group.name.as_ref() == Some(name))
+            })
         })
     }
 
@@ -178,7 +180,7 @@ impl ShardOptions {
                 let current = table.group().filter(|_| fits);
                 let buckets = buckets.or_else(|| Some(current?.buckets.clone()));
                 let buckets = buckets.unwrap_or(Buckets::Hash(BUCKETS_DEFAULT));
-                let kept = current.filter(|it| it.name == name && it.buckets == buckets);
+                let kept = current.filter(|group| group.name == name && group.buckets == buckets);
                 // Two groups with one id would only share ranges: their storages differ.
                 let id = kept.map_or_else(|| ids() as u32, |group| group.id);
                 ShardGroup { id, name: name.clone(), buckets }

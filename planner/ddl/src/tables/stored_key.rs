@@ -25,7 +25,11 @@ pub(super) fn take_out(table: &mut TableDef) {
 /// Adds the shard key to the key of the rows. `before` is the table before an alteration.
 pub(crate) fn put_in(catalog: &CatalogSnapshot, table: &mut TableDef, before: Option<&TableDef>) {
     let Some(key) = table.sharding.as_ref().map(|sharding| sharding.key) else { return };
-    table.columns.iter_mut().filter(|it| it.id == key).for_each(|it| it.nullable = false);
+    table
+        .columns
+        .iter_mut()
+        .filter(|column| column.id == key)
+        .for_each(|column| column.nullable = false);
     if table.primary().columns.iter().any(|part| part.column == key) {
         return;
     }
@@ -64,7 +68,8 @@ pub(super) fn refuse_drop(table: &TableDef, column: &ColumnDef) -> SqlResult<()>
     if key.id != column.id && !(is_stored_by && table.has_internal_key()) {
         return Ok(());
     }
-    let (column, table) = (&column.name, &table.name);
+    let column = &column.name;
+    let table = &table.name;
     let message = format!("cannot drop column {column} because table {table} is sharded by it");
     Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_hint("Take the table out of its group first, with RESET (shard_key)."))

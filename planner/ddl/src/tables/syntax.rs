@@ -31,7 +31,8 @@ pub(crate) fn truncate(truncate: &ast::Truncate) -> SqlResult<DdlOp> {
     } = truncate else {
         return Err(SqlError::syntax("TRUNCATE takes only tables"));
     };
-    let (mut tables, mut only) = (Vec::new(), Vec::new());
+    let mut tables = Vec::new();
+    let mut only = Vec::new();
     for ast::TruncateTableTarget { name, only: is_only, has_asterisk: _ } in table_names {
         let name = written_name(name)?;
         only.extend(is_only.then(|| name.clone()));
@@ -219,7 +220,8 @@ fn serial(ty: &DataType) -> Option<PgType> {
 
 pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<NewColumn> {
     let ast::ColumnDef { name, data_type, options } = column;
-    let (name, serial) = (folded(name), serial(data_type));
+    let name = folded(name);
+    let serial = serial(data_type);
     let mut new = NewColumn {
         ty: match serial {
             Some(ty) => ty.into(),

@@ -58,7 +58,8 @@ pub(crate) fn load(
     let Work::Index(_, old) = work else {
         return Err(SqlError::internal("only an index is loaded"));
     };
-    let (spans, id) = (table.index_spans(old), IndexId(table.next_index_id));
+    let spans = table.index_spans(old);
+    let id = IndexId(table.next_index_id);
     let found =
         table.indexes.iter_mut().find(|index| index.id == old && !index.state.gets_entries());
     let index = found.ok_or_else(taken_back)?;
@@ -102,7 +103,8 @@ pub(crate) fn finish(
     match work {
         Work::Index(_, index) => {
             let found = table.indexes.iter_mut().find(|i| i.id == index);
-            let found = found.filter(|own| own.state != IndexState::Withdrawn && own.has_entries());
+            let found =
+                found.filter(|index| index.state != IndexState::Withdrawn && index.has_entries());
             let found = found.ok_or_else(taken_back)?;
             (found.state, found.noted) = (IndexState::Public, None);
             rebuilds::exchange(&mut table, index);
@@ -148,7 +150,7 @@ pub(crate) fn take_back(
                 Some(found) if let Some(recorded) = found.as_recorded() => {
                     change.garbage.extend(table.index_spans(index));
                     let mut table = TableDef::clone(table);
-                    table.indexes.retain(|own| own.id != index);
+                    table.indexes.retain(|known| known.id != index);
                     table.indexes.push(recorded);
                     table.forget_unused_parts();
                     changed(table, change)

@@ -29,7 +29,7 @@ fn reads_row(condition: &str, row: &str) -> bool {
         Expr::Identifier(name) => folded(name) == row,
         Expr::CompoundIdentifier(parts) => folded(&parts[0]) == row,
         Expr::QualifiedWildcard(name, _) => {
-            name.0[0].as_ident().is_some_and(|it| folded(it) == row)
+            name.0[0].as_ident().is_some_and(|ident| folded(ident) == row)
         }
         _ => false,
     };
@@ -64,7 +64,8 @@ impl NewTrigger {
 
     /// Whether a view can have a trigger of this kind.
     fn fits_view(&self) -> SqlResult<bool> {
-        let (def, is_instead) = (&self.def, self.def.timing == Timing::InsteadOf);
+        let def = &self.def;
+        let is_instead = self.def.timing == Timing::InsteadOf;
         let message = match def.condition {
             _ if def.events.contains(&TriggerEvent::Truncate) || def.has_transition_tables() => {
                 return Ok(false);
@@ -81,7 +82,8 @@ impl NewTrigger {
     }
 
     fn check_transition_tables(&self, table: &TableDef) -> SqlResult<()> {
-        let (def, invalid) = (&self.def, SqlState::INVALID_OBJECT_DEFINITION);
+        let def = &self.def;
+        let invalid = SqlState::INVALID_OBJECT_DEFINITION;
         let is_in_tree = table.partitioning.is_some() || table.partition_of.is_some();
         let refused = |message| error(SqlState::FEATURE_NOT_SUPPORTED, message);
         match def.events.as_slice() {
@@ -121,7 +123,8 @@ impl NewTrigger {
         let written = self.function.written.join(".");
         let name = written.trim_start_matches("pg_catalog.");
         if [TSVECTOR_UPDATE, TSVECTOR_UPDATE_COLUMN, SUPPRESS_REDUNDANT].contains(&name) {
-            let (def, is_suppressing) = (&self.def, name == SUPPRESS_REDUNDANT);
+            let def = &self.def;
+            let is_suppressing = name == SUPPRESS_REDUNDANT;
             let fits = |event: &TriggerEvent| {
                 *event == TriggerEvent::Update || *event == TriggerEvent::Insert && !is_suppressing
             };
@@ -222,7 +225,7 @@ impl TriggerOp {
             old.rules
                 .triggers
                 .iter()
-                .position(|it| it.name == *name)
+                .position(|trigger| trigger.name == *name)
                 .ok_or_else(|| self.missing(name))
         };
         let check_free = |name: &String| match place(name) {
@@ -262,8 +265,8 @@ impl TriggerOp {
 
 /// Whether a trigger of the table names a column.
 pub(crate) fn trigger_reads(table: &TableDef, trigger: &TriggerDef, column: &str) -> bool {
-    table.column_named(column).is_some_and(|it| trigger.columns.contains(&it.id))
-        || trigger.condition.iter().any(|sql| columns_of(sql).iter().any(|it| it == column))
+    table.column_named(column).is_some_and(|column| trigger.columns.contains(&column.id))
+        || trigger.condition.iter().any(|sql| columns_of(sql).iter().any(|named| named == column))
 }
 
 /// Gives a column its new name in the conditions of triggers.
@@ -293,9 +296,10 @@ pub(crate) fn drop_triggers_of(
     cascades: bool,
 ) -> SqlResult<()> {
     while let Some(place) =
-        table.rules.triggers.iter().position(|it| trigger_reads(table, it, column))
+        table.rules.triggers.iter().position(|trigger| trigger_reads(table, trigger, column))
     {
-        let (trigger, table) = (table.rules.triggers.remove(place).name, &table.name);
+        let trigger = table.rules.triggers.remove(place).name;
+        let table = &table.name;
         if !cascades {
             let what = format!("column {column} of table {table}");
             return Err(SqlError::new(

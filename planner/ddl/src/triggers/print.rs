@@ -23,7 +23,7 @@ impl Shown<'_> {
             }
             TriggerFunction::BuiltIn(name) => name.clone(),
         };
-        let arguments: Vec<_> = def.arguments.iter().map(|it| literal(it)).collect();
+        let arguments: Vec<_> = def.arguments.iter().map(|argument| literal(argument)).collect();
         format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
     }
 
@@ -45,16 +45,16 @@ impl Shown<'_> {
             def.events.iter().map(event).collect::<Vec<_>>().join(" OR "),
             visible_name(&table.name, if self.brackets == Brackets::All { &[] } else { self.path })
         );
-        text.extend(def.constraint.map(|it| {
+        text.extend(def.constraint.map(|deferral| {
             [
                 "NOT DEFERRABLE INITIALLY IMMEDIATE ",
                 "DEFERRABLE INITIALLY IMMEDIATE ",
                 "DEFERRABLE INITIALLY DEFERRED ",
-            ][it as usize]
+            ][deferral as usize]
         }));
         text.extend(def.old_table.as_ref().or(def.new_table.as_ref()).map(|_| "REFERENCING "));
-        text.extend(def.old_table.iter().map(|it| format!("OLD TABLE AS {} ", name(it))));
-        text.extend(def.new_table.iter().map(|it| format!("NEW TABLE AS {} ", name(it))));
+        text.extend(def.old_table.iter().map(|table| format!("OLD TABLE AS {} ", name(table))));
+        text.extend(def.new_table.iter().map(|table| format!("NEW TABLE AS {} ", name(table))));
         text.push_str(&format!("FOR EACH {} ", level(def)));
         text.extend(def.condition.iter().map(|sql| format!("WHEN ({}) ", self.expression(sql))));
         text + &self.trigger_action(def)

@@ -43,7 +43,7 @@ pub(super) fn apply(
         let mut new = TableDef::clone(old);
         // The triggers that a partition defines itself stay as they are.
         let triggers = new.rules.triggers.iter_mut().filter(|_| old.id == table.id);
-        for trigger in triggers.filter(|it| switched.includes(it)) {
+        for trigger in triggers.filter(|trigger| switched.includes(trigger)) {
             (trigger.enabled, trigger.exceptions) = (enabled, Vec::new());
         }
         if *switched == Switched::All {
@@ -55,8 +55,8 @@ pub(super) fn apply(
     let Some(parent) = catalog.ancestors(&table).next() else { return Ok(()) };
     for old in catalog.ancestors(&table) {
         let mut new = TableDef::clone(old);
-        let inherited = new.rules.triggers.iter_mut().filter(|it| it.is_for_each_row);
-        for trigger in inherited.filter(|it| switched.includes(it)) {
+        let inherited = new.rules.triggers.iter_mut().filter(|trigger| trigger.is_for_each_row);
+        for trigger in inherited.filter(|trigger| switched.includes(trigger)) {
             trigger
                 .exceptions
                 .retain(|(id, _)| !is_below(*id) && catalog.table_by_id(*id).is_some());

@@ -27,7 +27,8 @@ pub(crate) fn named(r: &mut Reader<'_>) -> SqlResult<(String, QualifiedName)> {
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
 pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
-    let (replaces, is_constraint) = (r.take_all(&["or", "replace"]), r.take("constraint"));
+    let replaces = r.take_all(&["or", "replace"]);
+    let is_constraint = r.take("constraint");
     if !r.take("trigger") {
         return Ok(None);
     }
@@ -73,7 +74,8 @@ pub(crate) fn enabling(r: &mut Reader<'_>) -> SqlResult<Option<TriggerAction>> {
 
 /// The events, and the columns of `UPDATE OF`.
 fn events(r: &mut Reader<'_>) -> SqlResult<(Vec<TriggerEvent>, Vec<String>)> {
-    let (mut events, mut columns) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut columns = Vec::new();
     while events.is_empty() || r.take("or") {
         let event = TriggerEvent::ALL
             .into_iter()
@@ -98,7 +100,8 @@ fn function(r: &mut Reader<'_>) -> SqlResult<(RoutineName, Vec<String>)> {
     if !r.take_all(&["execute", "function"]) {
         expect(r, &["execute", "procedure"])?;
     }
-    let (written, mut arguments) = (r.parts()?, Vec::new());
+    let written = r.parts()?;
+    let mut arguments = Vec::new();
     if !r.take_token(&Token::LParen) {
         return Err(r.error());
     }
@@ -154,7 +157,8 @@ fn create(
                 Some(true) => Deferral::InitiallyDeferred,
             }
         });
-    let (mut old_table, mut new_table) = (None, None);
+    let mut old_table = None;
+    let mut new_table = None;
     if !is_constraint && r.take("referencing") {
         while let Some(word) = ["old", "new"].into_iter().find(|word| r.take_all(&[word, "table"]))
         {

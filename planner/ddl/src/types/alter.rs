@@ -41,8 +41,12 @@ pub(crate) fn alter(
             change.writes.push(codec::put_type(&def)?);
             return Ok(());
         }
-        (_, TypeKind::Enum(own)) => *own = with_labels(own.def().clone(), alteration, change)?,
-        (_, TypeKind::Domain(own)) if is_domain => alter_domain(name, own, alteration, change)?,
+        (_, TypeKind::Enum(enum_type)) => {
+            *enum_type = with_labels(enum_type.def().clone(), alteration, change)?
+        }
+        (_, TypeKind::Domain(domain)) if is_domain => {
+            alter_domain(name, domain, alteration, change)?
+        }
         _ => return wrong("an enum"),
     }
     if def.name != *name || matches!(alteration, TypeAlteration::Rename(_)) {
@@ -58,9 +62,11 @@ pub(crate) fn alter(
 fn rename(def: &mut TypeDef, name: QualifiedName) {
     def.name.clone_from(&name);
     match &mut def.kind {
-        TypeKind::Enum(own) => *own = EnumType::of(EnumDef { name, ..own.def().clone() }),
-        TypeKind::Composite(own) => {
-            *own = RowType::of(RowDef { name, ..RowDef::clone(&own.def()) })
+        TypeKind::Enum(enum_type) => {
+            *enum_type = EnumType::of(EnumDef { name, ..enum_type.def().clone() })
+        }
+        TypeKind::Composite(row_type) => {
+            *row_type = RowType::of(RowDef { name, ..RowDef::clone(&row_type.def()) })
         }
         TypeKind::Domain(_) => {}
     }
@@ -137,7 +143,7 @@ fn alter_domain(
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let place = |check: &str| {
-        domain.checks.iter().position(|own| own.name == check).ok_or_else(|| {
+        domain.checks.iter().position(|known| known.name == check).ok_or_else(|| {
             let message = format!("constraint \"{check}\" of domain \"{name}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         })
@@ -146,7 +152,7 @@ fn alter_domain(
         TypeAlteration::SetDefault(default) => domain.default.clone_from(default),
         TypeAlteration::SetNullable(nullable) => domain.nullable = *nullable,
         TypeAlteration::AddCheck(check) => {
-            let check = check.named(name.local(), "", |own| place(own).is_ok())?;
+            let check = check.named(name.local(), "", |taken| place(taken).is_ok())?;
             domain.checks.push(check);
         }
         TypeAlteration::DropCheck(check, if_exists) => match place(check) {

@@ -103,7 +103,8 @@ pub(crate) fn create(
                 named.push(check.named(name.local(), "", taken)?);
             }
             named.sort_by(|a, b| a.name.cmp(&b.name));
-            let (nullable, default) = (*nullable, default.clone().or(inherited));
+            let nullable = *nullable;
+            let default = default.clone().or(inherited);
             let domain = DomainDef { ty, nullable, default, checks: named, resolved: true, base };
             TypeDef { id, name, kind: TypeKind::Domain(domain) }
         }
@@ -119,7 +120,7 @@ pub(super) fn resolved(
 ) -> SqlResult<Vec<(String, PgType)>> {
     let mut all: Vec<(String, PgType)> = Vec::with_capacity(fields.len());
     for (name, ty) in fields {
-        if all.iter().any(|(own, _)| own == name) {
+        if all.iter().any(|(known, _)| known == name) {
             let message = format!("column \"{name}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }

@@ -49,12 +49,12 @@ fn check_texts(
     let of_tables =
         catalog.tables().flat_map(|def| def.texts().into_iter().map(|sql| (def.id, sql)));
     let of_views = catalog.views().map(|view| (view.id, view.sql.clone()));
-    let of_types = catalog.types().flat_map(|it| it.texts().into_iter().map(|sql| (it.id, sql)));
+    let of_types = catalog.types().flat_map(|def| def.texts().into_iter().map(|sql| (def.id, sql)));
     let name = catalog.name_by_id(id).map_or("", QualifiedName::local);
     let is_affected = |sql: &str| {
         let tokens = quorate_syntax::tokens::tokenize(sql).unwrap_or_default();
         let words = |at: usize| {
-            let words = tokens[at..].iter().map_while(|it| match &it.token {
+            let words = tokens[at..].iter().map_while(|next| match &next.token {
                 Token::Word(word) => Some(word.value.as_str()),
                 token => (*token == Token::Period).then_some(""),
             });
@@ -67,7 +67,9 @@ fn check_texts(
             }
             (_, Token::DoubleColon) => is_resized && words(at).any(|word| word == name),
             (_, Token::Word(word)) if word.value.eq_ignore_ascii_case("as") => {
-                is_resized && tokens[at - 2].token != Token::Comma && words(at).any(|it| it == name)
+                is_resized
+                    && tokens[at - 2].token != Token::Comma
+                    && words(at).any(|word| word == name)
             }
             _ => false,
         })
@@ -80,7 +82,8 @@ fn check_texts(
         let named = catalog.named_in(sql).into_iter().chain([user]);
         let reads = catalog.view_by_id(user).into_iter().flat_map(|view| &view.reads);
         named.chain(reads.map(|read| read.0)).any(|other| {
-            let is_made_of = catalog.type_by_id(other).map(|it| named_rows(it.ty()).contains(&id));
+            let is_made_of =
+                catalog.type_by_id(other).map(|def| named_rows(def.ty()).contains(&id));
             other == id
                 || has_values(other)
                 || is_made_of == Some(true)
@@ -183,8 +186,8 @@ impl DdlOp {
             }
             // The two ends of a key would be converted one after the other.
             let of_table = table.foreign_keys.iter().map(|key| &key.columns);
-            let mut keys =
-                of_table.chain(referring(catalog, table.id).map(|it| &it.1.parent_columns));
+            let mut keys = of_table
+                .chain(referring(catalog, table.id).map(|referrer| &referrer.1.parent_columns));
             if is_resized && keys.any(|columns| columns.contains(&column.id)) {
                 return Err(in_use(
                     catalog.name_by_id(id).map_or("", QualifiedName::local),
@@ -237,7 +240,8 @@ pub(crate) fn follow_row_types(
     before: &CatalogSnapshot,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let (mut is_altered, mut is_renaming) = (false, true);
+    let mut is_altered = false;
+    let mut is_renaming = true;
     for write in &change.writes {
         let (id, old, new) = match codec::definition_in(write)? {
             Some(Definition::Table(new)) if let Some(old) = before.table_by_id(new.id) => {
@@ -246,8 +250,8 @@ pub(crate) fn follow_row_types(
                     return Err(contains_itself(&new.name));
                 }
                 // The views of a refitted table were bound while it had the old definition.
-                is_altered |=
-                    old.is_copied() && new.columns.iter().any(|it| !named_rows(it.ty).is_empty());
+                is_altered |= old.is_copied()
+                    && new.columns.iter().any(|column| !named_rows(column.ty).is_empty());
                 if old.name == new.name && old.columns == new.columns && !old.is_copied()
                     || !before.stored_types().any(is_used)
                 {
@@ -258,7 +262,7 @@ pub(crate) fn follow_row_types(
             Some(Definition::Type(TypeDef { id, kind: TypeKind::Composite(new), .. }))
                 if fields != FieldEffect::Cascades
                     && let Some(old) =
-                        before.type_by_id(id).and_then(|it| RowType::in_type(it.ty())) =>
+                        before.type_by_id(id).and_then(|def| RowType::in_type(def.ty())) =>
             {
                 (id, old, new)
             }
@@ -291,7 +295,8 @@ fn write_copies(
 ) -> SqlResult<()> {
     let update = |column: &mut ColumnDef| column.ty = catalog.current(column.ty);
     for old in catalog.types() {
-        let (mut def, ty) = (TypeDef::clone(old), catalog.current(old.ty()));
+        let mut def = TypeDef::clone(old);
+        let ty = catalog.current(old.ty());
         match (&mut def.kind, RowType::in_type(ty)) {
             (TypeKind::Domain(domain), _) => domain.ty = ty,
             (TypeKind::Composite(row), Some(current)) => *row = current,
@@ -316,7 +321,8 @@ fn write_copies(
 
 /// `0A000` for a change of a type that its stored values cannot follow.
 pub(crate) fn in_use(name: &str, table: &TableDef, column: &ColumnDef) -> SqlError {
-    let (table, column) = (table.name.local(), &column.name);
+    let table = table.name.local();
+    let column = &column.name;
     let message =
         format!("cannot alter type \"{name}\" because column \"{table}.{column}\" uses it");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)

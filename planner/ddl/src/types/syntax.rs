@@ -1,6 +1,6 @@
 //! Reads the statements on types and domains.
 
-use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
 use quorate_catalog::names::syntax::{folded, written, written_name};
 use quorate_catalog::routines::lookup::WrittenType;
 use quorate_catalog::types::written::written_data_type;
@@ -85,7 +85,9 @@ pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
         let found = parser.peek_token().token;
         return Err(SqlError::syntax(format!("syntax error at or near \"{found}\"")));
     }
-    let (mut nullable, mut default, mut checks) = (true, None, Vec::new());
+    let mut nullable = true;
+    let mut default = None;
+    let mut checks = Vec::new();
     for option in &column.options {
         match &option.option {
             ColumnOption::Null => {}
@@ -129,7 +131,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         return Ok(None);
     }
     if verb == "drop" {
-        let (names, if_exists, cascade) = r.dropped()?;
+        let (names, DropOptions { if_exists, cascade }) = r.dropped()?;
         return Ok(Some(DdlOp::Type(TypeOp::Drop {
             names,
             mode: DropMode { if_exists, domain, cascade },
@@ -190,7 +192,8 @@ fn of_domain(r: &mut Reader<'_>) -> SqlResult<TypeAlteration> {
     } else if r.take_all(&["drop", "not", "null"]) {
         TypeAlteration::SetNullable(true)
     } else if r.take_all(&["drop", "constraint"]) {
-        let (if_exists, name) = (r.take_all(&["if", "exists"]), r.name()?);
+        let if_exists = r.take_all(&["if", "exists"]);
+        let name = r.name()?;
         let _ = r.take("restrict") || r.take("cascade");
         TypeAlteration::DropCheck(name, if_exists)
     } else if r.take_all(&["rename", "constraint"]) {

@@ -103,7 +103,7 @@ pub(crate) fn refuse_circle(
 /// The views that would not give what they gave after a change.
 pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<Vec<Arc<ViewDef>>> {
     let written: Vec<ObjectId> =
-        change.writes.iter().filter_map(|own| object_in(&own.key)).collect();
+        change.writes.iter().filter_map(|write| object_in(&write.key)).collect();
     let readers = reading(build.catalog, &written);
     if readers.is_empty() {
         return Ok(Vec::new());
@@ -111,9 +111,12 @@ pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<
     let works = |catalog: &Arc<CatalogSnapshot>, view: &Arc<ViewDef>| {
         let results =
             bound(&view.sql, &view.reads, &Build { path: &public_alone(), ..build.of(catalog) })
-                .map(|own| own.results);
+                .map(|bound| bound.results);
         results.is_ok_and(|all| {
-            all.iter().flatten().map(|own| own.ty).eq(view.columns.iter().map(|own| own.ty))
+            all.iter()
+                .flatten()
+                .map(|column| column.ty)
+                .eq(view.columns.iter().map(|column| column.ty))
         })
     };
     let mut newer = after(build.catalog, change)?;
@@ -122,7 +125,8 @@ pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<
     }
     let newer = Arc::new(newer);
     let broken = readers.iter().filter_map(|(id, _)| {
-        let (old, new) = (as_view(build.catalog, *id)?, as_view(&newer, *id)?);
+        let old = as_view(build.catalog, *id)?;
+        let new = as_view(&newer, *id)?;
         (!works(&newer, &new) && works(build.catalog, &old)).then_some(old)
     });
     Ok(broken.collect())
@@ -132,7 +136,8 @@ pub(crate) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<
 fn as_view(catalog: &CatalogSnapshot, id: ObjectId) -> Option<Arc<ViewDef>> {
     let Some(table) = catalog.table_by_id(id) else { return catalog.view_by_id(id).cloned() };
     let Materialized { sql, reads, .. } = table.materialized.clone()?;
-    let (name, columns) = (table.name.clone(), table.visible_columns().cloned().collect());
+    let name = table.name.clone();
+    let columns = table.visible_columns().cloned().collect();
     Some(Arc::new(ViewDef::of(id, name, columns, sql, reads)))
 }
 

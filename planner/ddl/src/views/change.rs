@@ -19,6 +19,18 @@ use crate::messages::{exists, missing, short_name, shortened};
 use crate::tables;
 use crate::tables::{NewColumn, stored_key};
 
+#[derive(Clone, Copy)]
+struct Dropping {
+    if_exists: bool,
+    materialized: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Refreshing {
+    concurrently: bool,
+    with_data: bool,
+}
+
 impl ViewOp {
     pub(crate) fn apply(
         &self,
@@ -29,12 +41,19 @@ impl ViewOp {
     ) -> SqlResult<()> {
         match self {
             Self::Create(new) => new.create(catalog, ids, now, change),
-            Self::Drop { names, if_exists, materialized, .. } => {
-                drop(catalog, names, (*if_exists, *materialized), change)
-            }
-            Self::Refresh { name, concurrently, with_data } => {
-                refresh(catalog, name, (*concurrently, *with_data), (ObjectId(ids()), now), change)
-            }
+            Self::Drop { names, if_exists, materialized, .. } => drop(
+                catalog,
+                names,
+                Dropping { if_exists: *if_exists, materialized: *materialized },
+                change,
+            ),
+            Self::Refresh { name, concurrently, with_data } => refresh(
+                catalog,
+                name,
+                Refreshing { concurrently: *concurrently, with_data: *with_data },
+                (ObjectId(ids()), now),
+                change,
+            ),
         }
     }
 }
@@ -77,7 +96,8 @@ impl NewRelation {
             _ if catalog.is_taken(&name) => return exists(&name, self.if_not_exists, change),
             _ => {}
         }
-        let (id, columns) = (ObjectId(ids()), self.columns()?);
+        let id = ObjectId(ids());
+        let columns = self.columns()?;
         let NewQuery { sql, reads, uses, .. } = self.query.clone();
         if self.kind == RelationKind::View {
             let columns = view_columns(&columns)?;
@@ -120,7 +140,8 @@ impl NewRelation {
             return Err(invalid(String::from("cannot drop columns from view")));
         }
         for (old, new) in old.columns.iter().zip(&columns) {
-            let (name, to) = (&old.name, &new.name);
+            let name = &old.name;
+            let to = &new.name;
             if name != to {
                 let message = format!("cannot change name of view column \"{name}\" to \"{to}\"");
                 return Err(invalid(message).with_hint(
@@ -128,7 +149,8 @@ impl NewRelation {
                 ));
             }
             if old.ty != new.ty && old.ty != new.ty.uncollated() {
-                let (from, to) = (old.ty.sql_name(), new.ty.sql_name());
+                let from = old.ty.sql_name();
+                let to = new.ty.sql_name();
                 return Err(invalid(format!(
                     "cannot change data type of view column \"{name}\" from {from} to {to}"
                 )));
@@ -158,10 +180,10 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
 }
 
 /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
-pub(crate) fn drop(
+fn drop(
     catalog: &CatalogSnapshot,
     names: &[QualifiedName],
-    (if_exists, materialized): (bool, bool),
+    Dropping { if_exists, materialized }: Dropping,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     const TABLE: &str = "Use DROP TABLE to remove a table.";
@@ -201,15 +223,15 @@ pub(crate) fn drop(
 }
 
 /// `REFRESH MATERIALIZED VIEW`: new storage, to be filled by its query.
-pub(crate) fn refresh(
+fn refresh(
     catalog: &CatalogSnapshot,
     name: &QualifiedName,
-    (concurrently, with_data): (bool, bool),
+    Refreshing { concurrently, with_data }: Refreshing,
     (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let table = catalog.expect_table(name)?;
-    let Some(own) = &table.materialized else {
+    let Some(stored) = &table.materialized else {
         let message = format!("\"{name}\" is not a materialized view");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     };
@@ -222,8 +244,8 @@ pub(crate) fn refresh(
              materialized view.",
         ));
     }
-    let own = Materialized { populated: with_data, ..own.clone() };
-    let mut table = TableDef { materialized: Some(own), ..TableDef::clone(table) };
+    let refreshed = Materialized { populated: with_data, ..stored.clone() };
+    let mut table = TableDef { materialized: Some(refreshed), ..TableDef::clone(table) };
     tables::change::empty(&mut table, (storage, since), change);
     changed(table, change)
 }

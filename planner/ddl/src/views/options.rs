@@ -49,7 +49,7 @@ impl ViewOptions {
                 (CHECK_OPTION, Some(value)) => {
                     let mut all = [CheckOption::Local, CheckOption::Cascaded].into_iter();
                     let message = || format!("invalid value for enum option \"{name}\": {value}");
-                    let found = all.find(|it| it.word().eq_ignore_ascii_case(value));
+                    let found = all.find(|option| option.word().eq_ignore_ascii_case(value));
                     options.check_option = Some(Some(found.ok_or_else(|| invalid(message()))?));
                 }
                 (_, None) => {}

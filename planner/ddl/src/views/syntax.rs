@@ -3,7 +3,7 @@
 
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::names::is_temporary;
-use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
 use quorate_catalog::views::CheckOption;
 use quorate_syntax::tokens::{is_word, text_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -27,7 +27,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
             if !r.take("view") {
                 return Ok(None);
             }
-            let (names, if_exists, cascade) = r.dropped()?;
+            let (names, DropOptions { if_exists, cascade }) = r.dropped()?;
             Ok(Some(DdlOp::View(ViewOp::Drop { names, if_exists, cascade, materialized })))
         }
     }
@@ -95,8 +95,9 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let mut query = NewQuery::of(r.text_of(tokens));
     if recursive {
         let list = columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
-        let (own, sql) = (quoted(name.local()), query.sql);
-        query.sql = format!("WITH RECURSIVE {own} ({list}) AS ({sql}) SELECT {list} FROM {own}");
+        let view = quoted(name.local());
+        let sql = query.sql;
+        query.sql = format!("WITH RECURSIVE {view} ({list}) AS ({sql}) SELECT {list} FROM {view}");
     }
     Ok(Some(DdlOp::View(ViewOp::Create(NewRelation {
         name,

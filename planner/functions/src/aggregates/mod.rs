@@ -12,16 +12,14 @@ use std::fmt::Debug;
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
-
 use quorate_types::{PgType, Simple};
+pub use simple::Extreme;
+pub use sums::Sum;
 
 use crate::call::{Arg, Resolved};
 use crate::cast::is_text;
 use crate::ranges::subtype_of;
 use crate::resolve::{not_unique, undefined_function};
-
-pub use simple::Extreme;
-pub use sums::Sum;
 
 /// The state of one aggregate over one group.
 pub trait Accumulator: Debug + Send + Sync {
@@ -67,7 +65,7 @@ const NAMES: [&str; 19] = [
 
 /// The aggregate of a name.
 pub fn named(name: &str) -> Option<&'static str> {
-    NAMES.into_iter().chain(statistics::names()).find(|own| *own == name)
+    NAMES.into_iter().chain(statistics::names()).find(|known| *known == name)
 }
 
 /// Whether a name is that of an aggregate.
@@ -91,7 +89,7 @@ pub fn resolve(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
         ("string_agg", [a, b]) if is_bytes(a) && is_bytes(b) => to(vec![Bytea; 2], Bytea),
         ("json_object_agg", [_, _]) => to(types.iter().map(known).collect(), Json),
         ("jsonb_object_agg", [_, _]) => to(types.iter().map(known).collect(), Jsonb),
-        _ if statistics::names().any(|own| own == name) => statistics::types(name, &types),
+        _ if statistics::names().any(|known| known == name) => statistics::types(name, &types),
         ("sum" | "avg" | "bit_and" | "bit_or" | "bit_xor", [Unknown]) => {
             return Err(not_unique(name, args));
         }

@@ -161,7 +161,8 @@ impl Floats {
             self.xy += dx * dy * scale;
             let was_finite = |before: f64, value: f64| before.is_finite() && value.is_finite();
             let (of_x, of_y) = (was_finite(before.0, x), was_finite(before.1, y));
-            let is_over = |own: Moments| own.sum.is_infinite() || own.squares.is_infinite();
+            let is_over =
+                |moments: Moments| moments.sum.is_infinite() || moments.squares.is_infinite();
             if is_over(self.x) && of_x
                 || is_over(self.y) && of_y
                 || self.xy.is_infinite() && of_x && of_y
@@ -169,13 +170,13 @@ impl Floats {
                 return Err(overflow());
             }
             // With an infinity among the values there is no variance.
-            for own in [&mut self.x.squares, &mut self.y.squares, &mut self.xy] {
-                *own = if own.is_infinite() { f64::NAN } else { *own };
+            for sum in [&mut self.x.squares, &mut self.y.squares, &mut self.xy] {
+                *sum = if sum.is_infinite() { f64::NAN } else { *sum };
             }
         } else {
-            for (value, own) in [(x, &mut self.x), (y, &mut self.y)] {
+            for (value, moments) in [(x, &mut self.x), (y, &mut self.y)] {
                 if !value.is_finite() {
-                    (own.squares, self.xy) = (f64::NAN, f64::NAN);
+                    (moments.squares, self.xy) = (f64::NAN, f64::NAN);
                 }
             }
         }

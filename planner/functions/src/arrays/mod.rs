@@ -31,9 +31,9 @@ pub(crate) fn define(all: &mut Registry) {
             PgType::Simple(_) => return crate::network::overlap(v),
             _ => {}
         }
-        let (own, b) = (element(call.types[0])?, items(call, v, 1)?);
+        let (item_type, b) = (element(call.types[0])?, items(call, v, 1)?);
         for item in items(call, v, 0)? {
-            if holds(&b, &item, own)? {
+            if holds(&b, &item, item_type)? {
                 return Ok(Datum::Bool(true));
             }
         }
@@ -57,7 +57,7 @@ pub(crate) fn define(all: &mut Registry) {
     all.rule("array_to_string stable nonstrict", types::types, to_text);
     all.rule("string_to_array nonstrict", types::types, split);
     all.rule("trim_array", types::types, |call, v| {
-        let (own, array) = (element(call.ret)?, array(&v[0], call.types[0])?);
+        let (item_type, array) = (element(call.ret)?, array(&v[0], call.types[0])?);
         let length = array.dimensions.first().map_or(0, |(length, _)| i64::from(*length));
         let Datum::Int(count) = v[1] else { return Ok(Datum::Null) };
         if !(0..=length).contains(&count) {
@@ -68,7 +68,7 @@ pub(crate) fn define(all: &mut Registry) {
         let per = kept.items.len().checked_div(length as usize).unwrap_or(0);
         kept.items.truncate(left as usize * per);
         kept.dimensions.iter_mut().take(1).for_each(|d| *d = (left as i32, 1));
-        if left == 0 { PgArray::of(vec![]).datum(own) } else { kept.datum(own) }
+        if left == 0 { PgArray::of(vec![]).datum(item_type) } else { kept.datum(item_type) }
     });
     all.rule("array_fill nonstrict", types::types, fill);
 }
@@ -97,9 +97,9 @@ fn int(value: &Datum<'_>) -> Option<i32> {
 }
 
 fn build(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let own = element(call.ret)?;
+    let item_type = element(call.ret)?;
     let Some(inner) = call.types.first().copied().filter(|ty| element_of(*ty).is_some()) else {
-        return PgArray::of(v.iter().cloned().map(owned).collect()).datum(own);
+        return PgArray::of(v.iter().cloned().map(owned).collect()).datum(item_type);
     };
     let ragged = || {
         let message =
@@ -119,12 +119,12 @@ fn build(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Err(ragged());
     }
     if first.is_empty() {
-        return PgArray::of(vec![]).datum(own);
+        return PgArray::of(vec![]).datum(item_type);
     }
     let outer = i32::try_from(parts.len()).unwrap_or(i32::MAX);
     let dimensions = std::iter::once(outer).chain(first).map(|n| (n, 1)).collect();
     let items = parts.into_iter().flat_map(|part| part.items).collect();
-    PgArray { dimensions, items }.datum(own)
+    PgArray { dimensions, items }.datum(item_type)
 }
 
 fn subscript(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
@@ -206,7 +206,7 @@ fn add(
     item: &Datum<'_>,
     first: bool,
 ) -> SqlResult<Datum<'static>> {
-    let own = element(call.ret)?;
+    let item_type = element(call.ret)?;
     let mut array = match all {
         Datum::Null => PgArray::of(vec![]),
         all => array(all, call.ret)?,
@@ -218,7 +218,7 @@ fn add(
     let lower = array.dimensions.first().map_or(1, |(_, lower)| *lower);
     array.items.insert(if first { 0 } else { array.items.len() }, owned(item.clone()));
     let length = i32::try_from(array.items.len()).unwrap_or(i32::MAX);
-    PgArray { dimensions: vec![(length, lower)], ..array }.datum(own)
+    PgArray { dimensions: vec![(length, lower)], ..array }.datum(item_type)
 }
 
 /// `||` of arrays, or of an array and an element.
@@ -236,9 +236,9 @@ fn join(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'static>> {
         (Datum::Null, other) | (other, Datum::Null) => return Ok(owned(other.clone())),
         (a, b) => (array(a, ty)?, array(b, ty)?),
     };
-    let own = element(ty)?;
+    let item_type = element(ty)?;
     if a.items.is_empty() || b.items.is_empty() {
-        return (if a.items.is_empty() { b } else { a }).datum(own);
+        return (if a.items.is_empty() { b } else { a }).datum(item_type);
     }
     let (n, m) = (a.dimensions.len(), b.dimensions.len());
     let mut dimensions = if n >= m { a.dimensions.clone() } else { b.dimensions.clone() };
@@ -256,7 +256,7 @@ fn join(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'static>> {
         Ordering::Greater => a.dimensions[0].0 + 1,
         Ordering::Less => b.dimensions[0].0 + 1,
     };
-    PgArray { dimensions, items: a.items.into_iter().chain(b.items).collect() }.datum(own)
+    PgArray { dimensions, items: a.items.into_iter().chain(b.items).collect() }.datum(item_type)
 }
 
 /// Whether two elements are the same; NULL is the same as NULL.
@@ -273,10 +273,10 @@ fn change(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if matches!(v[0], Datum::Null) {
         return Ok(Datum::Null);
     }
-    let (own, array) = (element(call.ret)?, array(&v[0], call.types[0])?);
+    let (item_type, array) = (element(call.ret)?, array(&v[0], call.types[0])?);
     let mut items = Vec::with_capacity(array.items.len());
     for item in array.items {
-        match (equal(&item, &v[1], own)?, v.get(2)) {
+        match (equal(&item, &v[1], item_type)?, v.get(2)) {
             (false, _) => items.push(item),
             (true, Some(new)) => items.push(owned(new.clone())),
             (true, None) => {}
@@ -286,12 +286,12 @@ fn change(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         ("array_remove", [(_, lower)]) => {
             let mut left = PgArray::of(items);
             left.dimensions.iter_mut().for_each(|dimension| dimension.1 = *lower);
-            left.datum(own)
+            left.datum(item_type)
         }
         ("array_remove", [_, _, ..]) => {
             Err(SqlError::unsupported("removing elements from multidimensional arrays"))
         }
-        _ => PgArray { dimensions: array.dimensions, items }.datum(own),
+        _ => PgArray { dimensions: array.dimensions, items }.datum(item_type),
     }
 }
 
@@ -302,10 +302,10 @@ fn positions(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let array = array(&v[0], call.types[0])?;
     let lower = array.dimensions.first().map_or(1, |(_, lower)| i64::from(*lower));
     let from = v.get(2).and_then(int).map_or(lower, i64::from);
-    let own = element(call.types[0])?;
+    let item_type = element(call.types[0])?;
     let mut places = Vec::new();
     for (at, item) in (lower..).zip(&array.items).filter(|(at, _)| *at >= from) {
-        if equal(item, &v[1], own)? {
+        if equal(item, &v[1], item_type)? {
             places.push(Datum::Int(at));
         }
     }
@@ -319,13 +319,13 @@ fn to_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if matches!(v[0], Datum::Null) || matches!(v[1], Datum::Null) {
         return Ok(Datum::Null);
     }
-    let (own, separator) = (element(call.types[0])?, string(&v[1])?);
+    let (item_type, separator) = (element(call.types[0])?, string(&v[1])?);
     let null = v.get(2).filter(|null| !matches!(null, Datum::Null)).map(string).transpose()?;
     let mut texts = Vec::new();
     for item in array(&v[0], call.types[0])?.items {
         match item {
             Datum::Null => texts.extend(null.map(str::to_owned)),
-            item => texts.push(text_of(&item, own)?),
+            item => texts.push(text_of(&item, item_type)?),
         }
         watchdog::step();
     }
@@ -359,7 +359,7 @@ fn fill(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if v[1..].iter().any(|part| matches!(part, Datum::Null)) {
         return wrong("dimension array or low bound array cannot be null");
     }
-    let own = element(call.ret)?;
+    let item_type = element(call.ret)?;
     let lengths = elements(&v[1], PgType::Int4)?;
     let lowest = v.get(2).map(|lowest| elements(lowest, PgType::Int4)).transpose()?;
     if lowest.as_ref().is_some_and(|lowest| lowest.len() != lengths.len()) {
@@ -382,10 +382,10 @@ fn fill(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     if size == 0 {
-        return PgArray::of(vec![]).datum(own);
+        return PgArray::of(vec![]).datum(item_type);
     }
     watchdog::reserve((size as usize).saturating_mul(size_of::<Datum<'_>>() + v[0].length()));
-    PgArray { dimensions, items: vec![owned(v[0].clone()); size as usize] }.datum(own)
+    PgArray { dimensions, items: vec![owned(v[0].clone()); size as usize] }.datum(item_type)
 }
 
 /// An array with elements of another type.
@@ -408,9 +408,9 @@ pub fn convert(
 
 /// `@>` of arrays: whether each element of the second is in the first. NULL is in none.
 pub fn contains(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<bool> {
-    let (own, a, b) = (element(ty)?, array(a, ty)?.items, array(b, ty)?.items);
+    let (item_type, a, b) = (element(ty)?, array(a, ty)?.items, array(b, ty)?.items);
     for item in &b {
-        if !holds(&a, item, own)? {
+        if !holds(&a, item, item_type)? {
             return Ok(false);
         }
     }

@@ -20,15 +20,18 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     match (name, args) {
         (MODE, [values]) => Ok(of(values).map(|ret| Resolved { args: vec![values.ty], ret })),
         (CONTINUOUS | DISCRETE, [part, values]) => {
-            let own = match of(values) {
-                Some(own) if name == DISCRETE || own == Interval => own,
-                Some(own) if own.is_number() => Float8,
+            let value_type = match of(values) {
+                Some(found) if name == DISCRETE || found == Interval => found,
+                Some(found) if found.is_number() => Float8,
                 _ => return Ok(None),
             };
             let several = matches!(part.ty, PgType::Array(_));
             let part = if several { array_of(Float8)? } else { Float8 };
-            let values = array_of(own)?;
-            Ok(Some(Resolved { args: vec![part, values], ret: if several { values } else { own } }))
+            let values = array_of(value_type)?;
+            Ok(Some(Resolved {
+                args: vec![part, values],
+                ret: if several { values } else { value_type },
+            }))
         }
         _ => Ok(None),
     }
@@ -47,20 +50,22 @@ pub(crate) fn define(all: &mut Registry) {
 }
 
 fn values(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<Datum<'static>>> {
-    let own = element_of(call.types[at]).ok_or_else(|| SqlError::internal("an array expected"))?;
+    let item_type =
+        element_of(call.types[at]).ok_or_else(|| SqlError::internal("an array expected"))?;
 
-    let mut values = elements(&v[at], own)?;
+    let mut values = elements(&v[at], item_type)?;
     values.retain(|value| !matches!(value, Datum::Null));
     Ok(values)
 }
 
 /// The most frequent value; the first one in a tie.
 fn mode(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let own = element_of(call.types[0]).ok_or_else(|| SqlError::internal("an array expected"))?;
+    let item_type =
+        element_of(call.types[0]).ok_or_else(|| SqlError::internal("an array expected"))?;
     let mut keyed = Vec::new();
     for value in values(call, v, 0)? {
         let mut key = Vec::new();
-        keyenc::encode_part(&value, own, &mut key)?;
+        keyenc::encode_part(&value, item_type, &mut key)?;
         keyed.push((key, value));
     }
     let mut best: (usize, Datum<'static>) = (0, Datum::Null);
@@ -94,8 +99,8 @@ fn percentiles(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     match element_of(call.types[0]) {
         None => one(&v[0]),
         Some(_) if values.is_empty() => Ok(Datum::Null),
-        Some(own) => {
-            let parts = elements(&v[0], own)?;
+        Some(item_type) => {
+            let parts = elements(&v[0], item_type)?;
             let found = parts.iter().map(one).collect::<SqlResult<Vec<_>>>()?;
             let ret =
                 element_of(call.ret).ok_or_else(|| SqlError::internal("an array expected"))?;

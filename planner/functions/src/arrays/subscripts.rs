@@ -48,10 +48,10 @@ fn wrong(message: &str) -> SqlError {
 }
 
 fn bounds_of(array: &PgArray) -> Bounds {
-    let own = |(length, lower): &(i32, i32)| {
+    let bounds = |(length, lower): &(i32, i32)| {
         (i64::from(*lower), i64::from(*lower) + i64::from(*length) - 1)
     };
-    array.dimensions.iter().map(own).collect()
+    array.dimensions.iter().map(bounds).collect()
 }
 
 /// Where the elements of a part are among all.
@@ -67,8 +67,8 @@ fn offsets(whole: &Bounds, part: &Bounds) -> Vec<usize> {
 fn slice(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let (element, old) = (element_of(call.ret).unwrap_or(call.ret), array(&v[0], call.types[0])?);
     let (whole, mut part) = (bounds_of(&old), bounds_of(&old));
-    for (own, asked) in part.iter_mut().zip(v[1..].chunks_exact(2)) {
-        *own = (own.0.max(asked[0].int()?), own.1.min(asked[1].int()?));
+    for (bounds, asked) in part.iter_mut().zip(v[1..].chunks_exact(2)) {
+        *bounds = (bounds.0.max(asked[0].int()?), bounds.1.min(asked[1].int()?));
     }
     if v.len() / 2 > whole.len() || part.iter().any(|(from, to)| from > to) {
         return PgArray::of(vec![]).datum(element);
@@ -102,12 +102,13 @@ fn assign(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Ok(owned(v[0].clone()));
     }
     let mut part: Bounds = places.chunks_exact(2).map(|ends| (ends[0], ends[1])).collect();
-    for (at, own) in bounds_of(&old).into_iter().enumerate() {
+    for (at, bounds) in bounds_of(&old).into_iter().enumerate() {
         // A bound that is left out stands as the least or the greatest number.
-        let or_own = |bound: i64, own| if bound.abs() >= i64::from(i32::MAX) { own } else { bound };
+        let or_own =
+            |bound: i64, stored| if bound.abs() >= i64::from(i32::MAX) { stored } else { bound };
         match part.get_mut(at) {
-            Some(asked) => *asked = (or_own(asked.0, own.0), or_own(asked.1, own.1)),
-            None => part.push(own),
+            Some(asked) => *asked = (or_own(asked.0, bounds.0), or_own(asked.1, bounds.1)),
+            None => part.push(bounds),
         }
     }
     replace(old, &part, array(&v[1], call.ret)?.items)?.datum(element)
@@ -128,7 +129,7 @@ fn replace(old: PgArray, part: &Bounds, values: Vec<Datum<'static>>) -> SqlResul
     whole
         .iter_mut()
         .zip(&before)
-        .for_each(|(own, old)| *own = (own.0.min(old.0), own.1.max(old.1)));
+        .for_each(|(bounds, old)| *bounds = (bounds.0.min(old.0), bounds.1.max(old.1)));
     if before.len() == 1 {
         within_limit(count(&whole))?;
     }
@@ -162,7 +163,8 @@ fn assign_json(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         }
         part = match part {
             Json::Object(members) => {
-                let at = members.iter().position(|(own, _)| *own == key).unwrap_or(members.len());
+                let at =
+                    members.iter().position(|(member, _)| *member == key).unwrap_or(members.len());
                 is_new = at == members.len();
                 members.extend(is_new.then(|| (key, Json::Null.into())));
                 &mut members[at].1.value

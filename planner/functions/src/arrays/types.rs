@@ -14,8 +14,8 @@ use crate::resolve::{comparable, undefined};
 fn both(name: &str, args: &[Arg], array_at: usize) -> SqlResult<(PgType, PgType)> {
     let mut types: Vec<Arg> =
         args.iter().take(if name == "array_replace" { 3 } else { 2 }).cloned().collect();
-    let own = element_of(args[array_at].ty).unwrap_or(PgType::Unknown);
-    types[array_at] = Arg { ty: own, literal: None };
+    let item_type = element_of(args[array_at].ty).unwrap_or(PgType::Unknown);
+    types[array_at] = Arg { ty: item_type, literal: None };
     let ty = common(name, args, &types)?;
     Ok((array_of(ty)?, ty))
 }
@@ -54,12 +54,12 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             to([vec![array.ty], vec![Int4; bounds.len()]].concat(), array.ty)
         }
         ("pg_any" | "pg_all", [value, array, _]) => {
-            let own = Arg { ty: element(array).unwrap_or(PgType::Unknown), literal: None };
+            let item = Arg { ty: element(array).unwrap_or(PgType::Unknown), literal: None };
             if !is_array(array) && array.ty != PgType::Unknown {
                 let message = "op ANY/ALL (array) requires array on right side";
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
-            let ty = match comparable(value, &own, "=")? {
+            let ty = match comparable(value, &item, "=")? {
                 // An element may be longer than the value.
                 PgType::Char(_) => PgType::Char(None),
                 ty => ty,

@@ -35,16 +35,16 @@ pub(super) fn define(all: &mut Registry) {
     all.add("pg_json_has|exist|defined(hstore, text) bool", |call, v| {
         let (pairs, key) = (pairs(&v[0])?, string(&v[1])?);
         Ok(Datum::Bool(
-            value_of(&pairs, key).is_some_and(|it| it.is_some() || call.name != "defined"),
+            value_of(&pairs, key).is_some_and(|value| value.is_some() || call.name != "defined"),
         ))
     });
     all.add("pg_json_has_any|pg_json_has_all(hstore, text[]) bool", |call, v| {
         let (pairs, keys) = (pairs(&v[0])?, texts(&v[1])?);
         let mut found = keys.iter().flatten().map(|key| value_of(&pairs, key).is_some());
         Ok(Datum::Bool(if call.name == "pg_json_has_any" {
-            found.any(|it| it)
+            found.any(|has_key| has_key)
         } else {
-            found.all(|it| it)
+            found.all(|has_key| has_key)
         }))
     });
     all.add("pg_contains|pg_contained(hstore, hstore) bool", |call, v| {
@@ -76,7 +76,8 @@ fn pairs(value: &Datum<'_>) -> SqlResult<Pairs> {
 
 /// `None` if there is no such key.
 fn value_of<'p>(pairs: &'p Pairs, key: &str) -> Option<Option<&'p String>> {
-    let place = pairs.binary_search_by(|(it, _)| (it.len(), it.as_str()).cmp(&(key.len(), key)));
+    let place =
+        pairs.binary_search_by(|(known, _)| (known.len(), known.as_str()).cmp(&(key.len(), key)));
     Some(pairs[place.ok()?].1.as_ref())
 }
 
@@ -155,7 +156,7 @@ fn without(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         _ => vec![(string(&v[1])?.to_owned(), None)],
     };
     left.retain(|(key, value)| {
-        value_of(&gone, key).is_none_or(|it| by_value && it != value.as_ref())
+        value_of(&gone, key).is_none_or(|removed| by_value && removed != value.as_ref())
     });
     Ok(pack(left).into())
 }

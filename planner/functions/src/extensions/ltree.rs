@@ -56,7 +56,8 @@ fn relate(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         usize::from(call.name == "pg_contains" || call.types[0] == PgType::Simple(Simple::Lquery));
     let (paths, others) =
         (each(&v[first], call.types[first])?, each(&v[1 - first], call.types[1 - first])?);
-    for (path, other) in paths.iter().flat_map(|path| others.iter().map(move |it| (path, it))) {
+    for (path, other) in paths.iter().flat_map(|path| others.iter().map(move |value| (path, value)))
+    {
         quorate_types::watchdog::step();
         let path = labels(path.bytes()?)?;
         let holds = match call.name {

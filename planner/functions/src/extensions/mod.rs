@@ -11,7 +11,9 @@ use quorate_types::{PgType, Simple};
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {
-    [hstore::define, ltree::define, unaccent::define, vector::define].iter().for_each(|it| it(all));
+    [hstore::define, ltree::define, unaccent::define, vector::define]
+        .iter()
+        .for_each(|define| define(all));
 }
 
 /// Whether a type is one of these extensions', or an array of one.

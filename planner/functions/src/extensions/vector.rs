@@ -26,8 +26,9 @@ pub(super) fn define(all: &mut Registry) {
     });
     all.add("subvector(vector, int4, int4) vector", |_, v| {
         let (first, count) = (v[1].int()?, v[2].int()?);
-        let wanted =
-            (1..).zip(numbers(v[0].bytes()?)).filter(|it| (first..first + count).contains(&it.0));
+        let wanted = (1..)
+            .zip(numbers(v[0].bytes()?))
+            .filter(|numbered| (first..first + count).contains(&numbered.0));
         Ok(pack(&Vec::from_iter(wanted.map(|(_, x)| x)))?.into())
     });
 }

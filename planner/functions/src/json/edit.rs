@@ -54,7 +54,7 @@ pub(crate) fn define(all: &mut Registry) {
 }
 
 fn is(value: Option<&Datum<'_>>, what: bool) -> bool {
-    matches!(value, Some(Datum::Bool(own)) if *own == what)
+    matches!(value, Some(Datum::Bool(flag)) if *flag == what)
 }
 
 /// How a value is put at a path.

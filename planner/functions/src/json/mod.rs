@@ -62,13 +62,13 @@ fn types_of_json(name: &str, args: &[Arg]) -> Option<Resolved> {
 
 /// The types of a call; `None` if there is no such call.
 pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
-    if let Some(own) = types_of_json(name, args) {
-        return Ok(Some(own));
+    if let Some(resolved) = types_of_json(name, args) {
+        return Ok(Some(resolved));
     }
     use PgType::{Bool, Int4, Json, Jsonb, Text, Unknown};
     let to = |args, ret| Ok(Some(Resolved { args, ret }));
-    let own = if name.starts_with("jsonb") || name == "to_jsonb" { Jsonb } else { Json };
-    let fits = |arg: &Arg| arg.ty == own || arg.ty == Unknown;
+    let json_type = if name.starts_with("jsonb") || name == "to_jsonb" { Jsonb } else { Json };
+    let fits = |arg: &Arg| arg.ty == json_type || arg.ty == Unknown;
     let stringy = |arg: &Arg| cast::is_text(arg.ty);
     let whole = |arg: &Arg| matches!(arg.ty, PgType::Int2 | Int4);
     match (name, args) {
@@ -96,16 +96,20 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         }
         ("pg_sub", [value, key]) if value.ty == Jsonb => {
             let texts = array_of(Text)?;
-            let are_texts = element_of(key.ty).is_some_and(|own| own.is_string());
+            let are_texts = element_of(key.ty).is_some_and(|ty| ty.is_string());
             let key = [(are_texts, texts), (whole(key), Int4), (stringy(key), Text)];
             let key = key.into_iter().find(|(fits, _)| *fits);
             key.map_or(Ok(None), |(_, ty)| to(vec![Jsonb, ty], Jsonb))
         }
         ("json_typeof" | "jsonb_typeof" | "jsonb_pretty", [value]) if fits(value) => {
-            to(vec![own], Text)
+            to(vec![json_type], Text)
         }
-        ("json_array_length" | "jsonb_array_length", [value]) if fits(value) => to(vec![own], Int4),
-        ("json_strip_nulls" | "jsonb_strip_nulls", [value]) if fits(value) => to(vec![own], own),
+        ("json_array_length" | "jsonb_array_length", [value]) if fits(value) => {
+            to(vec![json_type], Int4)
+        }
+        ("json_strip_nulls" | "jsonb_strip_nulls", [value]) if fits(value) => {
+            to(vec![json_type], json_type)
+        }
         (
             "json_extract_path"
             | "jsonb_extract_path"
@@ -113,23 +117,23 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             | "jsonb_extract_path_text",
             [value, path @ ..],
         ) if fits(value) && path.iter().all(stringy) => {
-            let mut all = vec![own];
+            let mut all = vec![json_type];
             all.resize(args.len(), Text);
-            to(all, if name.ends_with("_text") { Text } else { own })
+            to(all, if name.ends_with("_text") { Text } else { json_type })
         }
         _ if BUILDERS.contains(&name) => {
             let known = |arg: &Arg| if arg.ty == Unknown { Text } else { arg.ty };
-            to(args.iter().map(known).collect(), own)
+            to(args.iter().map(known).collect(), json_type)
         }
-        ("to_json" | "to_jsonb", [value]) if value.ty != Unknown => to(vec![value.ty], own),
-        _ => types_of_lists(name, args, own),
+        ("to_json" | "to_jsonb", [value]) if value.ty != Unknown => to(vec![value.ty], json_type),
+        _ => types_of_lists(name, args, json_type),
     }
 }
 
 /// The types of a call that builds JSON from lists, tests for keys, or extracts parts.
-fn types_of_lists(name: &str, args: &[Arg], own: PgType) -> SqlResult<Option<Resolved>> {
+fn types_of_lists(name: &str, args: &[Arg], json_type: PgType) -> SqlResult<Option<Resolved>> {
     use PgType::{Bool, Json, Jsonb, Text, Unknown};
-    let is_jsonb = |arg: &Arg| arg.ty == Jsonb || arg.ty == Unknown && own == Jsonb;
+    let is_jsonb = |arg: &Arg| arg.ty == Jsonb || arg.ty == Unknown && json_type == Jsonb;
     let to = |args, ret| Ok(Some(Resolved { args, ret }));
     match (name, args) {
         ("pg_json_has" | "jsonb_exists", [value, key])
@@ -145,7 +149,7 @@ fn types_of_lists(name: &str, args: &[Arg], own: PgType) -> SqlResult<Option<Res
         ("json_object" | "jsonb_object", lists) if (1..=2).contains(&lists.len()) => {
             let texts = array_of(Text)?;
             let fits = lists.iter().all(|list| list.ty == texts || list.ty == Unknown);
-            if fits { to(vec![texts; lists.len()], own) } else { Ok(None) }
+            if fits { to(vec![texts; lists.len()], json_type) } else { Ok(None) }
         }
         ("array_to_json", [list, rest @ ..]) if element_of(list.ty).is_some() && rest.len() < 2 => {
             to(std::iter::once(list.ty).chain(rest.iter().map(|_| Bool)).collect(), Json)
@@ -541,8 +545,8 @@ fn list_of(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let array = arrays::array(&v[0], ty)?;
     let flat = array.dimensions.len() < 2;
     match (v.get(1), element_of(ty)) {
-        (Some(Datum::Bool(true)), Some(own)) if flat => {
-            let items = array.items.iter().map(|item| to_json(item, own));
+        (Some(Datum::Bool(true)), Some(item_type)) if flat => {
+            let items = array.items.iter().map(|item| to_json(item, item_type));
             Ok(of_string(format!("[{}]", items.collect::<SqlResult<Vec<_>>>()?.join(",\n "))))
         }
         (Some(Datum::Bool(true)), _) => {

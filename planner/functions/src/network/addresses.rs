@@ -45,11 +45,11 @@ fn pair(v: &[Datum<'_>]) -> SqlResult<(Address, Address)> {
 }
 
 fn moved(address: &Datum<'_>, by: i128) -> SqlResult<Datum<'static>> {
-    let own = Address::from_bytes(address.bytes()?)?;
-    let sum = number(&own).checked_add_signed(by).ok_or_else(too_far)?.to_be_bytes();
-    match sum.split_at(sum.len() - own.bytes.len()) {
+    let parsed = Address::from_bytes(address.bytes()?)?;
+    let sum = number(&parsed).checked_add_signed(by).ok_or_else(too_far)?.to_be_bytes();
+    match sum.split_at(sum.len() - parsed.bytes.len()) {
         (above, _) if above.iter().any(|byte| *byte != 0) => Err(too_far()),
-        (_, bytes) => Ok(own.with(bytes.iter().copied()).to_bytes().into()),
+        (_, bytes) => Ok(parsed.with(bytes.iter().copied()).to_bytes().into()),
     }
 }
 

@@ -26,9 +26,9 @@ pub(crate) fn define(all: &mut Registry) {
     });
     all.add("network(inet) cidr", |_, v| Ok(value(&address(&v[0])?.network())));
     all.add("broadcast(inet) inet", |_, v| {
-        let own = address(&v[0])?;
-        let bytes = own.bytes.iter().zip(own.mask()).map(|(byte, mask)| byte | !mask);
-        Ok(value(&own.with(bytes)))
+        let parsed = address(&v[0])?;
+        let bytes = parsed.bytes.iter().zip(parsed.mask()).map(|(byte, mask)| byte | !mask);
+        Ok(value(&parsed.with(bytes)))
     });
     all.add(["abbrev(inet) text", "abbrev(cidr) text"], abbreviated);
     all.add(["set_masklen(inet, int4) inet", "set_masklen(cidr, int4) cidr"], with_length);
@@ -57,29 +57,29 @@ fn alone(bytes: Vec<u8>) -> Datum<'static> {
 }
 
 fn abbreviated(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let own = address(&v[0])?;
+    let parsed = address(&v[0])?;
     if call.types[0] != PgType::Simple(Simple::Cidr) {
-        return Ok(of_string(own.text(false)));
+        return Ok(of_string(parsed.text(false)));
     }
-    if own.family() == 6 {
+    if parsed.family() == 6 {
         return Err(SqlError::unsupported("abbrev of a network of IPv6"));
     }
-    let count = usize::from(own.bits).div_ceil(8).max(1);
-    let octets: Vec<String> = own.bytes[..count].iter().map(ToString::to_string).collect();
-    Ok(of_string(format!("{}/{}", octets.join("."), own.bits)))
+    let count = usize::from(parsed.bits).div_ceil(8).max(1);
+    let octets: Vec<String> = parsed.bytes[..count].iter().map(ToString::to_string).collect();
+    Ok(of_string(format!("{}/{}", octets.join("."), parsed.bits)))
 }
 
 fn with_length(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (own, Datum::Int(bits)) = (address(&v[0])?, &v[1]) else {
+    let (parsed, Datum::Int(bits)) = (address(&v[0])?, &v[1]) else {
         return Err(SqlError::internal("an integer expected"));
     };
-    let bits = if *bits == -1 { i64::from(own.bits_max()) } else { *bits };
-    let fits = u8::try_from(bits).ok().filter(|bits| *bits <= own.bits_max());
+    let bits = if *bits == -1 { i64::from(parsed.bits_max()) } else { *bits };
+    let fits = u8::try_from(bits).ok().filter(|bits| *bits <= parsed.bits_max());
     let bits = fits.ok_or_else(|| {
         let message = format!("invalid mask length: {bits}");
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
     })?;
-    let new = Address { bits, ..own };
+    let new = Address { bits, ..parsed };
     Ok(value(&if call.ret == PgType::Simple(Simple::Cidr) { new.network() } else { new }))
 }
 
@@ -91,8 +91,8 @@ fn merged(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     let shared = (0..=a.bits.min(b.bits)).rev().map(|bits| Address { bits, ..a.clone() });
-    let found = shared.map(|own| own.network()).find(|own| own.contains(&b));
-    found.map(|own| value(&own)).ok_or_else(|| SqlError::internal("no network has all"))
+    let found = shared.map(|address| address.network()).find(|address| address.contains(&b));
+    found.map(|address| value(&address)).ok_or_else(|| SqlError::internal("no network has all"))
 }
 
 /// `<<`, `<<=`, `>>` and `>>=`
@@ -119,6 +119,6 @@ pub fn cast_text(value: &Datum<'_>) -> SqlResult<String> {
 
 /// The address that a `cidr` becomes, or the network of an `inet`.
 pub fn to_network(value: &Datum<'_>, to: Simple) -> SqlResult<Datum<'static>> {
-    let own = address(value)?;
-    Ok(self::value(&if to == Simple::Cidr { own.network() } else { own }))
+    let parsed = address(value)?;
+    Ok(self::value(&if to == Simple::Cidr { parsed.network() } else { parsed }))
 }

@@ -43,12 +43,12 @@ fn category(ty: PgType) -> Category {
         PgType::Enum(_) => Category::Enum,
         PgType::Simple(Simple::Range(_) | Simple::Multirange(_)) => Category::Range,
         PgType::Simple(Simple::Row(_)) => Category::Row,
-        PgType::Simple(own) => match own.record().kind {
+        PgType::Simple(simple) => match simple.record().kind {
             Kind::String => Category::String,
             Kind::Network => Category::Network,
             Kind::Time => Category::Time,
             Kind::Bits => Category::Bits,
-            Kind::Own if own == Simple::Money => Category::Number,
+            Kind::Own if simple == Simple::Money => Category::Number,
             Kind::Own => Category::User,
         },
         PgType::Void => Category::Pseudo,
@@ -105,7 +105,9 @@ pub fn common_type(what: &str, args: &[Arg]) -> SqlResult<PgType> {
         return match (common_collation(args), base) {
             (Ok(Some(collated)), PgType::Varchar(_)) => Ok(collated.with_base(base).ty()),
             (Ok(Some(collated)), _) => Ok(collated.with_base(PgType::Text).ty()),
-            (Err(error), _) if !only_lists.iter().any(|it| what.eq_ignore_ascii_case(it)) => {
+            (Err(error), _)
+                if !only_lists.iter().any(|only_list| what.eq_ignore_ascii_case(only_list)) =>
+            {
                 Err(error)
             }
             _ => Ok(base),
@@ -149,7 +151,7 @@ fn with_digits(ty: PgType, args: &[Arg]) -> PgType {
     }
     let mut scale = None;
     for arg in args {
-        let own = match arg.ty {
+        let rank = match arg.ty {
             PgType::Unknown if arg.literal == Some(Datum::Null) => {
                 continue;
             }
@@ -157,10 +159,10 @@ fn with_digits(ty: PgType, args: &[Arg]) -> PgType {
             ty if ty.is_integer() => 0,
             _ => return ty,
         };
-        if scale.is_some_and(|scale| scale != own) {
+        if scale.is_some_and(|scale| scale != rank) {
             return ty;
         }
-        scale = Some(own);
+        scale = Some(rank);
     }
     scale.map_or(ty, |scale| PgType::Numeric(Some((38, scale))))
 }

@@ -180,7 +180,8 @@ pub fn nullif_type(a: &Arg, b: &Arg) -> SqlResult<PgType> {
     {
         return Ok(a.ty);
     }
-    let (oid, whole) = (a.ty.is_oid() || b.ty.is_oid(), |t: PgType| t.is_oid() || t.is_integer());
+    let oid = a.ty.is_oid() || b.ty.is_oid();
+    let whole = |t: PgType| t.is_oid() || t.is_integer();
     if oid && whole(a.ty) && whole(b.ty) {
         return Ok(PgType::Oid);
     }
@@ -190,7 +191,7 @@ pub fn nullif_type(a: &Arg, b: &Arg) -> SqlResult<PgType> {
         {
             b.ty.without_modifier()
         }
-        (own, ty) if same_type(own, ty) => own,
+        (left_type, ty) if same_type(left_type, ty) => left_type,
         (Name, PgType::Text) => Name,
         (_, Char(_)) => Char(None),
         // Every value keeps its own digits.
@@ -208,8 +209,8 @@ pub(crate) fn of_any_types(name: &'static str, args: &[Arg]) -> SqlResult<Option
         }
         ("nullif", [a, b]) => {
             let ty = comparable(a, b, "=")?;
-            let own = nullif_type(a, b)?;
-            all(vec![own, ty], own)
+            let result_type = nullif_type(a, b)?;
+            all(vec![result_type, ty], result_type)
         }
         ("extract" | "date_part", [field, value]) if is_text(field.ty) => {
             extract(name, field, value).map(Some)
@@ -243,7 +244,7 @@ pub(crate) fn of_any_types(name: &'static str, args: &[Arg]) -> SqlResult<Option
         ("pg_key", [a]) => {
             let ret = match a.ty {
                 PgType::Numeric(_) | PgType::Jsonb | PgType::Array(_) => PgType::Bytea,
-                PgType::Simple(own) if own.has_key() => PgType::Bytea,
+                PgType::Simple(simple) if simple.has_key() => PgType::Bytea,
                 PgType::Char(_) => PgType::Text,
                 PgType::Interval => PgType::Numeric(Some((38, 0))),
                 other => other,
@@ -386,7 +387,8 @@ fn numbers(name: &'static str, l: PgType, r: PgType) -> Option<Resolved> {
     match ty {
         PgType::Float4 | PgType::Float8 if name == "pg_mod" => None,
         PgType::Numeric(_) => {
-            let (l, r) = (as_decimal(l), as_decimal(r));
+            let l = as_decimal(l);
+            let r = as_decimal(r);
             let (PgType::Numeric(Some((_, s))), PgType::Numeric(Some((_, t)))) = (l, r) else {
                 return same(PgType::Numeric(None));
             };
@@ -498,13 +500,12 @@ fn extract(name: &'static str, field: &Arg, value: &Arg) -> SqlResult<Resolved> 
 /// The type in which texts or arrays of texts are compared, if one side has a collation.
 fn comparable_by_collation(a: &Arg, b: &Arg) -> SqlResult<Option<PgType>> {
     Ok(match (a.ty, b.ty) {
-        (l, r) if is_text(l) && is_text(r) => {
-            common::common_collation(&[a.clone(), b.clone()])?.map(|it| it.ty().without_modifier())
-        }
+        (l, r) if is_text(l) && is_text(r) => common::common_collation(&[a.clone(), b.clone()])?
+            .map(|collated| collated.ty().without_modifier()),
         (PgType::Array(l), PgType::Array(r))
             if l.ty().uncollated().is_string()
                 && r.ty().uncollated().is_string()
-                && [l, r].iter().any(|it| it.ty() != it.ty().uncollated()) =>
+                && [l, r].iter().any(|element| element.ty() != element.ty().uncollated()) =>
         {
             Some(if l.ty() == l.ty().uncollated() { b.ty } else { a.ty }.without_modifier())
         }

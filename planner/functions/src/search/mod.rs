@@ -258,9 +258,9 @@ fn weights(call: &Call<'_>, value: &Datum<'_>) -> SqlResult<Weights> {
     let mut weights = WEIGHTS;
     for (weight, given) in weights.iter_mut().zip(given) {
         match given {
-            Datum::Float4(own) if own > 1.0 => return Err(wrong("weight out of range")),
+            Datum::Float4(given) if given > 1.0 => return Err(wrong("weight out of range")),
             // A negative weight selects the default.
-            Datum::Float4(own) if own >= 0.0 => *weight = own,
+            Datum::Float4(given) if given >= 0.0 => *weight = given,
             Datum::Null => return Err(wrong("array of weight must not contain nulls")),
             _ => {}
         }

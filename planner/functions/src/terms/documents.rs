@@ -32,9 +32,9 @@ fn scalar_term(path: u64, value: &Json) -> Vec<u8> {
 
 fn add_scalars(path: u64, value: &Json, terms: &mut Vec<Vec<u8>>) {
     match value {
-        Json::Array(items) => items.iter().for_each(|own| add_scalars(path, &own.value, terms)),
+        Json::Array(items) => items.iter().for_each(|node| add_scalars(path, &node.value, terms)),
         Json::Object(pairs) => {
-            pairs.iter().for_each(|(key, own)| add_scalars(below(path, key), &own.value, terms));
+            pairs.iter().for_each(|(key, node)| add_scalars(below(path, key), &node.value, terms));
         }
         scalar => terms.push(scalar_term(path, scalar)),
     }
@@ -70,7 +70,7 @@ pub(super) fn query(
     }
     if matches!(ty, PgType::Array(_)) {
         let keys = elements(value, PgType::Text)?;
-        let each = keys.iter().filter(|own| !own.is_null()).map(has);
+        let each = keys.iter().filter(|value| !value.is_null()).map(has);
         let each = each.collect::<SqlResult<Vec<_>>>()?;
         return Ok(if relation == Relation::Overlaps {
             Query::any(each)

@@ -127,7 +127,8 @@ fn scalar_term(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
 /// The terms of an array's elements; `None` stands for NULL.
 fn element_terms(array: &Datum<'_>, ty: PgType) -> SqlResult<Vec<Option<Vec<u8>>>> {
     let element = element_of(ty).unwrap_or(ty);
-    let term = |own: &Datum<'_>| (!own.is_null()).then(|| scalar_term(own, element)).transpose();
+    let term =
+        |value: &Datum<'_>| (!value.is_null()).then(|| scalar_term(value, element)).transpose();
     elements(array, element)?.iter().map(term).collect()
 }
 
@@ -138,7 +139,7 @@ fn trigram_term(trigram: Trigram) -> Vec<u8> {
 impl Scheme {
     /// The scheme for a column of this type and operator class, if there is one.
     pub fn of(ty: PgType, class: Option<&str>) -> Option<Self> {
-        let class = class.map(|own| own.rsplit('.').next().unwrap_or(own).trim_matches('"'));
+        let class = class.map(|name| name.rsplit('.').next().unwrap_or(name).trim_matches('"'));
         let class = class.map(str::to_ascii_lowercase);
         let is_text = ty.is_string() && !matches!(ty, PgType::Char(_));
         Some(match (ty.plain(), class.as_deref()) {
@@ -164,7 +165,7 @@ impl Scheme {
             },
             Self::Lexemes => {
                 let document = search::vector(value.bytes()?)?;
-                document.entries().iter().map(|own| own.lexeme.clone().into_bytes()).collect()
+                document.entries().iter().map(|entry| entry.lexeme.clone().into_bytes()).collect()
             }
             Self::Trigrams => {
                 trigrams::trigrams(string(value)?).into_iter().map(trigram_term).collect()
@@ -205,14 +206,14 @@ impl Scheme {
     }
 
     /// Whether the scheme can answer an equality of two types. One may be that of array elements.
-    pub fn compares(self, own: PgType, other: PgType) -> bool {
+    pub fn compares(self, ty: PgType, other: PgType) -> bool {
         matches!(self, Self::Elements | Self::Scalar | Self::Trigrams)
-            && Comparator::of(own, other).is_some()
+            && Comparator::of(ty, other).is_some()
     }
 
     /// The terms that an indexed value needs to stand in a relation to a value of type `ty`.
     pub fn query(self, relation: Relation, value: &Datum<'_>, ty: PgType) -> SqlResult<Query> {
-        let term = |own: Option<Vec<u8>>| own.map_or(Query::NEVER, Query::term);
+        let term = |bytes: Option<Vec<u8>>| bytes.map_or(Query::NEVER, Query::term);
         Ok(match (self, relation) {
             _ if value.is_null() => Query::NEVER,
             (Self::Json | Self::JsonPaths, _) => {
@@ -276,5 +277,8 @@ fn trigrams_of(relation: Relation, text: &str) -> Query {
         Relation::Resembles(by) => (by.threshold() * 0.9999 * all.len() as f64).ceil() as usize,
         _ => all.len(),
     };
-    Query::AtLeast(least, all.into_iter().map(|own| Query::Term(trigram_term(own))).collect())
+    Query::AtLeast(
+        least,
+        all.into_iter().map(|trigram| Query::Term(trigram_term(trigram))).collect(),
+    )
 }

@@ -121,7 +121,7 @@ fn crypt(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     };
     let wrong = || invalid("invalid salt");
     let cost: u32 = String::from_utf8_lossy(&[*tens, *ones]).parse().map_err(|_| wrong())?;
-    let value = |digit| SALT_DIGITS.iter().position(|own| own == digit).map(|at| at as u128);
+    let value = |digit| SALT_DIGITS.iter().position(|known| known == digit).map(|at| at as u128);
     let values: Vec<u128> = digits.iter().map_while(value).collect();
     let [first @ .., last] = <[u128; 22]>::try_from(values).map_err(|_| wrong())?;
     let salt = first.iter().fold(0, |salt, value| salt << 6 | value) << 2 | last >> 4;

@@ -75,8 +75,8 @@ fn picture(format: &str) -> SqlResult<Picture> {
             'B' | 'L' | 'V' | 'E' | 'R' | 'T' | 'P' | 'M' | '"' => return Err(odd()),
             _ => {
                 seen_text = true;
-                let own = format[format.len() - rest.len()..].chars().next();
-                out.elements.push(Element::Text(own.unwrap_or(c)));
+                let written = format[format.len() - rest.len()..].chars().next();
+                out.elements.push(Element::Text(written.unwrap_or(c)));
             }
         }
         rest = &rest[used..];

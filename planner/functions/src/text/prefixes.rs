@@ -40,7 +40,7 @@ impl Syntax {
                 }
             },
             Self::Regular => {
-                let anchored = pattern.strip_prefix(b"^").filter(|own| !own.contains(&b'|'));
+                let anchored = pattern.strip_prefix(b"^").filter(|rest| !rest.contains(&b'|'));
                 prefix.extend_from_slice(anchored.map_or(&[][..], leading_literal));
             }
         }
@@ -49,9 +49,9 @@ impl Syntax {
 
     /// A `LIKE` pattern that every match matches too.
     pub fn as_like(self, pattern: &str) -> String {
-        let literal = |own: &[u8]| {
-            let own = String::from_utf8_lossy(own);
-            own.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_")
+        let literal = |bytes: &[u8]| {
+            let text = String::from_utf8_lossy(bytes);
+            text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_")
         };
         match (self, pattern.strip_prefix('^')) {
             (Self::Like, _) => pattern.to_owned(),

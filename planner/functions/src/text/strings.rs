@@ -558,7 +558,8 @@ pub fn format_type(oid: u32, typmod: Option<i64>) -> String {
         let named = quorate_types::enums::domain_named(oid).or_else(pseudo);
         return named.unwrap_or_else(|| String::from(if oid == 0 { "-" } else { "???" }));
     };
-    let given = typmod.filter(|typmod| *typmod >= 4).and_then(|own| u32::try_from(own - 4).ok());
+    let given =
+        typmod.filter(|typmod| *typmod >= 4).and_then(|typmod| u32::try_from(typmod - 4).ok());
     let ty = match (ty, given) {
         (PgType::Array(element), Some(_)) if !element.is_vector() => {
             return format_type(element.ty().oid(), typmod) + "[]";

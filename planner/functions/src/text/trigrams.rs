@@ -31,12 +31,12 @@ const OPERATORS: [(&str, &str); 10] = [
 
 /// The function that an operator between two texts stands for.
 pub fn function_of(symbol: &str) -> Option<&'static str> {
-    OPERATORS.iter().find(|(own, _)| *own == symbol).map(|(_, name)| *name)
+    OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, name)| *name)
 }
 
 /// The operator that a function stands for.
 pub fn symbol_of(function: &str) -> Option<&'static str> {
-    OPERATORS.iter().find(|(_, own)| *own == function).map(|(symbol, _)| *symbol)
+    OPERATORS.iter().find(|(_, known)| *known == function).map(|(symbol, _)| *symbol)
 }
 
 /// A measure of how alike two texts are.
@@ -71,7 +71,7 @@ impl Measure {
             return best_part(&wanted, &words(second), self == Self::StrictWord);
         }
         let other = trigrams(second);
-        let common = other.iter().filter(|own| wanted.binary_search(own).is_ok()).count();
+        let common = other.iter().filter(|trigram| wanted.binary_search(trigram).is_ok()).count();
         ratio(common, wanted.len(), other.len())
     }
 }
@@ -96,14 +96,14 @@ pub(crate) fn define(all: &mut Registry) {
     all.add("show_trgm(text) text[]", |_, v| {
         let mut all: Vec<_> = trigrams(string(&v[0])?).into_iter().map(shown).collect();
         all.sort_unstable();
-        PgArray::of(all.into_iter().map(|own| of_string(own.1)).collect()).datum(PgType::Text)
+        PgArray::of(all.into_iter().map(|sorted| of_string(sorted.1)).collect()).datum(PgType::Text)
     });
 }
 
 /// A trigram as PostgreSQL sorts and shows it: beyond ASCII, by three bytes of its legacy CRC.
 fn shown(trigram: Trigram) -> ([i8; 3], String) {
     let text = String::from_iter(trigram);
-    let entry = |byte: u32| (0..8).fold(byte, |own, _| (own >> 1) ^ ((own & 1) * 0xEDB8_8320));
+    let entry = |byte: u32| (0..8).fold(byte, |crc, _| (crc >> 1) ^ ((crc & 1) * 0xEDB8_8320));
     let crc =
         !text.bytes().fold(u32::MAX, |crc, byte| entry((crc >> 24) ^ u32::from(byte)) ^ (crc << 8));
     let ([a, b, c, _], text) = match text.as_bytes() {
@@ -125,7 +125,7 @@ fn ratio(common: usize, first: usize, second: usize) -> f32 {
 
 /// A character as trigrams have it: all that is not part of a word is a blank.
 fn folded(c: char) -> char {
-    Some(letters::lower(c)).filter(|own| letters::is_alnum(*own)).unwrap_or(' ')
+    Some(letters::lower(c)).filter(|letter| letters::is_alnum(*letter)).unwrap_or(' ')
 }
 
 /// The trigrams of each word of a part of a text. An end at which the text goes on is not padded.
@@ -136,7 +136,7 @@ fn words_of_part(part: &[char], [is_start, is_end]: [bool; 2]) -> Vec<Vec<Trigra
         let after = usize::from(place + 1 < words.len() || is_end);
         watchdog::progress(word.len());
         let all = [&[' '; 2][..before], word, &[' '][..after]].concat();
-        all.windows(3).map(|own| [own[0], own[1], own[2]]).collect()
+        all.windows(3).map(|window| [window[0], window[1], window[2]]).collect()
     };
     words.iter().enumerate().filter(|(_, word)| !word.is_empty()).map(padded).collect()
 }
@@ -178,10 +178,12 @@ fn best_part(wanted: &[Trigram], words: &[Vec<Trigram>], is_strict: bool) -> f32
     let (all, mut is_first) = (words.concat(), Vec::new());
     words.iter().for_each(|word| is_first.extend((0..word.len()).map(|place| place == 0)));
     let set = as_set(all.clone());
-    let ids: Vec<usize> = all.iter().filter_map(|own| set.binary_search(own).ok()).collect();
-    let is_wanted: Vec<bool> = set.iter().map(|own| wanted.binary_search(own).is_ok()).collect();
+    let ids: Vec<usize> =
+        all.iter().filter_map(|trigram| set.binary_search(trigram).ok()).collect();
+    let is_wanted: Vec<bool> =
+        set.iter().map(|trigram| wanted.binary_search(trigram).is_ok()).collect();
     let may_end = |end: &usize| match is_strict {
-        true => is_first.get(end + 1).is_none_or(|own| *own),
+        true => is_first.get(end + 1).is_none_or(|starts_word| *starts_word),
         false => is_wanted[ids[*end]],
     };
     // For each trigram, the last end for which it was counted.
@@ -193,9 +195,9 @@ fn best_part(wanted: &[Trigram], words: &[Vec<Trigram>], is_strict: bool) -> f32
             if std::mem::replace(&mut counted[ids[from]], end) != end {
                 (common, distinct) = (common + usize::from(is_wanted[ids[from]]), distinct + 1);
             }
-            let own = ratio(common, wanted.len(), distinct);
-            if own >= best.0 && (!is_strict || is_first[from]) {
-                best = (own, from);
+            let similarity = ratio(common, wanted.len(), distinct);
+            if similarity >= best.0 && (!is_strict || is_first[from]) {
+                best = (similarity, from);
             }
         }
         (greatest, start) = (greatest.max(best.0), best.1);

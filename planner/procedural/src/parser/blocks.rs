@@ -108,8 +108,8 @@ impl Parser<'_> {
         if self
             .program
             .visible(self.scope)
-            .take_while(|it| it.variable.is_some())
-            .any(|it| it.text == name)
+            .take_while(|name| name.variable.is_some())
+            .any(|known| known.text == name)
         {
             return Err(duplicate);
         }

@@ -161,8 +161,9 @@ impl Parser<'_> {
         self.what = if continues { "CONTINUE" } else { "EXIT" };
         let label =
             (!self.is_next(";") && !self.is_next("when")).then(|| self.name()).transpose()?;
-        let is_meant =
-            |it: &Enclosing| if label.is_some() { it.label == label } else { it.next.is_some() };
+        let is_meant = |enclosing: &Enclosing| {
+            if label.is_some() { enclosing.label == label } else { enclosing.next.is_some() }
+        };
         let place = self.enclosing.iter().rposition(is_meant);
         let Some(place) = place.filter(|place| !continues || self.enclosing[*place].next.is_some())
         else {

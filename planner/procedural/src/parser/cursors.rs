@@ -62,12 +62,14 @@ impl Parser<'_> {
             let mut argument = Some(*positional);
             if self.tokens.get(self.at + 1).is_some_and(|token| token.is(":=") || token.is("=>")) {
                 let name = self.name()?;
-                argument =
-                    arguments.iter().copied().find(|it| self.program.variables[*it].name == name);
+                argument = arguments
+                    .iter()
+                    .copied()
+                    .find(|argument| self.program.variables[*argument].name == name);
                 self.at += 1;
             }
             let argument = argument
-                .filter(|it| !given.contains(it))
+                .filter(|place| !given.contains(place))
                 .ok_or_else(|| self.error_near("invalid argument of a cursor"))?;
             let value = self.expression(&[",", ")"])?;
             self.emit(Op::Assign(argument.into(), value));
@@ -83,7 +85,7 @@ impl Parser<'_> {
     pub fn cursor_statement(&mut self, word: &str) -> SqlResult<Op> {
         self.what = ["OPEN", "FETCH", "MOVE"]
             .into_iter()
-            .find(|it| it.eq_ignore_ascii_case(word))
+            .find(|name| name.eq_ignore_ascii_case(word))
             .unwrap_or("CLOSE");
         if word == "close" {
             return self.cursor().map(Op::CloseCursor);

@@ -174,7 +174,7 @@ impl<'a> Parser<'a> {
             }
             // After a dot or `AS`, any word is a name.
             let is_name =
-                self.at > start && [".", "as"].iter().any(|it| self.tokens[self.at - 1].is(it));
+                self.at > start && [".", "as"].iter().any(|word| self.tokens[self.at - 1].is(word));
             if token.is("(") || token.is("[") || token.is("case") && !is_name {
                 depth += 1;
             } else if token.is(")") || token.is("]") || token.is("end") && !is_name {

@@ -12,7 +12,7 @@ impl Parser<'_> {
         while let Some(line) = self.peek().map(|token| token.line) {
             if ["end", "else", "elsif", "elseif", "when", "exception"]
                 .iter()
-                .any(|it| self.is_next(it))
+                .any(|word| self.is_next(word))
                 && !self.is_assignment()
             {
                 break;
@@ -29,8 +29,8 @@ impl Parser<'_> {
     /// reserved.
     fn is_assignment(&mut self) -> bool {
         let start = self.at;
-        let is_one =
-            self.dotted_name().is_ok() && [":=", "=", "["].iter().any(|it| self.is_next(it));
+        let is_one = self.dotted_name().is_ok()
+            && [":=", "=", "["].iter().any(|symbol| self.is_next(symbol));
         self.at = start;
         is_one
     }
@@ -112,7 +112,7 @@ impl Parser<'_> {
         self.name().or_else(|_| self.expect("(").map(|()| String::new()))?;
         while !self.is_next(";") {
             let is_name =
-                ["insert", "merge", ".", "as"].iter().any(|it| self.tokens[self.at - 1].is(it));
+                ["insert", "merge", ".", "as"].iter().any(|word| self.tokens[self.at - 1].is(word));
             if self.peek().is_none() {
                 return Err(self.error());
             }

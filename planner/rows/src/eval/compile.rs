@@ -93,7 +93,7 @@ impl Builder<'_> {
             tree::Kind::Column(col) => Slot::from(*col),
             tree::Kind::Param(place) => self.frame.params[*place],
             tree::Kind::Session(which) => {
-                match self.frame.session_values.iter().find(|(own, _)| own == which) {
+                match self.frame.session_values.iter().find(|(value, _)| value == which) {
                     Some((_, slot)) => *slot,
                     None => {
                         let slot = self.frame.add(None);
@@ -108,7 +108,7 @@ impl Builder<'_> {
                 }
             }
             tree::Kind::Operand(scope, place) => {
-                let nearest = self.operands.iter().rev().find(|(own, _)| own == scope);
+                let nearest = self.operands.iter().rev().find(|(known, _)| known == scope);
                 let slot = nearest.and_then(|(_, slots)| slots.get(*place));
                 *slot.ok_or_else(|| SqlError::internal("an operand outside its expression"))?
             }
@@ -120,7 +120,7 @@ impl Builder<'_> {
         if let Some(slot) = self.slot_of(expr)? {
             return Ok(slot);
         }
-        if let Some(slot) = widened(expr).map(|it| self.slot_of(it)).transpose()?.flatten() {
+        if let Some(slot) = widened(expr).map(|expr| self.slot_of(expr)).transpose()?.flatten() {
             return Ok(slot);
         }
         let to = self.frame.add(None);
@@ -229,7 +229,7 @@ impl Builder<'_> {
                     exits.push(program.push(Kind::Jump(When::Always, 0), to));
                     program.land([skip]);
                 }
-                otherwise.iter().try_for_each(|own| self.emit(own, to, program))?;
+                otherwise.iter().try_for_each(|expr| self.emit(expr, to, program))?;
             }
             tree::Kind::Coalesce => {
                 for arg in &expr.args {

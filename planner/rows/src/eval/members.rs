@@ -95,13 +95,13 @@ impl Members {
     pub fn new(expr: &Expr, slots: Vec<Slot>) -> SqlResult<Self> {
         let (op, is_array) =
             if let Kind::AnyElement(op) = expr.kind { (op, true) } else { (CompareOp::Eq, false) };
-        let item = |(own, slot): (&Expr, &Slot)| {
-            let ty = element_of(own.ty).filter(|_| is_array).unwrap_or(own.ty);
+        let item = |(operand, slot): (&Expr, &Slot)| {
+            let ty = element_of(operand.ty).filter(|_| is_array).unwrap_or(operand.ty);
             Ok((*slot, ty, comparator(expr.args[0].ty, ty)?))
         };
-        let varies = |own: &Expr| {
-            own.is_volatile()
-                || own.contains(&|part| {
+        let varies = |expr: &Expr| {
+            expr.is_volatile()
+                || expr.contains(&|part| {
                     matches!(part.kind, Kind::Column(_) | Kind::Operand(..) | Kind::Planned(..))
                 })
         };
@@ -137,7 +137,8 @@ impl Members {
             .iter()
             .filter(|_| !self.is_array)
             .map(|(slot, ty, by)| (&frame[*slot], *ty, *by));
-        let mut items = listed.chain(self.elements.iter().flatten().map(|own| (own, element, by)));
+        let mut items =
+            listed.chain(self.elements.iter().flatten().map(|value| (value, element, by)));
         let count = self.elements.as_ref().map_or(self.items.len(), Vec::len);
         if self.is_fixed && self.op == CompareOp::Eq && count >= HASHED_FROM {
             let mut set = ValueSet::new(

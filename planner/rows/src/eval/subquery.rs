@@ -52,23 +52,23 @@ impl Subplan {
         operands: Vec<Slot>,
     ) -> SqlResult<Self> {
         let planned = Arc::clone(builder.planned);
-        let own = &planned.subplans[place];
-        let is_fresh = own.probes.is_empty() && !operands.is_empty();
-        let volatile_outer = outer.iter().copied().filter(|_| own.is_volatile).collect();
+        let subplan = &planned.subplans[place];
+        let is_fresh = subplan.probes.is_empty() && !operands.is_empty();
+        let volatile_outer = outer.iter().copied().filter(|_| subplan.is_volatile).collect();
         let (rows, renewed) =
-            builder.volatile_part(volatile_outer, |builder| builder.operator(&own.plan))?;
+            builder.volatile_part(volatile_outer, |builder| builder.operator(&subplan.plan))?;
         builder.with_operands(Scope::Construct, operands, |builder| {
-            let (rows, slots) = builder.computed(rows, &own.values)?;
-            let probe = (!own.probes.is_empty()).then(|| {
-                let (program, left) = builder.program(&own.probes)?;
-                let set = RowSet::new((&own.probes, &left), (&own.values, &slots))?;
+            let (rows, slots) = builder.computed(rows, &subplan.values)?;
+            let probe = (!subplan.probes.is_empty()).then(|| {
+                let (program, left) = builder.program(&subplan.probes)?;
+                let set = RowSet::new((&subplan.probes, &left), (&subplan.values, &slots))?;
                 Ok::<_, SqlError>((program, set))
             });
             Ok(Self {
-                kind: own.kind,
+                kind: subplan.kind,
                 ty,
                 rows,
-                value: (slots[0], own.values[0].ty),
+                value: (slots[0], subplan.values[0].ty),
                 probe: probe.transpose()?,
                 outer: Dependencies::on(outer.iter().copied()),
                 is_fresh,

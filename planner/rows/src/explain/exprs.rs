@@ -54,7 +54,7 @@ impl<'p> Names<'p> {
     }
 
     pub fn column(&self, col: Col) -> String {
-        let is_far = self.near.as_ref().is_some_and(|own| !own.contains(&col));
+        let is_far = self.near.as_ref().is_some_and(|defined| !defined.contains(&col));
         match (self.defined.get(&col), self.stored.get(&col)) {
             (Some(text), _) => text.clone(),
             (_, Some((table, name))) if is_far => format!("{table}.{name}"),
@@ -64,7 +64,7 @@ impl<'p> Names<'p> {
     }
 
     pub fn each<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<String> {
-        exprs.into_iter().map(|own| self.expr(own)).collect()
+        exprs.into_iter().map(|expr| self.expr(expr)).collect()
     }
 
     pub fn order(&self, keys: &[SortKey]) -> Vec<String> {
@@ -74,7 +74,8 @@ impl<'p> Names<'p> {
     pub fn aggregate(&self, call: &AggregateCall) -> String {
         let args =
             if call.args.is_empty() { String::from("*") } else { self.each(&call.args).join(", ") };
-        let filter = call.filter.as_ref().map(|own| format!(" FILTER (WHERE {})", self.expr(own)));
+        let filter =
+            call.filter.as_ref().map(|expr| format!(" FILTER (WHERE {})", self.expr(expr)));
         format!(
             "{}({}{args}){}",
             call.fold.as_ref().map_or(call.name, |fold| &fold.name),
@@ -93,13 +94,15 @@ impl<'p> Names<'p> {
             Kind::Param(place) => self
                 .params
                 .get(*place)
-                .map_or_else(|| format!("${}", place + 1), |own| constant(own, expr.ty)),
+                .map_or_else(|| format!("${}", place + 1), |value| constant(value, expr.ty)),
             Kind::Column(col) => self.column(*col),
             Kind::Session(value) => session_value(*value).to_owned(),
-            Kind::Call(own) if args.len() == 2 && !operator_symbol(own.0.name).is_empty() => {
-                infix(operator_symbol(own.0.name))
+            Kind::Call(function)
+                if args.len() == 2 && !operator_symbol(function.0.name).is_empty() =>
+            {
+                infix(operator_symbol(function.0.name))
             }
-            Kind::Call(own) | Kind::Variadic(own) => call(sql_name(own.0.name)),
+            Kind::Call(function) | Kind::Variadic(function) => call(sql_name(function.0.name)),
             Kind::Routine(routine) => call(routine.def.name.local()),
             Kind::Cast { .. } => format!("({})::{}", args[0], expr.ty),
             Kind::Collate(name) => format!("({} COLLATE {})", args[0], identifier_sql(name)),
@@ -116,9 +119,9 @@ impl<'p> Names<'p> {
             Kind::Not => format!("(NOT {})", args[0]),
             Kind::IsNull => format!("({} IS NULL)", args[0]),
             Kind::Case => {
-                let arm = |own: &[String]| match own {
+                let arm = |parts: &[String]| match parts {
                     [when, then] => format!(" WHEN {when} THEN {then}"),
-                    _ => format!(" ELSE {}", own[0]),
+                    _ => format!(" ELSE {}", parts[0]),
                 };
                 format!("CASE{} END", String::from_iter(args.chunks(2).map(arm)))
             }

@@ -91,8 +91,8 @@ impl Item {
     #[recursive::recursive]
     fn properties(&self, options: Options, relationship: Option<&str>) -> Properties {
         let mut all = vec![("Node Type", self.kind.into())];
-        all.extend(relationship.map(|own| ("Parent Relationship", own.into())));
-        all.extend(self.label.as_deref().map(|own| ("Subplan Name", own.into())));
+        all.extend(relationship.map(|name| ("Parent Relationship", name.into())));
+        all.extend(self.label.as_deref().map(|label| ("Subplan Name", label.into())));
         all.extend(
             ["Parallel Aware", "Async Capable"].map(|name| (name, Value::Plain(false.to_string()))),
         );
@@ -108,14 +108,14 @@ impl Item {
         let has_members =
             self.kind.ends_with("Append") || matches!(self.kind, "BitmapAnd" | "BitmapOr");
         let mut inputs = ["Outer"].into_iter().chain(std::iter::repeat("Inner"));
-        let child = |own: &Self| {
-            let relationship = match &own.label {
+        let child = |item: &Self| {
+            let relationship = match &item.label {
                 Some(label) if label.starts_with("SubPlan") => Some("SubPlan"),
                 Some(_) => Some("InitPlan"),
                 None if has_members => Some("Member"),
                 None => inputs.next(),
             };
-            own.properties(options, relationship)
+            item.properties(options, relationship)
         };
         let children: Vec<Properties> = self.children.iter().map(child).collect();
         all.extend((!children.is_empty()).then_some(("Plans", Value::Groups("Plan", children))));
@@ -131,10 +131,11 @@ impl Item {
         let arrow = if lines.is_empty() { "" } else { "->  " };
         let mut line = format!("{:indent$}{arrow}{}", "", self.title);
         if options.costs {
-            let [startup, total, rows, width] = self.estimates().map(|own| text_of(&own.1));
+            let [startup, total, rows, width] =
+                self.estimates().map(|property| text_of(&property.1));
             let _ = write!(line, "  (cost={startup}..{total} rows={rows} width={width})");
         }
-        let [first, total, rows, loops] = self.actuals().map(|own| text_of(&own.1));
+        let [first, total, rows, loops] = self.actuals().map(|property| text_of(&property.1));
         let _ = match options.analyze {
             false => Ok(()),
             true if self.counts.loops == 0 => write!(line, " (never executed)"),
@@ -146,17 +147,17 @@ impl Item {
         lines.push(line);
         indent += arrow.len() + 2;
         for (name, value) in &self.details {
-            if !matches!(value, Value::Plain(own) if own == "0") {
+            if !matches!(value, Value::Plain(text) if text == "0") {
                 lines.push(format!("{:indent$}{name}: {}", "", text_of(value)));
             }
         }
-        self.children.iter().for_each(|own| own.write_text(options, indent, lines));
+        self.children.iter().for_each(|item| item.write_text(options, indent, lines));
     }
 }
 
 fn text_of(value: &Value) -> String {
     match value {
-        Value::Text(own) | Value::Plain(own) => own.clone(),
+        Value::Text(text) | Value::Plain(text) => text.clone(),
         Value::List(all) => all.join(", "),
         Value::Group(all) => {
             let pair = |(name, value): &(&str, Value)| {
@@ -177,20 +178,20 @@ fn quoted(text: &str) -> String {
 #[recursive::recursive]
 fn write_json(value: &Value, indent: usize, out: &mut String) {
     match value {
-        Value::Text(own) => write_string(own, out),
-        Value::Plain(own) => out.push_str(own),
+        Value::Text(text) => write_string(text, out),
+        Value::Plain(text) => out.push_str(text),
         Value::List(all) => {
             let _ = write!(
                 out,
                 "[{}]",
-                all.iter().map(|own| quoted(own)).collect::<Vec<_>>().join(", ")
+                all.iter().map(|item| quoted(item)).collect::<Vec<_>>().join(", ")
             );
         }
         Value::Group(all) => write_object(all, indent, out),
         Value::Groups(_, all) => {
-            for (place, own) in all.iter().enumerate() {
+            for (place, group) in all.iter().enumerate() {
                 let _ = write!(out, "{}\n{:indent$}  ", if place == 0 { '[' } else { ',' }, "");
-                write_object(own, indent + 2, out);
+                write_object(group, indent + 2, out);
             }
             let _ = write!(out, "\n{:indent$}]", "");
         }
@@ -222,10 +223,10 @@ fn write_yaml(value: &Value, indent: usize, out: &mut String) {
     match value {
         Value::Text(_) | Value::Plain(_) => write_json(value, 0, out),
         Value::List(all) => {
-            out.extend(all.iter().map(|own| format!("\n{:indent$}- {}", "", quoted(own))))
+            out.extend(all.iter().map(|item| format!("\n{:indent$}- {}", "", quoted(item))))
         }
         Value::Group(all) => mapping(all, "", out),
-        Value::Groups(_, all) => all.iter().for_each(|own| mapping(own, "- ", out)),
+        Value::Groups(_, all) => all.iter().for_each(|group| mapping(group, "- ", out)),
     }
 }
 
@@ -234,19 +235,20 @@ fn write_xml(name: &str, value: &Value, indent: usize, out: &mut String) {
     let tag = name.replace(' ', "-");
     let _ = write!(out, "\n{:indent$}<{tag}>", "");
     match value {
-        Value::Text(own) | Value::Plain(own) => {
-            let own = own.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-            let _ = write!(out, "{own}</{tag}>");
+        Value::Text(text) | Value::Plain(text) => {
+            let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+            let _ = write!(out, "{escaped}</{tag}>");
             return;
         }
         Value::List(all) => {
-            all.iter().for_each(|own| write_xml("Item", &own.as_str().into(), indent + 2, out))
+            all.iter().for_each(|item| write_xml("Item", &item.as_str().into(), indent + 2, out))
         }
         Value::Group(all) => {
-            all.iter().for_each(|(name, own)| write_xml(name, own, indent + 2, out))
+            all.iter().for_each(|(name, value)| write_xml(name, value, indent + 2, out))
         }
         Value::Groups(name, all) => {
-            all.iter().for_each(|own| write_xml(name, &Value::Group(own.clone()), indent + 2, out));
+            all.iter()
+                .for_each(|group| write_xml(name, &Value::Group(group.clone()), indent + 2, out));
         }
     }
     let _ = write!(out, "\n{:indent$}</{tag}>", "");

@@ -32,7 +32,8 @@ pub(super) fn of(planned: &Planned, options: Options, params: &[Datum<'static>])
     for plan in planned.trees() {
         plan.visit(&mut |node| tables += usize::from(matches!(node, Node::Scan(_))));
     }
-    let (names, shown) = (Names::new(planned, params), vec![false; planned.subplans.len()]);
+    let names = Names::new(planned, params);
+    let shown = vec![false; planned.subplans.len()];
     let mut printer = Printer { planned, options, names, qualifies: tables > 1, shown };
     let mut top = match &planned.main {
         Main::Query(query) => printer.selection(query),
@@ -40,10 +41,13 @@ pub(super) fn of(planned: &Planned, options: Options, params: &[Datum<'static>])
     };
     let mut ctes = Vec::new();
     for (id, query) in planned.ctes.iter().enumerate() {
-        let write =
-            planned.writes.iter().find(|own| own.0.0 == id).map(|own| printer.change(&own.1));
-        let item = write.or_else(|| query.as_ref().map(|own| printer.selection(own)));
-        ctes.extend(item.map(|own| Item { label: Some(format!("CTE {}", cte_name(id))), ..own }));
+        let write = planned
+            .writes
+            .iter()
+            .find(|write| write.0.0 == id)
+            .map(|write| printer.change(&write.1));
+        let item = write.or_else(|| query.as_ref().map(|selection| printer.selection(selection)));
+        ctes.extend(item.map(|item| Item { label: Some(format!("CTE {}", cte_name(id))), ..item }));
     }
     top.children.splice(..0, ctes);
     top
@@ -85,14 +89,15 @@ impl Printer<'_> {
     fn selection(&mut self, query: &Selection) -> Item {
         let item = self.item(&query.plan);
         let mut item = self.with_subplans(item, query.outputs.iter().collect());
-        if let Some(output) = item.details.iter_mut().find(|own| own.0 == "Output") {
+        if let Some(output) = item.details.iter_mut().find(|detail| detail.0 == "Output") {
             output.1 = Value::List(self.names.each(&query.outputs));
         }
         item
     }
 
     fn change(&mut self, Change { modify, source, .. }: &Change) -> Item {
-        let (source, name) = (self.item(source), modify.table.name.local());
+        let source = self.item(source);
+        let name = modify.table.name.local();
         let (first, rest) = modify.command.name().split_at(1);
         let title = format!("{first}{}", rest.to_lowercase());
         let identity = vec![("Operation", title.as_str().into())];
@@ -102,25 +107,30 @@ impl Printer<'_> {
                 if conflict.action.effect == Effect::Update { "UPDATE" } else { "NOTHING" };
             item.details.push(("Conflict Resolution", action.into()));
         }
-        let (cost, rows, counts) =
-            (source.cost, source.rows, Counts { is_batched: false, ..source.counts });
+        let cost = source.cost;
+        let rows = source.rows;
+        let counts = Counts { is_batched: false, ..source.counts };
         let item = Item { cost, rows, counts, children: vec![source], ..item };
-        self.with_subplans(item, modify.clone().exprs_mut().into_iter().map(|own| &*own).collect())
+        self.with_subplans(
+            item,
+            modify.clone().exprs_mut().into_iter().map(|expr| &*expr).collect(),
+        )
     }
 
     /// Adds the plans of the subqueries in some expressions.
     fn with_subplans(&mut self, mut item: Item, exprs: Vec<&Expr>) -> Item {
-        let (planned, mut exprs) = (self.planned, exprs);
+        let planned = self.planned;
+        let mut exprs = exprs;
         exprs.reverse();
         while let Some(expr) = exprs.pop() {
             exprs.extend(expr.args.iter().rev());
             let Kind::Planned(place, outer) = &expr.kind else { continue };
             if !std::mem::replace(&mut self.shown[*place], true) {
-                let own = &planned.subplans[*place];
-                let plan = self.item(&own.plan);
-                let plan = self.with_subplans(plan, own.values.iter().collect());
+                let subplan = &planned.subplans[*place];
+                let plan = self.item(&subplan.plan);
+                let plan = self.with_subplans(plan, subplan.values.iter().collect());
                 item.children.push(Item { label: Some(subplan_name(*place, outer, expr)), ..plan });
-                exprs.extend(&own.probes);
+                exprs.extend(&subplan.probes);
             }
         }
         item
@@ -135,7 +145,8 @@ impl Printer<'_> {
             Node::Op(Op::Lock(locks)) if locks[0].1.for_write => return self.item(&plan.inputs[0]),
             Node::Scan(scan) => self.scan(scan, plan),
             Node::SystemSearch(Op::System(table, _), key, value) => {
-                let (column, value) = (&table.columns[key.place].0, self.names.expr(value));
+                let column = &table.columns[key.place].0;
+                let value = self.names.expr(value);
                 let operator = if key.is_pattern { "~" } else { "=" };
                 let item = Item::new("Index Scan").on(&table.name, &table.name);
                 item.with("Index Cond", vec![format!("({column} {operator} {value})")])
@@ -163,7 +174,7 @@ impl Printer<'_> {
         };
         (item.cost, item.rows, item.counts) = (plan.cost, plan.rows, plan.actual.counts());
         item.width = plan.live.iter().map(width).sum();
-        item.details.retain(|own| !matches!(own.0, "Output" | "Executor"));
+        item.details.retain(|detail| !matches!(detail.0, "Output" | "Executor"));
         item.details.extend(item.counts.is_batched.then(|| ("Executor", "batch".into())));
         if self.options.verbose && !plan.live.is_empty() {
             let columns = plan.live.iter().map(|col| self.names.column(*col));
@@ -202,10 +213,10 @@ impl Printer<'_> {
 
     fn filter(&mut self, conditions: &[Expr], plan: &Plan) -> Item {
         let input = self.item(&plan.inputs[0]);
-        let (examined, filters) =
-            (input.counts.rows, ["Scan", "Join", "Loop", "Aggregate", "Result"]);
-        let is_free = filters.iter().any(|own| input.kind.ends_with(own))
-            && input.details.iter().all(|own| own.0 != "Filter");
+        let examined = input.counts.rows;
+        let filters = ["Scan", "Join", "Loop", "Aggregate", "Result"];
+        let is_free = filters.iter().any(|filter| input.kind.ends_with(filter))
+            && input.details.iter().all(|detail| detail.0 != "Filter");
         let item =
             if is_free { input } else { Item { children: vec![input], ..Item::new("Result") } };
         self.filtered(item, conditions, plan, examined)
@@ -213,7 +224,7 @@ impl Printer<'_> {
 
     /// Look-ups are shown as the hash join that they became, if they never ran.
     fn lookup(&mut self, lookup: &Lookup, plan: &Plan) -> Item {
-        let has_run = |own: &Plan| own.actual.counts().loops > 0;
+        let has_run = |plan: &Plan| plan.actual.counts().loops > 0;
         let fallback = lookup.fallback.as_ref().filter(|_| has_run(&plan.inputs[2].inputs[0]));
         if let Some((_, on)) = fallback.filter(|_| !has_run(&plan.inputs[1])) {
             return self.join(lookup.kind, on, plan, &plan.inputs[2]);
@@ -252,10 +263,8 @@ impl Printer<'_> {
             self.item(&plan.inputs[0]),
             if keys.is_empty() { self.item(right) } else { self.hash(right) },
         ];
-        let (mut item, name) = (
-            Item::new(if keys.is_empty() { "Nested Loop" } else { "Hash Join" }),
-            format!("{kind:?}"),
-        );
+        let mut item = Item::new(if keys.is_empty() { "Nested Loop" } else { "Hash Join" });
+        let name = format!("{kind:?}");
         if kind != JoinKind::Inner {
             item.title = format!("{} {name} Join", item.kind.trim_end_matches(" Join"));
         }
@@ -288,8 +297,9 @@ impl Printer<'_> {
                 named("Values Scan", "Relation Name", "*VALUES*")
             }
             Op::Sets(calls, _) => {
-                let function =
-                    calls[0].function.map_or(name(calls[0].column).as_str(), |own| own.0.name);
+                let function = calls[0]
+                    .function
+                    .map_or(name(calls[0].column).as_str(), |function| function.0.name);
                 named(
                     "Function Scan",
                     "Function Name",
@@ -308,7 +318,7 @@ impl Printer<'_> {
                     false if plan.is_grouped() => grouping("Aggregate", "GroupAggregate", "Sorted"),
                     false => grouping("Aggregate", "HashAggregate", "Hashed"),
                 };
-                listed(item, "Group Key", self.names.each(keys.iter().map(|own| &own.1)))
+                listed(item, "Group Key", self.names.each(keys.iter().map(|key| &key.1)))
             }
             Op::Distinct(_) if plan.inputs[0].is_sorted => Item::new("Unique"),
             Op::Distinct(keys) => listed(

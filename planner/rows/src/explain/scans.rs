@@ -21,19 +21,20 @@ impl Item {
 
     /// Adds a condition, if there is one.
     pub fn with(mut self, name: &'static str, conditions: Vec<String>) -> Self {
-        self.details.extend(joined(conditions, "AND").map(|own| (name, Value::Text(own))));
+        self.details.extend(joined(conditions, "AND").map(|text| (name, Value::Text(text))));
         self
     }
 }
 
 fn index_name(def: &TableDef, index: IndexId) -> &str {
-    def.index(index).map_or("", |own| own.name.local())
+    def.index(index).map_or("", |index| index.name.local())
 }
 
 impl Names<'_> {
     /// The node of a scan, without its filter. `is_sorted` tells that its order matters.
     pub fn scan(&self, scan: &Scan, alias: &str, is_sorted: bool) -> Item {
-        let (def, access) = (&scan.table.def, &scan.access);
+        let def = &scan.table.def;
+        let access = &scan.access;
         if let Some(search) = &scan.search {
             let item = Item::new("Bitmap Heap Scan").on(def.name.local(), alias);
             return Item { children: vec![self.search(search, def)], ..item };
@@ -46,8 +47,8 @@ impl Names<'_> {
             index if index != IndexId::PRIMARY && scan.is_covering => "Index Only Scan",
             _ => "Index Scan",
         });
-        let (name, direction) =
-            (index_name(def, access.index), if scan.reverse { "Backward" } else { "Forward" });
+        let name = index_name(def, access.index);
+        let direction = if scan.reverse { "Backward" } else { "Forward" };
         item.title += &format!(
             "{} using {}",
             if scan.reverse { " Backward" } else { "" },
@@ -60,7 +61,9 @@ impl Names<'_> {
             item.details.push((name, Value::Text(count.to_string())));
         }
         if let Some(mixed) = &scan.mixed {
-            let key = |(at, own): (usize, &_)| part_name(def, access.index, at) + suffix(*own);
+            let key = |(at, direction): (usize, &_)| {
+                part_name(def, access.index, at) + suffix(*direction)
+            };
             let keys: Vec<String> = (mixed.fixed..).zip(&mixed.directions).map(key).collect();
             item.details.push(("Order By", Value::Text(keys.join(", "))));
         }
@@ -70,13 +73,14 @@ impl Names<'_> {
     #[recursive::recursive]
     fn search(&self, search: &Search, def: &TableDef) -> Item {
         let by_index = |index, conditions| {
-            let (mut item, name) = (Item::new("Bitmap Index Scan"), index_name(def, index));
+            let mut item = Item::new("Bitmap Index Scan");
+            let name = index_name(def, index);
             item.title += &format!(" on {}", identifier_sql(name));
             item.identity.push(("Index Name", name.into()));
             item.with("Index Cond", conditions)
         };
         let of_parts = |kind, parts: &[Search]| Item {
-            children: parts.iter().map(|own| self.search(own, def)).collect(),
+            children: parts.iter().map(|search| self.search(search, def)).collect(),
             ..Item::new(kind)
         };
         let item = match &search.by {
@@ -95,14 +99,14 @@ impl Names<'_> {
         match &access.keys[..] {
             [keys] => of_keys(keys),
             all => Vec::from_iter(joined(
-                all.iter().filter_map(|own| joined(of_keys(own), "AND")).collect(),
+                all.iter().filter_map(|keys| joined(of_keys(keys), "AND")).collect(),
                 "OR",
             )),
         }
     }
 
     fn keys(&self, keys: &Keys, name: &dyn Fn(usize) -> String) -> Vec<String> {
-        let equal = |(at, own): (usize, &Equal)| match own {
+        let equal = |(at, equal): (usize, &Equal)| match equal {
             Equal::Null => format!("({} IS NULL)", name(at)),
             Equal::Values(values) if values.len() == 1 => {
                 format!("({} = {})", name(at), self.expr(&values[0]))
@@ -141,8 +145,8 @@ impl Names<'_> {
 
 /// The name of a column of an index's keys, or its expression.
 fn part_name(def: &TableDef, index: IndexId, at: usize) -> String {
-    let id = def.index(index).and_then(|own| {
-        own.columns.iter().map(|part| part.column).chain(def.key_suffix(own)).nth(at)
+    let id = def.index(index).and_then(|index| {
+        index.columns.iter().map(|part| part.column).chain(def.key_suffix(index)).nth(at)
     });
     match id.and_then(|id| Some((def.part(id)?, def.position(id)))) {
         Some((column, Some(_))) => identifier_sql(&column.name),

@@ -31,7 +31,7 @@ struct Adaptive {
 /// Forgets the counts of an attempt that was given up.
 #[recursive::recursive]
 fn forget_counts(plan: &Plan) {
-    plan.actual.change(|own| *own = Default::default());
+    plan.actual.change(|counts| *counts = Default::default());
     plan.inputs.iter().for_each(forget_counts);
 }
 

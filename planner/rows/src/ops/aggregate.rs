@@ -267,7 +267,7 @@ impl Operator for Aggregate {
 
 /// An argument that is evaluated only for the rows that a `FILTER` keeps.
 pub(super) fn guarded(arg: &Expr, filter: Option<&Expr>) -> Expr {
-    match filter.filter(|own| !arg.is_plain() && !own.is_volatile()) {
+    match filter.filter(|expr| !arg.is_plain() && !expr.is_volatile()) {
         Some(filter) => {
             Expr::new(Kind::Case, arg.ty, vec![filter.clone(), arg.clone(), Expr::null(arg.ty)])
         }
@@ -294,30 +294,34 @@ impl Builder<'_> {
         exprs.extend(calls.iter().flat_map(|(_, call)| inputs_of(call)));
         let (input, mut values) = self.typed(&plan.inputs[0], &exprs)?;
         let mut rest = values.split_off(keys.len()).into_iter();
-        let call = |(col, own): &(Col, AggregateCall)| {
-            let filter = own.filter.as_ref().and_then(|_| rest.next()).map(|(slot, _)| slot);
-            let args: Vec<(Slot, PgType)> = rest.by_ref().take(own.args.len()).collect();
+        let call = |(col, call): &(Col, AggregateCall)| {
+            let filter = call.filter.as_ref().and_then(|_| rest.next()).map(|(slot, _)| slot);
+            let args: Vec<(Slot, PgType)> = rest.by_ref().take(call.args.len()).collect();
             let mut key = |key: &SortKey| {
-                let place = own.args.iter().position(|arg| *arg == key.expr);
+                let place = call.args.iter().position(|arg| *arg == key.expr);
                 let (slot, ty) = place.map(|place| args[place]).or_else(|| rest.next())?;
                 Some((slot, ty, key.direction))
             };
-            let mut order: Vec<_> = own.order.iter().filter_map(&mut key).collect();
+            let mut order: Vec<_> = call.order.iter().filter_map(&mut key).collect();
             // PostgreSQL sorts to find the distinct values, and a list shows that order.
-            if own.is_distinct && (own.name.ends_with("_agg") || own.fold.is_some()) {
+            if call.is_distinct && (call.name.ends_with("_agg") || call.fold.is_some()) {
                 order.extend(args.iter().map(|(slot, ty)| (*slot, *ty, Direction::default())));
             }
             let (args, types) = args.into_iter().map(|(slot, ty)| (slot, ty.plain())).unzip();
             let (name, skips_nulls) =
-                (own.name, own.fold.is_none() && aggregates::skips_nulls(own.name));
+                (call.name, call.fold.is_none() && aggregates::skips_nulls(call.name));
             Ok(Call {
-                folder: own.fold.as_ref().map(|it| Folder::new(it, own.args.len())).transpose()?,
+                folder: call
+                    .fold
+                    .as_ref()
+                    .map(|fold| Folder::new(fold, call.args.len()))
+                    .transpose()?,
                 name,
                 args,
                 types,
-                ret: own.ty,
+                ret: call.ty,
                 skips_nulls,
-                is_distinct: own.is_distinct,
+                is_distinct: call.is_distinct,
                 filter,
                 order,
                 to: Slot::from(*col),

@@ -43,21 +43,23 @@ impl ReadAhead {
             }
             self.rows.save(frame, &self.columns)?;
             for Served { maker, keys, .. } in &mut self.served {
-                let mut own = KeySet::default();
+                let mut wanted = KeySet::default();
                 // The scan may never run for this row, so it is left to raise an error itself.
-                if !matches!(maker.poll(&mut own, frame, cx), Poll::Ready(Ok(()))) {
+                if !matches!(maker.poll(&mut wanted, frame, cx), Poll::Ready(Ok(()))) {
                     maker.reset(Reset::Rescan);
-                    own = KeySet::default();
+                    wanted = KeySet::default();
                 }
-                keys.push(own);
+                keys.push(wanted);
             }
         }
         self.round.grow();
         self.at = Some(0);
         // A miss of an earlier round must not start a read beside this one.
-        frame.missed.retain(|place| self.served.iter().all(|own| own.place != *place));
+        frame.missed.retain(|place| self.served.iter().all(|served| served.place != *place));
         Poll::Ready(
-            self.served.iter_mut().try_for_each(|own| own.prefetch.begin(own.keys.clone(), frame)),
+            self.served
+                .iter_mut()
+                .try_for_each(|served| served.prefetch.begin(served.keys.clone(), frame)),
         )
     }
 
@@ -76,7 +78,7 @@ impl ReadAhead {
     fn clear(&mut self) {
         self.at = None;
         self.rows.clear();
-        self.served.iter_mut().for_each(|own| own.keys.clear());
+        self.served.iter_mut().for_each(|served| served.keys.clear());
     }
 }
 
@@ -93,7 +95,7 @@ impl Operator for ReadAhead {
                             prefetch
                                 .found
                                 .pop_front()
-                                .map(|own| (*place, (std::mem::take(&mut keys[at]), own))),
+                                .map(|found| (*place, (std::mem::take(&mut keys[at]), found))),
                         );
                     }
                     self.at = Some(at + 1);
@@ -109,7 +111,7 @@ impl Operator for ReadAhead {
 
     fn reset(&mut self, how: Reset) {
         self.clear();
-        self.served.iter_mut().for_each(|own| own.prefetch.reset());
+        self.served.iter_mut().for_each(|served| served.prefetch.reset());
         self.round.reset();
         self.is_input_done = false;
         self.input.reset(how);
@@ -135,7 +137,7 @@ impl Builder<'_> {
                 keys: Vec::new(),
             })
         };
-        let round_max = scans.iter().map(|own| own.round_max()).min().unwrap_or(SPANS_PER_ROUND);
+        let round_max = scans.iter().map(|scan| scan.round_max()).min().unwrap_or(SPANS_PER_ROUND);
         Ok(Box::new(ReadAhead {
             input,
             columns: slots(&plan.live),

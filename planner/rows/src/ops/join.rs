@@ -46,7 +46,7 @@ impl Matcher {
         right.reset(Reset::Rescan);
         let needs_one =
             matches!(self.kind, JoinKind::Semi | JoinKind::Anti).then_some(Wanted::exactly(1));
-        needs_one.or(wanted).into_iter().for_each(|own| right.expect(own.roughly()));
+        needs_one.or(wanted).into_iter().for_each(|wanted| right.expect(wanted.roughly()));
         (self.is_matched, self.is_done) = (false, false);
     }
 

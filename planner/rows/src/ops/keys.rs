@@ -73,14 +73,14 @@ impl KeyMaker {
         (prefix, columns): (Bytes, &[ColumnId]),
         slots: &mut Slots,
     ) -> Self {
-        let with_slots = |own: &Keys| {
+        let with_slots = |keys: &Keys| {
             let mut exprs = Vec::new();
-            own.exprs(&mut exprs);
-            (own.clone(), slots.by_ref().take(exprs.len()).collect())
+            keys.exprs(&mut exprs);
+            (keys.clone(), slots.by_ref().take(exprs.len()).collect())
         };
         let types = columns.iter().filter_map(|id| def.part(*id)).map(|part| part.ty).collect();
-        let (alternatives, (scratch, arena)) =
-            (keys.iter().map(with_slots).collect(), Default::default());
+        let alternatives = keys.iter().map(with_slots).collect();
+        let (scratch, arena) = Default::default();
         Self { alternatives, is_points, is_grouped: false, prefix, types, scratch, arena }
     }
 
@@ -88,8 +88,8 @@ impl KeyMaker {
     pub fn of_index(access: &Access, def: &TableDef, slots: &mut Slots) -> SqlResult<Self> {
         let index = def.index(access.index);
         let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
-        let own = index.columns.iter().map(|part| part.column);
-        let columns: Vec<ColumnId> = own.chain(def.key_suffix(index)).collect();
+        let key_columns = index.columns.iter().map(|part| part.column);
+        let columns: Vec<ColumnId> = key_columns.chain(def.key_suffix(index)).collect();
         let keys = (&access.keys[..], access.is_points);
         let maker = Self::new(keys, def, (def.index_prefix(index.id), &columns), slots);
         Ok(Self { is_grouped: def.group_of(index.id).is_some(), ..maker })
@@ -97,7 +97,7 @@ impl KeyMaker {
 
     /// Fills an empty set with the plain keys for the frame's present values, ascending.
     pub fn make(&mut self, frame: &Frame, set: &mut KeySet) -> SqlResult<()> {
-        let is_single = |own: &Equal| matches!(own, Equal::Values(values) if values.len() == 1);
+        let is_single = |equal: &Equal| matches!(equal, Equal::Values(values) if values.len() == 1);
         if let [(keys, _)] = &self.alternatives[..]
             && self.is_points
             && keys.equal.iter().all(is_single)
@@ -138,9 +138,9 @@ impl KeyMaker {
         let mut prefixes = vec![self.prefix.to_vec()];
         for (equal, ty) in keys.equal.iter().zip(&self.types) {
             if let Equal::Key(_) = equal {
-                let key = values.next().and_then(|own| own.bytes().ok()).map(plain);
+                let key = values.next().and_then(|value| value.bytes().ok()).map(plain);
                 set.points.extend(
-                    key.filter(|own| own.starts_with(&self.prefix)).map(Bytes::copy_from_slice),
+                    key.filter(|key| key.starts_with(&self.prefix)).map(Bytes::copy_from_slice),
                 );
                 return Ok(());
             }
@@ -170,7 +170,8 @@ impl KeyMaker {
     ) -> SqlResult<Option<Span>> {
         let mut span = whole_prefix(prefix);
         let sides = keys.bounds.iter().zip([true, false]);
-        let bounds = sides.flat_map(|(side, is_lower)| side.iter().map(move |own| (own, is_lower)));
+        let bounds =
+            sides.flat_map(|(side, is_lower)| side.iter().map(move |limit| (limit, is_lower)));
         for (((bound, is_inclusive), is_lower), value) in bounds.zip(values) {
             let edge = Edge { value, ty: bound.ty, is_lower, is_inclusive: *is_inclusive };
             spans::narrow(&mut span, prefix, self.types[keys.equal.len()], &edge)?;
@@ -207,9 +208,9 @@ fn tails<'f>(
         }
         Equal::Elements(array) | Equal::Key(array) => {
             if let (Some(value), Some(element)) =
-                (values.next().filter(|own| !own.is_null()), element_of(array.ty))
+                (values.next().filter(|value| !value.is_null()), element_of(array.ty))
             {
-                elements(value, element)?.iter().try_for_each(|own| add(own, element))?;
+                elements(value, element)?.iter().try_for_each(|value| add(value, element))?;
             }
         }
     }
@@ -227,7 +228,7 @@ impl Pruner {
 
     fn new(Pruning { columns, keys, holds }: &Pruning, def: &TableDef, slots: &mut Slots) -> Self {
         let is_points = matches!(holds, Holds::Hash(..))
-            && keys.iter().all(|own| own.equal.len() == columns.len());
+            && keys.iter().all(|keys| keys.equal.len() == columns.len());
         Self(KeyMaker::new((keys, is_points), def, (Self::PREFIX, columns), slots), holds.clone())
     }
 
@@ -246,14 +247,16 @@ impl Pruner {
                     |key: &Bytes| self.hash_of(&key[1..]).is_ok_and(|hash| hash % modulus != *rest);
                 wanted.spans.is_empty() && wanted.points.iter().all(is_elsewhere)
             }
-            Holds::Spans(own) => {
-                let own: Vec<Span> = own.iter().map(prefixed).collect();
-                spans.all(|span| own.iter().all(|own| spans::common(own, span).is_none()))
+            Holds::Spans(held) => {
+                let held_spans: Vec<Span> = held.iter().map(prefixed).collect();
+                spans.all(|span| {
+                    held_spans.iter().all(|held_span| spans::common(held_span, span).is_none())
+                })
             }
             Holds::AllBut(others) => {
                 let others: Vec<Span> = others.iter().map(prefixed).collect();
                 spans.all(|span| {
-                    others.iter().any(|own| own.start <= span.start && span.end <= own.end)
+                    others.iter().any(|other| other.start <= span.start && span.end <= other.end)
                 })
             }
         })
@@ -284,7 +287,8 @@ pub struct ScanKeys {
 /// Whether constants show that a scan's partition has no wanted row.
 pub(crate) fn is_always_pruned(scan: &Scan) -> bool {
     scan.pruning.iter().any(|pruning| {
-        let (mut frame, mut exprs) = (Frame::default(), Vec::new());
+        let mut frame = Frame::default();
+        let mut exprs = Vec::new();
         pruning.keys.iter().for_each(|keys| keys.exprs(&mut exprs));
         let slots: Option<Vec<Slot>> =
             exprs.into_iter().map(|expr| Some(frame.add(Some(expr.as_const()?.clone())))).collect();
@@ -298,11 +302,13 @@ pub(crate) fn is_always_pruned(scan: &Scan) -> bool {
 impl ScanKeys {
     /// Compiles the expressions of a scan's keys.
     pub fn new(builder: &mut Builder<'_>, scan: &Arc<Scan>) -> SqlResult<Self> {
-        let ([exprs, _], def) = (scan.exprs(), &scan.table.def);
+        let [exprs, _] = scan.exprs();
+        let def = &scan.table.def;
         let (program, slots) = builder.program(exprs)?;
         let mut rest = slots.into_iter();
         let maker = KeyMaker::of_index(&scan.access, def, &mut rest)?;
-        let pruners = scan.pruning.iter().map(|own| Pruner::new(own, def, &mut rest)).collect();
+        let pruners =
+            scan.pruning.iter().map(|pruning| Pruner::new(pruning, def, &mut rest)).collect();
         Ok(Self { scan: Arc::clone(scan), program, maker, pruners, rest })
     }
 

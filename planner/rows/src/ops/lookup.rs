@@ -197,7 +197,7 @@ impl Builder<'_> {
         let mut has_effects = false;
         left.visit(&mut |node| {
             has_effects |=
-                node.exprs().into_iter().any(|own| own.is_volatile() && own.needs_session())
+                node.exprs().into_iter().any(|expr| expr.is_volatile() && expr.needs_session())
         });
         has_effects |= lookup.on.iter().any(Expr::is_volatile);
         let round_max = if has_effects { 1 } else { scan.round_max() };

@@ -91,7 +91,8 @@ impl MergedPages {
         let mut waiting = Vec::from_iter(waiting);
         waiting.sort_by(|a, b| Self::order(self.scan.reverse, a.0, b.0));
         let room = WAITING_MAX.saturating_sub(waiting.len() as u64);
-        let ends = waiting.iter().zip(1..missing).filter_map(|(it, rank)| Some((it.1?, rank)));
+        let ends =
+            waiting.iter().zip(1..missing).filter_map(|(entry, rank)| Some((entry.1?, rank)));
         let needed = empty.iter().map(|(place, _)| (*place, 0)).chain(ends);
         let depth = |((place, rank), turn): ((usize, u64), u64)| {
             (place, even.max((missing - rank).min(room).div_ceil(turn)))
@@ -129,7 +130,7 @@ impl MergedPages {
         let (limit, mut rows) = (lasts.into_iter().min_by(|a, b| order(a, b)).cloned(), Vec::new());
         for Lane { entries, .. } in &mut self.lanes {
             let is_certain =
-                |entry: &Pair| limit.as_ref().is_none_or(|it| order(entry, it).is_le());
+                |entry: &Pair| limit.as_ref().is_none_or(|last| order(entry, last).is_le());
             rows.extend(entries.drain(..entries.partition_point(is_certain)));
         }
         self.lanes.retain(|lane| lane.unread.is_some() || !lane.entries.is_empty());

@@ -12,10 +12,9 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn, ScanPage, ScanRequest, Span};
 use quorate_txn::keys::plain;
-use quorate_types::PgType;
 use quorate_types::error::SqlResult;
-use quorate_types::keyenc;
 use quorate_types::order::Direction;
+use quorate_types::{PgType, keyenc};
 
 use super::keys::KeyMaker;
 use crate::plan::Mixed;
@@ -58,7 +57,7 @@ impl Task {
     }
 
     fn within(&self, span: &Span) -> Self {
-        let spans = self.spans.iter().filter_map(|own| common(own, span)).collect();
+        let spans = self.spans.iter().filter_map(|whole| common(whole, span)).collect();
         Self { spans, prefix: self.prefix.clone(), level: self.level }
     }
 }
@@ -67,16 +66,16 @@ impl MixedPages {
     /// For some spans, ascending, whose keys a maker has made.
     pub fn new(spans: Vec<Span>, order: &Mixed, maker: &KeyMaker) -> SqlResult<Self> {
         let (fixed, others) = maker.types.split_at(order.fixed);
-        let mut own = Self {
+        let mut pages = Self {
             columns: others.iter().copied().zip(order.directions.clone()).collect(),
             tasks: Vec::new(),
         };
         if let Some(Span { start, .. }) = spans.first() {
-            let skip = |rest, ty: &PgType| split_column(rest, *ty).map(|own| own.1);
+            let skip = |rest, ty: &PgType| split_column(rest, *ty).map(|split| split.1);
             let rest = fixed.iter().try_fold(&plain(start)[maker.prefix.len()..], skip)?;
-            own.begin(Task { prefix: start.slice(..start.len() - rest.len()), spans, level: 0 });
+            pages.begin(Task { prefix: start.slice(..start.len() - rest.len()), spans, level: 0 });
         }
-        Ok(own)
+        Ok(pages)
     }
 
     pub fn has_more(&self) -> bool {
@@ -95,7 +94,7 @@ impl MixedPages {
         }
         let [values, nulls] = task.cut(&[&task.prefix[..], &[keyenc::NULL]].concat().into());
         let tasks = if direction.nulls_first { [values, nulls] } else { [nulls, values] };
-        tasks.into_iter().for_each(|own| self.push(own));
+        tasks.into_iter().for_each(|task| self.push(task));
     }
 
     /// The next entries, which may be none.
@@ -110,9 +109,10 @@ impl MixedPages {
         let place = if reverse { rest.spans.len() - 1 } else { 0 };
         let span = rest.spans[place].clone();
         let mut page = txn.scan(ScanRequest { span, reverse, rows_max, program: None }).await?;
-        rest.spans.splice(place..=place, page.resume.take().filter(|own| !own.is_empty()));
-        let is_natural =
-            self.columns[task.level + 1..].iter().all(|own| own.1 == Direction::of_index(reverse));
+        rest.spans.splice(place..=place, page.resume.take().filter(|span| !span.is_empty()));
+        let is_natural = self.columns[task.level + 1..]
+            .iter()
+            .all(|column| column.1 == Direction::of_index(reverse));
         let Some((last, _)) = page.rows.last().filter(|_| !is_natural) else {
             self.push(rest);
             return Ok(Some(page));
@@ -122,7 +122,7 @@ impl MixedPages {
         if rest.within(&group).spans.is_empty() {
             self.push(rest);
         } else {
-            page.rows.truncate(page.rows.partition_point(|own| !group.contains(&own.0)));
+            page.rows.truncate(page.rows.partition_point(|row| !group.contains(&row.0)));
             let is_alone = page.rows.is_empty();
             let [before, after] =
                 task.cut(if is_alone == reverse { &group.start } else { &group.end });
@@ -153,8 +153,8 @@ impl MixedPages {
         split.sort_by(|a, b| {
             let pairs = a.0.iter().zip(&b.0).zip(columns);
             pairs
-                .map(|((a, b), own)| compare(a, b, own.1))
-                .find(|own| own.is_ne())
+                .map(|((a, b), column)| compare(a, b, column.1))
+                .find(|ordering| ordering.is_ne())
                 .unwrap_or(Ordering::Equal)
         });
         Ok(split.into_iter().map(|(_, entry)| entry.clone()).collect())

@@ -33,7 +33,6 @@ mod window;
 pub(crate) mod with;
 
 use std::sync::Arc;
-
 use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
@@ -191,7 +190,7 @@ impl<'a> Builder<'a> {
     /// Under `EXPLAIN ANALYZE`, the meter for a run of an operator in the batch engine.
     pub fn meter(&self, plan: &Plan) -> Option<Arc<Meter>> {
         let actual = self.actual(plan)?;
-        actual.change(|own| own.is_batched = true);
+        actual.change(|counts| counts.is_batched = true);
         Some(Arc::new(Meter::start(&actual, &self.frame.run().ok()?.session)))
     }
 
@@ -261,7 +260,7 @@ impl<'a> Builder<'a> {
     ) -> SqlResult<(Boxed, Vec<(Slot, PgType)>)> {
         let (input, exprs) = (self.operator(plan)?, Vec::from_iter(exprs));
         let (input, slots) = self.computed(input, exprs.iter().copied())?;
-        Ok((input, slots.into_iter().zip(exprs.iter().map(|own| own.ty)).collect()))
+        Ok((input, slots.into_iter().zip(exprs.iter().map(|expr| expr.ty)).collect()))
     }
 }
 

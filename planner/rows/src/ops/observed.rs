@@ -29,10 +29,11 @@ impl<T: Operator + ?Sized> Operator for Observed<T> {
         let asked_us = *self.asked_us.get_or_insert(frame.run()?.session.clock_us());
         let has_row = ready!(self.inner.next(frame, cx))?;
         let took = (frame.run()?.session.clock_us() - asked_us).max(0);
-        actual.change(|own| {
-            (own.rows, own.total_us) = (own.rows + u64::from(has_row), own.total_us + took);
+        actual.change(|counts| {
+            (counts.rows, counts.total_us) =
+                (counts.rows + u64::from(has_row), counts.total_us + took);
             if !self.is_running {
-                (own.loops, own.first_us) = (own.loops + 1, own.first_us + took);
+                (counts.loops, counts.first_us) = (counts.loops + 1, counts.first_us + took);
             }
         });
         (self.asked_us, self.is_running) = (None, true);

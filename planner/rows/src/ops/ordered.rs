@@ -107,7 +107,7 @@ impl Operator for Merge {
     }
 
     fn expect(&mut self, wanted: Wanted) {
-        self.branches.iter_mut().for_each(|own| own.rows.expect(wanted));
+        self.branches.iter_mut().for_each(|branch| branch.rows.expect(wanted));
     }
 }
 

@@ -87,7 +87,7 @@ impl Pages {
         }
         let span = match self.parts.pop_front() {
             None => return Ok(None),
-            Some(Part::Read(page)) => return page.map(|own| Some(self.with_following(own))),
+            Some(Part::Read(page)) => return page.map(|page| Some(self.with_following(page))),
             Some(Part::Unread(span)) if self.short.0 >= SHORT_PAGES_MIN => {
                 match Box::pin(self.over_ranges(txn, request(span.clone()))).await? {
                     Some(page) => return Ok(Some(self.with_following(page))),
@@ -149,7 +149,7 @@ impl Pages {
         let (mut scans, mut most) = (Vec::new(), SPANS_PER_ROUND as u64);
         while (scans.len() as u64) < most
             && let Some(Part::New(span)) =
-                self.parts.pop_front_if(|own| matches!(own, Part::New(_)))
+                self.parts.pop_front_if(|part| matches!(part, Part::New(_)))
         {
             let scan = request(span);
             let rows = scan.rows_max.unwrap_or(u64::MAX);
@@ -157,18 +157,18 @@ impl Pages {
             scans.push(ScanRequest { rows_max: Some(rows.min(FIRST_ROWS)), ..scan });
         }
         for mut page in Arc::clone(txn).scan_each(scans).await.into_iter().rev() {
-            page.iter_mut().for_each(|own| self.note(None, own));
+            page.iter_mut().for_each(|page| self.note(None, page));
             self.parts.push_front(Part::Read(page));
         }
     }
 
     /// A short page of rows together with those that have been read after it.
     fn with_following(&mut self, mut page: ScanPage) -> ScanPage {
-        let is_short = |own: &ScanPage| own.output.is_none() && own.rows_read <= FIRST_ROWS;
+        let is_short = |page: &ScanPage| page.output.is_none() && page.rows_read <= FIRST_ROWS;
         let joins = is_short(&page);
         while let Some(Part::Read(Ok(next))) = self
             .parts
-            .pop_front_if(|own| joins && matches!(own, Part::Read(Ok(own)) if is_short(own)))
+            .pop_front_if(|part| joins && matches!(part, Part::Read(Ok(read)) if is_short(read)))
         {
             page.rows.extend(next.rows);
             page.rows_read += next.rows_read;
@@ -266,13 +266,14 @@ fn digit_of(key: &[u8], at: usize) -> i32 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use futures::executor::block_on;
     use proptest::collection::{btree_set, vec};
     use proptest::prelude::*;
+    use quorate_catalog::kv::{Mark, RowLock, WriteOp};
 
     use super::*;
-    use quorate_catalog::kv::{Mark, RowLock, WriteOp};
-    use std::collections::BTreeSet;
 
     /// Keys that can only be scanned, a hundred at a time.
     #[derive(Debug)]

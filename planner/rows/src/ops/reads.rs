@@ -49,12 +49,12 @@ impl Scan {
         entries: impl IntoIterator<Item = &'e Pair>,
     ) -> SqlResult<Vec<Bytes>> {
         let def = &self.table.def;
-        let index = def.index(self.access.index).filter(|own| own.id != IndexId::PRIMARY);
+        let index = def.index(self.access.index).filter(|index| index.id != IndexId::PRIMARY);
         let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
         let suffix = def.key_suffix(index);
         if index.unique
             || def.sharding.is_some()
-            || !suffix.iter().eq(def.primary().columns.iter().map(|own| &own.column))
+            || !suffix.iter().eq(def.primary().columns.iter().map(|column| &column.column))
         {
             let entries = entries.into_iter();
             return entries
@@ -63,12 +63,13 @@ impl Scan {
         }
         // Each entry ends with the key of its row, and all keys share one buffer.
         let (prefix, mut buffer) = (def.index_prefix(IndexId::PRIMARY), BytesMut::new());
-        let types =
-            Vec::from_iter(index.columns.iter().filter_map(|own| Some(def.part(own.column)?.ty)));
+        let types = Vec::from_iter(
+            index.columns.iter().filter_map(|column| Some(def.part(column.column)?.ty)),
+        );
         let (entries, skipped) = (entries.into_iter(), def.index_prefix(index.id).len());
         let count = entries.size_hint().0;
         let key_of = |(key, _): &Pair| {
-            let skip = |rest, ty: &_| keyenc::decode(rest, *ty).map(|own| own.1);
+            let skip = |rest, ty: &_| keyenc::decode(rest, *ty).map(|decoded| decoded.1);
             let rest = types.iter().try_fold(&key[skipped..], skip)?;
             if buffer.capacity() < prefix.len() + rest.len() {
                 buffer.reserve((prefix.len() + rest.len()) * count.min(GETS_PER_REQUEST));
@@ -170,14 +171,14 @@ impl Prefetch {
 
     /// Whether some executions have unread rows that are worth another shared round.
     pub fn may_deepen(&self) -> bool {
-        self.depth < Scan::FIRST_ROWS_MAX && self.found.iter().any(|own| !own.1.is_empty())
+        self.depth < Scan::FIRST_ROWS_MAX && self.found.iter().any(|found| !found.1.is_empty())
     }
 
     /// Starts reading further rows for all executions that have some.
     pub fn deepen(&mut self, frame: &Frame) -> SqlResult<()> {
         (self.misses, self.depth) = (0, (self.depth * 8).min(Scan::FIRST_ROWS_MAX));
         let rest =
-            |own: &mut Found| KeySet { points: Vec::new(), spans: std::mem::take(&mut own.1) };
+            |found: &mut Found| KeySet { points: Vec::new(), spans: std::mem::take(&mut found.1) };
         let keys = self.found.iter_mut().map(rest).collect();
         self.begin(keys, frame)
     }
@@ -211,9 +212,10 @@ async fn first_rows(
         scan.announce_rows(keys, &*txn);
     }
     let (points, mut spans): (Vec<_>, Vec<_>) =
-        all.into_iter().map(|own| (own.points, own.spans)).unzip();
+        all.into_iter().map(|keys| (keys.points, keys.spans)).unzip();
     let mut pairs = get_each(&*txn, points).await?;
-    let mut firsts: Vec<Span> = spans.iter().filter_map(|own| own.first()).cloned().collect();
+    let mut firsts: Vec<Span> =
+        spans.iter().filter_map(|spans_of_one| spans_of_one.first()).cloned().collect();
     firsts.sort_unstable();
     firsts.dedup();
     if !firsts.is_empty() {
@@ -222,7 +224,7 @@ async fn first_rows(
             |span: &Span| ScanRequest { span: span.clone(), reverse, rows_max, program: None };
         let pages = Arc::clone(&txn).scan_each(firsts.iter().map(request).collect()).await;
         for (pairs, spans) in pairs.iter_mut().zip(&mut spans) {
-            let Some(Ok(place)) = spans.first().map(|own| firsts.binary_search(own)) else {
+            let Some(Ok(place)) = spans.first().map(|span| firsts.binary_search(span)) else {
                 continue;
             };
             let page = pages[place].clone()?;

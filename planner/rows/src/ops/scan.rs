@@ -111,13 +111,20 @@ impl Scan {
     ) -> SqlResult<Self> {
         let (table, def, live) = (&plan.table, &plan.table.def, &whole.live);
         let mut keys = ScanKeys::new(builder, plan)?;
-        let searcher =
-            plan.search.as_ref().map(|own| Searcher::new(own, def, &mut keys.rest, builder.counts));
-        let undecoded = builder.undecoded.take_if(|it| Arc::ptr_eq(&it.0, plan)).map(|it| it.1);
+        let searcher = plan
+            .search
+            .as_ref()
+            .map(|search| Searcher::new(search, def, &mut keys.rest, builder.counts));
+        let undecoded = builder
+            .undecoded
+            .take_if(|offered| Arc::ptr_eq(&offered.0, plan))
+            .map(|offered| offered.1);
         let columns: Vec<(ColumnId, Slot)> = table
             .columns
             .iter()
-            .filter(|(place, _)| undecoded.as_ref().is_none_or(|it| !it.by_place[*place]))
+            .filter(|(place, _)| {
+                undecoded.as_ref().is_none_or(|undecoded| !undecoded.by_place[*place])
+            })
             .map(|(place, col)| (def.columns[*place].id, Slot::from(*col)))
             .collect();
         let ids: Vec<ColumnId> = columns.iter().map(|(id, _)| *id).collect();
@@ -144,9 +151,12 @@ impl Scan {
             usage: builder.usage(plan),
             decoding: Decoding::new(RowLayout::new(def, &ids)?),
             columns,
-            stored: undecoded.map(|it| it.stored.into()),
+            stored: undecoded.map(|undecoded| undecoded.stored.into()),
             pushed_columns,
-            lock: builder.locked_scan.take_if(|it| Arc::ptr_eq(&it.0, plan)).map(|(_, how)| how),
+            lock: builder
+                .locked_scan
+                .take_if(|offered| Arc::ptr_eq(&offered.0, plan))
+                .map(|(_, how)| how),
             filter: builder.test(&plan.filter)?,
             engine: builder.planned.engine.clone().filter(|_| is_pushable && has_key),
             is_started: false,
@@ -188,7 +198,7 @@ impl Scan {
             ready!(self.keys.poll(&mut self.unread, frame, cx))?;
             let searcher = self.searcher.as_mut().filter(|_| !self.unread.spans.is_empty());
             self.searching =
-                searcher.map(|own| own.start(&self.plan.table.def, frame)).transpose()?;
+                searcher.map(|searcher| searcher.start(&self.plan.table.def, frame)).transpose()?;
         }
         if self.searching.is_some()
             && let Some(mut points) = ready!(finish(&mut self.searching, cx))?
@@ -209,7 +219,7 @@ impl Scan {
         self.usage.began();
         let (plan, spans) = (&*self.plan, take(&mut self.unread.spans));
         let may_push = self.engine.is_some() && !spans.is_empty();
-        self.page_rows = match self.wanted.map(|own| own.rows.max(1)) {
+        self.page_rows = match self.wanted.map(|wanted| wanted.rows.max(1)) {
             None => (may_push && (!plan.filter.is_empty() || !plan.access.is_selective()))
                 .then_some(FIRST_ROWS),
             Some(rows) if plan.filter.is_empty() && plan.mixed.is_none() => Some(rows),
@@ -232,15 +242,16 @@ impl Scan {
 
     /// Makes the next request larger: a little if most of the wanted rows have been returned.
     fn grow(&mut self) {
-        let is_near =
-            self.wanted.is_some_and(|own| (own.rows / 2 + 1..own.rows).contains(&self.returned));
+        let is_near = self
+            .wanted
+            .is_some_and(|wanted| (wanted.rows / 2 + 1..wanted.rows).contains(&self.returned));
         let rows =
             self.page_rows.map(|rows| rows.saturating_mul(if is_near { 2 } else { PAGE_GROWTH }));
         self.page_rows = rows.filter(|rows| *rows < LONG || self.wanted.is_some());
     }
 
     fn count_examined(&self, rows: u64) {
-        self.actual.iter().for_each(|actual| actual.change(|own| own.examined += rows));
+        self.actual.iter().for_each(|actual| actual.change(|counts| counts.examined += rows));
     }
 
     fn decode(&self, (key, value): &Pair, frame: &mut Frame) -> SqlResult<()> {
@@ -256,16 +267,16 @@ impl Scan {
             self.stored
                 .iter()
                 .for_each(|slot| frame[*slot].assign(&Datum::Bytes(value[..].into())));
-            return self.decoding.decode(key, value, |at, own| {
-                frame[self.columns[at].1].assign(own);
+            return self.decoding.decode(key, value, |at, value| {
+                frame[self.columns[at].1].assign(value);
                 Ok(())
             });
         };
-        for (id, own) in row::index_columns(&table.def, index, key, value)? {
+        for (id, stored) in row::index_columns(&table.def, index, key, value)? {
             self.columns
                 .iter()
                 .filter(|(wanted, _)| *wanted == id)
-                .for_each(|(_, slot)| frame[*slot].assign(&own));
+                .for_each(|(_, slot)| frame[*slot].assign(&stored));
         }
         if let Some(col) = table.key {
             frame[Slot::from(col)] =
@@ -329,7 +340,7 @@ impl Scan {
         }
         let most = self
             .page_rows
-            .map_or(GETS_PER_REQUEST, |own| own.min(GETS_PER_REQUEST as u64) as usize);
+            .map_or(GETS_PER_REQUEST, |wanted| wanted.min(GETS_PER_REQUEST as u64) as usize);
         if self.behind.is_empty() {
             self.asked.extend(std::iter::from_fn(|| self.unread.points.pop()).take(most));
             self.is_short = self.asked.len() == most;
@@ -355,8 +366,10 @@ impl Scan {
         frame.missed.extend(self.plan.ahead);
         let (txn, reverse, rows_max) =
             (Arc::clone(&frame.run()?.txn), self.plan.reverse, self.page_rows);
-        let (program, ahead) =
-            (self.pushed.as_ref().map(|own| own.program()), !reverse && self.wanted.is_none());
+        let (program, ahead) = (
+            self.pushed.as_ref().map(|pushed| pushed.program()),
+            !reverse && self.wanted.is_none(),
+        );
         self.paging = Some(Box::pin(async move {
             let request = |span| ScanRequest { span, reverse, rows_max, program: program.clone() };
             let page = match &mut pages {

@@ -83,7 +83,10 @@ impl Searcher {
         counts: bool,
     ) -> SqlResult<Self> {
         let mut each = |parts: &[Search]| {
-            parts.iter().map(|own| Self::new(own, def, slots, counts)).collect::<SqlResult<_>>()
+            parts
+                .iter()
+                .map(|search| Self::new(search, def, slots, counts))
+                .collect::<SqlResult<_>>()
         };
         let part = match &search.by {
             By::All(parts) => Part::AtLeast(parts.len(), each(parts)?),
@@ -123,7 +126,10 @@ impl Searcher {
             }
             Part::AtLeast(count, parts) => Need::AtLeast(
                 *count,
-                parts.iter_mut().map(|own| own.need(frame, finding)).collect::<SqlResult<_>>()?,
+                parts
+                    .iter_mut()
+                    .map(|searcher| searcher.need(frame, finding))
+                    .collect::<SqlResult<_>>()?,
             ),
         };
         Ok(match &self.actual {
@@ -178,7 +184,7 @@ enum Reach<'a> {
 
 impl Finding {
     fn add(&mut self, index: IndexId, KeySet { points, spans }: KeySet, is_sorted: bool) -> Need {
-        let is_inverted = self.def.index(index).is_some_and(|own| own.inverted.is_some());
+        let is_inverted = self.def.index(index).is_some_and(|index| index.inverted.is_some());
         // Keys of rows need not be read to be known.
         let (mut rows, points) =
             if index == IndexId::PRIMARY { (points, Vec::new()) } else { (Vec::new(), points) };
@@ -193,7 +199,10 @@ impl Finding {
         Ok(match query {
             Query::AtLeast(count, parts) => Need::AtLeast(
                 *count,
-                parts.iter().map(|own| self.add_terms(own, column)).collect::<SqlResult<_>>()?,
+                parts
+                    .iter()
+                    .map(|query| self.add_terms(query, column))
+                    .collect::<SqlResult<_>>()?,
             ),
             Query::Term(term) | Query::Prefix(term) => {
                 let is_prefix = matches!(query, Query::Prefix(_));
@@ -204,7 +213,7 @@ impl Finding {
     }
 
     async fn run(mut self, need: Need) -> SqlResult<Candidates> {
-        for list in self.lists.iter_mut().filter(|own| !own.points.is_empty()) {
+        for list in self.lists.iter_mut().filter(|list| !list.points.is_empty()) {
             let keys = std::mem::take(&mut list.points);
             let values = get_all(&*self.txn, &keys).await?;
             list.receive(
@@ -218,7 +227,7 @@ impl Finding {
             self.choose(&need, &mut open);
             let next = page * open.len() as u64;
             let is_enough =
-                found.as_ref().is_some_and(|own| own.len() as u64 * ENTRIES_PER_ROW <= next);
+                found.as_ref().is_some_and(|keys| keys.len() as u64 * ENTRIES_PER_ROW <= next);
             if open.is_empty() || is_enough || read >= ENTRIES_MAX {
                 return Ok(if let Need::Counted(..) = need {
                     self.candidates(&need, true)
@@ -255,7 +264,7 @@ impl Finding {
         }
         for pages in entries.chunk_by_mut(|a, b| a.0 == b.0) {
             let list = &mut self.lists[pages[0].0];
-            list.receive(&self.def, pages.iter_mut().flat_map(|own| own.1.drain(..)))?;
+            list.receive(&self.def, pages.iter_mut().flat_map(|page| page.1.drain(..)))?;
         }
         Ok(read)
     }
@@ -265,25 +274,26 @@ impl Finding {
     fn candidates(&self, need: &Need, counts: bool) -> Candidates {
         match need {
             Need::List(place) => Some(&self.lists[*place])
-                .filter(|own| own.is_complete())
-                .map(|own| own.rows.clone()),
-            Need::Counted(meter, own) => {
-                let found = self.candidates(own, counts);
+                .filter(|list| list.is_complete())
+                .map(|list| list.rows.clone()),
+            Need::Counted(meter, counted) => {
+                let found = self.candidates(counted, counts);
                 found.iter().filter(|_| counts).for_each(|rows| meter.returned(rows.len() as u64));
                 found
             }
             Need::AtLeast(count, parts) => {
                 let known: Vec<Vec<Bytes>> =
-                    parts.iter().filter_map(|own| self.candidates(own, counts)).collect();
-                let least = count.checked_sub(parts.len() - known.len()).filter(|own| *own > 0)?;
+                    parts.iter().filter_map(|need| self.candidates(need, counts)).collect();
+                let least =
+                    count.checked_sub(parts.len() - known.len()).filter(|left| *left > 0)?;
                 let mut all: Vec<Bytes> = known.into_iter().flatten().collect();
                 watchdog::progress(all.len());
                 // The stable sort merges the runs that are sorted already.
                 all.sort();
                 Some(
                     all.chunk_by(Bytes::eq)
-                        .filter(|own| own.len() >= least)
-                        .map(|own| own[0].clone())
+                        .filter(|equal| equal.len() >= least)
+                        .map(|equal| equal[0].clone())
                         .collect(),
                 )
             }
@@ -292,7 +302,7 @@ impl Finding {
 
     /// The parts of a need with how far each has come, the furthest first.
     fn ranked<'a>(&'a self, parts: &'a [Need]) -> Vec<(Reach<'a>, &'a Need)> {
-        let mut ranked: Vec<_> = parts.iter().map(|own| (self.reach(own), own)).collect();
+        let mut ranked: Vec<_> = parts.iter().map(|need| (self.reach(need), need)).collect();
         ranked.sort_by(|a, b| b.0.cmp(&a.0));
         ranked
     }
@@ -306,12 +316,14 @@ impl Finding {
                     list.rows.last().filter(|_| list.is_sorted).map_or(Reach::Unknown, Reach::Upto)
                 }
             },
-            Need::Counted(_, own) => self.reach(own),
+            Need::Counted(_, counted) => self.reach(counted),
             Need::AtLeast(count, parts) => match parts.len().checked_sub(*count) {
                 None => Reach::End,
-                Some(place) => {
-                    self.ranked(parts).into_iter().nth(place).map_or(Reach::Nowhere, |own| own.0)
-                }
+                Some(place) => self
+                    .ranked(parts)
+                    .into_iter()
+                    .nth(place)
+                    .map_or(Reach::Nowhere, |ranked| ranked.0),
             },
         }
     }
@@ -321,18 +333,18 @@ impl Finding {
     fn choose(&self, need: &Need, open: &mut Vec<usize>) {
         match need {
             Need::List(place) => open.extend((!self.lists[*place].is_complete()).then_some(place)),
-            Need::Counted(_, own) => self.choose(own, open),
+            Need::Counted(_, counted) => self.choose(counted, open),
             Need::AtLeast(count, parts)
                 if *count <= parts.len() && self.reach(need) != Reach::Nowhere =>
             {
                 let ranked = self.ranked(parts);
-                let ended = ranked.iter().take_while(|own| own.0 == Reach::End).count();
+                let ended = ranked.iter().take_while(|part| part.0 == Reach::End).count();
                 let most = (parts.len() - count + 1).max(ended) + SPARE_LISTS;
                 let chosen = ranked
                     .iter()
                     .enumerate()
-                    .filter(|(place, own)| *place < most || own.0 == Reach::Unknown);
-                chosen.for_each(|(_, own)| self.choose(own.1, open));
+                    .filter(|(place, part)| *place < most || part.0 == Reach::Unknown);
+                chosen.for_each(|(_, part)| self.choose(part.1, open));
             }
             Need::AtLeast(..) => {}
         }

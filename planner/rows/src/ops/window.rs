@@ -36,7 +36,7 @@ impl Partition {
     fn peers(&self, group: i64) -> Range<usize> {
         let start = |group: i64| {
             usize::try_from(group)
-                .map_or(0, |own| self.starts.get(own).copied().unwrap_or(self.rows.len()))
+                .map_or(0, |group| self.starts.get(group).copied().unwrap_or(self.rows.len()))
         };
         start(group)..start(group.saturating_add(1))
     }
@@ -44,7 +44,7 @@ impl Partition {
 
 /// A call, whose values are given by their places in a partition's rows.
 struct Call {
-    own: WindowCall,
+    called: WindowCall,
     types: Vec<PgType>,
     args: Range<usize>,
     filter: Option<usize>,
@@ -88,7 +88,7 @@ impl Call {
         while held.end < rows.end {
             let row = all.rows.row(held.end);
             let args = &row[self.args.clone()];
-            let is_ignored = self.own.ignores_nulls && args.first().is_some_and(Datum::is_null);
+            let is_ignored = self.called.ignores_nulls && args.first().is_some_and(Datum::is_null);
             if !is_ignored && self.filter.is_none_or(|place| row[place] == Datum::Bool(true)) {
                 ready!(folder.add(state, args, frame, cx))?;
             }
@@ -119,35 +119,40 @@ impl Call {
 
     /// Where one edge of the frame of a row lies: before its first row, or after its last.
     fn edge(&self, side: usize, all: &Partition, (at, group): (usize, usize)) -> SqlResult<usize> {
-        let (units, len) = (self.own.frame.units, all.rows.len());
+        let units = self.called.frame.units;
+        let len = all.rows.len();
         let end = |rows: Range<usize>| if side == 0 { rows.start } else { rows.end };
-        let (is_before, values) = match &self.own.frame.edges[side] {
+        let (is_before, values) = match &self.called.frame.edges[side] {
             Edge::Unbounded => return Ok(end(0..len)),
             Edge::Current if units == Units::Rows => return Ok(at + side),
             Edge::Current => return Ok(end(all.peers(group as i64))),
             Edge::Offset { is_before, values } => (*is_before, values),
         };
-        let own = &all.rows.row(at)[self.edges[side]..];
-        check_offset(&own[0], values[0].ty, units, ["starting", "ending"][side])?;
+        let offsets = &all.rows.row(at)[self.edges[side]..];
+        check_offset(&offsets[0], values[0].ty, units, ["starting", "ending"][side])?;
         let moved = |from: usize| {
-            own[0].int().map(|by| (from as i64).saturating_add(if is_before { -by } else { by }))
+            offsets[0]
+                .int()
+                .map(|by| (from as i64).saturating_add(if is_before { -by } else { by }))
         };
         match units {
             Units::Rows => Ok(moved(at + side)?.clamp(0, len as i64) as usize),
             Units::Groups => Ok(end(all.peers(moved(group)?))),
-            Units::Range if own[2].is_null() => Ok(end(all.peers(group as i64))),
+            Units::Range if offsets[2].is_null() => Ok(end(all.peers(group as i64))),
             Units::Range => {
                 let by = Comparator::of(values[2].ty, values[1].ty).unwrap_or(Comparator::Plain);
                 // Infinity minus an infinite offset admits every number.
-                let is_open = is_nan(&own[1], values[1].ty) && !is_nan(&own[2], values[2].ty);
+                let is_open =
+                    is_nan(&offsets[1], values[1].ty) && !is_nan(&offsets[2], values[2].ty);
                 let is_lower = (side == 0) != self.direction.descending;
                 let far = if is_lower { "-Infinity" } else { "Infinity" };
                 let far = is_open.then(|| from_text(far, values[1].ty)).transpose()?;
-                let edge = far.as_ref().unwrap_or(&own[1]);
-                let (mut low, mut high) = (0, len);
+                let edge = far.as_ref().unwrap_or(&offsets[1]);
+                let mut low = 0;
+                let mut high = len;
                 while low < high {
-                    let (middle, Direction { descending, nulls_first }) =
-                        (low.midpoint(high), self.direction);
+                    let middle = low.midpoint(high);
+                    let Direction { descending, nulls_first } = self.direction;
                     let order = match &all.rows.row(middle)[self.edges[side] + 2] {
                         Datum::Null => {
                             if nulls_first {
@@ -180,24 +185,24 @@ impl Call {
             let row = all.rows.row(place);
             let values = &row[self.args.clone()];
             let is_skipped = aggregates::skips_nulls(name) && values.iter().any(Datum::is_null)
-                || self.own.ignores_nulls && values.first().is_some_and(Datum::is_null);
+                || self.called.ignores_nulls && values.first().is_some_and(Datum::is_null);
             (!is_skipped && self.filter.is_none_or(|at| row[at] == Datum::Bool(true)))
                 .then_some(values)
         };
         let mut state = self.state.take().filter(|(_, held)| {
             // A distinct value cannot be removed: another row may still have it.
-            (held.start == frame.start || held.start < frame.start && !self.own.is_distinct)
+            (held.start == frame.start || held.start < frame.start && !self.called.is_distinct)
                 && (frame.start..=frame.end).contains(&held.end)
         });
         if let Some((accumulator, held)) = &mut state {
-            for own in (held.start..frame.start).filter_map(args) {
-                if !accumulator.remove(own)? {
+            for leaving in (held.start..frame.start).filter_map(args) {
+                if !accumulator.remove(leaving)? {
                     state = None;
                     break;
                 }
             }
         }
-        let new = if self.own.frame.edges[0] == Edge::Unbounded {
+        let new = if self.called.frame.edges[0] == Edge::Unbounded {
             aggregates::accumulator
         } else {
             aggregates::moving_accumulator
@@ -206,11 +211,12 @@ impl Call {
             self.seen.clear();
         }
         let (mut accumulator, held) = state
-            .unwrap_or_else(|| (new(name, &self.types, self.own.ty), frame.start..frame.start));
+            .unwrap_or_else(|| (new(name, &self.types, self.called.ty), frame.start..frame.start));
         for values in (held.end..frame.end).filter_map(args) {
             quorate_types::watchdog::step();
-            if self.own.is_distinct {
-                let (mut key, mut typed) = (Vec::new(), values.iter().zip(&self.types));
+            if self.called.is_distinct {
+                let mut key = Vec::new();
+                let mut typed = values.iter().zip(&self.types);
                 typed.try_for_each(|(value, ty)| append_key(value, *ty, &mut key))?;
                 if !self.seen.insert(key) {
                     continue;
@@ -223,16 +229,17 @@ impl Call {
 
     fn value(&mut self, all: &Partition, (at, group): (usize, usize)) -> SqlResult<Datum<'static>> {
         use WindowFunction as W;
-        if self.own.ignores_nulls && self.present.is_none() && !self.args.is_empty() {
+        if self.called.ignores_nulls && self.present.is_none() && !self.args.is_empty() {
             let has_value = |row: &usize| !all.rows.row(*row)[self.args.start].is_null();
             self.present = Some((0..all.rows.len()).filter(has_value).collect());
         }
-        let (len, peers, args) =
-            (all.rows.len(), all.peers(group as i64), &all.rows.row(at)[self.args.clone()]);
+        let len = all.rows.len();
+        let peers = all.peers(group as i64);
+        let args = &all.rows.row(at)[self.args.clone()];
         let count = |n: usize| Datum::Int(n as i64);
         let value_at = |place: usize| all.rows.row(place)[self.args.start].clone();
         let frame = || self.frame(all, (at, group));
-        Ok(match self.own.function {
+        Ok(match self.called.function {
             W::RowNumber => count(at + 1),
             W::Rank => count(peers.start + 1),
             W::DenseRank => count(group + 1),
@@ -244,7 +251,7 @@ impl Call {
             }
             W::Lag | W::Lead => {
                 let by = args.get(1).map_or(Ok(1), Datum::int)?
-                    * if self.own.function == W::Lag { -1 } else { 1 };
+                    * if self.called.function == W::Lag { -1 } else { 1 };
                 let place = match by.cmp(&0) {
                     Ordering::Less => self.nth_row(0..at, by),
                     Ordering::Equal => Some(at),
@@ -291,10 +298,10 @@ fn check_offset(offset: &Datum<'_>, ty: PgType, units: Units, side: &str) -> Sql
                 format!("frame {side} offset must not be null"),
             ));
         }
-        Datum::Int(own) => *own < 0,
-        Datum::Float8(own) => own.is_nan() || *own < 0.0,
-        Datum::Interval(own) => own.order() < 0,
-        own => exact(own, ty)?.sign().is_none_or(|sign| sign < 0),
+        Datum::Int(number) => *number < 0,
+        Datum::Float8(number) => number.is_nan() || *number < 0.0,
+        Datum::Interval(interval) => interval.order() < 0,
+        other => exact(other, ty)?.sign().is_none_or(|sign| sign < 0),
     };
     match units {
         _ if !is_invalid => Ok(()),
@@ -318,7 +325,8 @@ fn ntile(buckets: &Datum<'_>, at: usize, len: usize) -> SqlResult<Datum<'static>
             "argument of ntile must be greater than zero",
         ));
     };
-    let (size, larger) = (len / buckets, len % buckets);
+    let size = len / buckets;
+    let larger = len % buckets;
     let in_larger = larger * (size + 1);
     Ok(Datum::Int(
         1 + if at < in_larger { at / (size + 1) } else { larger + (at - in_larger) / size } as i64,
@@ -410,21 +418,26 @@ impl Builder<'_> {
         calls: &[(Col, WindowCall)],
     ) -> SqlResult<Boxed> {
         let mut columns = slots(&plan.inputs[0].live);
-        let (live, mut exprs) = (columns.len(), Vec::<Expr>::new());
+        let live = columns.len();
+        let mut exprs = Vec::<Expr>::new();
         let mut add = |more: Vec<Expr>| {
             let start = live + exprs.len();
             exprs.extend(more);
             start..live + exprs.len()
         };
-        let call = |(col, own): &(Col, WindowCall)| {
+        let call = |(col, call): &(Col, WindowCall)| {
             Ok(Call {
-                folder: own.fold.as_ref().map(|it| Folder::new(it, own.args.len())).transpose()?,
+                folder: call
+                    .fold
+                    .as_ref()
+                    .map(|fold| Folder::new(fold, call.args.len()))
+                    .transpose()?,
                 folded: None,
-                own: own.clone(),
-                types: own.args.iter().map(|arg| arg.ty.plain()).collect(),
-                args: add(own.args.iter().map(|arg| guarded(arg, own.filter.as_ref())).collect()),
-                filter: own.filter.as_ref().map(|filter| add(vec![filter.clone()]).start),
-                edges: own.frame.edges.each_ref().map(|edge| match edge {
+                called: call.clone(),
+                types: call.args.iter().map(|arg| arg.ty.plain()).collect(),
+                args: add(call.args.iter().map(|arg| guarded(arg, call.filter.as_ref())).collect()),
+                filter: call.filter.as_ref().map(|filter| add(vec![filter.clone()]).start),
+                edges: call.frame.edges.each_ref().map(|edge| match edge {
                     Edge::Offset { values, .. } => add(values.clone()).start,
                     _ => 0,
                 }),
@@ -441,7 +454,7 @@ impl Builder<'_> {
         let mut partition = values.split_off(exprs.len());
         let order = partition.split_off(window.partition.len());
         columns.extend(values.into_iter().map(|(slot, _)| slot));
-        let keys = [partition, order].map(|own| (own, Vec::new(), Vec::new()));
+        let keys = [partition, order].map(|slots| (slots, Vec::new(), Vec::new()));
         let (current, next) = Default::default();
         Ok(Box::new(Window {
             input,

@@ -37,12 +37,13 @@ struct Chooser<'a, 'e> {
 /// The cheapest scan of a table.
 pub(super) fn best_scan(table: &Table, conditions: &[Expr], setting: Setting<'_, '_>) -> Plan {
     let (estimator, known) = (setting.estimator, setting.estimator.table(table));
-    let size = known.map_or((UNKNOWN_ROWS, 1.0), |own| (own.rows, own.calls));
+    let size = known.map_or((UNKNOWN_ROWS, 1.0), |statistics| (statistics.rows, statistics.calls));
     let chooser = Chooser { finder: Finder::new(table, conditions, estimator), setting, size };
     let mut best = chooser.single_row().unwrap_or_else(|| {
-        let rows = (size.0 * estimator.share(conditions, &chooser.finder.own)).max(1.0);
+        let rows = (size.0 * estimator.share(conditions, &chooser.finder.defined)).max(1.0);
         let ordered = table.def.indexes.iter().flat_map(|index| chooser.through(index, rows));
-        let priced = ordered.chain(chooser.searching(rows)).map(|own| (chooser.price(&own), own));
+        let priced =
+            ordered.chain(chooser.searching(rows)).map(|plan| (chooser.price(&plan), plan));
         priced.min_by(|a, b| a.0.total_cmp(&b.0)).expect("the primary key can always be read").1
     });
     if let (Node::Scan(scan), Some(_)) = (&mut best.node, &table.def.partition_of) {
@@ -53,7 +54,7 @@ pub(super) fn best_scan(table: &Table, conditions: &[Expr], setting: Setting<'_,
 
 impl<'e> Chooser<'_, 'e> {
     fn price(&self, plan: &Plan) -> f64 {
-        let is_filtered = matches!(&plan.node, Node::Scan(own) if !own.filter.is_empty());
+        let is_filtered = matches!(&plan.node, Node::Scan(scan) if !scan.filter.is_empty());
         let want = self.setting.want;
         let want = if is_filtered { &want.before(1.0 / UNEVEN) } else { want };
         self.setting.estimator.price(plan.estimates(), want)
@@ -62,10 +63,10 @@ impl<'e> Chooser<'_, 'e> {
     /// `WHERE CURRENT OF` names the stored key itself.
     fn by_stored_key(&self) -> Option<Path<'e>> {
         let key = self.finder.table.key?;
-        let is_it = |own: &&Expr| {
-            own.kind == Kind::Compare(CompareOp::Eq) && own.args[0].as_column() == Some(key)
+        let is_it = |expr: &&Expr| {
+            expr.kind == Kind::Compare(CompareOp::Eq) && expr.args[0].as_column() == Some(key)
         };
-        let condition = self.finder.conditions.iter().map(|own| own.0).find(is_it)?;
+        let condition = self.finder.conditions.iter().map(|parsed| parsed.0).find(is_it)?;
         let keys = Keys { equal: vec![Equal::Key(condition.args[1].clone())], ..Keys::default() };
         Some(Path { keys: vec![keys], used: vec![(condition, true)], share: 0.0, pieces: 1.0 })
     }
@@ -74,7 +75,7 @@ impl<'e> Chooser<'_, 'e> {
     fn single_row(&self) -> Option<Plan> {
         let (finder, def) = (&self.finder, &self.finder.table.def);
         let is_key =
-            |own: &&IndexDef| own.id == IndexId::PRIMARY || own.unique && own.is_complete();
+            |index: &&IndexDef| index.id == IndexId::PRIMARY || index.unique && index.is_complete();
         let by_key = |index: &'e IndexDef| {
             let path = finder.plain_path(&finder.columns(index), &finder.conditions);
             let is_single = path.names_rows(index.columns.len())
@@ -98,7 +99,7 @@ impl<'e> Chooser<'_, 'e> {
             let narrows = is_primary || !path.used.is_empty() || !predicate.is_empty();
             let plan = (narrows || !self.setting.want.order.is_empty())
                 .then(|| self.plan(index, &predicate, (path, is_points), rows));
-            plan.filter(|own| narrows || own.ordered > 0)
+            plan.filter(|plan| narrows || plan.ordered > 0)
         };
         let paths = finder.paths(&finder.columns(index), &finder.conditions);
         let least_share = paths.iter().map(|path| path.share).fold(1.0, f64::min);
@@ -156,20 +157,20 @@ impl<'e> Chooser<'_, 'e> {
         rows: f64,
     ) -> Plan {
         let (finder, Setting { estimator, want, .. }) = (&self.finder, &self.setting);
-        let is_given = |own: &Expr| {
+        let is_given = |expr: &Expr| {
             !predicate.is_empty()
-                && !own.is_volatile()
-                && estimator.asker.is_implied(own, predicate)
+                && !expr.is_volatile()
+                && estimator.asker.is_implied(expr, predicate)
         };
         let filter = finder
             .conditions
             .iter()
-            .map(|own| own.0)
-            .filter(|own| !path.answers(own) && !is_given(own));
+            .map(|parsed| parsed.0)
+            .filter(|expr| !path.answers(expr) && !is_given(expr));
         let filter = filter.cloned().collect();
         let mut scan = self.scan(Access { index: index.id, keys: path.keys, is_points }, filter);
         let (ordered, buckets) = self.choose_order(index, &mut scan);
-        let share = path.share * estimator.share(predicate, &finder.own);
+        let share = path.share * estimator.share(predicate, &finder.defined);
         // A longer prefix wins over a shorter one even where both seem to find a single row.
         let read = match scan.access.is_selective() || !predicate.is_empty() {
             _ if is_points => path.pieces.max(1.0),
@@ -179,7 +180,7 @@ impl<'e> Chooser<'_, 'e> {
         let rows = rows.min(read);
         if let Some(wanted) = want.rows.filter(|_| ordered >= want.order.len()) {
             // A power of four does not change with each sample.
-            let rounded = |own: f64| 4_f64.powf(own.log(4.0).ceil());
+            let rounded = |rows: f64| 4_f64.powf(rows.log(4.0).ceil());
             let first = if scan.filter.is_empty() {
                 wanted
             } else {
@@ -206,7 +207,7 @@ impl<'e> Chooser<'_, 'e> {
     fn calls(&self, scan: &Scan, rounds: f64) -> Cost {
         let is_batched = self.setting.estimator.loops > 1.0
             && scan.is_plain()
-            && scan.exprs()[0].iter().any(|own| !own.columns().is_empty());
+            && scan.exprs()[0].iter().any(|expr| !expr.columns().is_empty());
         match is_batched {
             true => Cost { once: rounds * CALL, ..Cost::first(rounds * CALL / BATCH) },
             false => Cost::first(rounds * CALL),
@@ -218,7 +219,7 @@ impl<'e> Chooser<'_, 'e> {
         let access =
             Access { index: IndexId::PRIMARY, keys: vec![Keys::default()], is_points: false };
         let mut scan =
-            self.scan(access, finder.conditions.iter().map(|own| own.0.clone()).collect());
+            self.scan(access, finder.conditions.iter().map(|parsed| parsed.0.clone()).collect());
         let def = &finder.table.def;
         let order = if def.sharding.is_some() { &[] } else { &self.setting.want.order[..] };
         let Reading { ordered, reverse, .. } =

@@ -50,14 +50,16 @@ fn values_of<'e>(condition: &'e Expr, columns: &Cols) -> Option<Vec<&'e Expr>> {
 
 /// Whether a relation is a table under filters that its scan tests itself.
 pub(super) fn is_filtered_table(mut rel: &Rel) -> bool {
-    let is_correlated =
-        |part: &Expr| matches!(&part.kind, Kind::Subquery(it) if !it.outer_columns().is_empty());
+    let is_correlated = |part: &Expr| match &part.kind {
+        Kind::Subquery(subquery) => !subquery.outer_columns().is_empty(),
+        _ => false,
+    };
     loop {
         match &rel.op {
             Op::Table(_) => return true,
             Op::Barrier => {}
             Op::Filter(all)
-                if !all.iter().any(|it| it.is_volatile() || it.contains(&is_correlated)) => {}
+                if !all.iter().any(|expr| expr.is_volatile() || expr.contains(&is_correlated)) => {}
             _ => return false,
         }
         rel = &rel.inputs[0];
@@ -82,7 +84,7 @@ pub(super) fn push_through(input: Rel, conditions: Vec<Expr>) -> Rel {
         Op::Table(_) | Op::Barrier => push(input, conditions),
         // These reject no row, so the barrier can stand below them.
         Op::Compute(_) | Op::Sort(_) | Op::SetOperation(SetOperator::Append, ..) => {
-            input.inputs = input.inputs.into_iter().map(|it| it.then(Op::Barrier)).collect();
+            input.inputs = input.inputs.into_iter().map(|rel| rel.then(Op::Barrier)).collect();
             push(input, conditions)
         }
         _ if is_filtered_table(&input) => stop(input.then(Op::Barrier), conditions),

@@ -95,6 +95,6 @@ impl Want {
 
 /// The cost of sorting so many rows, of which only the first `kept` are needed.
 pub(super) fn sorting(rows: f64, kept: Option<f64>) -> f64 {
-    let kept = kept.map_or(rows, |own| own.min(rows));
+    let kept = kept.map_or(rows, |count| count.min(rows));
     rows * 0.5 + kept * (0.5 + 0.05 * kept.max(2.0).log2())
 }

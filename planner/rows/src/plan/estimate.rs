@@ -64,8 +64,8 @@ impl<'a> Estimator<'a> {
         rel.inputs.iter().for_each(|input| self.learn(input));
         let derived: Vec<(Col, &Expr)> = match &rel.op {
             Op::Table(table) => return self.learn_table(table),
-            Op::Aggregate { keys: own, .. } | Op::Compute(own) => {
-                own.iter().map(|(col, key)| (*col, key)).collect()
+            Op::Aggregate { keys: computed, .. } | Op::Compute(computed) => {
+                computed.iter().map(|(col, key)| (*col, key)).collect()
             }
             Op::SetOperation(SetOperator::Append, columns, lists) => {
                 columns.iter().copied().zip(lists.iter().flatten()).collect()
@@ -86,29 +86,36 @@ impl<'a> Estimator<'a> {
             self.bases.push(basis);
             known
         });
-        let rows = known.as_ref().map_or(UNKNOWN_ROWS, |own| own.rows);
+        let rows = known.as_ref().map_or(UNKNOWN_ROWS, |statistics| statistics.rows);
         let subject = |id: ColumnId, ty| {
             let is_key = |index: &IndexDef| {
                 (index.unique && index.predicate.is_none() || index.id == IndexId::PRIMARY)
                     && matches!(index.columns.as_slice(), [only] if only.column == id)
             };
-            let table = known.clone().filter(|own| own.columns.contains_key(&id));
+            let table = known.clone().filter(|statistics| statistics.columns.contains_key(&id));
             let sampled = table.map(|table| Sampled { table, id, ty });
-            let distinct = sampled.as_ref().map(|own| own.column().distinct);
+            let distinct = sampled.as_ref().map(|sampled| sampled.column().distinct);
             let inverted = def.indexes.iter().filter(|index| index.inverted.is_some());
-            let parts = inverted.flat_map(|index| &index.columns).filter(|own| own.column == id);
-            let scheme =
-                parts.filter_map(|own| Some(def.scheme(own)?.0)).min_by_key(|own| *own as u8);
+            let parts =
+                inverted.flat_map(|index| &index.columns).filter(|column| column.column == id);
+            let scheme = parts
+                .filter_map(|column| Some(def.scheme(column)?.0))
+                .min_by_key(|scheme| *scheme as u8);
             let distinct = def.indexes.iter().any(is_key).then_some(rows).or(distinct);
-            Subject { rows, distinct, sampled, scheme: scheme.filter(|own| *own != Scheme::Scalar) }
+            Subject {
+                rows,
+                distinct,
+                sampled,
+                scheme: scheme.filter(|scheme| *scheme != Scheme::Scalar),
+            }
         };
         for (place, col) in &table.columns {
             self.columns.insert(*col, subject(def.columns[*place].id, def.columns[*place].ty));
         }
         let mut parts: BTreeMap<Col, Vec<_>> = BTreeMap::new();
         for (id, part) in &table.parts {
-            if let (Some(first), Some(own)) = (part.columns().first(), def.part(*id)) {
-                parts.entry(*first).or_default().push((part.clone(), subject(*id, own.ty)));
+            if let (Some(first), Some(column)) = (part.columns().first(), def.part(*id)) {
+                parts.entry(*first).or_default().push((part.clone(), subject(*id, column.ty)));
             }
         }
         self.parts.append(&mut parts);
@@ -132,7 +139,7 @@ impl<'a> Estimator<'a> {
             return self.columns.get(&col);
         }
         let parts = self.parts.get(expr.columns().first()?)?;
-        parts.iter().find(|(part, _)| self.asker.is_part(expr, part)).map(|(_, own)| own)
+        parts.iter().find(|(part, _)| self.asker.is_part(expr, part)).map(|(_, subject)| subject)
     }
 
     fn sampled(&self, expr: &Expr) -> Option<&Sampled> {
@@ -144,16 +151,16 @@ impl<'a> Estimator<'a> {
         let columns = expr.columns();
         let only =
             columns.first().filter(|_| columns.len() == 1).and_then(|col| self.columns.get(col));
-        match self.subject(expr).and_then(|own| own.distinct) {
+        match self.subject(expr).and_then(|subject| subject.distinct) {
             Some(distinct) => distinct.max(1.0),
             None if expr.ty == PgType::Bool => 2.0,
             None if expr.as_const().is_some() => 1.0,
-            None => only.and_then(|own| own.distinct).unwrap_or(1.0 / FEW).max(1.0),
+            None => only.and_then(|subject| subject.distinct).unwrap_or(1.0 / FEW).max(1.0),
         }
     }
 
     fn nulls(&self, expr: &Expr) -> Option<f64> {
-        self.sampled(expr).map(|own| own.column().nulls)
+        self.sampled(expr).map(|sampled| sampled.column().nulls)
     }
 
     /// The share of rows in which an expression has a value that is not known yet.
@@ -174,18 +181,20 @@ impl<'a> Estimator<'a> {
     /// The share of pairs of rows for which some equalities between two relations hold. Several
     /// columns of a foreign key together find one row, not a fraction of one.
     pub fn joining(&self, equalities: &[&Expr]) -> f64 {
-        let each =
-            || equalities.iter().map(|own| self.equal(&own.args[0]).min(self.equal(&own.args[1])));
-        let sides = equalities.iter().flat_map(|own| &own.args);
-        let rows = sides.filter_map(|own| Some(self.subject(own)?.rows)).fold(f64::MAX, f64::min);
+        let each = || {
+            equalities.iter().map(|expr| self.equal(&expr.args[0]).min(self.equal(&expr.args[1])))
+        };
+        let sides = equalities.iter().flat_map(|expr| &expr.args);
+        let rows = sides.filter_map(|expr| Some(self.subject(expr)?.rows)).fold(f64::MAX, f64::min);
         each().product::<f64>().max(each().fold(1.0 / rows.max(1.0), f64::min))
     }
 
     /// The share of rows for which all conditions hold. The rows have the columns `own`.
-    pub fn share<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>, own: &Cols) -> f64 {
-        let (mut ranges, mut share) = (Vec::<(&Expr, Vec<_>)>::new(), 1.0);
+    pub fn share<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>, defined: &Cols) -> f64 {
+        let mut ranges = Vec::<(&Expr, Vec<_>)>::new();
+        let mut share = 1.0;
         for condition in conditions {
-            let (subject, restriction) = restrictions::of(condition, own);
+            let (subject, restriction) = restrictions::of(condition, defined);
             let inner = under_cast(subject).filter(|_| self.subject(subject).is_none());
             let bounds = restriction.bounds().into_iter();
             let bounds: Vec<_> = bounds
@@ -195,7 +204,9 @@ impl<'a> Estimator<'a> {
                 || inner.is_some() && !bounds.is_empty();
             let subject_of_range = inner.unwrap_or(subject);
             match ranges.iter_mut().find(|(known, _)| *known == subject_of_range) {
-                _ if !is_range => share *= self.share_of(condition, (subject, restriction), own),
+                _ if !is_range => {
+                    share *= self.share_of(condition, (subject, restriction), defined)
+                }
                 Some((_, known)) => known.extend(bounds),
                 None => ranges.push((subject_of_range, bounds)),
             }
@@ -208,30 +219,32 @@ impl<'a> Estimator<'a> {
     }
 
     fn range(&self, subject: &Expr, bounds: Vec<(usize, Expr, bool)>) -> f64 {
-        let guess = if bounds.iter().all(|own| own.0 == bounds[0].0) { BOUNDED } else { FEW };
-        let sampled = self.sampled(subject).filter(|own| quorate_types::keyenc::can_be_key(own.ty));
-        sampled.and_then(|own| self.asker.share(own, Test::Range(bounds))).unwrap_or(guess)
+        let guess = if bounds.iter().all(|bound| bound.0 == bounds[0].0) { BOUNDED } else { FEW };
+        let sampled =
+            self.sampled(subject).filter(|sampled| quorate_types::keyenc::can_be_key(sampled.ty));
+        sampled.and_then(|sampled| self.asker.share(sampled, Test::Range(bounds))).unwrap_or(guess)
     }
 
     /// The share of rows that an inverted index finds for a condition; `None` if there is no index.
-    pub fn found(&self, condition: &Expr, own: &Cols) -> Option<f64> {
+    pub fn found(&self, condition: &Expr, defined: &Cols) -> Option<f64> {
         let (subject, relation, value) =
-            restrictions::relation(condition, own, |expr| self.subject(expr)?.scheme)?;
+            restrictions::relation(condition, defined, |expr| self.subject(expr)?.scheme)?;
         let Subject { sampled, scheme, .. } = self.subject(subject)?;
         let test = Test::Terms((*scheme)?, relation, value.clone());
-        Some(sampled.as_ref().and_then(|own| self.asker.share(own, test)).unwrap_or(FEW))
+        Some(sampled.as_ref().and_then(|sampled| self.asker.share(sampled, test)).unwrap_or(FEW))
     }
 
     /// The share of rows whose text begins as a pattern's matches do.
     pub fn starting(&self, subject: &Expr, restriction: Restriction<'_>) -> f64 {
         let Restriction::Prefix(syntax, pattern) = restriction else { return 1.0 };
-        let sampled =
-            self.sampled(subject).filter(|own| Comparator::of(own.ty, pattern.ty).is_some());
-        let known =
-            sampled.and_then(|own| self.asker.share(own, Test::Prefix(syntax, pattern.clone())));
-        let is_open = pattern
-            .as_const()
-            .is_some_and(|own| own.bytes().is_ok_and(|own| syntax.prefix(own).is_empty()));
+        let sampled = self
+            .sampled(subject)
+            .filter(|sampled| Comparator::of(sampled.ty, pattern.ty).is_some());
+        let known = sampled
+            .and_then(|sampled| self.asker.share(sampled, Test::Prefix(syntax, pattern.clone())));
+        let is_open = pattern.as_const().is_some_and(|value| {
+            value.bytes().is_ok_and(|pattern_bytes| syntax.prefix(pattern_bytes).is_empty())
+        });
         known.unwrap_or(if is_open { 1.0 } else { FEW })
     }
 
@@ -240,11 +253,14 @@ impl<'a> Estimator<'a> {
         &self,
         condition: &Expr,
         (subject, restriction): (&Expr, Restriction<'_>),
-        own: &Cols,
+        defined: &Cols,
     ) -> f64 {
         // Unless some values are much more frequent than others, it is not worth asking for them.
         let skewed = |test: &dyn Fn() -> Test| {
-            self.asker.share(self.sampled(subject).filter(|own| own.column().is_skewed())?, test())
+            self.asker.share(
+                self.sampled(subject).filter(|sampled| sampled.column().is_skewed())?,
+                test(),
+            )
         };
         match restriction {
             Restriction::Values(values) => skewed(&|| Test::Values(values.to_vec()))
@@ -256,35 +272,37 @@ impl<'a> Estimator<'a> {
             Restriction::Prefix(..) => {
                 let share = self
                     .starting(subject, restriction)
-                    .min(self.found(condition, own).unwrap_or(1.0));
+                    .min(self.found(condition, defined).unwrap_or(1.0));
                 if share > 0.9 { MATCHING } else { share }
             }
-            Restriction::Truth(truth) if let Some(own) = self.sampled(subject) => {
-                self.asker.share(own, Test::Values(vec![Expr::boolean(truth)])).unwrap_or(0.5)
+            Restriction::Truth(truth) if let Some(sampled) = self.sampled(subject) => {
+                self.asker.share(sampled, Test::Values(vec![Expr::boolean(truth)])).unwrap_or(0.5)
             }
-            Restriction::Truth(false) => 1.0 - self.share([subject], own),
-            Restriction::Truth(true) if subject != condition => self.share([subject], own),
-            _ => self.share_of_other(condition, own),
+            Restriction::Truth(false) => 1.0 - self.share([subject], defined),
+            Restriction::Truth(true) if subject != condition => self.share([subject], defined),
+            _ => self.share_of_other(condition, defined),
         }
         .min(1.0)
     }
 
-    fn share_of_other(&self, condition: &Expr, own: &Cols) -> f64 {
+    fn share_of_other(&self, condition: &Expr, defined: &Cols) -> f64 {
         let args = condition.args.as_slice();
         let equal = || {
-            let sides = args.iter().filter(|side| reads_any(side, own));
+            let sides = args.iter().filter(|side| reads_any(side, defined));
             sides.map(|side| self.equal(side)).reduce(f64::min).unwrap_or(1.0)
         };
         match &condition.kind {
             Kind::Const(value) => f64::from(*value == Datum::Bool(true)),
-            Kind::And => self.share(args, own),
-            Kind::Or => 1.0 - args.iter().map(|arg| 1.0 - self.share([arg], own)).product::<f64>(),
+            Kind::And => self.share(args, defined),
+            Kind::Or => {
+                1.0 - args.iter().map(|arg| 1.0 - self.share([arg], defined)).product::<f64>()
+            }
             Kind::Compare(CompareOp::Eq) | Kind::Same => equal(),
             Kind::Compare(CompareOp::Ne) => {
-                1.0 - self.share([&Expr::test(Kind::Compare(CompareOp::Eq), args)], own)
+                1.0 - self.share([&Expr::test(Kind::Compare(CompareOp::Eq), args)], defined)
             }
             Kind::Column(_) => 0.5,
-            _ => self.found(condition, own).unwrap_or(SOME),
+            _ => self.found(condition, defined).unwrap_or(SOME),
         }
     }
 

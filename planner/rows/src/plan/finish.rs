@@ -41,9 +41,9 @@ impl Planning<'_> {
         let Bound { leases, body, ctes, writes, columns, params, calls, .. } = bound;
         let (mut planner, mut queries) = (Planner::new(self, values), Vec::new());
         for query in ctes {
-            let own = query.map(|query| planner.selection(query)).transpose()?;
-            planner.cte_rows.push(own.as_ref().map(|own| own.plan.rows));
-            queries.push(own);
+            let selection = query.map(|query| planner.selection(query)).transpose()?;
+            planner.cte_rows.push(selection.as_ref().map(|selection| selection.plan.rows));
+            queries.push(selection);
         }
         let writes = writes.into_iter().map(|(id, modify)| Ok((id, planner.change(modify)?)));
         let writes = writes.collect::<SqlResult<_>>()?;
@@ -62,7 +62,7 @@ impl Planning<'_> {
             engine: self.engine.filter(|_| self.placement != Placement::Rows).cloned(),
             placement: self.placement,
             bases: planner.estimator.bases,
-            usage: self.statistics.map(|it| it.usage().clone()).unwrap_or_default(),
+            usage: self.statistics.map(|statistics| statistics.usage().clone()).unwrap_or_default(),
             subplans: planner.subplans,
             columns,
         };
@@ -73,7 +73,7 @@ impl Planning<'_> {
 impl Plan {
     /// The rows that the plan is expected to produce before its reader stops.
     fn produced(&self) -> f64 {
-        self.taken.map_or(self.rows, |own| own.min(self.rows))
+        self.taken.map_or(self.rows, |taken| taken.min(self.rows))
     }
 }
 
@@ -162,9 +162,9 @@ impl Planner<'_> {
         places.iter().for_each(|place| collect(&mut self.subplans[*place].plan));
         if !scans.is_empty() {
             self.aheads += scans.len();
-            let own =
+            let inner =
                 std::mem::replace(input, Plan::new(Node::Gate(Vec::new()), Vec::new(), 0.0, 0.0));
-            *input = own.then(Node::ReadAhead(scans), 1.0);
+            *input = inner.then(Node::ReadAhead(scans), 1.0);
         }
     }
 
@@ -179,11 +179,11 @@ impl Planner<'_> {
     #[recursive::recursive]
     fn plan_subqueries_in(&mut self, expr: &mut Expr, rows: f64, places: &mut Vec<usize>) {
         expr.args.iter_mut().for_each(|arg| self.plan_subqueries_in(arg, rows, places));
-        let Kind::Subquery(own) = &mut expr.kind else { return };
+        let Kind::Subquery(subquery) = &mut expr.kind else { return };
         let (outer, is_volatile) =
-            (own.outer_columns(), own.rel.is_volatile() || own.value.is_volatile());
+            (subquery.outer_columns(), subquery.rel.is_volatile() || subquery.value.is_volatile());
         let (kind, rel, value) =
-            (own.kind, std::mem::take(&mut own.rel), std::mem::take(&mut own.value));
+            (subquery.kind, std::mem::take(&mut subquery.rel), std::mem::take(&mut subquery.value));
         let (probes, mut values) = match kind == SubqueryKind::Any && outer.is_empty() {
             true => sides_of(value),
             false => (Vec::new(), vec![value]),
@@ -287,12 +287,12 @@ fn mark_aheads(
     first: usize,
     scans: &mut Vec<Arc<Scan>>,
 ) {
-    let is_known = |own: &&Expr| {
-        let has_operand = own.contains(&|part| matches!(part.kind, Kind::Operand(..)));
-        own.columns().is_disjoint(inner)
-            && !own.has_subquery()
+    let is_known = |expr: &&Expr| {
+        let has_operand = expr.contains(&|part| matches!(part.kind, Kind::Operand(..)));
+        expr.columns().is_disjoint(inner)
+            && !expr.has_subquery()
             && !has_operand
-            && !own.is_volatile()
+            && !expr.is_volatile()
     };
     let inputs = match &mut plan.node {
         Node::Scan(scan) => {
@@ -303,7 +303,7 @@ fn mark_aheads(
             }
             return;
         }
-        Node::Batch(own) => std::slice::from_mut(Arc::make_mut(own)),
+        Node::Batch(batch) => std::slice::from_mut(Arc::make_mut(batch)),
         Node::Lookup(_) => &mut plan.inputs[..1],
         _ => &mut plan.inputs[..],
     };
@@ -352,12 +352,15 @@ fn kept(plan: Plan) -> Plan {
 /// The lock on the rows that a command changes.
 fn write_lock(modify: &Modify) -> (Expr, RowLock) {
     let changing = || {
-        modify.actions.iter().filter(|own| matches!(own.effect, Effect::Update | Effect::Delete))
+        modify
+            .actions
+            .iter()
+            .filter(|action| matches!(action.effect, Effect::Update | Effect::Delete))
     };
     let strength = changing().map(strength_of).max();
     let (key, applies) = (
         Expr::column(modify.key, PgType::Bytea),
-        Expr::any(changing().map(|own| own.condition.clone()).collect()),
+        Expr::any(changing().map(|action| action.condition.clone()).collect()),
     );
     let key =
         match applies == Expr::boolean(true) || applies.is_volatile() || applies.has_subquery() {

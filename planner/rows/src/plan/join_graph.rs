@@ -73,11 +73,11 @@ impl Graph {
         let (mut sides, mut keyed) = (self.reading(&expr.columns()), 0);
         if expr.kind == Kind::Compare(CompareOp::Eq) && !has_subquery {
             let [a, b] = [0, 1].map(|at| self.reading(&expr.args[at].columns()));
-            let keys = [a, b].into_iter().filter(|own| own.count_ones() == 1 && a & b == 0);
+            let keys = [a, b].into_iter().filter(|sides| sides.count_ones() == 1 && a & b == 0);
             keyed = keys.sum();
         }
         let is_outer =
-            |at: u32| self.sides.get(at as usize).is_some_and(|own| own.kind != JoinKind::Inner);
+            |at: u32| self.sides.get(at as usize).is_some_and(|side| side.kind != JoinKind::Inner);
         match *owner {
             Some(owner) => {
                 self.sides[owner].requires |= sides & !(1 << owner);
@@ -134,7 +134,7 @@ impl Graph {
     }
 
     fn add(&mut self, mut rel: Rel, budget: &mut u32) {
-        let splits = |own: &Rel| *budget > 0 && matches!(own.op, Op::Join(..)) && !is_fixed(own);
+        let splits = |rel: &Rel| *budget > 0 && matches!(rel.op, Op::Join(..)) && !is_fixed(rel);
         match &rel.op {
             Op::Filter(all) if splits(&rel.inputs[0]) && are_movable(all, &rel.inputs[0]) => {
                 let all = all.clone();
@@ -149,8 +149,8 @@ impl Graph {
 
 /// A condition that reads none of a relation's columns gates it, and stays.
 fn are_movable(conditions: &[Expr], rel: &Rel) -> bool {
-    let own = rel.defined();
-    conditions.iter().all(|one| !one.is_volatile() && reads_any(one, &own))
+    let defined = rel.defined();
+    conditions.iter().all(|one| !one.is_volatile() && reads_any(one, &defined))
 }
 
 /// Whether a join must see exactly the left rows that the query gives it.

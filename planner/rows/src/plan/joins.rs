@@ -13,8 +13,7 @@ use quorate_types::order::Comparator;
 use super::cost::{BATCH, BUILD, Cost, WORK, Want};
 use super::join_graph::{Condition, Graph, Set};
 use super::physical::Planner;
-use super::pushdown::parses_text;
-use super::pushdown::{push, reads_any};
+use super::pushdown::{parses_text, push, reads_any};
 use super::{Lookup, Node, Plan};
 
 /// The plans of one size that are kept: in a join of up to so many relations, and in a larger one.
@@ -28,24 +27,25 @@ const LATERAL_LOOPS: f64 = 16.0;
 const LOOKUPS_MAX: [u64; 2] = [1024, 128];
 
 /// Splits conditions into the keys of a hash table over the columns `own`, and the rest.
-fn hash_keys(conditions: &[Expr], own: &Cols) -> (Vec<[Expr; 2]>, Vec<Expr>) {
-    let (mut keys, mut rest) = (Vec::new(), Vec::new());
-    let is_inner = |side: &Expr| reads_any(side, own) && side.columns().is_subset(own);
+fn hash_keys(conditions: &[Expr], defined: &Cols) -> (Vec<[Expr; 2]>, Vec<Expr>) {
+    let mut keys = Vec::new();
+    let mut rest = Vec::new();
+    let is_inner = |side: &Expr| reads_any(side, defined) && side.columns().is_subset(defined);
     for condition in conditions {
         let pair = match (&condition.kind, condition.args.as_slice()) {
             (Kind::Compare(CompareOp::Eq), [a, b]) if !condition.is_volatile() => [[a, b], [b, a]]
                 .into_iter()
-                .find(|[inner, outer]| is_inner(inner) && !reads_any(outer, own)),
+                .find(|[inner, outer]| is_inner(inner) && !reads_any(outer, defined)),
             _ => None,
         };
         match pair {
             Some([a, b]) if matches!(Comparator::of(a.ty, b.ty), Some(Comparator::Numbers(..))) => {
-                let number = |own: &Expr| match own.ty {
-                    PgType::Numeric(None) => own.clone(),
+                let number = |expr: &Expr| match expr.ty {
+                    PgType::Numeric(None) => expr.clone(),
                     _ => Expr::new(
                         Kind::Cast { is_explicit: false },
                         PgType::Numeric(None),
-                        vec![own.clone()],
+                        vec![expr.clone()],
                     ),
                 };
                 keys.push([number(a), number(b)]);
@@ -69,11 +69,12 @@ fn probes_by(plan: &Plan, outer: &Cols) -> bool {
 
 /// The cost of building a hash table, which is kept unless its rows depend on outer values.
 fn building(whole: &Plan, is_kept: bool) -> Cost {
-    let (once, own) = (whole.cost.once, whole.cost.total + whole.rows * BUILD);
+    let once = whole.cost.once;
+    let build_cost = whole.cost.total + whole.rows * BUILD;
     if is_kept {
-        Cost { once: once + own, ..Cost::default() }
+        Cost { once: once + build_cost, ..Cost::default() }
     } else {
-        Cost { once, ..Cost::first(own) }
+        Cost { once, ..Cost::first(build_cost) }
     }
 }
 
@@ -127,27 +128,27 @@ impl Planner<'_> {
     /// A filter that reads outer columns, in a relation that runs many times. It runs for each
     /// outer row through an index, unless it is cheaper to hash all rows once.
     pub(super) fn correlated(&mut self, input: Rel, conditions: Vec<Expr>, want: &Want) -> Plan {
-        let own = input.defined();
-        let outer: Cols = &conditions.iter().flat_map(Expr::columns).collect() - &own;
+        let defined = input.defined();
+        let outer: Cols = &conditions.iter().flat_map(Expr::columns).collect() - &defined;
         let (varying, fixed): (Vec<Expr>, Vec<Expr>) =
             conditions.iter().cloned().partition(|one| reads_any(one, &outer) || one.is_volatile());
         // A cast that may fail is no key if there are others. It waits for the rows that they find.
         let safe: Vec<Expr> =
-            varying.iter().filter(|one| !parses_text(one, &own)).cloned().collect();
-        let (keys, rest) = match hash_keys(&safe, &own) {
+            varying.iter().filter(|one| !parses_text(one, &defined)).cloned().collect();
+        let (keys, rest) = match hash_keys(&safe, &defined) {
             (keys, _) if !keys.is_empty() && safe.len() < varying.len() => (keys, varying),
-            _ => hash_keys(&varying, &own),
+            _ => hash_keys(&varying, &defined),
         };
         if keys.is_empty() || input.is_volatile() {
             return self.plain_filter(input, conditions, want);
         }
         let direct = matches!(input.op, Op::Table(_) | Op::System(..))
             .then(|| self.plain_filter(input.clone(), conditions, want));
-        let direct = match direct.filter(|own| probes_by(own, &outer)) {
-            Some(own) if self.is_probing => return own,
+        let direct = match direct.filter(|plan| probes_by(plan, &outer)) {
+            Some(probe) if self.is_probing => return probe,
             direct => direct,
         };
-        let share = self.estimator.share(&rest, &own);
+        let share = self.estimator.share(&rest, &defined);
         let whole =
             self.repeated(1.0, |planner| planner.plain_filter(input, fixed, &Want::default()));
         let mut hashed = self.hashed(whole, keys, 1);
@@ -155,8 +156,9 @@ impl Planner<'_> {
             hashed = hashed.then(Node::Op(Op::Filter(rest)), share);
         }
         // Hashing costs a whole scan even if far fewer outer rows come than were expected.
-        let is_cheaper =
-            |own: &Plan| !own.is_known || self.price(own, want) < 2.0 * self.price(&hashed, want);
+        let is_cheaper = |plan: &Plan| {
+            !plan.is_known || self.price(plan, want) < 2.0 * self.price(&hashed, want)
+        };
         direct.filter(is_cheaper).unwrap_or(hashed)
     }
 
@@ -165,13 +167,14 @@ impl Planner<'_> {
         let Op::Join(JoinKind::Full, on) = &rel.op else {
             return Search::new(self, Graph::new(rel, conditions)).best(want);
         };
-        let (own, (keys, rest)) = (rel.defined(), hash_keys(on, &rel.inputs[1].defined()));
-        let share = self.estimator.share(on, &own);
+        let defined = rel.defined();
+        let (keys, rest) = hash_keys(on, &rel.inputs[1].defined());
+        let share = self.estimator.share(on, &defined);
         let [left, right] = [(); 2].map(|()| self.plan(rel.inputs.remove(0), &Want::default()));
         let rows = (left.rows * right.rows * share).max(left.rows).max(right.rows);
         let inputs = vec![left, self.hashed(right, keys, 0)];
         let plan = Plan::new(Node::Op(Op::Join(JoinKind::Full, rest)), inputs, rows, rows * WORK);
-        let share = self.estimator.share(&conditions, &own);
+        let share = self.estimator.share(&conditions, &defined);
         if conditions.is_empty() {
             plan
         } else {
@@ -196,16 +199,16 @@ impl<'p, 'a> Search<'p, 'a> {
             wholes.push(whole);
         }
         let all: Cols = graph.sides.iter().flat_map(|side| side.columns.iter().copied()).collect();
-        let share = |(place, own): (usize, &Condition)| {
-            if own.keyed == 0 || own.sides.count_ones() != 2 {
-                return planner.estimator.share([&own.expr], &all);
+        let share = |(place, condition): (usize, &Condition)| {
+            if condition.keyed == 0 || condition.sides.count_ones() != 2 {
+                return planner.estimator.share([&condition.expr], &all);
             }
             // The first equality between two relations stands for all of them.
             let is_alike = |other: &&Condition| {
-                other.keyed != 0 && (other.sides, other.owner) == (own.sides, own.owner)
+                other.keyed != 0 && (other.sides, other.owner) == (condition.sides, condition.owner)
             };
             let alike: Vec<&Expr> =
-                graph.conditions.iter().filter(is_alike).map(|own| &own.expr).collect();
+                graph.conditions.iter().filter(is_alike).map(|alike| &alike.expr).collect();
             let is_first = !graph.conditions[..place].iter().any(|other| is_alike(&other));
             if is_first { planner.estimator.joining(&alike) } else { 1.0 }
         };
@@ -218,20 +221,24 @@ impl<'p, 'a> Search<'p, 'a> {
     }
 
     fn start(&mut self, side: usize, plan: Plan) -> Partial {
-        let ((cost, rows, ordered), start) = (plan.estimates(), self.starts.len());
+        let (cost, rows, ordered) = plan.estimates();
+        let start = self.starts.len();
         self.starts.push(plan);
         Partial { start, steps: Vec::new(), set: 1 << side, rows, cost, ordered }
     }
 
     /// The plans with which the join can begin at a relation. `rows` are those of the whole join.
     fn starts_at(&mut self, place: usize, want: &Want, rows: f64) -> Vec<Plan> {
-        let (side, whole) =
-            (&self.graph.sides[place], Plan { ordered: 0, ..self.wholes[place].clone() });
+        let side = &self.graph.sides[place];
+        let whole = Plan { ordered: 0, ..self.wholes[place].clone() };
         if side.kind == JoinKind::Semi && side.lateral == 0 {
             // With each key only once, a semi join is an inner join.
-            let own = self.graph.conditions.iter().filter(|own| own.owner == Some(place));
-            let (keys, rest) =
-                hash_keys(&Vec::from_iter(own.map(|own| own.expr.clone())), &side.columns);
+            let of_side =
+                self.graph.conditions.iter().filter(|condition| condition.owner == Some(place));
+            let (keys, rest) = hash_keys(
+                &Vec::from_iter(of_side.map(|condition| condition.expr.clone())),
+                &side.columns,
+            );
             let keys: Vec<Expr> = keys.into_iter().map(|[inner, _]| inner).collect();
             let share = self.planner.estimator.groups(&keys, whole.rows) / whole.rows;
             let is_keyed = !keys.is_empty() && rest.is_empty() && side.requires != 0;
@@ -248,7 +255,8 @@ impl<'p, 'a> Search<'p, 'a> {
                 && !key.expr.has_subquery()
         };
         let order: Vec<SortKey> = want.order.iter().take_while(is_own).cloned().collect();
-        let (count, own) = (order.len(), Want { order, ..want.before(rows / whole.rows) });
+        let count = order.len();
+        let ordered_want = Want { order, ..want.before(rows / whole.rows) };
         let helps = match want.rows {
             Some(_) => count > 0 || want.order.is_empty(),
             None => count > 0 && count == want.order.len(),
@@ -256,10 +264,10 @@ impl<'p, 'a> Search<'p, 'a> {
         if !helps || !self.planner.may_try(&side.rel) {
             return vec![whole];
         }
-        let mut plan = self.planner.plan(side.rel.clone(), &own);
+        let mut plan = self.planner.plan(side.rel.clone(), &ordered_want);
         if want.rows.is_some() && plan.ordered == 0 {
             // Sorting first saves the joins of the rows that are not taken.
-            plan = plan.sorted(own);
+            plan = plan.sorted(ordered_want);
         }
         vec![Plan { ordered: plan.ordered.min(count), ..plan }, whole]
     }
@@ -275,17 +283,17 @@ impl<'p, 'a> Search<'p, 'a> {
             }
         }
         for size in 1..=count {
-            let price = |own: &Partial| {
-                let rest = if size < count { own.rows * WORK } else { 0.0 };
+            let price = |partial: &Partial| {
+                let rest = if size < count { partial.rows * WORK } else { 0.0 };
                 self.planner
                     .estimator
-                    .price((own.cost + Cost::spread(rest), rows, own.ordered), want)
+                    .price((partial.cost + Cost::spread(rest), rows, partial.ordered), want)
             };
             let mut priced: Vec<(f64, Partial)> =
-                partials.drain(..).map(|own| (price(&own), own)).collect();
+                partials.drain(..).map(|partial| (price(&partial), partial)).collect();
             priced.sort_by(|a, b| a.0.total_cmp(&b.0));
             let mut seen = std::collections::HashSet::new();
-            priced.retain(|(_, own)| seen.insert((own.set, own.ordered)));
+            priced.retain(|(_, partial)| seen.insert((partial.set, partial.ordered)));
             priced.truncate(if count <= KEPT_MAX.0 { KEPT_MAX.1 } else { KEPT_MAX.2 });
             if size == count {
                 return self.built(&priced[0].1, rows, want);
@@ -307,10 +315,12 @@ impl<'p, 'a> Search<'p, 'a> {
             partial.set >> side & 1 == 0 && sides[*side].requires & !partial.set == 0
         };
         let is_connected = |side: &usize| {
-            let joins = |own: Set| {
-                own >> side & 1 == 1 && own & partial.set != 0 && own & !partial.set == 1 << side
+            let joins = |sides: Set| {
+                sides >> side & 1 == 1
+                    && sides & partial.set != 0
+                    && sides & !partial.set == 1 << side
             };
-            sides[*side].requires != 0 || conditions.iter().any(|own| joins(own.sides))
+            sides[*side].requires != 0 || conditions.iter().any(|condition| joins(condition.sides))
         };
         let mut ready: Vec<usize> = (0..sides.len()).filter(is_ready).collect();
         if ready.iter().any(is_connected) {
@@ -321,14 +331,16 @@ impl<'p, 'a> Search<'p, 'a> {
 
     /// Whether a relation's plan can test a condition itself.
     fn is_probing(&self, side: usize, place: usize) -> bool {
-        let (own, columns) = (&self.graph.conditions[place].expr, &self.graph.sides[side].columns);
+        let condition = &self.graph.conditions[place].expr;
+        let columns = &self.graph.sides[side].columns;
         let is_inner = |part: &Expr| match &part.kind {
-            Kind::Subquery(own) => {
-                own.kind != SubqueryKind::Scalar || !own.outer_columns().is_disjoint(columns)
+            Kind::Subquery(subquery) => {
+                subquery.kind != SubqueryKind::Scalar
+                    || !subquery.outer_columns().is_disjoint(columns)
             }
             _ => false,
         };
-        !own.is_volatile() && !own.contains(&is_inner)
+        !condition.is_volatile() && !condition.contains(&is_inner)
     }
 
     /// The plan of a relation with join conditions, if they reach an index.
@@ -336,14 +348,17 @@ impl<'p, 'a> Search<'p, 'a> {
         let key = (side, on.to_vec());
         if !self.probes.contains_key(&key) {
             let places: Vec<usize> =
-                on.iter().copied().filter(|own| self.is_probing(side, *own)).collect();
-            let (own, conditions) = (&self.graph.sides[side], self.exprs(&places));
-            let left = &conditions.iter().flat_map(Expr::columns).collect() - &own.columns;
-            let is_worth =
-                !places.is_empty() && !own.rel.is_volatile() && self.planner.may_try(&own.rel);
-            let want = if places.len() == on.len() { wanted_of(own.kind) } else { Want::default() };
+                on.iter().copied().filter(|place| self.is_probing(side, *place)).collect();
+            let joined = &self.graph.sides[side];
+            let conditions = self.exprs(&places);
+            let left = &conditions.iter().flat_map(Expr::columns).collect() - &joined.columns;
+            let is_worth = !places.is_empty()
+                && !joined.rel.is_volatile()
+                && self.planner.may_try(&joined.rel);
+            let want =
+                if places.len() == on.len() { wanted_of(joined.kind) } else { Want::default() };
             let plan = is_worth.then(|| {
-                let rel = push(own.rel.clone(), conditions);
+                let rel = push(joined.rel.clone(), conditions);
                 let before = std::mem::replace(&mut self.planner.is_probing, true);
                 let plan = self.planner.repeated(BATCH, |planner| planner.plan(rel, &want));
                 self.planner.is_probing = before;
@@ -356,8 +371,9 @@ impl<'p, 'a> Search<'p, 'a> {
 
     /// A plan with one more relation.
     fn extended(&mut self, partial: &Partial, side: usize) -> Partial {
-        let (set, kind, count) =
-            (partial.set | 1 << side, self.graph.sides[side].kind, partial.rows);
+        let set = partial.set | 1 << side;
+        let kind = self.graph.sides[side].kind;
+        let count = partial.rows;
         let conditions = &self.graph.conditions;
         let is_new = |place: &usize| {
             conditions[*place].sides & !set == 0 && conditions[*place].sides & !partial.set != 0
@@ -369,9 +385,10 @@ impl<'p, 'a> Search<'p, 'a> {
         let (on, after): (Vec<usize>, Vec<usize>) =
             (0..conditions.len()).filter(is_new).partition(is_own);
         let share = |places: &mut dyn Iterator<Item = &usize>| {
-            places.map(|own| self.shares[*own]).product::<f64>()
+            places.map(|place| self.shares[*place]).product::<f64>()
         };
-        let (whole, own) = (&self.wholes[side], &self.graph.sides[side]);
+        let whole = &self.wholes[side];
+        let joined = &self.graph.sides[side];
         let matches = whole.rows * share(&mut on.iter());
         let rows = count
             * match kind {
@@ -380,15 +397,16 @@ impl<'p, 'a> Search<'p, 'a> {
                 JoinKind::Semi => 1.0 - (-matches).exp(),
                 JoinKind::Anti => (-matches).exp().max(0.05),
             };
-        let (kept, is_known) = (share(&mut after.iter()), whole.is_known);
+        let kept = share(&mut after.iter());
+        let is_known = whole.is_known;
         let running = |plan: &Plan| {
-            let each = plan.cost.of(wanted_of(kind).rows.map_or(1.0, |own| own / plan.rows));
+            let each = plan.cost.of(wanted_of(kind).rows.map_or(1.0, |wanted| wanted / plan.rows));
             Cost { total: count * each, ..plan.cost }
         };
-        let plain = if own.lateral == 0 {
+        let plain = if joined.lateral == 0 {
             let found = whole.rows
-                * share(&mut on.iter().filter(|own| conditions[**own].keyed >> side & 1 == 1));
-            building(whole, own.outer.is_empty()) + Cost::spread(count * WORK * (1.0 + found))
+                * share(&mut on.iter().filter(|place| conditions[**place].keyed >> side & 1 == 1));
+            building(whole, joined.outer.is_empty()) + Cost::spread(count * WORK * (1.0 + found))
         } else {
             running(whole)
         };
@@ -396,7 +414,7 @@ impl<'p, 'a> Search<'p, 'a> {
         let probed =
             self.probe(side, &on).map(|plan| (running(plan), matches!(plan.node, Node::Scan(_))));
 
-        let price = |own: &Cost| own.once / loops + own.of(self.fraction(partial));
+        let price = |cost: &Cost| cost.once / loops + cost.of(self.fraction(partial));
         let (is_probed, cost) = match probed {
             Some((cost, _)) if price(&cost) < price(&plain) => (true, cost),
             // Look-ups give way to hashing by themselves, so they are the safer guess.
@@ -423,7 +441,8 @@ impl<'p, 'a> Search<'p, 'a> {
             plan.taken = Some(plan.rows * fraction);
             let (node, mut inputs, mut after) = self.joined(step);
             inputs.insert(0, plan);
-            let (cost, taken) = (step.cost, Some(step.rows * fraction));
+            let cost = step.cost;
+            let taken = Some(step.rows * fraction);
             plan = Plan {
                 ordered: partial.ordered,
                 cost,
@@ -432,7 +451,7 @@ impl<'p, 'a> Search<'p, 'a> {
             };
             after.extend(&step.after);
             if !after.is_empty() {
-                let share = step.after.iter().map(|own| self.shares[*own]).product();
+                let share = step.after.iter().map(|place| self.shares[*place]).product();
                 plan = plan.then(Node::Op(Op::Filter(self.exprs(&after))), share);
             }
         }
@@ -442,21 +461,24 @@ impl<'p, 'a> Search<'p, 'a> {
     /// The operator of a step, its inputs after the left one, and the conditions that it leaves.
     fn joined(&mut self, step: &Step) -> (Node, Vec<Plan>, Vec<usize>) {
         let probe = self.probe(step.side, &step.on).filter(|_| step.is_probed).cloned();
-        let (side, whole) = (&self.graph.sides[step.side], self.wholes[step.side].clone());
+        let side = &self.graph.sides[step.side];
+        let whole = self.wholes[step.side].clone();
         // The batch engine can run a join without subqueries.
-        let is_late =
-            |own: &usize| side.kind == JoinKind::Inner && self.graph.conditions[*own].has_subquery;
+        let is_late = |place: &usize| {
+            side.kind == JoinKind::Inner && self.graph.conditions[*place].has_subquery
+        };
         let (late, on): (Vec<usize>, Vec<usize>) =
-            step.on.iter().copied().partition(|own| probe.is_none() && is_late(own));
-        let (kind, size) =
-            (side.kind, whole.is_known.then_some(whole.cost.total + whole.rows * BUILD));
+            step.on.iter().copied().partition(|place| probe.is_none() && is_late(place));
+        let kind = side.kind;
+        let size = whole.is_known.then_some(whole.cost.total + whole.rows * BUILD);
         let (plain, rest) = match hash_keys(&self.exprs(&on), &side.columns) {
             _ if side.lateral != 0 => (whole, self.exprs(&on)),
             (keys, rest) => (self.planner.hashed(whole, keys, 0), rest),
         };
         let Some(probe) = probe else { return (Node::Op(Op::Join(kind, rest)), vec![plain], late) };
-        let on = self
-            .exprs(&Vec::from_iter(on.into_iter().filter(|own| !self.is_probing(step.side, *own))));
+        let on = self.exprs(&Vec::from_iter(
+            on.into_iter().filter(|place| !self.is_probing(step.side, *place)),
+        ));
         let is_points = match &probe.node {
             Node::Scan(scan) if scan.is_plain() => scan.access.is_points,
             _ => return (Node::Op(Op::Join(kind, on)), vec![probe], late),

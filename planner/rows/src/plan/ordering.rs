@@ -20,14 +20,14 @@ pub(super) struct Reading {
 impl Access {
     /// Whether a column has the same single value in all keys.
     pub(super) fn is_fixed(&self, at: usize) -> bool {
-        let first = self.keys[0].equal.get(at).filter(|own| own.is_single());
-        first.is_some() && self.keys.iter().all(|own| own.equal.get(at) == first)
+        let first = self.keys[0].equal.get(at).filter(|equal| equal.is_single());
+        first.is_some() && self.keys.iter().all(|keys| keys.equal.get(at) == first)
     }
 
     fn excludes_null(&self, at: usize) -> bool {
-        self.keys.iter().all(|own| match own.equal.get(at) {
+        self.keys.iter().all(|keys| match keys.equal.get(at) {
             Some(equal) => *equal != Equal::Null,
-            None => at == own.equal.len() && own.not_null,
+            None => at == keys.equal.len() && keys.not_null,
         })
     }
 }
@@ -35,14 +35,16 @@ impl Access {
 impl Finder<'_, '_> {
     /// Whether the conditions leave a key of an order only one value.
     fn is_constant(&self, key: &SortKey) -> bool {
-        let is_single = |own| {
-            matches!(own, Restriction::Values([_]) | Restriction::Null | Restriction::Truth(_))
+        let is_single = |restriction| {
+            matches!(
+                restriction,
+                Restriction::Values([_]) | Restriction::Null | Restriction::Truth(_)
+            )
         };
         key.expr.as_const().is_some()
-            || self
-                .conditions
-                .iter()
-                .any(|own| is_single(own.2) && *own.1 == key.expr && !key.expr.is_volatile())
+            || self.conditions.iter().any(|parsed| {
+                is_single(parsed.2) && *parsed.1 == key.expr && !key.expr.is_volatile()
+            })
     }
 
     /// How to read some keys of an index. With `may_mix`, columns may have different directions.
@@ -54,10 +56,10 @@ impl Finder<'_, '_> {
         may_mix: bool,
     ) -> Reading {
         let def = &self.table.def;
-        let own = index.columns.iter().map(|part| part.column);
-        let columns: Vec<ColumnId> = own.chain(def.key_suffix(index)).collect();
+        let key_columns = index.columns.iter().map(|part| part.column);
+        let columns: Vec<ColumnId> = key_columns.chain(def.key_suffix(index)).collect();
         let has_nulls = |at: usize| {
-            !access.excludes_null(at) && def.part(columns[at]).is_none_or(|own| own.nullable)
+            !access.excludes_null(at) && def.part(columns[at]).is_none_or(|column| column.nullable)
         };
         let is_unique = (index.unique || index.id == IndexId::PRIMARY)
             && !(0..index.columns.len()).any(has_nulls);
@@ -78,7 +80,7 @@ impl Finder<'_, '_> {
                 let is_plain = direction == *directions.first().unwrap_or(&natural);
                 let is_part = self
                     .part(columns[at])
-                    .is_some_and(|own| self.estimator.asker.is_part(&key.expr, &own));
+                    .is_some_and(|expr| self.estimator.asker.is_part(&key.expr, &expr));
                 if !is_part || !is_plain && !may_mix {
                     break;
                 }
@@ -86,8 +88,8 @@ impl Finder<'_, '_> {
             }
             ordered += 1;
         }
-        let reverse = directions.first().is_some_and(|own| own.descending);
-        match directions.iter().all(|own| *own == Direction::of_index(reverse)) {
+        let reverse = directions.first().is_some_and(|direction| direction.descending);
+        match directions.iter().all(|direction| *direction == Direction::of_index(reverse)) {
             true => Reading { ordered, reverse, mixed: None },
             false => Reading { ordered, reverse: false, mixed: Some(Mixed { fixed, directions }) },
         }

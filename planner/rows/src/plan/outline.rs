@@ -76,9 +76,13 @@ fn scanned_key(scan: &Scan, parameters: Parameters<'_>) -> Option<Bytes> {
 }
 
 fn inserted_key(modify: &Modify, parameters: Parameters<'_>) -> Option<Bytes> {
-    let (table, given) = (&*modify.table, &modify.actions.first()?.values);
+    let table = &*modify.table;
+    let given = &modify.actions.first()?.values;
     let values = table.primary().columns.iter().map_while(|part| {
-        given.iter().find(|(place, _)| table.columns[*place].id == part.column).map(|it| &it.1)
+        given
+            .iter()
+            .find(|(place, _)| table.columns[*place].id == part.column)
+            .map(|found| &found.1)
     });
     let is_serial = |value: &Expr| value.ty.is_integer() && value.is_volatile();
     if table.group().is_none() && values.clone().next().is_some_and(is_serial) {

@@ -11,7 +11,7 @@ impl Finder<'_, '_> {
     /// A test for the table and for each partition above it whose key the conditions restrict.
     pub fn pruning(&self, catalog: &CatalogSnapshot) -> Vec<Pruning> {
         let parent =
-            |own: &&TableDef| Some(&**catalog.table_by_id(own.partition_of.as_ref()?.parent)?);
+            |table: &&TableDef| Some(&**catalog.table_by_id(table.partition_of.as_ref()?.parent)?);
         let levels = std::iter::successors(Some(&*self.table.def), parent);
         levels.filter_map(|level| self.test(level, catalog)).collect()
     }
@@ -23,11 +23,14 @@ impl Finder<'_, '_> {
             Bound::Hash(modulus, rest) => (level, Holds::Hash(modulus, rest)),
             _ => (level, Holds::Spans(of.spans.clone())),
         };
-        let own = |id: &ColumnId| Some(self.table.def.column_named(&keyed.column(*id)?.name)?.id);
+        let of_partition =
+            |id: &ColumnId| Some(self.table.def.column_named(&keyed.column(*id)?.name)?.id);
         let columns: Vec<ColumnId> =
-            keyed.partition_of.as_ref()?.columns.iter().map(own).collect::<Option<_>>()?;
+            keyed.partition_of.as_ref()?.columns.iter().map(of_partition).collect::<Option<_>>()?;
         let mut given = self.repeatable();
-        given.retain(|own| !own.0.has_subquery() || own.0.columns().is_subset(&self.own));
+        given.retain(|parsed| {
+            !parsed.0.has_subquery() || parsed.0.columns().is_subset(&self.defined)
+        });
         // The last path has the most alternatives.
         let keys = self.paths(&columns, &given).pop()?.keys;
         keys.iter().all(Keys::is_selective).then_some(Pruning { columns, keys, holds })
@@ -41,16 +44,16 @@ fn outside_the_others<'c>(
     catalog: &'c CatalogSnapshot,
 ) -> Option<(&'c TableDef, Holds)> {
     let parent = default.partition_of.as_ref()?.parent;
-    let others = || catalog.partitions(parent).filter(|own| own.id != default.id);
+    let others = || catalog.partitions(parent).filter(|table| table.id != default.id);
     let mut spans: Vec<KeySpan> =
-        others().flat_map(|own| &own.partition_of).flat_map(|of| of.spans.clone()).collect();
-    spans.iter_mut().filter(|own| own.1.is_empty()).for_each(|own| own.1.push(keyenc::NULL));
+        others().flat_map(|table| &table.partition_of).flat_map(|of| of.spans.clone()).collect();
+    spans.iter_mut().filter(|span| span.1.is_empty()).for_each(|span| span.1.push(keyenc::NULL));
     spans.sort_unstable();
     spans.dedup_by(|next, before| {
         (next.0 == before.1).then(|| before.1.clone_from(&next.1)).is_some()
     });
     let first = others()
         .next()
-        .filter(|own| own.partition_of.as_ref().is_some_and(|of| of.columns.len() == 1));
+        .filter(|table| table.partition_of.as_ref().is_some_and(|of| of.columns.len() == 1));
     Some((first?, Holds::AllBut(spans)))
 }

@@ -36,16 +36,18 @@ pub(super) struct Path<'e> {
 
 impl Path<'_> {
     pub fn uses(&self, condition: &Expr) -> bool {
-        self.used.iter().any(|(own, _)| std::ptr::eq(*own, condition))
+        self.used.iter().any(|(expr, _)| std::ptr::eq(*expr, condition))
     }
 
     pub fn answers(&self, condition: &Expr) -> bool {
-        self.used.iter().any(|(own, is_exact)| *is_exact && std::ptr::eq(*own, condition))
+        self.used.iter().any(|(expr, is_exact)| *is_exact && std::ptr::eq(*expr, condition))
     }
 
     /// Whether the path gives each of so many columns its values, none of them NULL.
     pub fn names_rows(&self, columns: usize) -> bool {
-        self.keys.iter().all(|own| own.equal.len() == columns && !own.equal.contains(&Equal::Null))
+        self.keys
+            .iter()
+            .all(|keys| keys.equal.len() == columns && !keys.equal.contains(&Equal::Null))
     }
 }
 
@@ -53,30 +55,30 @@ impl Path<'_> {
 pub(super) struct Finder<'a, 'e> {
     pub table: &'e Table,
     /// The columns of the table.
-    pub own: Cols,
+    pub defined: Cols,
     pub conditions: Vec<Parsed<'e>>,
     pub estimator: &'e Estimator<'a>,
 }
 
 impl<'a, 'e> Finder<'a, 'e> {
     pub fn new(table: &'e Table, conditions: &'e [Expr], estimator: &'e Estimator<'a>) -> Self {
-        let own = table.columns.iter().map(|(_, col)| *col).chain(table.key).collect();
-        let mut finder = Self { table, own, conditions: Vec::new(), estimator };
+        let defined = table.columns.iter().map(|(_, col)| *col).chain(table.key).collect();
+        let mut finder = Self { table, defined, conditions: Vec::new(), estimator };
         finder.conditions = finder.parsed(conditions);
         finder
     }
 
     pub fn parsed(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> Vec<Parsed<'e>> {
-        let parsed = |own| {
-            let (subject, restriction) = restrictions::of(own, &self.own);
-            (own, subject, restriction)
+        let parsed = |expr| {
+            let (subject, restriction) = restrictions::of(expr, &self.defined);
+            (expr, subject, restriction)
         };
         conditions.into_iter().map(parsed).collect()
     }
 
     /// The conditions that may be evaluated several times.
     pub fn repeatable(&self) -> Vec<Parsed<'e>> {
-        self.conditions.iter().filter(|own| !own.0.is_volatile()).copied().collect()
+        self.conditions.iter().filter(|parsed| !parsed.0.is_volatile()).copied().collect()
     }
 
     /// The expression that a part of an index is, if the query has it.
@@ -84,12 +86,15 @@ impl<'a, 'e> Finder<'a, 'e> {
         let def = &self.table.def;
         match def.position(id) {
             Some(place) => {
-                let col = self.table.columns.iter().find(|(own, _)| *own == place)?.1;
+                let col = self.table.columns.iter().find(|(known, _)| *known == place)?.1;
                 Some(Expr::column(col, def.columns[place].ty))
             }
-            None => {
-                self.table.parts.iter().find(|(own, _)| *own == id).map(|(_, part)| part.clone())
-            }
+            None => self
+                .table
+                .parts
+                .iter()
+                .find(|(known, _)| *known == id)
+                .map(|(_, part)| part.clone()),
         }
     }
 
@@ -107,8 +112,9 @@ impl<'a, 'e> Finder<'a, 'e> {
             return None;
         }
         let Some(id) = index.predicate else { return Some(Vec::new()) };
-        let is_implied =
-            |own: &Expr| self.estimator.asker.is_implied(own, given.iter().map(|own| own.0));
+        let is_implied = |expr: &Expr| {
+            self.estimator.asker.is_implied(expr, given.iter().map(|parsed| parsed.0))
+        };
         self.part(id).filter(is_implied).map(Expr::conjuncts)
     }
 
@@ -116,7 +122,7 @@ impl<'a, 'e> Finder<'a, 'e> {
     fn equal(&self, restriction: Restriction<'_>, part: &Expr) -> Option<(Equal, f64)> {
         let fits = |ty| Comparator::of(part.ty, ty).is_some();
         Some(match restriction {
-            Restriction::Values(values) if values.iter().all(|own| fits(own.ty)) => {
+            Restriction::Values(values) if values.iter().all(|expr| fits(expr.ty)) => {
                 (Equal::Values(values.to_vec()), values.len() as f64)
             }
             Restriction::Elements(array) if fits(element_of(array.ty)?) => {
@@ -130,19 +136,23 @@ impl<'a, 'e> Finder<'a, 'e> {
 
     /// The keys for conditions that must all hold. Its share is not estimated yet.
     pub fn plain_path(&self, columns: &[ColumnId], given: &[Parsed<'e>]) -> Path<'e> {
-        let (mut keys, mut used, mut combinations) = (Keys::default(), Vec::new(), 1.0);
+        let mut keys = Keys::default();
+        let mut used = Vec::new();
+        let mut combinations = 1.0;
         for (id, part) in columns.iter().map_while(|id| Some((id, self.part(*id)?))) {
-            let found = given.iter().filter(|own| self.estimator.asker.is_part(own.1, &part));
-            let equal = found.filter_map(|own| Some((own.0, self.equal(own.2, &part)?)));
+            let found = given.iter().filter(|parsed| self.estimator.asker.is_part(parsed.1, &part));
+            let equal = found.filter_map(|parsed| Some((parsed.0, self.equal(parsed.2, &part)?)));
             let best = equal
                 .filter(|(_, (_, count))| {
                     combinations == 1.0 || combinations * count <= COMBINATIONS_MAX
                 })
                 .min_by(|a, b| a.1.1.total_cmp(&b.1.1));
             let Some((condition, (equal, count))) = best else {
-                given.iter().for_each(|own| self.add_limit(*own, &part, &mut keys, &mut used));
+                given
+                    .iter()
+                    .for_each(|parsed| self.add_limit(*parsed, &part, &mut keys, &mut used));
                 // Without NULLs there is no gap to leave, and the spans of alternatives can touch.
-                keys.not_null &= self.table.def.part(*id).is_none_or(|own| own.nullable);
+                keys.not_null &= self.table.def.part(*id).is_none_or(|column| column.nullable);
                 break;
             };
             combinations *= count;
@@ -160,7 +170,7 @@ impl<'a, 'e> Finder<'a, 'e> {
         keys: &mut Keys,
         used: &mut Vec<(&'e Expr, bool)>,
     ) {
-        let is_part = |own: &Expr| self.estimator.asker.is_part(own, part);
+        let is_part = |expr: &Expr| self.estimator.asker.is_part(expr, part);
         let is_direct = is_part(subject);
         let is_exact = match restriction {
             Restriction::NotNull if is_direct => true,
@@ -195,45 +205,49 @@ impl<'a, 'e> Finder<'a, 'e> {
 
     /// Estimates the share and the pieces of a plain path.
     pub fn estimated(&self, mut path: Path<'e>) -> Path<'e> {
-        let count = |own: &Equal| match own {
+        let count = |equal: &Equal| match equal {
             Equal::Values(values) => values.len() as f64,
             Equal::Elements(array) => self.estimator.length(array),
             _ => 1.0,
         };
         path.pieces = path.keys[0].equal.iter().map(count).product();
         let (patterns, others): (Vec<Parsed<'_>>, Vec<_>) = self
-            .parsed(path.used.iter().map(|own| own.0))
+            .parsed(path.used.iter().map(|usage| usage.0))
             .into_iter()
-            .partition(|own| matches!(own.2, Restriction::Prefix(..)));
-        path.share = self.estimator.share(others.iter().map(|own| own.0), &self.own)
-            * patterns.iter().map(|own| self.estimator.starting(own.1, own.2)).product::<f64>();
+            .partition(|parsed| matches!(parsed.2, Restriction::Prefix(..)));
+        path.share = self.estimator.share(others.iter().map(|parsed| parsed.0), &self.defined)
+            * patterns
+                .iter()
+                .map(|parsed| self.estimator.starting(parsed.1, parsed.2))
+                .product::<f64>();
         path
     }
 
     /// The paths through some columns: one without the `OR`s, and one for each that narrows it.
     pub fn paths(&self, columns: &[ColumnId], given: &[Parsed<'e>]) -> Vec<Path<'e>> {
         let disjunctions =
-            given.iter().filter(|own| own.0.kind == Kind::Or && !own.0.is_volatile());
+            given.iter().filter(|parsed| parsed.0.kind == Kind::Or && !parsed.0.is_volatile());
         let unions =
-            disjunctions.take(DISJUNCTIONS_MAX).filter_map(|own| self.union(columns, own.0));
+            disjunctions.take(DISJUNCTIONS_MAX).filter_map(|parsed| self.union(columns, parsed.0));
         [self.estimated(self.plain_path(columns, given))].into_iter().chain(unions).collect()
     }
 
     /// The keys for each alternative of a condition, if each of them narrows the keys.
     fn union(&self, columns: &[ColumnId], condition: &'e Expr) -> Option<Path<'e>> {
-        let (mut base, mut union) = (self.repeatable(), Path::default());
+        let mut base = self.repeatable();
+        let mut union = Path::default();
         base.retain(|other| !std::ptr::eq(other.0, condition));
         let mut is_exact = true;
-        union.used = base.iter().map(|own| (own.0, true)).collect();
+        union.used = base.iter().map(|parsed| (parsed.0, true)).collect();
         for alternative in restrictions::alternatives(condition) {
             watchdog::step();
             let path = self.plain_path(
                 columns,
                 &[self.parsed(alternative.iter().copied()), base.clone()].concat(),
             );
-            alternative.iter().any(|own| path.uses(own)).then_some(())?;
-            is_exact &= alternative.iter().all(|own| path.answers(own));
-            union.used.retain(|own| path.answers(own.0));
+            alternative.iter().any(|expr| path.uses(expr)).then_some(())?;
+            is_exact &= alternative.iter().all(|expr| path.answers(expr));
+            union.used.retain(|usage| path.answers(usage.0));
             let path = self.estimated(path);
             (union.share, union.pieces) = (union.share + path.share, union.pieces + path.pieces);
             union.keys.extend(path.keys);

@@ -51,7 +51,7 @@ impl Plan {
             live: Vec::new(),
             rows,
             is_known: !inputs.is_empty() && inputs.iter().all(|input| input.is_known),
-            cost: Cost { startup: inputs.first().map_or(0.0, |own| own.cost.startup), ..all },
+            cost: Cost { startup: inputs.first().map_or(0.0, |plan| plan.cost.startup), ..all },
             ordered: 0,
             taken: None,
             is_sorted: false,
@@ -64,7 +64,7 @@ impl Plan {
     pub(super) fn then(self, node: Node, share: f64) -> Self {
         let Self { rows, ordered, is_sorted, taken, .. } = self;
         let plan = Self::new(node, vec![self], (rows * share).max(1.0), rows * WORK);
-        Self { ordered, is_sorted, taken: taken.map(|own| own * share), ..plan }
+        Self { ordered, is_sorted, taken: taken.map(|rows| rows * share), ..plan }
     }
 
     /// The plan with all its work before its first row.
@@ -95,7 +95,8 @@ impl Plan {
 
     /// The rows after a sort, unless they have the order already.
     pub(super) fn sorted(mut self, want: Want) -> Self {
-        let (rows, taken) = (self.rows, self.taken);
+        let rows = self.rows;
+        let taken = self.taken;
         if self.ordered >= want.order.len() {
             if !want.order.is_empty() {
                 self.keep_order();
@@ -121,7 +122,7 @@ fn order_below<'e>(want: &Want, value_of: impl Fn(Col) -> Option<&'e Expr> + Cop
 
 impl<'a> Planner<'a> {
     pub fn new(planning: Planning<'a>, values: Values<'a>) -> Self {
-        let estimator = Estimator::new(planning.statistics.map(|own| &**own), values);
+        let estimator = Estimator::new(planning.statistics.map(|statistics| &**statistics), values);
         let (subplans, cte_rows, read, aheads, is_probing, effort) = Default::default();
         Self { planning, estimator, subplans, cte_rows, aheads, is_probing, read, effort }
     }
@@ -164,18 +165,18 @@ impl<'a> Planner<'a> {
             Op::Join(..) => self.join(rel, Vec::new(), want),
             Op::Compute(values) => {
                 let order = order_below(want, |col| {
-                    values.iter().find(|own| own.0 == col).map(|own| &own.1)
+                    values.iter().find(|value| value.0 == col).map(|value| &value.1)
                 });
                 let input = self.plan_prefix(rel.inputs.remove(0), order, want);
                 input.then(Node::Op(Op::Compute(values)), 1.0)
             }
             Op::Sort(order) => {
                 let ordered = want.met_by(&order);
-                let own = Want {
+                let input_want = Want {
                     order,
                     rows: want.rows.filter(|_| ordered > 0 || want.order.is_empty()),
                 };
-                Plan { ordered, ..self.plan(rel.inputs.remove(0), &own).sorted(own) }
+                Plan { ordered, ..self.plan(rel.inputs.remove(0), &input_want).sorted(input_want) }
             }
             Op::Barrier if is_filtered_table(&rel) => self.filter(rel, Vec::new(), want),
             Op::Barrier => {
@@ -189,8 +190,9 @@ impl<'a> Planner<'a> {
                     |key: &Expr| SortKey { expr: key.clone(), direction: Direction::default() };
                 let order: Vec<SortKey> =
                     window.partition.iter().map(key).chain(window.order.clone()).collect();
-                let (ordered, own) = (want.met_by(&order), Want { order, rows: None });
-                let input = self.plan(rel.inputs.remove(0), &own).sorted(own);
+                let ordered = want.met_by(&order);
+                let input_want = Want { order, rows: None };
+                let input = self.plan(rel.inputs.remove(0), &input_want).sorted(input_want);
                 Plan { ordered, ..input.then(Node::Op(rel.op), 1.0).blocking() }
             }
             // Only a reader that stops early makes up for the batch engine, which loses the order.
@@ -210,8 +212,8 @@ impl<'a> Planner<'a> {
 
     /// Plans a relation that can provide at most these leading keys of a wanted order.
     pub fn plan_prefix(&mut self, rel: Rel, order: Vec<SortKey>, want: &Want) -> Plan {
-        let (count, rows) =
-            (order.len(), want.rows.filter(|_| !order.is_empty() || want.order.is_empty()));
+        let count = order.len();
+        let rows = want.rows.filter(|_| !order.is_empty() || want.order.is_empty());
         let order = if count < want.order.len() && rows.is_none() { Vec::new() } else { order };
         let most = order.len();
         let plan = self.plan(rel, &Want { order, rows });
@@ -219,7 +221,8 @@ impl<'a> Planner<'a> {
     }
 
     fn scan(&self, table: &Table, conditions: &[Expr], want: &Want) -> Plan {
-        let (estimator, catalog) = (&self.estimator, self.planning.catalog);
+        let estimator = &self.estimator;
+        let catalog = self.planning.catalog;
         best_scan(table, conditions, Setting { estimator, catalog, read: &self.read, want })
     }
 
@@ -227,19 +230,20 @@ impl<'a> Planner<'a> {
         let Op::Limit { count, offset, .. } = &op else {
             unreachable!("the caller has matched a limit")
         };
-        let known = |own: &Expr| match own.as_const() {
+        let known = |expr: &Expr| match expr.as_const() {
             Some(Datum::Null) => None,
-            _ => Some(self.estimator.asker.count(own).unwrap_or(GUESSED_ROWS).max(0.0)),
+            _ => Some(self.estimator.asker.count(expr).unwrap_or(GUESSED_ROWS).max(0.0)),
         };
-        let (most, skipped) = (known(count), known(offset).unwrap_or(0.0));
+        let most = known(count);
+        let skipped = known(offset).unwrap_or(0.0);
         let needed = [most, want.rows.filter(|_| want.order.is_empty())]
             .into_iter()
             .flatten()
             .reduce(f64::min);
-        let input = self.plan(inputs.remove(0), &Want::rows(needed.map(|own| own + skipped)));
+        let input = self.plan(inputs.remove(0), &Want::rows(needed.map(|rows| rows + skipped)));
         let rows = (input.rows - skipped).min(most.unwrap_or(f64::MAX)).max(1.0);
-        let (startup, total) =
-            (input.cost.of(skipped / input.rows), input.cost.of((rows + skipped) / input.rows));
+        let startup = input.cost.of(skipped / input.rows);
+        let total = input.cost.of((rows + skipped) / input.rows);
         let cost = Cost { startup, total, ..input.cost };
         Plan { rows, cost, ordered: 0, ..input.then(Node::Op(op), 1.0) }
     }
@@ -251,28 +255,29 @@ impl<'a> Planner<'a> {
         };
         let order_in = |list: &Vec<Expr>| {
             order_below(want, |col| {
-                columns.iter().position(|own| *own == col).map(|place| &list[place])
+                columns.iter().position(|known| *known == col).map(|place| &list[place])
             })
         };
         let orders: Vec<Vec<SortKey>> = lists.iter().map(order_in).collect();
-        let own = Cols::from_iter(columns.iter().copied());
+        let defined = Cols::from_iter(columns.iter().copied());
         let is_plain = |key: &SortKey| {
-            !key.expr.is_volatile() && !key.expr.has_subquery() && reads_any(&key.expr, &own)
+            !key.expr.is_volatile() && !key.expr.has_subquery() && reads_any(&key.expr, &defined)
         };
-        if !want.order.iter().all(is_plain) || orders.iter().any(|own| own.len() < want.order.len())
+        if !want.order.iter().all(is_plain)
+            || orders.iter().any(|order| order.len() < want.order.len())
         {
             return self.unordered(rel);
         }
         let plan = |(input, order)| {
-            let own = Want { order, rows: want.rows };
-            self.plan(input, &own).sorted(own)
+            let input_want = Want { order, rows: want.rows };
+            self.plan(input, &input_want).sorted(input_want)
         };
         let inputs: Vec<Plan> = rel.inputs.into_iter().zip(orders).map(plan).collect();
-        let rows = inputs.iter().map(|own| own.rows).sum::<f64>().max(1.0);
+        let rows = inputs.iter().map(|plan| plan.rows).sum::<f64>().max(1.0);
         if want.order.is_empty() {
             return Plan::new(Node::Op(rel.op), inputs, rows, rows * WORK);
         }
-        let startup = inputs.iter().map(|own| own.cost.startup).sum();
+        let startup = inputs.iter().map(|plan| plan.cost.startup).sum();
         let plan = Plan::new(Node::Merge(rel.op, want.order.clone()), inputs, rows, rows * WORK);
         Plan { ordered: usize::MAX, is_sorted: true, cost: Cost { startup, ..plan.cost }, ..plan }
     }
@@ -285,10 +290,10 @@ impl<'a> Planner<'a> {
         let Op::Aggregate { keys, sets, .. } = &rel.op else {
             unreachable!("the caller has matched one")
         };
-        let key = |own: &SortKey| {
-            let (_, expr) = keys.iter().find(|(col, _)| own.expr.as_column() == Some(*col))?;
+        let key = |key: &SortKey| {
+            let (_, expr) = keys.iter().find(|(col, _)| key.expr.as_column() == Some(*col))?;
             (!expr.is_volatile() && !expr.has_subquery())
-                .then(|| SortKey { expr: expr.clone(), ..*own })
+                .then(|| SortKey { expr: expr.clone(), ..*key })
         };
         let order: Vec<SortKey> = want.order.iter().map_while(key).collect();
         if sets.is_some()
@@ -300,7 +305,8 @@ impl<'a> Planner<'a> {
             return self.unordered(rel);
         }
         let hashed = self.unordered(rel.clone());
-        let (Rel { op, mut inputs }, share) = (rel, hashed.rows / hashed.inputs[0].rows);
+        let Rel { op, mut inputs } = rel;
+        let share = hashed.rows / hashed.inputs[0].rows;
         let input =
             self.plan(inputs.remove(0), &Want { order: order.clone(), ..want.before(share) });
         let ordered = input.ordered.min(order.len());
@@ -348,18 +354,16 @@ impl<'a> Planner<'a> {
             _ => (GUESSED_ROWS, false),
         };
         let hashes = matches!(op, Op::Aggregate { .. } | Op::Distinct(_));
-        let (blocks, work) = (
-            matches!(op, Op::Aggregate { .. }),
-            all * WORK + rows * if hashes { BUILD } else { WORK },
-        );
+        let blocks = matches!(op, Op::Aggregate { .. });
+        let work = all * WORK + rows * if hashes { BUILD } else { WORK };
         let plan = Plan::new(Node::Op(op), inputs, rows.max(1.0), work);
         Plan { is_known: plan.is_known || is_known, ..if blocks { plan.blocking() } else { plan } }
     }
 
     /// The rows of a function whose arguments tell their number.
     fn generated(&self, call: &SetCall) -> Option<f64> {
-        let count = |own: &Expr| self.estimator.asker.count(own);
-        match (call.function.map(|own| own.0.name), call.args.as_slice()) {
+        let count = |expr: &Expr| self.estimator.asker.count(expr);
+        match (call.function.map(|function| function.0.name), call.args.as_slice()) {
             (None, _) => Some(1.0),
             (Some("unnest"), [array]) => Some(self.estimator.length(array)),
             (Some("generate_series"), [first, last]) if first.ty.is_integer() => {
@@ -373,10 +377,11 @@ impl<'a> Planner<'a> {
         if input.op == Op::Barrier && is_filtered_table(&input) {
             input = flattened(input, &mut conditions);
         }
-        let own = input.defined();
-        let gate: Vec<Expr> =
-            conditions.extract_if(.., |one| !one.is_volatile() && !reads_any(one, &own)).collect();
-        let is_outer = |one: &Expr| !one.columns().is_subset(&own);
+        let defined = input.defined();
+        let gate: Vec<Expr> = conditions
+            .extract_if(.., |one| !one.is_volatile() && !reads_any(one, &defined))
+            .collect();
+        let is_outer = |one: &Expr| !one.columns().is_subset(&defined);
         let plan = if self.estimator.loops > 1.0
             && conditions.iter().any(is_outer)
             && input.outer_columns().is_empty()
@@ -392,9 +397,9 @@ impl<'a> Planner<'a> {
         if let Some(plan) = system::search(&input.op, &conditions) {
             return plan.then(Node::Op(Op::Filter(conditions)), 1.0);
         }
-        let own = input.defined();
+        let defined = input.defined();
         let is_correlated = |part: &Expr| match &part.kind {
-            Kind::Subquery(query) => !query.outer_columns().is_disjoint(&own),
+            Kind::Subquery(query) => !query.outer_columns().is_disjoint(&defined),
             _ => false,
         };
         // The subqueries of a filter of its own can be run for many rows at once.
@@ -405,7 +410,7 @@ impl<'a> Planner<'a> {
             _ => true,
         };
         let late: Vec<Expr> = conditions.extract_if(.., is_late).collect();
-        let share = self.estimator.share(&late, &own);
+        let share = self.estimator.share(&late, &defined);
         let want = &want.before(share);
         let mut plan = match &input.op {
             Op::Table(table) => self.scan(table, &conditions, want),
@@ -436,7 +441,8 @@ impl<'a> Planner<'a> {
         {
             return None;
         }
-        let (mut values, mut cost) = (Vec::new(), Cost::default());
+        let mut values = Vec::new();
+        let mut cost = Cost::default();
         for (col, AggregateCall { name, args, filter, ty, .. }) in calls {
             let ([value], "min" | "max", None) = (args.as_slice(), *name, filter) else {
                 return None;
@@ -447,7 +453,8 @@ impl<'a> Planner<'a> {
             }];
             let rows = push(input.clone(), vec![value.clone().is_null().negated()]);
             let want = Want { order, rows: Some(1.0) };
-            let (plan, mut sorts) = (self.plan(rows.clone(), &want), false);
+            let plan = self.plan(rows.clone(), &want);
+            let mut sorts = false;
             plan.visit(&mut |node| sorts |= matches!(node, Node::Op(Op::Sort(_))));
             if value.has_subquery() || plan.ordered == 0 || sorts {
                 return None;
@@ -471,7 +478,7 @@ impl<'a> Planner<'a> {
 fn note_read(rel: &Rel, read: &mut Cols) {
     if !matches!((&rel.op, rel.inputs.first()), (Op::Filter(_), Some(Rel { op: Op::Table(_), .. })))
     {
-        rel.op.exprs().into_iter().for_each(|own| own.add_columns(read));
+        rel.op.exprs().into_iter().for_each(|expr| expr.add_columns(read));
     }
     rel.inputs.iter().for_each(|input| note_read(input, read));
 }

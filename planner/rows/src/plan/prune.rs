@@ -31,17 +31,20 @@ impl<'b> Root<'b> {
 
 pub(super) fn rewrite(bound: &mut Bound) -> SqlResult<()> {
     let Bound { body, ctes, writes, .. } = bound;
-    let mut modifies: Vec<&mut Modify> = writes.iter_mut().map(|(_, own)| own).collect();
+    let mut modifies: Vec<&mut Modify> = writes.iter_mut().map(|(_, modify)| modify).collect();
     let mut roots: Vec<Root<'_>> = ctes.iter_mut().flatten().map(Root::of_query).collect();
     match body {
         Body::Query(query) => roots.push(Root::of_query(query)),
         Body::Modify(modify) => modifies.push(modify),
     }
     let mut sources: Vec<Rel> =
-        modifies.iter_mut().map(|own| std::mem::take(&mut own.source)).collect();
+        modifies.iter_mut().map(|modify| std::mem::take(&mut modify.source)).collect();
     let mut roots: Vec<Root<'_>> = roots.into_iter().collect();
     roots.extend(
-        modifies.iter_mut().zip(&mut sources).map(|(own, source)| Root::of_modify(own, source)),
+        modifies
+            .iter_mut()
+            .zip(&mut sources)
+            .map(|(modify, source)| Root::of_modify(modify, source)),
     );
     let mut renames = BTreeMap::new();
     roots.iter().for_each(|root| find_renames(root.rel, &mut renames));
@@ -65,7 +68,7 @@ pub(super) fn rewrite(bound: &mut Bound) -> SqlResult<()> {
         simplify_rel(rel)?;
         prune(rel, &mut needed);
     }
-    modifies.into_iter().zip(sources).for_each(|(own, source)| own.source = source);
+    modifies.into_iter().zip(sources).for_each(|(modify, source)| modify.source = source);
     Ok(())
 }
 
@@ -77,14 +80,14 @@ fn find_renames(rel: &Rel, renames: &mut BTreeMap<Col, Col>) {
     {
         let below = rel.inputs[0].defined();
         renames.extend(values.iter().filter_map(|(col, value)| {
-            Some((*col, value.as_column().filter(|own| below.contains(own))?))
+            Some((*col, value.as_column().filter(|col| below.contains(col))?))
         }));
     }
     for expr in rel.op.exprs() {
         let found = std::cell::RefCell::new(&mut *renames);
         expr.contains(&|part| {
-            if let Kind::Subquery(own) = &part.kind {
-                find_renames(&own.rel, &mut found.borrow_mut());
+            if let Kind::Subquery(subquery) = &part.kind {
+                find_renames(&subquery.rel, &mut found.borrow_mut());
             }
             false
         });
@@ -97,9 +100,9 @@ fn find_renames(rel: &Rel, renames: &mut BTreeMap<Col, Col>) {
 fn prune_expr(expr: &mut Expr, needed: &mut Cols) {
     match &mut expr.kind {
         Kind::Column(col) => drop(needed.insert(*col)),
-        Kind::Subquery(own) => {
-            prune_expr(&mut own.value, needed);
-            prune(&mut own.rel, needed);
+        Kind::Subquery(subquery) => {
+            prune_expr(&mut subquery.value, needed);
+            prune(&mut subquery.rel, needed);
         }
         _ => {}
     }
@@ -115,12 +118,12 @@ fn is_idle_join(rel: &Rel, needed: &Cols) -> bool {
     while matches!(inner.op, Op::Compute(_) | Op::Filter(_) | Op::Barrier) {
         inner = &inner.inputs[0];
     }
-    let (Op::Table(table), own) = (&inner.op, right.defined()) else { return false };
+    let (Op::Table(table), defined) = (&inner.op, right.defined()) else { return false };
     let is_given = |part: &IndexColumn| {
         let found =
             table.columns.iter().find(|(place, _)| table.def.columns[*place].id == part.column);
         let gives = |a: &Expr, b: &Expr| {
-            a.as_column() == found.map(|own| own.1) && b.columns().is_disjoint(&own)
+            a.as_column() == found.map(|column| column.1) && b.columns().is_disjoint(&defined)
         };
         let mut equalities = on.iter().filter(|one| one.kind == Kind::Compare(CompareOp::Eq));
         found.is_some()
@@ -129,7 +132,7 @@ fn is_idle_join(rel: &Rel, needed: &Cols) -> bool {
     };
     let is_key =
         |index: &&IndexDef| index.id == IndexId::PRIMARY || index.unique && index.is_complete();
-    own.is_disjoint(needed)
+    defined.is_disjoint(needed)
         && !right.is_volatile()
         && !on.iter().any(Expr::is_volatile)
         && table.def.indexes.iter().filter(is_key).any(|index| index.columns.iter().all(is_given))

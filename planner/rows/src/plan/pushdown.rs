@@ -66,7 +66,7 @@ fn is_null_with(expr: &Expr, columns: &Cols) -> bool {
     let any = || expr.args.iter().any(|arg| is_null_with(arg, columns));
     match &expr.kind {
         Kind::Column(col) => columns.contains(col),
-        Kind::Call(own) => own.0.is_strict && any(),
+        Kind::Call(function) => function.0.is_strict && any(),
         Kind::Cast { .. } | Kind::Compare(_) | Kind::Not | Kind::Field(_) => any(),
         Kind::In => is_null_with(&expr.args[0], columns),
         _ => false,
@@ -89,27 +89,27 @@ pub(super) fn rejects_nulls(condition: &Expr, columns: &Cols) -> bool {
 #[recursive::recursive]
 pub(super) fn push(mut rel: Rel, conditions: Vec<Expr>) -> Rel {
     let mut conditions: Vec<Expr> = conditions.into_iter().flat_map(Expr::conjuncts).collect();
-    if let Op::Filter(own) = &mut rel.op {
+    if let Op::Filter(filter) = &mut rel.op {
         // A volatile condition sees the rows that it would see without those from above.
-        if own.iter().any(Expr::is_volatile) && !conditions.is_empty() {
+        if filter.iter().any(Expr::is_volatile) && !conditions.is_empty() {
             return stop(push(rel, Vec::new()), conditions);
         }
-        let all = [std::mem::take(own), conditions].concat();
+        let all = [std::mem::take(filter), conditions].concat();
         return push(rel.inputs.remove(0), all);
     }
     if rel.op == Op::Barrier {
         return super::barriers::push_through(rel.inputs.remove(0), conditions);
     }
-    let (defined, mut above) =
-        (if conditions.is_empty() { Cols::new() } else { rel.defined() }, Vec::new());
-    above.extend(conditions.extract_if(.., |own| !may_move(own) || !reads_any(own, &defined)));
+    let defined = if conditions.is_empty() { Cols::new() } else { rel.defined() };
+    let mut above = Vec::new();
+    above.extend(conditions.extract_if(.., |expr| !may_move(expr) || !reads_any(expr, &defined)));
     if matches!(rel.op, Op::Join(..)) {
         return stop(join(rel, conditions), above);
     }
     let lists = passed(&rel.op, &mut conditions, &defined)
         .into_iter()
         .chain(std::iter::repeat_with(Vec::new));
-    rel.inputs = rel.inputs.into_iter().zip(lists).map(|(input, own)| push(input, own)).collect();
+    rel.inputs = rel.inputs.into_iter().zip(lists).map(|(input, list)| push(input, list)).collect();
     conditions.append(&mut above);
     stop(rel, conditions)
 }
@@ -117,58 +117,64 @@ pub(super) fn push(mut rel: Rel, conditions: Vec<Expr>) -> Rel {
 /// Takes the conditions that an operator's inputs can test, and returns them for each input.
 fn passed(op: &Op, conditions: &mut Vec<Expr>, defined: &Cols) -> Vec<Vec<Expr>> {
     let mut below = |rewrite: &dyn Fn(&Expr) -> Option<Expr>| {
-        let (mut moved, mut stay) = (Vec::new(), Vec::new());
-        for own in std::mem::take(conditions) {
-            match rewrite(&own) {
+        let mut moved = Vec::new();
+        let mut stay = Vec::new();
+        for condition in std::mem::take(conditions) {
+            match rewrite(&condition) {
                 Some(new) => moved.push(new),
-                None => stay.push(own),
+                None => stay.push(condition),
             }
         }
         *conditions = stay;
         moved
     };
-    let only_of = |keys: &[Expr], own: &Expr| {
+    let only_of = |keys: &[Expr], expr: &Expr| {
         let is_key = |col: &Col| {
             !defined.contains(col)
                 || keys.iter().any(|key| {
                     key.as_column() == Some(*col) && !quorate_types::keyenc::is_lossy(key.ty)
                 })
         };
-        own.columns().iter().all(is_key).then(|| own.clone())
+        expr.columns().iter().all(is_key).then(|| expr.clone())
     };
     match op {
-        Op::Sort(_) | Op::Lock(_) => vec![below(&|own| Some(own.clone()))],
+        Op::Sort(_) | Op::Lock(_) => vec![below(&|condition| Some(condition.clone()))],
         Op::Compute(values) if !values.iter().any(|(_, value)| value.is_volatile()) => {
-            let value_of = |col| values.iter().find(|(own, _)| *own == col).map(|(_, value)| value);
-            vec![below(&|own| {
-                substituted(own, value_of)
+            let value_of =
+                |col| values.iter().find(|(known, _)| *known == col).map(|(_, value)| value);
+            vec![below(&|condition| {
+                substituted(condition, value_of)
                     .filter(|new| !new.columns().iter().any(|col| value_of(*col).is_some()))
             })]
         }
-        Op::Compute(values) => vec![below(&|own| {
-            Some(own.clone())
-                .filter(|own| !values.iter().any(|(col, _)| own.columns().contains(col)))
+        Op::Compute(values) => vec![below(&|condition| {
+            Some(condition.clone())
+                .filter(|expr| !values.iter().any(|(col, _)| expr.columns().contains(col)))
         })],
-        Op::Distinct(keys) => vec![below(&|own| only_of(keys, own))],
-        Op::Window(window, _) => vec![below(&|own| only_of(&window.partition, own))],
+        Op::Distinct(keys) => vec![below(&|condition| only_of(keys, condition))],
+        Op::Window(window, _) => vec![below(&|condition| only_of(&window.partition, condition))],
         Op::Aggregate { keys, sets: None, .. } => {
             let columns: Vec<Expr> =
                 keys.iter().map(|(col, key)| Expr::column(*col, key.ty)).collect();
-            let value_of = |col| keys.iter().find(|(own, _)| *own == col).map(|(_, value)| value);
-            vec![below(&|own| substituted(&only_of(&columns, own)?, value_of))]
+            let value_of =
+                |col| keys.iter().find(|(known, _)| *known == col).map(|(_, value)| value);
+            vec![below(&|condition| substituted(&only_of(&columns, condition)?, value_of))]
         }
         Op::SetOperation(SetOperator::Append, columns, lists) => {
-            let within = |list: &[Expr], own: &Expr| {
-                substituted(own, |col| {
-                    columns.iter().position(|own| *own == col).map(|place| &list[place])
+            let within = |list: &[Expr], expr: &Expr| {
+                substituted(expr, |col| {
+                    columns.iter().position(|known| *known == col).map(|place| &list[place])
                 })
             };
-            let moved = below(&|own| {
-                lists.iter().all(|list| within(list, own).is_some()).then(|| own.clone())
+            let moved = below(&|condition| {
+                lists
+                    .iter()
+                    .all(|list| within(list, condition).is_some())
+                    .then(|| condition.clone())
             });
             lists
                 .iter()
-                .map(|list| moved.iter().filter_map(|own| within(list, own)).collect())
+                .map(|list| moved.iter().filter_map(|expr| within(list, expr)).collect())
                 .collect()
         }
         _ => Vec::new(),
@@ -178,18 +184,19 @@ fn passed(op: &Op, conditions: &mut Vec<Expr>, defined: &Cols) -> Vec<Vec<Expr>>
 /// Applies conditions here: the plain ones first, then those that are joins, then the others.
 pub(super) fn stop(rel: Rel, conditions: Vec<Expr>) -> Rel {
     let (costly, plain): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(is_costly);
-    let is_constant = |own: &Expr| {
+    let is_constant = |expr: &Expr| {
         let is_exists = |part: &Expr| match &part.kind {
-            Kind::Subquery(own) => own.kind == SubqueryKind::Exists,
+            Kind::Subquery(subquery) => subquery.kind == SubqueryKind::Exists,
             _ => false,
         };
-        !own.is_volatile() && own.columns().is_empty() && own.contains(&is_exists)
+        !expr.is_volatile() && expr.columns().is_empty() && expr.contains(&is_exists)
     };
-    let (mut joins, mut rest) = (Vec::new(), Vec::new());
-    for own in costly {
-        match if is_constant(&own) { Err(own) } else { as_join(own, &rel) } {
+    let mut joins = Vec::new();
+    let mut rest = Vec::new();
+    for test in costly {
+        match if is_constant(&test) { Err(test) } else { as_join(test, &rel) } {
             Ok(join) => joins.push(join),
-            Err(own) => rest.push(own),
+            Err(condition) => rest.push(condition),
         }
     }
     let (volatile, mut plain): (Vec<Expr>, Vec<Expr>) =
@@ -228,7 +235,7 @@ fn calls_in(expr: &Expr) -> usize {
 
 fn with_filter(mut rel: Rel, mut conditions: Vec<Expr>) -> Rel {
     match &mut rel.op {
-        Op::Filter(own) => own.append(&mut conditions),
+        Op::Filter(filter) => filter.append(&mut conditions),
         _ => return rel.filter(conditions),
     }
     rel
@@ -239,20 +246,25 @@ fn as_join(condition: Expr, left: &Rel) -> Result<(JoinKind, Rel, Vec<Expr>), Ex
     let is_anti = condition.kind == Kind::Not;
     let test = if is_anti { &condition.args[0] } else { &condition };
     let fits = match &test.kind {
-        Kind::Subquery(own) if own.kind == SubqueryKind::Exists => !own.rel.is_volatile(),
-        Kind::Subquery(own) if own.kind == SubqueryKind::Any && !is_anti => {
-            let has_operands = own.value.contains(&|part| matches!(part.kind, Kind::Let(_)));
+        Kind::Subquery(subquery) if subquery.kind == SubqueryKind::Exists => {
+            !subquery.rel.is_volatile()
+        }
+        Kind::Subquery(subquery) if subquery.kind == SubqueryKind::Any && !is_anti => {
+            let has_operands = subquery.value.contains(&|part| matches!(part.kind, Kind::Let(_)));
             !has_operands
                 && test.args.iter().all(may_move)
-                && (!own.rel.is_volatile() || own.rel.outer_columns().is_empty())
+                && (!subquery.rel.is_volatile() || subquery.rel.outer_columns().is_empty())
         }
         _ => false,
     };
     if !fits || !reads_any(test, &left.defined()) {
         return Err(condition);
     }
-    let Expr { kind: Kind::Subquery(own), args, .. } = test.clone() else { return Err(condition) };
-    let (mut right, mut on) = (own.rel, own.value);
+    let Expr { kind: Kind::Subquery(subquery), args, .. } = test.clone() else {
+        return Err(condition);
+    };
+    let mut right = subquery.rel;
+    let mut on = subquery.value;
     on.replace(&mut |part| {
         if let Kind::Operand(Scope::Construct, place) = part.kind {
             args.get(place).cloned()
@@ -265,7 +277,7 @@ fn as_join(condition: Expr, left: &Rel) -> Result<(JoinKind, Rel, Vec<Expr>), Ex
     let keeps_matches = |op: &Op| match op {
         Op::Sort(_) => true,
         Op::Limit { count, offset, .. } => {
-            own.kind == SubqueryKind::Exists
+            subquery.kind == SubqueryKind::Exists
                 && offset.as_const() == Some(&Datum::Null)
                 && matches!(count.as_const(), Some(Datum::Int(1..)))
         }
@@ -284,8 +296,10 @@ fn as_join(condition: Expr, left: &Rel) -> Result<(JoinKind, Rel, Vec<Expr>), Ex
 #[recursive::recursive]
 fn pull_up(rel: &mut Rel, left: &Cols, to: &mut Vec<Expr>) {
     match &mut rel.op {
-        Op::Filter(own) | Op::Join(JoinKind::Inner, own) if !own.iter().any(Expr::is_volatile) => {
-            to.extend(own.extract_if(.., |own| reads_any(own, left)));
+        Op::Filter(conditions) | Op::Join(JoinKind::Inner, conditions)
+            if !conditions.iter().any(Expr::is_volatile) =>
+        {
+            to.extend(conditions.extract_if(.., |expr| reads_any(expr, left)));
             rel.inputs.iter_mut().for_each(|input| pull_up(input, left, to));
         }
         Op::Compute(values) if values.iter().all(|(_, value)| value.is_plain()) => {
@@ -298,16 +312,16 @@ fn pull_up(rel: &mut Rel, left: &Cols, to: &mut Vec<Expr>) {
 /// From `a = b` and `a = 1` follows `b = 1`, which may find the rows of `b`'s table.
 fn implied_equalities(conditions: &[Expr], defined: &Cols) -> Vec<Expr> {
     let equalities = || {
-        let pairs = conditions.iter().filter(|own| own.kind == Kind::Compare(CompareOp::Eq));
-        pairs.flat_map(|own| [(&own.args[0], &own.args[1]), (&own.args[1], &own.args[0])])
+        let pairs = conditions.iter().filter(|expr| expr.kind == Kind::Compare(CompareOp::Eq));
+        pairs.flat_map(|expr| [(&expr.args[0], &expr.args[1]), (&expr.args[1], &expr.args[0])])
     };
-    let is_own = |own: &Expr| own.as_column().is_some_and(|col| defined.contains(&col));
+    let is_own = |expr: &Expr| expr.as_column().is_some_and(|col| defined.contains(&col));
     let mut more = Vec::new();
     for (column, value) in
         equalities().filter(|(column, value)| is_own(column) && value.is_plain() && !is_own(value))
     {
         for (_, other) in equalities()
-            .filter(|(own, other)| *own == column && is_own(other) && other.ty == column.ty)
+            .filter(|(expr, other)| *expr == column && is_own(other) && other.ty == column.ty)
         {
             let new = Expr::test(Kind::Compare(CompareOp::Eq), [other.clone(), value.clone()]);
             more.extend((!conditions.contains(&new) && !more.contains(&new)).then_some(new));
@@ -323,8 +337,9 @@ fn join(mut rel: Rel, mut above: Vec<Expr>) -> Rel {
         unreachable!("a join has two inputs")
     };
     let mut on: Vec<Expr> = on.into_iter().flat_map(Expr::conjuncts).collect();
-    let (mut of_left, mut of_right) = (left.defined(), right.defined());
-    let rejects = |columns: &Cols| above.iter().any(|own| rejects_nulls(own, columns));
+    let mut of_left = left.defined();
+    let mut of_right = right.defined();
+    let rejects = |columns: &Cols| above.iter().any(|expr| rejects_nulls(expr, columns));
     if kind == JoinKind::Full && (rejects(&of_left) || rejects(&of_right)) {
         if !rejects(&of_left) {
             (left, right, of_left, of_right) = (right, left, of_right, of_left);
@@ -337,22 +352,26 @@ fn join(mut rel: Rel, mut above: Vec<Expr>) -> Rel {
     if !right.outer_columns().is_disjoint(&of_left) {
         pull_up(&mut right, &of_left, &mut on);
     }
-    let (mut to_left, mut to_right) = (Vec::new(), Vec::new());
+    let mut to_left = Vec::new();
+    let mut to_right = Vec::new();
     if kind == JoinKind::Inner {
         on.append(&mut above);
-        above.extend(on.extract_if(.., |own| !may_move(own)));
+        above.extend(on.extract_if(.., |expr| !may_move(expr)));
         on.extend(implied_equalities(&on, &(&of_left | &of_right)));
-        to_left.extend(on.extract_if(.., |own| !reads_any(own, &of_right)));
+        to_left.extend(on.extract_if(.., |expr| !reads_any(expr, &of_right)));
     }
     if kind == JoinKind::Semi {
-        to_left.extend(on.extract_if(.., |own| !own.is_volatile() && !reads_any(own, &of_right)));
+        to_left
+            .extend(on.extract_if(.., |expr| !expr.is_volatile() && !reads_any(expr, &of_right)));
     }
     if kind != JoinKind::Full {
         // A side that runs for each left row anyway can use that row to find its own.
         let is_lateral = !right.outer_columns().is_disjoint(&of_left);
-        to_left.extend(above.extract_if(.., |own| may_move(own) && !reads_any(own, &of_right)));
-        to_right.extend(on.extract_if(.., |own| {
-            may_move(own) && (is_lateral || !reads_any(own, &of_left)) && reads_any(own, &of_right)
+        to_left.extend(above.extract_if(.., |expr| may_move(expr) && !reads_any(expr, &of_right)));
+        to_right.extend(on.extract_if(.., |expr| {
+            may_move(expr)
+                && (is_lateral || !reads_any(expr, &of_left))
+                && reads_any(expr, &of_right)
         }));
     }
     let is_done = matches!(kind, JoinKind::Semi | JoinKind::Anti)

@@ -67,18 +67,18 @@ impl Values<'_> {
         if expr.is_plain() || !is_fixed(expr) {
             return self.plain(expr);
         }
-        let mut own = expr.clone();
-        own.replace(&mut |part| Some(Expr::constant(self.plain(part)?, part.ty)));
-        let mut formula = Formula::new(Some(&own).filter(|own| !is_variable(own))?, 0).ok()?;
+        let mut folded = expr.clone();
+        folded.replace(&mut |part| Some(Expr::constant(self.plain(part)?, part.ty)));
+        let mut formula = Formula::new(Some(&folded).filter(|expr| !is_variable(expr))?, 0).ok()?;
         formula.value().ok().cloned()
     }
 
     /// A condition with constants for the values that are known, and its columns on the left.
     fn applied(&self, condition: &Expr) -> Expr {
-        let mut own = condition.clone();
-        own.replace(&mut |part| Some(Expr::constant(self.of(part)?, part.ty)));
-        columns_first(&mut own);
-        own
+        let mut folded = condition.clone();
+        folded.replace(&mut |part| Some(Expr::constant(self.of(part)?, part.ty)));
+        columns_first(&mut folded);
+        folded
     }
 }
 
@@ -136,16 +136,19 @@ impl Sampled {
             false => self.column().between(&span.start, &span.end),
         };
         match test {
-            Test::Values(all) => all.iter().map(|own| self.equal(&values.of(own)?, own.ty)).sum(),
+            Test::Values(all) => {
+                all.iter().map(|expr| self.equal(&values.of(expr)?, expr.ty)).sum()
+            }
             Test::Elements(array) => {
                 let (array, ty) =
-                    (values.of(array).filter(|own| !own.is_null())?, element_of(array.ty)?);
-                elements(&array, ty).ok()?.iter().map(|own| self.equal(own, ty)).sum()
+                    (values.of(array).filter(|value| !value.is_null())?, element_of(array.ty)?);
+                elements(&array, ty).ok()?.iter().map(|value| self.equal(value, ty)).sum()
             }
             Test::Range(bounds) => {
                 let mut span = Span::new(Vec::new(), vec![keyenc::NULL]);
                 for (side, bound, is_inclusive) in bounds {
-                    let (value, ty) = (&values.of(bound)?, bound.ty);
+                    let value = &values.of(bound)?;
+                    let ty = bound.ty;
                     let edge =
                         Edge { value, ty, is_lower: *side == 0, is_inclusive: *is_inclusive };
                     spans::narrow(&mut span, &[], self.ty, &edge).ok()?;
@@ -189,7 +192,7 @@ impl Question {
                 Some((Expr::constant(values.of(expr)?, wanted.ty) == *wanted).into())
             }
             Self::Implied(wanted, given) => {
-                let given: Vec<Expr> = given.iter().map(|own| values.applied(own)).collect();
+                let given: Vec<Expr> = given.iter().map(|expr| values.applied(expr)).collect();
                 Some(follows(&values.applied(wanted), &given).into())
             }
             Self::Count(expr) => match (values.of(expr)?, element_of(expr.ty)) {
@@ -199,17 +202,17 @@ impl Question {
                 }
                 _ => None,
             },
-            Self::Share(column, test) => column.share(test, values).map(|own| own.min(1.0)),
+            Self::Share(column, test) => column.share(test, values).map(|share| share.min(1.0)),
         }
     }
 
     /// Answers of one class give the same plan.
     fn class(&self, answer: Option<f64>) -> Option<i32> {
         let magnitude = |rows: f64| (rows.max(ROWS_FEW) / ROWS_FEW).log(4.0).ceil() as i32;
-        answer.map(|own| match self {
-            Self::Count(_) => magnitude(own),
-            Self::Share(column, _) => magnitude(own * column.table.rows),
-            _ => own as i32,
+        answer.map(|figure| match self {
+            Self::Count(_) => magnitude(figure),
+            Self::Share(column, _) => magnitude(figure * column.table.rows),
+            _ => figure as i32,
         })
     }
 }
@@ -218,21 +221,21 @@ impl Question {
 #[recursive::recursive]
 fn follows(wanted: &Expr, given: &[Expr]) -> bool {
     match (&wanted.kind, wanted.args.as_slice()) {
-        _ if is_implied(wanted, given) || given.iter().any(|own| holds_for_each(own, wanted)) => {
+        _ if is_implied(wanted, given) || given.iter().any(|expr| holds_for_each(expr, wanted)) => {
             true
         }
-        (Kind::And, parts) => parts.iter().all(|own| follows(own, given)),
-        (Kind::Or, parts) => parts.iter().any(|own| follows(own, given)),
+        (Kind::And, parts) => parts.iter().all(|expr| follows(expr, given)),
+        (Kind::Or, parts) => parts.iter().any(|expr| follows(expr, given)),
         (Kind::Not, [test]) if test.kind == Kind::IsNull => test.args[0]
             .as_column()
-            .is_some_and(|col| given.iter().any(|own| rejects_nulls(own, &Cols::from([col])))),
+            .is_some_and(|col| given.iter().any(|expr| rejects_nulls(expr, &Cols::from([col])))),
         _ => false,
     }
 }
 
 /// Whether a condition leaves an expression only some values, and `wanted` holds for each of them.
 fn holds_for_each(given: &Expr, wanted: &Expr) -> bool {
-    let constant = |own: &Expr| Some((own.as_const()?.clone(), own.ty));
+    let constant = |expr: &Expr| Some((expr.as_const()?.clone(), expr.ty));
     let truth = |value| Some(vec![(Datum::Bool(value), PgType::Bool)]);
     let (subject, all): (_, Option<Vec<_>>) = match (&given.kind, given.args.as_slice()) {
         (Kind::Compare(CompareOp::Eq) | Kind::In | Kind::Same, [subject, items @ ..]) => {
@@ -240,8 +243,8 @@ fn holds_for_each(given: &Expr, wanted: &Expr) -> bool {
         }
         (Kind::AnyElement(CompareOp::Eq), [subject, array]) => {
             let items = |(array, ty): (&Datum<'static>, PgType)| {
-                let all = elements(Some(array).filter(|own| !own.is_null())?, ty).ok()?;
-                Some(all.into_iter().map(|own| (own, ty)).collect())
+                let all = elements(Some(array).filter(|value| !value.is_null())?, ty).ok()?;
+                Some(all.into_iter().map(|value| (value, ty)).collect())
             };
             (subject, array.as_const().zip(element_of(array.ty)).and_then(items))
         }
@@ -254,9 +257,10 @@ fn holds_for_each(given: &Expr, wanted: &Expr) -> bool {
         Comparator::of(subject.ty, ty) == Some(Comparator::Plain) && !keyenc::is_lossy(subject.ty)
     };
     let holds = |(value, ty): (Datum<'static>, PgType)| {
-        let mut own = wanted.clone();
-        own.replace(&mut |part| (part == subject).then(|| Expr::constant(value.clone(), part.ty)));
-        is_exact(ty) && Values::default().of(&own) == Some(Datum::Bool(true))
+        let mut tested = wanted.clone();
+        tested
+            .replace(&mut |part| (part == subject).then(|| Expr::constant(value.clone(), part.ty)));
+        is_exact(ty) && Values::default().of(&tested) == Some(Datum::Bool(true))
     };
     !subject.is_volatile() && all.is_some_and(|all| all.into_iter().all(holds))
 }
@@ -293,7 +297,8 @@ impl<'a> Asker<'a> {
     }
 
     fn ask(&self, question: Question, is_variable: bool) -> Option<f64> {
-        let (answer, mut all) = (question.answer(&self.values), self.answers.borrow_mut());
+        let answer = question.answer(&self.values);
+        let mut all = self.answers.borrow_mut();
         let is_estimate = matches!(question, Question::Count(_) | Question::Share(..));
         if is_variable
             && (!is_estimate || all.0.len() < ESTIMATES_MAX)
@@ -320,8 +325,8 @@ impl<'a> Asker<'a> {
     pub fn share(&self, column: &Sampled, test: Test) -> Option<f64> {
         let exprs: Vec<&Expr> = match &test {
             Test::Values(all) => all.iter().collect(),
-            Test::Range(bounds) => bounds.iter().map(|(_, own, _)| own).collect(),
-            Test::Elements(own) | Test::Prefix(_, own) | Test::Terms(.., own) => vec![own],
+            Test::Range(bounds) => bounds.iter().map(|(_, expr, _)| expr).collect(),
+            Test::Elements(value) | Test::Prefix(_, value) | Test::Terms(.., value) => vec![value],
         };
         let matters = column.table.rows > ROWS_FEW && exprs.iter().copied().any(is_variable);
         exprs.into_iter().all(is_fixed).then_some(())?;
@@ -332,7 +337,7 @@ impl<'a> Asker<'a> {
     pub fn is_implied<'e>(&self, wanted: &Expr, given: impl IntoIterator<Item = &'e Expr>) -> bool {
         let columns = wanted.columns();
         let given: Vec<Expr> =
-            given.into_iter().filter(|own| reads_any(own, &columns)).cloned().collect();
+            given.into_iter().filter(|expr| reads_any(expr, &columns)).cloned().collect();
         let is_variable = given.iter().chain([wanted]).any(is_variable);
         let question = Question::Implied(wanted.clone(), given);
         question.answer(&Values::default()) == Some(1.0)
@@ -344,8 +349,8 @@ impl<'a> Asker<'a> {
     pub fn is_part(&self, expr: &Expr, part: &Expr) -> bool {
         let mut open = Vec::new();
         is_alike(expr, part, &mut open)
-            && open.into_iter().all(|(own, wanted)| {
-                self.ask(Question::Is(own.clone(), wanted.clone()), true) == Some(1.0)
+            && open.into_iter().all(|(expr, wanted)| {
+                self.ask(Question::Is(expr.clone(), wanted.clone()), true) == Some(1.0)
             })
     }
 }

@@ -30,7 +30,9 @@ pub(super) enum Restriction<'e> {
 #[recursive::recursive]
 pub(super) fn varies(expr: &Expr) -> bool {
     match &expr.kind {
-        Kind::Subquery(own) if expr.args.is_empty() && own.outer_columns().is_empty() => false,
+        Kind::Subquery(subquery) if expr.args.is_empty() && subquery.outer_columns().is_empty() => {
+            false
+        }
         Kind::Subquery(_) | Kind::Call(_) | Kind::Variadic(_) | Kind::Routine(_) => {
             expr.is_volatile()
         }
@@ -38,14 +40,14 @@ pub(super) fn varies(expr: &Expr) -> bool {
     }
 }
 
-fn is_value(expr: &Expr, own: &Cols) -> bool {
-    !reads_any(expr, own) && !varies(expr)
+fn is_value(expr: &Expr, defined: &Cols) -> bool {
+    !reads_any(expr, defined) && !varies(expr)
 }
 
 /// The expression that a condition is about, and what it says. Any condition says at least that it
 /// is true itself.
-pub(super) fn of<'e>(condition: &'e Expr, own: &Cols) -> (&'e Expr, Restriction<'e>) {
-    let is_value = |expr: &Expr| is_value(expr, own);
+pub(super) fn of<'e>(condition: &'e Expr, defined: &Cols) -> (&'e Expr, Restriction<'e>) {
+    let is_value = |expr: &Expr| is_value(expr, defined);
     match (&condition.kind, condition.args.as_slice()) {
         (Kind::Compare(op), [left, right])
             if *op != CompareOp::Ne && is_value(left) != is_value(right) =>
@@ -65,8 +67,8 @@ pub(super) fn of<'e>(condition: &'e Expr, own: &Cols) -> (&'e Expr, Restriction<
         (Kind::AnyElement(CompareOp::Eq), [subject, array]) if is_value(array) => {
             (subject, Restriction::Elements(array))
         }
-        (Kind::Call(own), [subject, pattern])
-            if let Some(syntax) = Syntax::of(own.0.name)
+        (Kind::Call(function), [subject, pattern])
+            if let Some(syntax) = Syntax::of(function.0.name)
                 && is_value(pattern) =>
         {
             (subject, Restriction::Prefix(syntax, pattern))
@@ -84,7 +86,7 @@ pub(super) fn of<'e>(condition: &'e Expr, own: &Cols) -> (&'e Expr, Restriction<
 /// The expression under a cast that keeps the order of values, roughly.
 pub(super) fn under_cast(subject: &Expr) -> Option<&Expr> {
     let inner = subject.args.first().filter(|_| matches!(subject.kind, Kind::Cast { .. }));
-    inner.filter(|own| is_enclosed(own.ty, subject.ty))
+    inner.filter(|expr| is_enclosed(expr.ty, subject.ty))
 }
 
 impl<'e> Restriction<'e> {
@@ -102,25 +104,26 @@ impl<'e> Restriction<'e> {
 /// and the value. `scheme_of` tells how an expression is indexed.
 pub(super) fn relation<'e>(
     condition: &'e Expr,
-    own: &Cols,
+    defined: &Cols,
     scheme_of: impl Fn(&Expr) -> Option<Scheme>,
 ) -> Option<(&'e Expr, Relation, &'e Expr)> {
     let [a, b] = condition.args.as_slice() else { return None };
-    let (place, subject, value) = if is_value(b, own) { (0, a, b) } else { (1, b, a) };
-    if !is_value(value, own) {
+    let (place, subject, value) = if is_value(b, defined) { (0, a, b) } else { (1, b, a) };
+    if !is_value(value, defined) {
         return None;
     }
     let (subject, scheme) = match (scheme_of(subject), &subject.kind) {
         (Some(scheme), _) => (subject, scheme),
         // Trigrams are in lower case anyway, and `ILIKE` is bound as `LIKE` of `lower`.
-        (None, Kind::Call(own)) if own.0.name == "lower" => {
-            let scheme = scheme_of(&subject.args[0]).filter(|own| *own == Scheme::Trigrams)?;
+        (None, Kind::Call(function)) if function.0.name == "lower" => {
+            let scheme =
+                scheme_of(&subject.args[0]).filter(|scheme| *scheme == Scheme::Trigrams)?;
             (&subject.args[0], scheme)
         }
         _ => return None,
     };
     let relation = match (&condition.kind, place, scheme) {
-        (Kind::Call(own), ..) => scheme.relation(own.0.name, place)?,
+        (Kind::Call(function), ..) => scheme.relation(function.0.name, place)?,
         (Kind::Compare(CompareOp::Eq), ..) if scheme.compares(subject.ty, value.ty) => {
             Relation::Equals
         }
@@ -153,7 +156,7 @@ pub(super) fn alternatives(condition: &Expr) -> Vec<Vec<&Expr>> {
                 more = vec![vec![arg]];
             }
             all.iter()
-                .flat_map(|own| more.iter().map(move |other| [&own[..], other].concat()))
+                .flat_map(|start| more.iter().map(move |other| [&start[..], other].concat()))
                 .collect()
         }),
         _ => vec![vec![condition]],

@@ -163,13 +163,14 @@ macro_rules! list_expressions {
                     match equal {
                         Equal::Null => {}
                         Equal::Values(values) => all.extend(values),
-                        Equal::Elements(own) | Equal::Key(own) => all.push(own),
+                        Equal::Elements(value) | Equal::Key(value) => all.push(value),
                     }
                 }
                 for side in &$($mutable)? self.bounds {
                     all.extend(IntoIterator::into_iter(side).map(|(bound, _)| bound));
                 }
-                all.extend(IntoIterator::into_iter(&$($mutable)? self.prefix).map(|(_, own)| own));
+                let prefix = IntoIterator::into_iter(&$($mutable)? self.prefix);
+                all.extend(prefix.map(|(_, expr)| expr));
             }
         }
 
@@ -178,11 +179,11 @@ macro_rules! list_expressions {
             fn $name<'a>(&'a $($mutable)? self, all: &mut Vec<&'a $($mutable)? Expr>) {
                 match &$($mutable)? self.by {
                     By::Index(Access { keys, .. }) => {
-                        IntoIterator::into_iter(keys).for_each(|own| own.$name(all));
+                        IntoIterator::into_iter(keys).for_each(|keys| keys.$name(all));
                     }
                     By::Terms(terms) => all.push(&$($mutable)? terms.value),
                     By::All(parts) | By::Any(parts) => {
-                        IntoIterator::into_iter(parts).for_each(|own| own.$name(all));
+                        IntoIterator::into_iter(parts).for_each(|search| search.$name(all));
                     }
                 }
             }
@@ -191,13 +192,14 @@ macro_rules! list_expressions {
         impl Scan {
             /// The expressions of the keys, and those of the filter.
             pub(crate) fn $name(&$($mutable)? self) -> [Vec<&$($mutable)? Expr>; 2] {
-                let (Self { access, pruning, search, filter, .. }, mut all) = (self, Vec::new());
+let Self { access, pruning, search, filter, .. } = self;
+let mut all = Vec::new();
                 let pruning = IntoIterator::into_iter(pruning);
-                let pruning = pruning.flat_map(|own| &$($mutable)? own.keys);
+                let pruning = pruning.flat_map(|pruning| &$($mutable)? pruning.keys);
                 for keys in IntoIterator::into_iter(&$($mutable)? access.keys).chain(pruning) {
                     keys.$name(&mut all);
                 }
-                IntoIterator::into_iter(search).for_each(|own| own.$name(&mut all));
+                IntoIterator::into_iter(search).for_each(|search| search.$name(&mut all));
                 [all, IntoIterator::into_iter(filter).collect()]
             }
         }
@@ -212,7 +214,7 @@ impl Equal {
     pub(crate) fn is_single(&self) -> bool {
         match self {
             Self::Values(values) => values.len() == 1,
-            own => !matches!(own, Self::Elements(_)),
+            other => !matches!(other, Self::Elements(_)),
         }
     }
 }
@@ -257,28 +259,29 @@ impl Scan {
     /// Whether the keys that the scan reads depend on some columns.
     pub(crate) fn is_keyed_by(&self, columns: &Cols) -> bool {
         let mut all = Vec::new();
-        self.access.keys.iter().for_each(|own| own.exprs(&mut all));
-        self.search.iter().for_each(|own| own.exprs(&mut all));
-        all.into_iter().any(|own| !own.columns().is_disjoint(columns))
+        self.access.keys.iter().for_each(|keys| keys.exprs(&mut all));
+        self.search.iter().for_each(|search| search.exprs(&mut all));
+        all.into_iter().any(|expr| !expr.columns().is_disjoint(columns))
     }
 
     /// Whether the entries of the scan's index hold the columns that its filter and others read.
     pub(crate) fn covers(&self, read: &Cols) -> bool {
         let def = &self.table.def;
-        let Some(index) = def.index(self.access.index).filter(|own| own.id != IndexId::PRIMARY)
+        let Some(index) = def.index(self.access.index).filter(|index| index.id != IndexId::PRIMARY)
         else {
             return true;
         };
         let filtered: Cols = self.filter.iter().flat_map(Expr::columns).collect();
-        let is_held =
-            |id| index.columns.iter().chain(&def.primary().columns).any(|own| own.column == id);
+        let is_held = |id| {
+            index.columns.iter().chain(&def.primary().columns).any(|column| column.column == id)
+        };
         let needed = self
             .table
             .columns
             .iter()
             .filter(|(_, col)| read.contains(col) || filtered.contains(col));
-        needed.map(|(place, _)| &def.columns[*place]).all(|own| {
-            is_held(own.id) && !keyenc::is_lossy(own.ty) && !keyenc::drops_blanks(own.ty)
+        needed.map(|(place, _)| &def.columns[*place]).all(|column| {
+            is_held(column.id) && !keyenc::is_lossy(column.ty) && !keyenc::drops_blanks(column.ty)
         })
     }
 }

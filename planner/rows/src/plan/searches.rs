@@ -27,7 +27,8 @@ struct Found {
 
 impl<'e> Finder<'_, 'e> {
     fn found(&self, by: By, [share, entries, spans]: [f64; 3]) -> Found {
-        let size = self.estimator.table(self.table).map_or(UNKNOWN_ROWS, |own| own.rows);
+        let size =
+            self.estimator.table(self.table).map_or(UNKNOWN_ROWS, |statistics| statistics.rows);
         let (rows, cost) = (share * size, spans * SEEK + entries * size * ENTRY);
         Found {
             search: Search { by, rows, cost, actual: Default::default() },
@@ -41,54 +42,62 @@ impl<'e> Finder<'_, 'e> {
     fn all(&self, mut parts: Vec<Found>) -> Option<Found> {
         parts.sort_by(|a, b| a.share.total_cmp(&b.share));
         let least = parts.first()?.share;
-        parts.truncate(parts.partition_point(|own| own.share < SHARE_MAX).max(1));
+        parts.truncate(parts.partition_point(|found| found.share < SHARE_MAX).max(1));
         if parts.len() == 1 {
             return parts.pop();
         }
-        let entries = parts.iter().map(|own| own.entries.min(4.0 * parts[0].entries)).sum();
+        let entries = parts.iter().map(|found| found.entries.min(4.0 * parts[0].entries)).sum();
         let sizes =
-            [least * parts[1].share.sqrt(), entries, parts.iter().map(|own| own.spans).sum()];
-        Some(self.found(By::All(parts.into_iter().map(|own| own.search).collect()), sizes))
+            [least * parts[1].share.sqrt(), entries, parts.iter().map(|found| found.spans).sum()];
+        Some(self.found(By::All(parts.into_iter().map(|found| found.search).collect()), sizes))
     }
 
     fn any(&self, parts: Vec<Found>) -> Found {
         let sum = |of: fn(&Found) -> f64| parts.iter().map(of).sum::<f64>();
-        let sizes = [sum(|own| own.share).min(1.0), sum(|own| own.entries), sum(|own| own.spans)];
-        self.found(By::Any(parts.into_iter().map(|own| own.search).collect()), sizes)
+        let sizes = [
+            sum(|found| found.share).min(1.0),
+            sum(|found| found.entries),
+            sum(|found| found.spans),
+        ];
+        self.found(By::Any(parts.into_iter().map(|found| found.search).collect()), sizes)
     }
     /// The search for the table's conditions, if one needs more than a single ordered index.
     pub fn search(&self) -> Option<Search> {
         let given = self.repeatable();
-        let of_one = |own: &Parsed<'e>| {
-            self.by_terms(own.0, &given).or_else(|| self.by_alternatives(own.0, &given))
+        let of_one = |parsed: &Parsed<'e>| {
+            self.by_terms(parsed.0, &given).or_else(|| self.by_alternatives(parsed.0, &given))
         };
         let mut parts: Vec<Found> = given.iter().filter_map(of_one).collect();
         // Equalities alone are better answered by an ordered index.
         parts.first()?;
-        parts.extend(self.by_keys(&given, &given).filter(
-            |own| !matches!(&own.search.by, By::Index(own) if own.index == IndexId::PRIMARY),
-        ));
-        self.all(parts).map(|own| own.search)
+        parts.extend(self.by_keys(&given, &given).filter(|found| match &found.search.by {
+            By::Index(access) => access.index != IndexId::PRIMARY,
+            _ => true,
+        }));
+        self.all(parts).map(|found| found.search)
     }
 
     fn by_terms(&self, condition: &Expr, given: &[Parsed<'e>]) -> Option<Found> {
         let def = &self.table.def;
-        for index in def.indexes.iter().filter(|own| own.inverted.is_some()) {
-            for (column, own) in index.columns.iter().enumerate() {
-                let Some((part, (scheme, _))) = self.part(own.column).zip(def.scheme(own)) else {
+        for index in def.indexes.iter().filter(|index| index.inverted.is_some()) {
+            for (column, index_column) in index.columns.iter().enumerate() {
+                let Some((part, (scheme, _))) =
+                    self.part(index_column.column).zip(def.scheme(index_column))
+                else {
                     continue;
                 };
                 let scheme_of =
-                    |own: &Expr| self.estimator.asker.is_part(own, &part).then_some(scheme);
+                    |expr: &Expr| self.estimator.asker.is_part(expr, &part).then_some(scheme);
                 let Some((_, relation, value)) =
-                    restrictions::relation(condition, &self.own, scheme_of)
+                    restrictions::relation(condition, &self.defined, scheme_of)
                 else {
                     continue;
                 };
                 let Some(predicate) = self.predicate(index, given) else { break };
-                let share = self.estimator.found(condition, &self.own);
-                let share = share.unwrap_or_else(|| self.estimator.share([condition], &self.own))
-                    * self.estimator.share(&predicate, &self.own);
+                let share = self.estimator.found(condition, &self.defined);
+                let share = share
+                    .unwrap_or_else(|| self.estimator.share([condition], &self.defined))
+                    * self.estimator.share(&predicate, &self.defined);
                 let (value, shown) = (value.clone(), condition.clone());
                 let terms =
                     Box::new(Terms { index: index.id, column, scheme, relation, value, shown });
@@ -99,16 +108,16 @@ impl<'e> Finder<'_, 'e> {
     }
 
     /// The narrowest path through an ordered index that uses one of the `own` conditions.
-    fn by_keys(&self, own: &[Parsed<'e>], given: &[Parsed<'e>]) -> Option<Found> {
+    fn by_keys(&self, parsed: &[Parsed<'e>], given: &[Parsed<'e>]) -> Option<Found> {
         let indexes = self.table.def.indexes.iter().filter(|index| index.inverted.is_none());
         let found = indexes.filter_map(|index| {
             let path = self.plain_path(&self.columns(index), given);
-            let is_useful = own.iter().any(|own| path.uses(own.0)) || index.predicate.is_some();
+            let is_useful = parsed.iter().any(|one| path.uses(one.0)) || index.predicate.is_some();
             let predicate = is_useful.then(|| self.predicate(index, given))??;
             let is_points = (index.unique || index.id == IndexId::PRIMARY)
                 && path.names_rows(index.columns.len());
             let path = self.estimated(path);
-            let share = path.share * self.estimator.share(&predicate, &self.own);
+            let share = path.share * self.estimator.share(&predicate, &self.defined);
             let access = Access { index: index.id, keys: path.keys, is_points };
             Some(self.found(By::Index(access), [share, share, path.pieces]))
         });
@@ -116,12 +125,12 @@ impl<'e> Finder<'_, 'e> {
     }
 
     fn by_alternatives(&self, condition: &'e Expr, base: &[Parsed<'e>]) -> Option<Found> {
-        let all = restrictions::alternatives(Some(condition).filter(|own| own.kind == Kind::Or)?);
+        let all = restrictions::alternatives(Some(condition).filter(|expr| expr.kind == Kind::Or)?);
         let of_one = |alternative: &Vec<&'e Expr>| {
-            let own = self.parsed(alternative.iter().copied());
-            let given = [&own[..], base].concat();
-            let by_terms = alternative.iter().filter_map(|own| self.by_terms(own, &given));
-            self.all(by_terms.chain(self.by_keys(&own, &given)).collect())
+            let parsed = self.parsed(alternative.iter().copied());
+            let given = [&parsed[..], base].concat();
+            let by_terms = alternative.iter().filter_map(|expr| self.by_terms(expr, &given));
+            self.all(by_terms.chain(self.by_keys(&parsed, &given)).collect())
         };
         (all.len() <= ALTERNATIVES_MAX)
             .then(|| all.iter().map(of_one).collect::<Option<_>>())?

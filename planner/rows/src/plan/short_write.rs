@@ -74,20 +74,25 @@ fn searches(modify: &Modify, table: &TableDef, catalog: &CatalogSnapshot) -> boo
         _ => true,
     });
     let refers_to_rows = table.foreign_keys.iter().all(|key| {
-        let parent = catalog.table_by_id(key.parent).filter(|it| it.partitioning.is_none());
+        let parent = catalog.table_by_id(key.parent).filter(|table| table.partitioning.is_none());
         let index = parent.and_then(|parent| key_index(parent, &key.parent_columns));
         index.is_some_and(|index| index.id == IndexId::PRIMARY)
     });
     has_children
         || !refers_to_rows
-        || table.indexes.iter().any(|it| it.deferred.is_some() || it.searched_exclusion().is_some())
+        || table
+            .indexes
+            .iter()
+            .any(|index| index.deferred.is_some() || index.searched_exclusion().is_some())
 }
 
 impl Planned {
     /// The statement as a short write, if it is one. The caller rules out routines.
     pub fn short_write(&self, catalog: &CatalogSnapshot) -> Option<ShortWrite<'_>> {
         let Main::Change(change) = &self.main else { return None };
-        let (modify, table, mut scans) = (&change.modify, &*change.modify.table, Vec::new());
+        let modify = &change.modify;
+        let table = &*change.modify.table;
+        let mut scans = Vec::new();
         let is_alone = self.ctes.is_empty() && self.writes.is_empty() && self.subplans.is_empty();
         if !is_alone || modify.conflict.is_some() || table.partitioning.is_some() || table.is_view()
         {

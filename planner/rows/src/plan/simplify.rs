@@ -86,7 +86,7 @@ fn specialize_expr(expr: &mut Expr, truth: &dyn Fn(&Expr) -> Option<Expr>) {
 /// Returns whether the expression has changed.
 #[recursive::recursive]
 fn decide(expr: &mut Expr, truth: &dyn Fn(&Expr) -> Option<Expr>) -> bool {
-    let is_open = |own: &Expr| is_variable(own) && is_fixed(own);
+    let is_open = |expr: &Expr| is_variable(expr) && is_fixed(expr);
     if expr.kind == Kind::Coalesce
         && expr.args.len() > 1
         && !is_fixed(expr)
@@ -104,7 +104,7 @@ fn decide(expr: &mut Expr, truth: &dyn Fn(&Expr) -> Option<Expr>) -> bool {
     for arg in &mut expr.args {
         has_changed |= match is_open(arg) {
             true if branches && arg.ty == PgType::Bool => {
-                truth(arg).map(|own| *arg = own).is_some()
+                truth(arg).map(|expr| *arg = expr).is_some()
             }
             true => false,
             false => decide(arg, truth),
@@ -126,12 +126,12 @@ pub fn simplify(expr: &mut Expr) -> SqlResult<()> {
         }
         Kind::Coalesce => coalesce(expr)?,
         kind => {
-            if let Kind::Subquery(own) = kind {
-                simplify(&mut own.value)?;
-                simplify_rel(&mut own.rel)?;
+            if let Kind::Subquery(subquery) = kind {
+                simplify(&mut subquery.value)?;
+                simplify_rel(&mut subquery.rel)?;
             }
             expr.args.iter_mut().try_for_each(simplify)?;
-            rewritten(expr).map_or_else(|| folded(expr), |own| Ok(Some(own)))?
+            rewritten(expr).map_or_else(|| folded(expr), |expr| Ok(Some(expr)))?
         }
     };
     if let Some(simpler) = simpler {
@@ -156,15 +156,16 @@ fn connective(expr: &mut Expr) -> SqlResult<Expr> {
 /// Takes what all alternatives have in common out of an `OR`, so that it can join or find rows.
 fn factored(any: Expr) -> Expr {
     let (Kind::Or, [first, others @ ..]) = (&any.kind, any.args.as_slice()) else { return any };
-    let has =
-        |own: &Expr, part: &Expr| own == part || own.kind == Kind::And && own.args.contains(part);
+    let has = |expr: &Expr, part: &Expr| {
+        expr == part || expr.kind == Kind::And && expr.args.contains(part)
+    };
     let mut common = first.clone().conjuncts();
-    common.retain(|part| others.iter().all(|own| has(own, part)) && !part.is_volatile());
+    common.retain(|part| others.iter().all(|expr| has(expr, part)) && !part.is_volatile());
     if common.is_empty() {
         return listed(any);
     }
-    let rest = |own: Expr| {
-        Expr::all(own.conjuncts().into_iter().filter(|part| !common.contains(part)).collect())
+    let rest = |expr: Expr| {
+        Expr::all(expr.conjuncts().into_iter().filter(|part| !common.contains(part)).collect())
     };
     let rest: Vec<Expr> = any.args.into_iter().map(rest).collect();
     if !rest.contains(&Expr::boolean(true)) {
@@ -176,14 +177,14 @@ fn factored(any: Expr) -> Expr {
 /// `a = 1 OR a = 2` as `a IN (1, 2)`.
 fn listed(any: Expr) -> Expr {
     let Some(value) =
-        any.args.first().and_then(|own| own.args.first()).filter(|_| any.kind == Kind::Or)
+        any.args.first().and_then(|expr| expr.args.first()).filter(|_| any.kind == Kind::Or)
     else {
         return any;
     };
-    let is_item = |own: &Expr| {
-        matches!(own.kind, Kind::Compare(CompareOp::Eq) | Kind::In)
-            && own.args[0] == *value
-            && own.args[1..].iter().all(Expr::is_plain)
+    let is_item = |expr: &Expr| {
+        matches!(expr.kind, Kind::Compare(CompareOp::Eq) | Kind::In)
+            && expr.args[0] == *value
+            && expr.args[1..].iter().all(Expr::is_plain)
     };
     if value.is_volatile() || value.has_subquery() || !any.args.iter().all(is_item) {
         return any;
@@ -193,7 +194,7 @@ fn listed(any: Expr) -> Expr {
         Kind::In,
         [value]
             .into_iter()
-            .chain(any.args.into_iter().flat_map(|own| own.args.into_iter().skip(1)))
+            .chain(any.args.into_iter().flat_map(|expr| expr.args.into_iter().skip(1)))
             .collect::<Vec<_>>(),
     )
 }
@@ -227,7 +228,7 @@ fn case(expr: &mut Expr) -> SqlResult<Option<Expr>> {
 fn only_branch(expr: &mut Expr) -> Option<Expr> {
     match expr.args.as_slice() {
         [only] if only.as_const().is_some() || only.ty == expr.ty => {
-            expr.args.pop().map(|own| branch(own, expr.ty))
+            expr.args.pop().map(|chosen| branch(chosen, expr.ty))
         }
         _ => None,
     }
@@ -247,7 +248,7 @@ fn coalesce(expr: &mut Expr) -> SqlResult<Option<Expr>> {
 
 /// A simpler form of an expression whose arguments are simple.
 fn rewritten(expr: &mut Expr) -> Option<Expr> {
-    let is_null = |own: &Expr| own.as_const().is_some_and(Datum::is_null);
+    let is_null = |expr: &Expr| expr.as_const().is_some_and(Datum::is_null);
     match (&expr.kind, expr.args.as_mut_slice()) {
         (Kind::Collate(_), [inner]) => Some(std::mem::take(inner)),
         (Kind::Cast { .. }, [inner])
@@ -258,7 +259,7 @@ fn rewritten(expr: &mut Expr) -> Option<Expr> {
         {
             Some(std::mem::take(inner))
         }
-        (Kind::Call(own), args) if own.0.is_strict && args.iter().any(is_null) => {
+        (Kind::Call(function), args) if function.0.is_strict && args.iter().any(is_null) => {
             Some(Expr::null(expr.ty))
         }
         (Kind::Compare(_), args) if args.iter().any(is_null) => Some(Expr::null(expr.ty)),
@@ -294,11 +295,13 @@ fn folded(expr: &Expr) -> SqlResult<Option<Expr>> {
         None => Ok(None),
     };
     let value = match (&expr.kind, args.as_slice()) {
-        (Kind::Call(own), _) if matches!(own.0.code, Code::Row(_)) => {
-            let is_arithmetic = matches!(own.0.name, "pg_add" | "pg_sub");
+        (Kind::Call(function), _) if matches!(function.0.code, Code::Row(_)) => {
+            let is_arithmetic = matches!(function.0.name, "pg_add" | "pg_sub");
             match (
-                own.0.volatility,
-                eval_later(own.0.volatility, || eval::apply(*own, &types, expr.ty, &args)),
+                function.0.volatility,
+                eval_later(function.0.volatility, || {
+                    eval::apply(*function, &types, expr.ty, &args)
+                }),
             ) {
                 (Volatility::Stable, Some(Err(_))) if !is_arithmetic => None,
                 (_, value) => value.transpose()?,
@@ -320,8 +323,8 @@ fn folded(expr: &Expr) -> SqlResult<Option<Expr>> {
         _ => None,
     };
     Ok(value
-        .filter(|own| own.length() < CONSTANT_BYTES_MAX)
-        .map(|own| Expr::constant(own, expr.ty)))
+        .filter(|value| value.length() < CONSTANT_BYTES_MAX)
+        .map(|value| Expr::constant(value, expr.ty)))
 }
 
 /// A stable function of constants depends only on settings that are part of the plan's cache key.

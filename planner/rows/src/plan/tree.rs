@@ -192,9 +192,9 @@ impl Planned {
             Main::Query(query) => &query.plan,
             Main::Change(change) => &change.source,
         };
-        let ctes = self.ctes.iter().flatten().map(|own| &own.plan);
-        let writes = self.writes.iter().map(|(_, own)| &own.source);
-        ctes.chain(writes).chain(self.subplans.iter().map(|own| &own.plan)).chain([main])
+        let ctes = self.ctes.iter().flatten().map(|selection| &selection.plan);
+        let writes = self.writes.iter().map(|(_, change)| &change.source);
+        ctes.chain(writes).chain(self.subplans.iter().map(|subplan| &subplan.plan)).chain([main])
     }
 
     /// The commands that write, in the order in which they run.
@@ -224,10 +224,10 @@ impl Node {
             }
             Node::Scan(scan) => scan.exprs().concat(),
             Node::SystemSearch(.., key) => vec![key],
-            Node::Gate(own) | Node::Groups(own) => own.iter().collect(),
+            Node::Gate(exprs) | Node::Groups(exprs) => exprs.iter().collect(),
             Node::Hashed { keys, .. } => keys.iter().flatten().collect(),
-            Node::Lookup(own) => {
-                own.on.iter().chain(own.fallback.iter().flat_map(|(_, on)| on)).collect()
+            Node::Lookup(lookup) => {
+                lookup.on.iter().chain(lookup.fallback.iter().flat_map(|(_, on)| on)).collect()
             }
             Node::ReadAhead(_) | Node::Batch(_) => Vec::new(),
         }
@@ -248,11 +248,13 @@ impl Node {
             Node::Op(op) | Node::Merge(op, _) => op.exprs_mut(),
             Node::Scan(scan) => Arc::make_mut(scan).exprs_mut().into_iter().flatten().collect(),
             Node::SystemSearch(.., key) => vec![key],
-            Node::Gate(own) | Node::Groups(own) => own.iter_mut().collect(),
+            Node::Gate(exprs) | Node::Groups(exprs) => exprs.iter_mut().collect(),
             Node::Hashed { keys, .. } => keys.iter_mut().flatten().collect(),
-            Node::Lookup(own) => {
-                own.on.iter_mut().chain(own.fallback.iter_mut().flat_map(|(_, on)| on)).collect()
-            }
+            Node::Lookup(lookup) => lookup
+                .on
+                .iter_mut()
+                .chain(lookup.fallback.iter_mut().flat_map(|(_, on)| on))
+                .collect(),
             Node::ReadAhead(_) | Node::Batch(_) => Vec::new(),
         }
     }
@@ -281,7 +283,7 @@ impl Plan {
 
     /// Whether the operator works on one group of its input at a time.
     pub fn is_grouped(&self) -> bool {
-        self.inputs.first().is_some_and(|own| matches!(own.node, Node::Groups(_)))
+        self.inputs.first().is_some_and(|plan| matches!(plan.node, Node::Groups(_)))
     }
 
     /// The columns that this operator and those below it define.

@@ -37,7 +37,7 @@ struct Others {
 fn is_plain_insert(bound: &Bound) -> bool {
     let Body::Modify(modify) = &bound.body else { return false };
     let reads =
-        |op: &Op| matches!(op, Op::Table(_)) || op.exprs().iter().any(|own| own.has_subquery());
+        |op: &Op| matches!(op, Op::Table(_)) || op.exprs().iter().any(|expr| expr.has_subquery());
     modify.command == Command::Insert
         && bound.reads.len() <= 1
         && bound.ctes.is_empty()
@@ -72,7 +72,7 @@ impl Variants {
 
     /// The number of plans that are kept.
     pub fn count(&self) -> usize {
-        self.others.as_ref().map_or(1, |own| own.plans.read().len())
+        self.others.as_ref().map_or(1, |others| others.plans.read().len())
     }
 
     /// The plan for an execution. With `is_fresh` it is a new one, which is not kept.
@@ -88,7 +88,7 @@ impl Variants {
             let plans = others.plans.read();
             let found =
                 plans.iter().filter(|_| !is_fresh).find(|(answers, _)| answers.fit(&values));
-            found.map(|(_, own)| Arc::clone(own))
+            found.map(|(_, executable)| Arc::clone(executable))
         };
         let make = || {
             let (first, statistics) = (self.first.planned(), others.statistics.as_ref());

@@ -56,14 +56,14 @@ fn hash(value: impl Hash) -> u64 {
 impl Gatherer {
     /// An empty sample of a table.
     pub fn new(table: &TableDef) -> Self {
-        let column = |own: &ColumnDef| {
+        let column = |column: &ColumnDef| {
             let indexes = table.indexes.iter().filter(|index| index.inverted.is_some());
             let parts =
-                indexes.flat_map(|index| &index.columns).filter(|part| part.column == own.id);
+                indexes.flat_map(|index| &index.columns).filter(|part| part.column == column.id);
             let schemes = parts.filter_map(|part| Some(table.scheme(part)?.0));
             let scheme = schemes.min_by_key(|scheme| *scheme as u8);
             let terms = scheme.map(|scheme| (scheme, HashMap::new()));
-            Column { id: own.id, ty: own.ty, drawn: Vec::new(), terms }
+            Column { id: column.id, ty: column.ty, drawn: Vec::new(), terms }
         };
         Self {
             columns: table.columns.iter().chain(&table.computed).map(column).collect(),
@@ -80,7 +80,10 @@ impl Gatherer {
     pub fn add(&mut self, rows: Vec<Vec<Datum<'static>>>) -> SqlResult<()> {
         let weight = f64::from(self.halvings).exp2();
         for row in rows {
-            self.columns.iter_mut().zip(row).try_for_each(|(own, value)| own.add(value, weight))?;
+            self.columns
+                .iter_mut()
+                .zip(row)
+                .try_for_each(|(column, value)| column.add(value, weight))?;
         }
         let most = ROWS_MAX.min(VALUES_MAX / self.columns.len().max(1));
         while self.columns.first().is_some_and(|column| column.drawn.len() > most) {
@@ -96,7 +99,7 @@ impl Gatherer {
 
     /// The statistics of a table that has so many rows, and took so many calls to read.
     pub fn finish(self, rows: f64, calls: f64) -> SqlResult<TableStatistics> {
-        let columns = self.columns.into_iter().map(|own| Ok((own.id, own.finish(rows)?)));
+        let columns = self.columns.into_iter().map(|column| Ok((column.id, column.finish(rows)?)));
         Ok(TableStatistics { rows, calls, columns: columns.collect::<SqlResult<_>>()? })
     }
 }
@@ -164,13 +167,13 @@ impl Column {
             .collect();
         let values = keyed.len() as f64;
         let distinct = distinct(&runs, values, all / rows.max(all));
-        runs.retain(|own| own.value.is_some());
+        runs.retain(|run| run.value.is_some());
         let frequent = take_frequent(&mut runs, values / distinct);
-        let shown = |own: &Run<'_>| {
-            let text = own.value.map(|value| to_text(value, self.ty)).transpose()?.flatten();
-            Ok(Value { key: own.key.to_vec(), text: text.unwrap_or_default() })
+        let shown = |run: &Run<'_>| {
+            let text = run.value.map(|value| to_text(value, self.ty)).transpose()?.flatten();
+            Ok(Value { key: run.key.to_vec(), text: text.unwrap_or_default() })
         };
-        let frequent = frequent.iter().map(|own| Ok((shown(own)?, own.count as f64 / all)));
+        let frequent = frequent.iter().map(|run| Ok((shown(run)?, run.count as f64 / all)));
         Ok(ColumnStatistics {
             distinct,
             nulls: (self.drawn.len() - keyed.len()) as f64 / all,
@@ -185,7 +188,7 @@ impl Column {
 /// The values that were drawn only once indicate how many were missed: the estimator `Duj1` of Haas
 /// and Stokes, "Estimating the Number of Classes in a Finite Population" (1998).
 fn distinct(runs: &[Run<'_>], values: f64, share_drawn: f64) -> f64 {
-    let once = runs.iter().filter(|own| own.count == 1).count() as f64;
+    let once = runs.iter().filter(|run| run.count == 1).count() as f64;
     // Without values it is not a number.
     (values * runs.len() as f64 / (values - once + once * share_drawn)).max(1.0).round()
 }
@@ -194,11 +197,11 @@ fn distinct(runs: &[Run<'_>], values: f64, share_drawn: f64) -> f64 {
 /// than chance explains.
 fn take_frequent<'v>(runs: &mut Vec<Run<'v>>, average: f64) -> Vec<Run<'v>> {
     let least = if runs.len() <= TARGET { 1.5 } else { average + 4.0 * average.sqrt() + 4.0 };
-    let mut frequent: Vec<Run<'v>> = runs.extract_if(.., |own| own.count as f64 > least).collect();
-    frequent.sort_by_key(|own| std::cmp::Reverse(own.count));
+    let mut frequent: Vec<Run<'v>> = runs.extract_if(.., |run| run.count as f64 > least).collect();
+    frequent.sort_by_key(|run| std::cmp::Reverse(run.count));
     if frequent.len() > TARGET {
         runs.extend(frequent.drain(TARGET..));
-        runs.sort_by_key(|own| own.key);
+        runs.sort_by_key(|run| run.key);
     }
     frequent
 }
@@ -206,7 +209,7 @@ fn take_frequent<'v>(runs: &mut Vec<Run<'v>>, average: f64) -> Vec<Run<'v>> {
 fn bounds<'r, 'v>(runs: &'r [Run<'v>]) -> Vec<&'r Run<'v>> {
     let buckets = runs.len().saturating_sub(1).min(TARGET);
     let all: Vec<&Run<'v>> =
-        runs.iter().flat_map(|own| std::iter::repeat_n(own, own.count)).collect();
+        runs.iter().flat_map(|run| std::iter::repeat_n(run, run.count)).collect();
     let places = (0..=buckets).filter(|_| buckets > 0);
     places.map(|place| all[place * (all.len() - 1) / buckets]).collect()
 }
@@ -251,18 +254,22 @@ mod tests {
     fn values_that_the_sample_has_missed_are_estimated() {
         assert!(is_near(drawn(Some).distinct, 1e6));
         assert!(is_near(drawn(|n| Some(n / 10)).distinct, 1e5));
-        let few = drawn(|n| Some(n % 4).filter(|own| *own > 0));
+        let few = drawn(|n| Some(n % 4).filter(|number| *number > 0));
         assert!(few.distinct == 3.0 && is_near(few.nulls, 0.25) && !few.is_skewed(), "{few:?}");
         assert_eq!((drawn(|_| None).distinct, drawn(|_| None).nulls), (1.0, 1.0));
     }
 
     #[test]
     fn frequent_values_and_ranges_are_estimated() {
-        let own = drawn(|n| Some(if n % 2 == 0 { 7 } else { n }));
-        assert!(own.is_skewed() && own.frequent.len() == 1 && own.histogram.len() == TARGET + 1);
-        assert!(is_near(own.equal(&key(7)), 0.5) && own.equal(&key(9)) < 1e-4);
-        assert!(is_near(own.between(&key(100_000), &key(300_000)), 0.1));
-        assert!(is_near(own.between(&key(0), &key(10)), 0.5));
-        assert!(own.between(&key(500_000), &key(500_100)) < 1e-4);
+        let skewed = drawn(|n| Some(if n % 2 == 0 { 7 } else { n }));
+        assert!(
+            skewed.is_skewed()
+                && skewed.frequent.len() == 1
+                && skewed.histogram.len() == TARGET + 1
+        );
+        assert!(is_near(skewed.equal(&key(7)), 0.5) && skewed.equal(&key(9)) < 1e-4);
+        assert!(is_near(skewed.between(&key(100_000), &key(300_000)), 0.1));
+        assert!(is_near(skewed.between(&key(0), &key(10)), 0.5));
+        assert!(skewed.between(&key(500_000), &key(500_100)) < 1e-4);
     }
 }

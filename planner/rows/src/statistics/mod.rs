@@ -11,10 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+pub use gather::Gatherer;
 use parking_lot::Mutex;
 use quorate_catalog::{ObjectId, TableDef};
-
-pub use gather::Gatherer;
 pub use table::{ColumnStatistics, TableStatistics, TermStatistics, Value};
 
 /// The current statistics of one table.
@@ -71,10 +70,10 @@ impl Statistics {
             let current = entry.current.lock();
             (current.clone(), entry.edition.load(Ordering::Relaxed))
         };
-        if !current.as_ref().is_some_and(|own| own.covers(table)) {
+        if !current.as_ref().is_some_and(|statistics| statistics.covers(table)) {
             self.missed.lock().insert(table.storage_id);
         }
-        (current.filter(|own| own.rows > 0.0), Basis { entry, edition })
+        (current.filter(|statistics| statistics.rows > 0.0), Basis { entry, edition })
     }
 
     /// Replaces the statistics of a storage, and thereby the plans that used them.

@@ -74,8 +74,10 @@ impl TableStatistics {
     pub fn covers(&self, table: &TableDef) -> bool {
         table.indexes.iter().all(|index| {
             index.columns.iter().all(|part| {
-                let own = self.columns.get(&part.column);
-                own.is_some_and(|own| index.inverted.is_none() || own.terms.is_some())
+                let gathered = self.columns.get(&part.column);
+                gathered.is_some_and(|statistics| {
+                    index.inverted.is_none() || statistics.terms.is_some()
+                })
             })
         })
     }
@@ -108,13 +110,13 @@ impl ColumnStatistics {
 
     /// The share of rows that have the value with this key.
     pub fn equal(&self, key: &[u8]) -> f64 {
-        let found = self.frequent.iter().find(|(own, _)| own.key == key);
+        let found = self.frequent.iter().find(|(value, _)| value.key == key);
         found.map_or_else(|| self.infrequent(), |(_, share)| *share)
     }
 
     /// The share of rows with a key from `start` up to, but not including, `end`.
     pub fn between(&self, start: &[u8], end: &[u8]) -> f64 {
-        let is_within = |own: &&(Value, f64)| start <= &own.0.key[..] && &own.0.key[..] < end;
+        let is_within = |entry: &&(Value, f64)| start <= &entry.0.key[..] && &entry.0.key[..] < end;
         let frequent: f64 = self.frequent.iter().filter(is_within).map(|(_, share)| share).sum();
         let part = match self.histogram.len() {
             0 | 1 => 0.5,
@@ -129,14 +131,14 @@ impl ColumnStatistics {
     /// The part of the histogram that lies below a key.
     fn below(&self, key: &[u8]) -> f64 {
         let (bounds, buckets) = (&self.histogram, self.histogram.len() - 1);
-        let place = bounds.partition_point(|own| &own.key[..] < key);
+        let place = bounds.partition_point(|value| &value.key[..] < key);
         if place == 0 || place > buckets {
             return f64::from(u8::from(place > 0));
         }
         let (low, high) = (&bounds[place - 1].key, &bounds[place].key);
         let common = low.iter().zip(high).take_while(|(a, b)| a == b).count();
-        let number = |own: &[u8]| {
-            let digit = |at: usize| f64::from(own.get(common + at).copied().unwrap_or(0));
+        let number = |bytes: &[u8]| {
+            let digit = |at: usize| f64::from(bytes.get(common + at).copied().unwrap_or(0));
             (0..7).fold(0.0, |sum, at| sum * 256.0 + digit(at))
         };
         let within = (number(key) - number(low)) / (number(high) - number(low)).max(1.0);
@@ -157,13 +159,13 @@ impl TermStatistics {
             }
             Query::AtLeast(0, _) => 1.0,
             Query::AtLeast(least, all) => {
-                let mut shares: Vec<f64> = all.iter().map(|own| self.share(own)).collect();
+                let mut shares: Vec<f64> = all.iter().map(|query| self.share(query)).collect();
                 shares.sort_by(f64::total_cmp);
                 // A row that has enough of the terms has one of the rarest ones. Terms often occur
                 // together, so the others are taken to remove only some rows.
                 let rarest: f64 = shares.iter().take((all.len() + 1).saturating_sub(*least)).sum();
                 let next = shares.get((all.len() + 1).saturating_sub(*least));
-                rarest.min(1.0) * next.map_or(1.0, |own| own.sqrt())
+                rarest.min(1.0) * next.map_or(1.0, |share| share.sqrt())
             }
         }
     }

@@ -97,7 +97,9 @@ impl Usage {
 
     /// The figures of each table, in the order of [`Figure`].
     pub fn all(&self) -> Vec<(ObjectId, Vec<u64>)> {
-        let figures = |it: &TableUsage| it.0.iter().map(|it| it.load(Ordering::Relaxed)).collect();
+        let figures = |usage: &TableUsage| {
+            usage.0.iter().map(|counter| counter.load(Ordering::Relaxed)).collect()
+        };
         self.0.lock().iter().map(|(table, usage)| (*table, figures(usage))).collect()
     }
 

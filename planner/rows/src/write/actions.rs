@@ -99,7 +99,8 @@ impl ActionPlans {
         let is_update = task == Task::OnUpdate;
         let action =
             if task == Task::Find { Action::NoAction } else { foreign_key.action(is_update) };
-        let (catalog, path) = (&run.catalog, &public_alone());
+        let catalog = &run.catalog;
+        let path = &public_alone();
         let context = Context { catalog, path, database: "", system: &NoSystemTables };
         let binder = Binder::new(context, Purpose::default(), Vec::new());
         let engine = self.engine.as_ref();
@@ -223,7 +224,8 @@ impl Queue<'_> {
                 return Ok(());
             }
         }
-        if let Some(deferred) = self.run.session.deferred().filter(|it| it.defers_trigger(&firing))
+        if let Some(deferred) =
+            self.run.session.deferred().filter(|deferred| deferred.defers_trigger(&firing))
         {
             self.run.session.check_may_defer_trigger()?;
             deferred.add(Check::Trigger(firing));
@@ -292,7 +294,9 @@ impl Queue<'_> {
 
     async fn check_parents(&self, mut batch: Vec<Referenced>) -> SqlResult<()> {
         // A deferred key locks its parent only at the commit, unless that takes too much memory.
-        if let Some(deferred) = self.run.session.deferred().filter(|it| it.count() < DEFERRED_MAX) {
+        if let Some(deferred) =
+            self.run.session.deferred().filter(|deferred| deferred.count() < DEFERRED_MAX)
+        {
             let later = batch.extract_if(.., |key| deferred.waits(&key.foreign_key));
             later.for_each(|key| deferred.add(Check::Foreign(key)));
         }

@@ -64,7 +64,7 @@ pub(super) async fn reference(
     entries: &[Bytes],
 ) -> SqlResult<Vec<bool>> {
     let is_secondary =
-        |key: &Bytes| table_and_index(key).is_some_and(|it| it.1 != IndexId::PRIMARY.0);
+        |key: &Bytes| table_and_index(key).is_some_and(|ids| ids.1 != IndexId::PRIMARY.0);
     let (secondary, primary): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(is_secondary);
     let mut of_primary = txn.reference(primary).await?.into_iter();
     let mut of_secondary = with_locked_rows(txn, catalog, &secondary).await?.into_iter();

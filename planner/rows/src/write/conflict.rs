@@ -125,7 +125,8 @@ impl Writer {
         }
         for proposed in all {
             let keys = self.arbiter_keys(&proposed);
-            let (mut is_claimed, mut obstacle) = (false, None);
+            let mut is_claimed = false;
+            let mut obstacle = None;
             for (_, key) in &keys {
                 let row = obstacles.get(*key);
                 is_claimed |= (!pending.is_eager || row.is_some()) && pending.has_claimed(key)?;
@@ -149,10 +150,12 @@ impl Writer {
 
     /// Whether a row conflicts with another under an arbiter that is searched (rule K5).
     async fn is_excluded(&mut self, proposed: &Proposed, txn: &Arc<dyn KvTxn>) -> SqlResult<bool> {
-        let (def, arbiters) =
-            (&self.leaves[proposed.leaf].target.def, &self.leaves[proposed.leaf].arbiters);
-        for index in
-            def.indexes.iter().filter(|it| it.deferred.is_none() && arbiters.contains(&it.id))
+        let def = &self.leaves[proposed.leaf].target.def;
+        let arbiters = &self.leaves[proposed.leaf].arbiters;
+        for index in def
+            .indexes
+            .iter()
+            .filter(|index| index.deferred.is_none() && arbiters.contains(&index.id))
         {
             if let Some(exclusion) = index.searched_exclusion()
                 && let Some(values) = excluded_values(def, index, &proposed.row)?

@@ -73,7 +73,8 @@ pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
 /// A check for its constraint as the catalog has it now, perhaps rebuilt; `None` if that was
 /// dropped, or if a rewrite has converted the values and checked them all.
 fn current_unique(queued: &UniqueValues, catalog: &CatalogSnapshot) -> Option<UniqueValues> {
-    let (earlier, table) = (&queued.table, catalog.table_by_id(queued.table.id)?);
+    let earlier = &queued.table;
+    let table = catalog.table_by_id(queued.table.id)?;
     // A type that changes in place keeps the encoding of its keys.
     let is_rewritten = earlier.storage_id != table.storage_id;
     let identity = |table: &TableDef, index: &IndexDef| {

@@ -88,7 +88,7 @@ impl References {
             }
         }
         for (child, key) in referring_to_rows(catalog, table.id) {
-            let parent = catalog.table_by_id(key.parent).filter(|it| it.id != table.id);
+            let parent = catalog.table_by_id(key.parent).filter(|known| known.id != table.id);
             let parent = parent.unwrap_or(table);
             let columns = same_columns(parent, &key.parent_columns, table);
             if child.partitioning.is_none() && (has(Effect::Delete) || changes(&columns)) {
@@ -201,7 +201,7 @@ impl Events {
     pub(super) fn parent_rows(&self) -> impl Iterator<Item = &Bytes> {
         self.list.iter().filter_map(|event| match event {
             Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) => {
-                let is_row = table_and_index(entry).is_some_and(|it| it.1 == IndexId::PRIMARY.0);
+                let is_row = table_and_index(entry).is_some_and(|ids| ids.1 == IndexId::PRIMARY.0);
                 (is_row && !foreign_key.def.deferrable).then_some(entry)
             }
             _ => None,
@@ -257,14 +257,16 @@ impl Events {
         for index in table.indexes.iter().filter(|index| index.searched_exclusion().is_some()) {
             let before = old.map(|old| excluded_values(table, index, old)).transpose()?.flatten();
             if let Some(values) =
-                excluded_values(table, index, row)?.filter(|it| before.as_ref() != Some(it))
+                excluded_values(table, index, row)?.filter(|values| before.as_ref() != Some(values))
             {
                 let table = Arc::clone(table);
                 self.push(Event::Unique(UniqueValues { table, index: index.id, values }));
             }
         }
-        for index in
-            table.indexes.iter().filter(|it| it.deferred.is_some() && it.exclusion.is_none())
+        for index in table
+            .indexes
+            .iter()
+            .filter(|index| index.deferred.is_some() && index.exclusion.is_none())
         {
             let columns: Vec<_> = index.columns.iter().map(|part| part.column).collect();
             let values = values(table, row, &columns)?;
@@ -330,7 +332,8 @@ impl Events {
 
     /// For each cascading update, the place of the event that removes the key it moves to.
     fn successors(&self) -> SqlResult<HashMap<usize, usize>> {
-        let (mut removers, mut movers) = (HashMap::new(), Vec::new());
+        let mut removers = HashMap::new();
+        let mut movers = Vec::new();
         let has_updates = self
             .list
             .iter()

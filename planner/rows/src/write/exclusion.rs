@@ -48,7 +48,8 @@ impl<'a> Search<'a> {
         values: &'a Values,
         is_written: bool,
     ) -> SqlResult<Self> {
-        let columns = Vec::from_iter(index.columns.iter().filter_map(|it| table.part(it.column)));
+        let columns =
+            Vec::from_iter(index.columns.iter().filter_map(|column| table.part(column.column)));
         let mut keys = vec![Vec::new(); values.len()];
         for ((value, column), key) in values.iter().zip(&columns).zip(&mut keys) {
             keyenc::encode(value, column.ty, key)?;
@@ -66,7 +67,8 @@ impl<'a> Search<'a> {
     fn keys_of<'e>(&self, entry: &'e [u8]) -> SqlResult<Vec<&'e [u8]>> {
         let mut rest = split_table_key(entry).ok_or_else(|| SqlError::corrupt("a short key"))?.2;
         let key = |column: &&ColumnDef| {
-            let (all, after) = (rest, keyenc::decode(rest, column.ty)?.1);
+            let all = rest;
+            let after = keyenc::decode(rest, column.ty)?.1;
             rest = after;
             Ok(&all[..all.len() - after.len()])
         };
@@ -114,8 +116,8 @@ impl<'a> Search<'a> {
 
     /// The error for a conflicting row, if there is one.
     pub async fn conflict(&self, txn: &Arc<dyn KvTxn>) -> SqlResult<Option<SqlError>> {
-        let (equal, keys) =
-            (self.exclusion.equal(), Vec::from_iter(self.keys.iter().map(|it| &it[..])));
+        let equal = self.exclusion.equal();
+        let keys = Vec::from_iter(self.keys.iter().map(|key| &key[..]));
         let conflicts_with_itself = self.conflicts(&keys)?;
         let is_adjacent = self.index.excludes_neighbors(self.table);
         if is_adjacent && !conflicts_with_itself {
@@ -128,12 +130,14 @@ impl<'a> Search<'a> {
             txn.claim(vec![group.clone()], Addition::Upsert).await?;
         }
         let txn = &*txn.latest().unwrap_or_else(|| Arc::clone(txn));
-        let (group, same) = (whole_prefix(&group), whole_prefix(&self.prefix(keys.len())?));
+        let group = whole_prefix(&group);
+        let same = whole_prefix(&self.prefix(keys.len())?);
         let twins = entries(txn, same.clone(), false, 2).await?.len();
         if twins > self.written && conflicts_with_itself {
             return self.violation(&keys).map(Some);
         }
-        let (mut searched, mut found) = (group.clone(), Vec::new());
+        let mut searched = group.clone();
+        let mut found = Vec::new();
         if twins < self.written {
             // The transaction has changed or deleted the row since.
             return Ok(None);
@@ -165,7 +169,8 @@ impl<'a> Search<'a> {
 
 /// The keys of the first entries of a span, or of the last.
 async fn entries(txn: &dyn KvTxn, span: Span, reverse: bool, most: u64) -> SqlResult<Vec<Bytes>> {
-    let (mut left, mut keys) = (Some(span), Vec::new());
+    let mut left = Some(span);
+    let mut keys = Vec::new();
     while let Some(span) = left.filter(|_| (keys.len() as u64) < most) {
         let request = ScanRequest { reverse, rows_max: Some(most), ..ScanRequest::all(span) };
         let page = txn.scan(request).await?;

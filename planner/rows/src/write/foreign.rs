@@ -52,7 +52,8 @@ impl ForeignKey {
     ) -> SqlResult<Arc<Self>> {
         let route = Route::new(catalog, parent, def.parent_columns.clone());
         // While an alteration copies a table, its rows are still in the old storage.
-        let (child, parent) = (TableDef::readable(child), TableDef::readable(parent));
+        let child = TableDef::readable(child);
+        let parent = TableDef::readable(parent);
         let types = KeyTypes::of(def, &child, &parent)?;
         Ok(Arc::new(Self { def: def.clone(), child, parent, types, route }))
     }
@@ -143,7 +144,8 @@ impl ForeignKey {
 
     /// `23503` for a removed key that still has children.
     pub fn still_referenced(&self, key: &Key) -> SqlError {
-        let (parent, child) = (&self.parent.name, &self.child.name);
+        let parent = &self.parent.name;
+        let child = &self.child.name;
         let message = format!(
             "update or delete on table \"{parent}\" violates foreign key constraint \"{}\" on \
              table \"{child}\"",

@@ -39,8 +39,10 @@ fn violation(Guard { row, rule, .. }: &Guard, modify: &Modify) -> SqlError {
 
 impl Guards {
     pub fn new(builder: &mut Builder<'_>, modify: &Modify) -> SqlResult<Self> {
-        let open =
-            modify.guards.iter().filter(|it| it.condition.as_const() != Some(&Datum::Bool(true)));
+        let open = modify
+            .guards
+            .iter()
+            .filter(|guard| guard.condition.as_const() != Some(&Datum::Bool(true)));
         let compile = |guard: &Guard| {
             let test = builder.test(std::slice::from_ref(&guard.condition))?;
             Ok((guard.row, test, violation(guard, modify)))

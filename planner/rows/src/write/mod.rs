@@ -101,7 +101,9 @@ impl Target {
 
 fn has_collated_key(def: &TableDef) -> bool {
     let parts = def.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
-    parts.filter_map(|part| def.column(part.column)).any(|it| Collated::in_type(it.ty).is_some())
+    parts
+        .filter_map(|part| def.column(part.column))
+        .any(|column| Collated::in_type(column.ty).is_some())
 }
 
 /// The lock for an action. An update gets the strongest one later, if it does change a key.

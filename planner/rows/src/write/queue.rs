@@ -65,7 +65,7 @@ impl Deferred {
         let mut modes = self.modes.lock();
         match constraints {
             [] => modes.push((None, deferred)),
-            named => modes.extend(named.iter().map(|it| (Some(it.clone()), deferred))),
+            named => modes.extend(named.iter().map(|name| (Some(name.clone()), deferred))),
         }
     }
 
@@ -84,10 +84,11 @@ impl Deferred {
 
     /// Whether a trigger waits for the commit.
     pub(super) fn defers_trigger(&self, firing: &Firing) -> bool {
-        let (table, def) = (firing.trigger.table.id, &firing.trigger.def);
-        def.constraint.is_some_and(|it| {
-            it != Deferral::NotDeferrable
-                && self.defers(table, &def.name, it == Deferral::InitiallyDeferred)
+        let table = firing.trigger.table.id;
+        let def = &firing.trigger.def;
+        def.constraint.is_some_and(|deferral| {
+            deferral != Deferral::NotDeferrable
+                && self.defers(table, &def.name, deferral == Deferral::InitiallyDeferred)
         })
     }
 

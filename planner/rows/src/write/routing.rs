@@ -23,10 +23,11 @@ impl Route {
     pub fn new(catalog: &CatalogSnapshot, table: &Arc<TableDef>, columns: Vec<ColumnId>) -> Self {
         let mut partitions = Vec::new();
         if table.partitioning.is_some() {
-            let below = |it| Self::new(catalog, it, same_columns(table, &columns, it));
+            let below =
+                |partition| Self::new(catalog, partition, same_columns(table, &columns, partition));
             partitions.extend(catalog.partitions(table.id).map(below));
-            partitions.sort_by_key(|it| {
-                it.table.partition_of.as_ref().is_some_and(|of| of.bound == Bound::Default)
+            partitions.sort_by_key(|route| {
+                route.table.partition_of.as_ref().is_some_and(|of| of.bound == Bound::Default)
             });
         }
         Self { table: TableDef::readable(table), columns, partitions }

@@ -40,8 +40,8 @@ impl Shape {
             single(&check.condition)
                 .map(|(program, slot)| (program, slot, check.name.clone(), check.kind.clone()))
         });
-        let (checks, bound) =
-            (checks.collect::<SqlResult<_>>()?, shape.bound.as_ref().map(single).transpose()?);
+        let checks = checks.collect::<SqlResult<_>>()?;
+        let bound = shape.bound.as_ref().map(single).transpose()?;
         let generated = builder
             .assignments(shape.generated.iter().map(|(place, value)| (shape.row[*place], value)))?;
         Ok(Self {
@@ -87,7 +87,9 @@ impl Shape {
 
     /// Whether a row has a NULL where its column may not allow one.
     fn may_refuse_null(&self, row: &Row) -> bool {
-        let is_known = |place: usize| self.untouched.as_ref().is_none_or(|it| !it.by_place[place]);
+        let is_known = |place: usize| {
+            self.untouched.as_ref().is_none_or(|undecoded| !undecoded.by_place[place])
+        };
         self.def.columns.iter().zip(row).enumerate().any(|(place, (column, value))| {
             value.is_null() && (!column.nullable || column.domain.is_some()) && is_known(place)
         })

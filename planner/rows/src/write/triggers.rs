@@ -53,8 +53,10 @@ pub(super) fn captured(modify: &Modify) -> Vec<(TriggerEvent, [bool; 2])> {
     let of_rows = modify.leaves.iter().flat_map(|leaf| &leaf.triggers.list);
     let all = modify.triggers.iter().chain(of_rows);
     let sides = |event| {
-        let mut defs =
-            all.clone().filter(move |it| it.is_for(Timing::After, event)).map(|it| &it.trigger.def);
+        let mut defs = all
+            .clone()
+            .filter(move |trigger| trigger.is_for(Timing::After, event))
+            .map(|trigger| &trigger.trigger.def);
         let has_old = defs.clone().any(|def| def.old_table.is_some());
         (event, [has_old, defs.any(|def| def.new_table.is_some())])
     };
@@ -108,7 +110,7 @@ impl RowTriggers {
     }
 
     pub fn has(&self, timing: Timing, event: TriggerEvent) -> bool {
-        self.list.iter().any(|it| it.bound.is_for(timing, event))
+        self.list.iter().any(|compiled| compiled.bound.is_for(timing, event))
     }
 
     /// Fires the `BEFORE` triggers of a table or the `INSTEAD OF` triggers of a view, which may
@@ -120,8 +122,9 @@ impl RowTriggers {
         mut new: Option<&mut Row>,
         frame: &mut Frame,
     ) -> SqlResult<bool> {
-        let fires = |it: &&mut Compiled| {
-            it.bound.is_for(Timing::Before, event) || it.bound.is_for(Timing::InsteadOf, event)
+        let fires = |compiled: &&mut Compiled| {
+            compiled.bound.is_for(Timing::Before, event)
+                || compiled.bound.is_for(Timing::InsteadOf, event)
         };
         for compiled in self.list.iter_mut().filter(fires) {
             let rows = [old, new.as_deref()];
@@ -161,7 +164,9 @@ impl RowTriggers {
         frame: &mut Frame,
         events: &mut Events,
     ) -> SqlResult<()> {
-        for compiled in self.list.iter_mut().filter(|it| it.bound.is_for(Timing::After, event)) {
+        for compiled in
+            self.list.iter_mut().filter(|compiled| compiled.bound.is_for(Timing::After, event))
+        {
             if compiled.applies(&self.rows, rows, frame).await? {
                 events.push(Event::Fire(firing(&compiled.bound.trigger, event, rows)));
             }

@@ -35,7 +35,8 @@ pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
     let columns = columns(index);
     let prefix =
         table.stored_key(index.id, index_prefix(table, index, &columns, values)?.into())?;
-    let (mut left, mut entries) = (Some(whole_prefix(&prefix)), Vec::<(Bytes, Bytes)>::new());
+    let mut left = Some(whole_prefix(&prefix));
+    let mut entries = Vec::<(Bytes, Bytes)>::new();
     while let Some(span) = left.filter(|_| entries.len() < 2) {
         let page =
             run.txn.scan(ScanRequest { rows_max: Some(2), ..ScanRequest::all(span) }).await?;

@@ -52,10 +52,10 @@ pub(super) fn untouched(
     let (Some(shape), Some(scan)) = (plain_table(modify), point_scan(source, &mut read)) else {
         return Ok(None);
     };
-    let assigned = modify.actions.iter().flat_map(|it| &it.values).chain(&shape.generated);
+    let assigned = modify.actions.iter().flat_map(|action| &action.values).chain(&shape.generated);
     let exprs = (assigned.clone().map(|(_, value)| value))
         .chain(modify.actions.iter().map(|action| &action.condition))
-        .chain(modify.actions.iter().flat_map(|it| &it.shared).map(|(_, value)| value))
+        .chain(modify.actions.iter().flat_map(|action| &action.shared).map(|(_, value)| value))
         .chain(modify.returning.iter().flatten())
         .chain(shape.checks.iter().map(|check| &check.condition))
         .chain(&shape.parts);
@@ -79,6 +79,6 @@ pub(super) fn untouched(
             && !is_in_key(column)
     };
     let by_place: Vec<bool> = def.columns.iter().enumerate().map(is_untouched).collect();
-    let Some(first) = by_place.iter().position(|it| *it) else { return Ok(None) };
+    let Some(first) = by_place.iter().position(|is_changed| *is_changed) else { return Ok(None) };
     Ok(Some((Arc::clone(scan), Arc::new(Undecoded::new(def, by_place, modify.old[first])?))))
 }

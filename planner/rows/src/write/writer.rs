@@ -187,7 +187,8 @@ impl Writer {
         builder: &mut Builder<'_>,
         Change { modify, source, targets }: &Change,
     ) -> SqlResult<Self> {
-        let (table, mut leaves) = (&modify.table, Vec::new());
+        let table = &modify.table;
+        let mut leaves = Vec::new();
         for (number, (shape, target)) in modify.leaves.iter().zip(targets).enumerate() {
             let place = |column: &quorate_catalog::ColumnDef| {
                 table.columns.iter().position(|other| other.name == column.name)
@@ -208,7 +209,8 @@ impl Writer {
                     .unwrap_or_default(),
             });
         }
-        let (untouched, mut old) = (untouched(modify, source)?, slots(&modify.old));
+        let untouched = untouched(modify, source)?;
+        let mut old = slots(&modify.old);
         if let Some((_, untouched)) = &untouched {
             let null = builder.frame.add(Some(Datum::Null));
             let slots = old.iter_mut().zip(&untouched.by_place);
@@ -240,7 +242,11 @@ impl Writer {
                 .collect::<SqlResult<_>>()?,
             leaves,
             guards: Guards::new(builder, modify)?,
-            instead: modify.instead.as_ref().map(|it| RowTriggers::new(builder, it)).transpose()?,
+            instead: modify
+                .instead
+                .as_ref()
+                .map(|triggers| RowTriggers::new(builder, triggers))
+                .transpose()?,
             last_leaf: 0,
             captured: super::triggers::captured(modify),
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
@@ -403,7 +409,8 @@ impl Writer {
         was: Option<(usize, &[u8], &Row)>,
         frame: &mut Frame,
     ) -> SqlResult<Option<(usize, Row)>> {
-        let (count, first) = (self.leaves.len(), was.map_or(self.last_leaf, |(leaf, ..)| leaf));
+        let count = self.leaves.len();
+        let first = was.map_or(self.last_leaf, |(leaf, ..)| leaf);
         let mut row = Some(row);
         for number in (0..count).map(|step| (first + step) % count) {
             let leaf = &mut self.leaves[number];
@@ -488,10 +495,8 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
-        let (event, stored) = (
-            if new.is_some() { TriggerEvent::Update } else { TriggerEvent::Delete },
-            &mut self.leaves[leaf],
-        );
+        let event = if new.is_some() { TriggerEvent::Update } else { TriggerEvent::Delete };
+        let stored = &mut self.leaves[leaf];
         let has_triggers = stored.triggers.has(Timing::Before, event);
         let goes_on = !has_triggers
             || match &mut new {
@@ -511,10 +516,8 @@ impl Writer {
             .await?;
         self.leaves[leaf].identify(&mut old, Some(&key[..]), frame)?;
         self.leaves[leaf].shape.add_parts(&mut old, frame).await?;
-        let (target, stays) = (
-            &self.leaves[leaf].target,
-            new.as_ref().filter(|(new_leaf, _)| *new_leaf == leaf).map(|(_, row)| row),
-        );
+        let target = &self.leaves[leaf].target;
+        let stays = new.as_ref().filter(|(new_leaf, _)| *new_leaf == leaf).map(|(_, row)| row);
         let before = entries_with(target, &old, (key.clone(), Bytes::new()))?;
         let stored = new.as_ref().map(|(leaf, row)| (&*self.leaves[*leaf].target.def, row));
         pending.events.replaced(target.enforced(frame)?, (&target.def, &old), stored)?;

@@ -317,11 +317,12 @@ fn types_of_users_are_part_of_the_tables_that_have_them() {
     store.run("alter type mood add value 'ok' before 'happy'").expect("altered");
     let catalog = store.catalog();
     for column in catalog.table(&QualifiedName::public("t")).expect("the table").visible_columns() {
-        let PgType::Enum(own) = quorate_types::array::element_of(column.ty).unwrap_or(column.ty)
+        let PgType::Enum(enum_type) =
+            quorate_types::array::element_of(column.ty).unwrap_or(column.ty)
         else {
             panic!("{column:?}")
         };
-        let labels: Vec<&str> = own.def().labels.iter().map(|(_, label)| &**label).collect();
+        let labels: Vec<&str> = enum_type.def().labels.iter().map(|(_, label)| &**label).collect();
         assert_eq!(labels, ["sad", "ok", "happy"]);
     }
     let drop = |cascade| {

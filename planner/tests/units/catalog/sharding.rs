@@ -77,7 +77,9 @@ fn table(key: u32, is_hashed: bool) -> TableDef {
 
 fn plain_key(table: &TableDef, values: &[i64]) -> Vec<u8> {
     let mut key = table.index_prefix(IndexId::PRIMARY).to_vec();
-    values.iter().for_each(|it| keyenc::encode(&Datum::Int(*it), PgType::Int4, &mut key).unwrap());
+    values
+        .iter()
+        .for_each(|value| keyenc::encode(&Datum::Int(*value), PgType::Int4, &mut key).unwrap());
     key
 }
 
@@ -101,9 +103,9 @@ proptest! {
             let key = plain_key(&table, &values);
             let stored = table.stored_key(IndexId::PRIMARY, key.clone().into()).unwrap();
             prop_assert_eq!(plain(&stored), &key[..]);
-            let holding = spans.iter().filter(|it| it.contains(&stored)).count();
+            let holding = spans.iter().filter(|span| span.contains(&stored)).count();
             prop_assert_eq!(holding, usize::from(span.contains(&key)));
-            prop_assert!(table.spans().iter().any(|it| it.contains(&stored)));
+            prop_assert!(table.spans().iter().any(|span| span.contains(&stored)));
         }
     }
 }

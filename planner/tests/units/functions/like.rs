@@ -16,7 +16,7 @@ fn by_definition(text: &[char], pattern: &[char]) -> bool {
 proptest! {
     #[test]
     fn matching_follows_the_definition(text in "[abäö]{0,7}", pattern in "[abä%_]{0,6}") {
-        let letters = |own: &str| Vec::from_iter(own.chars());
+        let letters = |text: &str| Vec::from_iter(text.chars());
         let expected = by_definition(&letters(&text), &letters(&pattern));
         prop_assert_eq!(matches(text.as_bytes(), pattern.as_bytes(), true), Ok(expected));
     }

@@ -12,8 +12,10 @@ use quorate_types::{Element, PgType, Simple};
 fn holds(query: &Query, terms: &[Vec<u8>]) -> bool {
     match query {
         Query::Term(term) => terms.contains(term),
-        Query::Prefix(start) => terms.iter().any(|own| own.starts_with(start)),
-        Query::AtLeast(least, all) => all.iter().filter(|own| holds(own, terms)).count() >= *least,
+        Query::Prefix(start) => terms.iter().any(|term| term.starts_with(start)),
+        Query::AtLeast(least, all) => {
+            all.iter().filter(|query| holds(query, terms)).count() >= *least
+        }
     }
 }
 
@@ -104,7 +106,7 @@ proptest! {
 fn stored_terms_do_not_change() {
     let terms = |scheme: Scheme, text: &str, ty| {
         let all = scheme.terms(&from_text(text, ty).unwrap(), ty).unwrap();
-        all.iter().map(|own| own.escape_ascii().to_string()).collect::<Vec<_>>().join("|")
+        all.iter().map(|term| term.escape_ascii().to_string()).collect::<Vec<_>>().join("|")
     };
     assert_eq!(
         terms(Scheme::Json, r#"{"a": ["b", true]}"#, PgType::Jsonb),

@@ -32,12 +32,12 @@ impl Config {
     /// The configuration of a name, with its schema or without.
     pub fn named(name: &str) -> Option<Self> {
         let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
-        Self::ALL.into_iter().find(|(_, own)| *own == name).map(|(config, _)| config)
+        Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(config, _)| config)
     }
 
     /// The configuration's name.
     pub fn name(self) -> &'static str {
-        Self::ALL.into_iter().find(|(own, _)| *own == self).map_or("", |(_, name)| name)
+        Self::ALL.into_iter().find(|(config, _)| *config == self).map_or("", |(_, name)| name)
     }
 
     /// The lexeme of a token; `None` for a word that is left out.

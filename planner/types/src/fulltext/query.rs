@@ -120,8 +120,8 @@ impl Node {
 
     #[recursive::recursive]
     fn write(&self, around: u8, out: &mut String) {
-        let own = self.priority();
-        let brackets = own < around;
+        let priority = self.priority();
+        let brackets = priority < around;
         if brackets {
             out.push_str("( ");
         }
@@ -138,11 +138,11 @@ impl Node {
             }
             Node::Not(inner) => {
                 out.push('!');
-                inner.write(own, out);
+                inner.write(priority, out);
             }
             Node::And(left, right) | Node::Or(left, right) | Node::Phrase(left, right, _) => {
                 let phrase = matches!(self, Node::Phrase(..));
-                left.write(own, out);
+                left.write(priority, out);
                 match self {
                     Node::And(..) => out.push_str(" & "),
                     Node::Or(..) => out.push_str(" | "),
@@ -152,7 +152,7 @@ impl Node {
                 }
                 // A phrase on the right side of another needs parentheses to keep its meaning.
                 let inner = phrase && matches!(**right, Node::Phrase(..));
-                right.write(if inner { own + 1 } else { own }, out);
+                right.write(if inner { priority + 1 } else { priority }, out);
             }
         }
         if brackets {

@@ -80,10 +80,10 @@ fn rank_apart(weights: &Weights, document: &Vector, operands: &[&Operand]) -> f3
     for entry in operands.iter().flat_map(|operand| entries(document, operand)) {
         let (mut sum, mut greatest, mut at) = (0.0f32, -1.0f32, 0);
         for (i, (_, weight)) in places(entry).0.iter().enumerate() {
-            let own = weights[*weight as usize];
-            sum += own / ((i + 1) * (i + 1)) as f32;
-            if own > greatest {
-                (greatest, at) = (own, i);
+            let score = weights[*weight as usize];
+            sum += score / ((i + 1) * (i + 1)) as f32;
+            if score > greatest {
+                (greatest, at) = (score, i);
             }
         }
         let first = greatest + sum - greatest / ((at + 1) * (at + 1)) as f32;
@@ -104,8 +104,8 @@ fn rank_together(weights: &Weights, document: &Vector, operands: &[&Operand]) ->
     let mut rank = -1.0f32;
     let mut before: Vec<&Entry> = Vec::new();
     for operand in operands {
-        let own = entries(document, operand);
-        for entry in own {
+        let matching = entries(document, operand);
+        for entry in matching {
             let (here, no_places) = places(entry);
             for other in &before {
                 let (there, none_there) = places(other);
@@ -120,11 +120,11 @@ fn rank_together(weights: &Weights, document: &Vector, operands: &[&Operand]) ->
                             distance = i32::from(POSITION_MAX) + 1;
                         }
                         let both = weights[*weight as usize] * weights[*other as usize];
-                        let own = f64::from(both * nearness(distance)).sqrt() as f32;
+                        let score = f64::from(both * nearness(distance)).sqrt() as f32;
                         rank = match rank < 0.0 {
-                            true => own,
+                            true => score,
                             false => {
-                                (1.0 - (1.0 - f64::from(rank)) * (1.0 - f64::from(own))) as f32
+                                (1.0 - (1.0 - f64::from(rank)) * (1.0 - f64::from(score))) as f32
                             }
                         };
                     }
@@ -132,7 +132,7 @@ fn rank_together(weights: &Weights, document: &Vector, operands: &[&Operand]) ->
             }
         }
         // Of several lexemes with the same prefix, later operands are compared with the last.
-        before.extend(own.last());
+        before.extend(matching.last());
     }
     rank
 }
@@ -142,8 +142,8 @@ pub fn rank_covers(weights: &Weights, document: &Vector, query: &Query, how: i32
     let Some(node) = &query.0 else { return 0.0 };
     let mut all: Vec<(u16, Weight)> = Vec::new();
     node.operands(&mut |operand| {
-        let own = entries(document, operand).iter().flat_map(|entry| &entry.places);
-        all.extend(own.filter(|(_, weight)| operand.counts(*weight)));
+        let places = entries(document, operand).iter().flat_map(|entry| &entry.places);
+        all.extend(places.filter(|(_, weight)| operand.counts(*weight)));
     });
     all.sort_unstable();
     all.dedup();

@@ -59,9 +59,9 @@ impl Vector {
     pub fn of_texts<'a>(config: Config, texts: impl IntoIterator<Item = &'a str>) -> Self {
         let (mut entries, mut last) = (Vec::new(), 0);
         for text in texts {
-            let (own, end) = Self::of_text(config, text, last);
-            last = if own.is_empty() { end } else { end + 1 };
-            entries.extend(own);
+            let (words, end) = Self::of_text(config, text, last);
+            last = if words.is_empty() { end } else { end + 1 };
+            entries.extend(words);
         }
         Self::of(entries)
     }

@@ -199,9 +199,9 @@ fn markup(text: &str) -> Option<usize> {
             (None, '"' | '\'') => quote = Some(c),
             // The contents of a script or style element are not text.
             (None, '>') => {
-                let inside = ["script", "style"].into_iter().find(|own| name[..length] == **own);
+                let inside = ["script", "style"].into_iter().find(|tag| name[..length] == **tag);
                 let inside = inside.filter(|_| text[1..].starts_with(name));
-                let close = inside.and_then(|own| text[at + 1..].find(&format!("</{own}")));
+                let close = inside.and_then(|tag| text[at + 1..].find(&format!("</{tag}")));
                 return Some(at + 1 + close.unwrap_or(0));
             }
             (None, c) if c.is_alphanumeric() || c.is_ascii_whitespace() => {}

@@ -114,7 +114,7 @@ struct Scope<'a> {
 
 fn member<'j>(item: &'j Json, key: &str) -> Option<&'j Json> {
     let Json::Object(members) = item else { return None };
-    members.iter().find(|(own, _)| own == key).map(|(_, node)| &node.value)
+    members.iter().find(|(name, _)| name == key).map(|(_, node)| &node.value)
 }
 
 fn children(item: &Json) -> Option<Vec<&Json>> {

@@ -29,7 +29,7 @@ fn of_items<'p>(expr: &'p Expr, current: &Keys<'p>, all: &mut Required<'p>) -> K
             let mut keys = of_items(start, current, all);
             for step in steps {
                 match step {
-                    Step::Key(key) => keys.iter_mut().for_each(|own| own.push(key)),
+                    Step::Key(key) => keys.iter_mut().for_each(|path| path.push(key)),
                     Step::AnyElement | Step::Elements(_) => {}
                     Step::Filter(condition) => of_condition(condition, &keys, all),
                     _ => keys = None,
@@ -44,7 +44,7 @@ fn of_items<'p>(expr: &'p Expr, current: &Keys<'p>, all: &mut Required<'p>) -> K
 fn of_condition<'p>(expr: &'p Expr, current: &Keys<'p>, all: &mut Required<'p>) {
     match expr {
         Expr::Binary(a, "&&", b) => {
-            [a, b].into_iter().for_each(|own| of_condition(own, current, all))
+            [a, b].into_iter().for_each(|expr| of_condition(expr, current, all))
         }
         Expr::Binary(a, "==", b) => {
             if let (Expr::Literal(scalar), items) | (items, Expr::Literal(scalar)) = (&**a, &**b) {

@@ -60,7 +60,7 @@ impl Expr {
     fn level(&self) -> usize {
         match self {
             Self::Binary(_, op, _) => {
-                OPERATORS.iter().position(|own| own.contains(op)).unwrap_or(0)
+                OPERATORS.iter().position(|level| level.contains(op)).unwrap_or(0)
             }
             Self::Sign(..) => OPERATORS.len(),
             _ => OPERATORS.len() + 1,

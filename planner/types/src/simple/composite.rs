@@ -71,7 +71,8 @@ impl RowType {
     /// # Errors
     /// `54001`
     pub fn check(fields: &[(String, PgType)]) -> SqlResult<()> {
-        let (mut level, mut count) = (Vec::from_iter(fields.iter().map(|(_, ty)| *ty)), 0);
+        let mut level = Vec::from_iter(fields.iter().map(|(_, ty)| *ty));
+        let mut count = 0;
         for _ in 0..DEPTH_MAX {
             count += level.len();
             if count > FIELDS_MAX {
@@ -92,7 +93,7 @@ impl RowType {
 
     /// The composite type that a type is.
     pub fn in_type(ty: PgType) -> Option<Self> {
-        if let PgType::Simple(Simple::Row(own)) = ty { Some(own) } else { None }
+        if let PgType::Simple(Simple::Row(row_type)) = ty { Some(row_type) } else { None }
     }
 
     /// The composite type that a type or its elements are.
@@ -150,7 +151,8 @@ impl RowType {
 
     /// The bytes that a row of these values is kept as.
     pub fn pack(self, values: &[Datum<'_>]) -> SqlResult<Vec<u8>> {
-        let (mut key, mut kept) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut kept = Vec::new();
         for (value, ty) in values.iter().zip(self.types()) {
             keyenc::encode_part(value, ty, &mut key)?;
             parts::put(value, ty, &mut kept)?;
@@ -283,7 +285,8 @@ impl Known {
         while self.entries.contains_key(&RowType(self.last)) {
             self.last = self.last.wrapping_add(1);
         }
-        let (row, def) = (RowType(self.last), Arc::new(def));
+        let row = RowType(self.last);
+        let def = Arc::new(def);
         for field in rows_in(&def) {
             self.hold(field);
         }

@@ -70,5 +70,5 @@ pub(super) const VECTOR: Record = record!(
 /// type is in the schema `public`.
 pub fn is_of_extension(name: &str) -> bool {
     let name = name.split(['(', '[']).next().unwrap_or(name);
-    name == "citext" || [&HSTORE, &LTREE, &LQUERY, &VECTOR].iter().any(|it| it.name == name)
+    name == "citext" || [&HSTORE, &LTREE, &LQUERY, &VECTOR].iter().any(|record| record.name == name)
 }

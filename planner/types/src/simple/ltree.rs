@@ -63,18 +63,21 @@ struct Word<'t> {
 
 impl<'t> Word<'t> {
     fn parse(written: &'t str) -> Option<Self> {
-        let text = Some(written.trim_end_matches(['@', '*', '%'])).filter(|it| is_label(it))?;
-        let [ignores_case, is_prefix, has_words] = ['@', '*', '%'].map(|it| written.contains(it));
+        let text =
+            Some(written.trim_end_matches(['@', '*', '%'])).filter(|label| is_label(label))?;
+        let [ignores_case, is_prefix, has_words] =
+            ['@', '*', '%'].map(|mark| written.contains(mark));
         Some(Self { text, ignores_case, is_prefix, has_words })
     }
 
     fn matches(&self, label: &str) -> bool {
-        let folded = |it: &str| if self.ignores_case { it.to_lowercase() } else { it.to_owned() };
+        let folded =
+            |text: &str| if self.ignores_case { text.to_lowercase() } else { text.to_owned() };
         let (wanted, label) = (folded(self.text), folded(label));
         let fits =
-            |wanted: &str, it: &str| it == wanted || self.is_prefix && it.starts_with(wanted);
+            |wanted: &str, word: &str| word == wanted || self.is_prefix && word.starts_with(wanted);
         let is_among =
-            |wanted: &str| wanted.is_empty() || label.split('_').any(|it| fits(wanted, it));
+            |wanted: &str| wanted.is_empty() || label.split('_').any(|word| fits(wanted, word));
         if self.has_words { wanted.split('_').all(is_among) } else { fits(&wanted, &label) }
     }
 }
@@ -95,7 +98,7 @@ impl<'t> Item<'t> {
         let (head, counts) = match written.split_once('{') {
             None => (written, if written == "*" { [0, LEVELS_MAX] } else { [1, 1] }),
             Some((head, counts)) => {
-                let counts = counts.strip_suffix('}').filter(|it| !it.is_empty())?;
+                let counts = counts.strip_suffix('}').filter(|inside| !inside.is_empty())?;
                 let (least, most) = counts.split_once(',').unwrap_or((counts, counts));
                 (head, [count(least, 0)?, count(most, LEVELS_MAX)?])
             }
@@ -154,7 +157,7 @@ mod tests {
             let item = |form: [&str; 4], (kind, least, more): &(usize, usize, usize)| {
                 format!("{}{{{least},{}}}", form[*kind], least + more)
             };
-            let items = |form| Vec::from_iter(parts.iter().map(|it| item(form, it)));
+            let items = |form| Vec::from_iter(parts.iter().map(|part| item(form, part)));
             let pattern = items(["*", "a", "!a", "a|b"]).join(".");
             let expression = format!("^{}$", items([".", "a", "b", "."]).concat());
             let expected = regex::Regex::new(&expression).expect("a pattern");

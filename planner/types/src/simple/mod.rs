@@ -475,7 +475,7 @@ impl Simple {
             return text.record();
         }
         match self.with_length(None) {
-            Self::Row(own) => own.record(),
+            Self::Row(row_type) => row_type.record(),
             ty => RECORDS.iter().find(|record| record.ty == ty).expect("each type has its record"),
         }
     }
@@ -518,7 +518,7 @@ impl Simple {
     /// Whether values can be compared with each other.
     pub fn is_comparable(self) -> bool {
         match self {
-            Self::Row(own) => own.types().all(crate::keyenc::can_be_key),
+            Self::Row(row_type) => row_type.types().all(crate::keyenc::can_be_key),
             _ => !matches!(self.record().order, Order::None),
         }
     }
@@ -530,8 +530,8 @@ impl Simple {
 
     /// The type of a name, in `pg_type` or in SQL.
     pub fn by_name(name: &str) -> Option<Self> {
-        let own = |record: &&Record| record.name == name || record.sql_names.0 == name;
-        RECORDS.iter().find(own).map(|record| record.ty)
+        let has_name = |record: &&Record| record.name == name || record.sql_names.0 == name;
+        RECORDS.iter().find(has_name).map(|record| record.ty)
     }
 
     /// The bytes of a text.
@@ -540,7 +540,7 @@ impl Simple {
     /// The text is malformed.
     pub fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
         match &self.record().io {
-            Io::Own(own) => self.fit((own.parse)(text)?),
+            Io::Own(functions) => self.fit((functions.parse)(text)?),
             Io::Ranges(of, multi) => range::parse(*of, *multi, text),
             Io::Row => self.row().parse(text),
             Io::Text(base) => Ok(crate::text::from_text(text, *base)?.bytes()?.to_vec()),
@@ -553,7 +553,7 @@ impl Simple {
     /// `XX001` for bytes that are not a valid value.
     pub fn write(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
         match &self.record().io {
-            Io::Own(own) => (own.write)(bytes, out),
+            Io::Own(functions) => (functions.write)(bytes, out),
             Io::Ranges(of, multi) => range::write(*of, *multi, bytes, out),
             Io::Row => self.row().write(bytes, out),
             Io::Text(_) => plain(bytes, out),
@@ -566,7 +566,9 @@ impl Simple {
     /// `22P03`
     pub fn receive(self, bytes: &[u8]) -> SqlResult<Vec<u8>> {
         let value = match &self.record().io {
-            Io::Own(own) => (own.receive)(bytes).map(|value| self.fit(value)).transpose()?,
+            Io::Own(functions) => {
+                (functions.receive)(bytes).map(|value| self.fit(value)).transpose()?
+            }
             Io::Ranges(of, multi) => range::receive(*of, *multi, bytes),
             Io::Row => self.row().receive(bytes),
             Io::Text(_) => {
@@ -586,7 +588,7 @@ impl Simple {
     /// As [`Simple::write`].
     pub fn send(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
         match &self.record().io {
-            Io::Own(own) => (own.send)(bytes, out),
+            Io::Own(functions) => (functions.send)(bytes, out),
             Io::Ranges(of, multi) => range::send(*of, *multi, bytes, out),
             Io::Row => self.row().send(bytes, out),
             Io::Text(_) => plain(bytes, out),

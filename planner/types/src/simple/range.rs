@@ -151,11 +151,11 @@ impl RangeSet {
     /// What is in both.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let (mut own, mut others, mut both) = (&self.0[..], &other.0[..], Vec::new());
-        while let ([a, ..], [b, ..]) = (own, others) {
+        let (mut ranges, mut others, mut both) = (&self.0[..], &other.0[..], Vec::new());
+        while let ([a, ..], [b, ..]) = (ranges, others) {
             let (lower, upper) = (if a.0 >= b.0 { a } else { b }, if a.1 <= b.1 { a } else { b });
             both.push((lower.0.clone(), upper.1.clone()));
-            if a.1 <= b.1 { own = &own[1..] } else { others = &others[1..] }
+            if a.1 <= b.1 { ranges = &ranges[1..] } else { others = &others[1..] }
         }
         Self::union_of(both)
     }

@@ -78,7 +78,9 @@ pub(super) fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     let (micros, west) = parts(bytes)?;
     write_time(micros, out);
     out.push(if west > 0 { b'-' } else { b'+' });
-    let (hours, minutes, seconds) = (west.abs() / 3600, west.abs() / 60 % 60, west.abs() % 60);
+    let hours = west.abs() / 3600;
+    let minutes = west.abs() / 60 % 60;
+    let seconds = west.abs() % 60;
     let mut text = format!("{hours:02}");
     if minutes != 0 || seconds != 0 {
         text.push_str(&format!(":{minutes:02}"));

@@ -272,12 +272,18 @@ fn a_move_that_is_under_way_causes_no_others() {
     let [Move { range, to: Some(to), .. }] = world.view.running[..] else {
         panic!("one move makes them even: {:?}", world.view.running);
     };
-    let moving = world.view.ranges.iter_mut().find(|own| own.range == range).expect("it is there");
+    let moving =
+        world.view.ranges.iter_mut().find(|view| view.range == range).expect("it is there");
     moving.replicas.push((to, false));
     assert_eq!(decide(&world.view), []);
     // Cut off before the old replica has gone, it is ended, and no more than that.
     world.view.running.clear();
-    world.view.ranges.iter_mut().flat_map(|own| &mut own.replicas).for_each(|own| own.1 = true);
+    world
+        .view
+        .ranges
+        .iter_mut()
+        .flat_map(|view| &mut view.replicas)
+        .for_each(|replica| replica.1 = true);
     let whys: Vec<Why> = decide(&world.view).iter().map(|moved| moved.why).collect();
     assert_eq!(whys, [Why::TooMany]);
 }

@@ -134,8 +134,9 @@ async fn a_late_report_of_a_leader_that_was_is_put_right() {
     use crate::range::Cluster as _;
     let cluster = Cluster::start(1).await;
     let node = cluster.serving(FIRST_DB_RANGE).await;
-    let known =
-        || async { node.owner(&key("a").into()).await.ok().filter(|own| own.leader_node_id == 1) };
+    let known = || async {
+        node.owner(&key("a").into()).await.ok().filter(|route| route.leader_node_id == 1)
+    };
     let route = until("the leader is known", known).await;
     let late = pb::RangeRoute { leader_node_id: 2, ..route };
     crate::range::Cluster::report(&*node, late).await.expect("it is taken");

@@ -21,10 +21,10 @@ fn with_deferred_writes() -> (Cluster, u64) {
 #[test]
 fn a_follower_applies_deferred_entries_after_a_while() {
     let (mut cluster, follower) = with_deferred_writes();
-    let is_applied = |it: &mut Cluster| it.nodes[&follower].value("late").is_some();
+    let is_applied = |cluster: &mut Cluster| cluster.nodes[&follower].value("late").is_some();
     assert!(cluster.wait("they are applied", is_applied) <= DEFERRED_FOR + TICK);
     cluster.wait_value(follower, "late", "9");
-    cluster.wait("the group is quiet", |it| it.quiet(follower, RANGE));
+    cluster.wait("the group is quiet", |cluster| cluster.quiet(follower, RANGE));
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_new_leader_applies_what_it_has_deferred() {
     let (mut cluster, follower) = with_deferred_writes();
     let leader = cluster.nodes[&cluster.leader(RANGE).unwrap()].handle();
     cluster.drive(leader.transfer(RANGE, NodeId(follower))).unwrap();
-    cluster.wait("it serves", |it| it.leader(RANGE) == Some(follower));
+    cluster.wait("it serves", |cluster| cluster.leader(RANGE) == Some(follower));
     assert_eq!(cluster.nodes[&follower].value("late").as_deref(), Some(&b"9"[..]));
 }
 

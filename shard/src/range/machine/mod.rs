@@ -21,6 +21,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use commands::{Change, command_of};
+use kind::is_of_transaction;
 use prost::Message as _;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
@@ -28,6 +30,9 @@ use quorate_proto::{RangeId, Timestamp, TxnId, pb};
 use quorate_txn::apply::Mutation;
 use quorate_txn::injected_bugs::{Bug, is_audited};
 use quorate_txn::leader::{LeaderState, Ticket};
+use read_set::reads_untouched;
+use stored::{read_locks, read_refusals};
+use trust::Trust;
 
 use super::metrics::RangeMetrics;
 use super::replica::{Core, Ranges, Replica, Waiter, span_of, version_of};
@@ -36,11 +41,6 @@ use crate::engine::Batch;
 use crate::raft::{
     Effect, GroupShared, LogEntry, MachineFactory, ProposeError, RangeMachine, RoleEvent, TakeOver,
 };
-use commands::{Change, command_of};
-use kind::is_of_transaction;
-use read_set::reads_untouched;
-use stored::{read_locks, read_refusals};
-use trust::Trust;
 
 /// The batch is written before a look-up that follows an entry with more changes than these.
 const TOUCHED_MAX: usize = 256;
@@ -375,8 +375,11 @@ impl RangeMachine for Machine {
                         None if clock.is_none() => leader.row_locks_are_lost(now),
                         None => {}
                     }
-                    let start =
-                        state.descriptor.as_ref().map(|it| &it.start[..]).unwrap_or_default();
+                    let start = state
+                        .descriptor
+                        .as_ref()
+                        .map(|descriptor| &descriptor.start[..])
+                        .unwrap_or_default();
                     leader.rows.take_over(&self.node().split_locks.take(start, now), now);
                     leader.ready(max_read_ts, clock);
                 }

@@ -45,7 +45,11 @@ mod tests {
             name.starts_with("rocksdb:low").then(|| getpriority_process(id).ok())?
         };
         assert!(
-            threads.filter_map(priority_of_compaction).filter(|it| *it == lowered).count() >= 2
+            threads
+                .filter_map(priority_of_compaction)
+                .filter(|priority| *priority == lowered)
+                .count()
+                >= 2
         );
     }
 }

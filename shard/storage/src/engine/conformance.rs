@@ -3,9 +3,10 @@
 
 use std::path::PathBuf;
 
-use super::{Batch, Cf, Engine, EngineSnapshot, KeySpan, find_split_key};
 use quorate_proto::{RangeId, Timestamp};
 use quorate_txn::state::history_key;
+
+use super::{Batch, Cf, Engine, EngineSnapshot, KeySpan, find_split_key};
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -59,8 +60,11 @@ fn keys(view: &dyn EngineSnapshot, cf: Cf, lower: &[u8], upper: &[u8]) -> Vec<St
 
 fn many_keys_are_read_in_any_order(engine: &dyn Engine) {
     let key = |number: usize| bytes::Bytes::from(number.to_string());
-    write(engine, |b| (0..600).step_by(2).for_each(|own| b.put(Cf::Latest, &key(own), &key(own))));
-    let (view, keys) = (engine.snapshot(), Vec::from_iter((0..900).map(|own| key(own * 7 % 600))));
+    write(engine, |b| {
+        (0..600).step_by(2).for_each(|number| b.put(Cf::Latest, &key(number), &key(number)))
+    });
+    let (view, keys) =
+        (engine.snapshot(), Vec::from_iter((0..900).map(|number| key(number * 7 % 600))));
     write(engine, |b| b.put(Cf::Latest, &key(7), b"later"));
     let mut found = vec![None; keys.len()];
     view.read_each(Cf::Latest, &keys, &mut |place, value| found[place] = Some(value.to_vec()))

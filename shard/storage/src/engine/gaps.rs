@@ -117,7 +117,8 @@ impl Gaps {
     pub fn stretch(&self, span: &KeySpan, reverse: bool, epoch: u64) -> (KeySpan, Knowledge) {
         let mut table = self.table.lock();
         table.uses += 1;
-        let (uses, mut stretch) = (table.uses, span.clone());
+        let uses = table.uses;
+        let mut stretch = span.clone();
         let before = if reverse { Excluded(&span.end[..]) } else { Included(&span.start[..]) };
         let nearest = table.by_start.range_mut::<[u8], _>((Unbounded, before)).next_back();
         let gap = match nearest {
@@ -159,7 +160,8 @@ impl Gaps {
         }
         table.join_around(span);
         table.uses += 1;
-        let (number, end) = (table.uses, span.end.clone());
+        let number = table.uses;
+        let end = span.end.clone();
         let state = State::Claimed(number);
         table.add(span.start.clone(), Gap { end, state, used_at: number, is_appended_to: false });
         Some(Claim { number, span: span.clone() })

@@ -16,12 +16,11 @@
 //! once and loaded again by every read.
 
 use std::ffi::CStr;
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use std::{fmt, fs};
 
 use bytes::Bytes;
 use quorate_proto::{NEWEST_FORMAT, OLDEST_FORMAT, Timestamp};
@@ -348,7 +347,7 @@ fn check_folder(dir: &Path) -> Result<bool, EngineError> {
             let name = entry.ok()?.file_name().into_string().ok()?;
             let ours = ["LOG", "LOCK", "IDENTITY", "MANIFEST-", "OPTIONS-"]
                 .iter()
-                .any(|own| name.starts_with(own))
+                .any(|prefix| name.starts_with(prefix))
                 || name.ends_with(".log")
                 || name.ends_with(".dbtmp");
             (!ours).then_some(name)

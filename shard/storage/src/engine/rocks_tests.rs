@@ -373,7 +373,7 @@ proptest! {
             }
             rocks.write(&batch).and(memory.write(&batch)).expect("writes");
             rocks.rows.clear();
-            for key in (0..3).flat_map(|prefix| (0..400).map(move |it| row_key(prefix, it))) {
+            for key in (0..3).flat_map(|prefix| (0..400).map(move |row| row_key(prefix, row))) {
                 let expected = memory.current().get(Cf::Latest, &key);
                 prop_assert_eq!(rocks.current().get(Cf::Latest, &key), expected);
             }

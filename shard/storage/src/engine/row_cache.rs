@@ -125,7 +125,7 @@ impl RowCache {
     /// Passes the cached version of a key to `read`. Returns false if the key has none.
     pub fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, Miss> {
         let mut pass = |row: &Row| {
-            Some(row.key_and_value().1).filter(|it| !it.is_empty()).map(&mut *read).is_some()
+            Some(row.key_and_value().1).filter(|value| !value.is_empty()).map(&mut *read).is_some()
         };
         let mut shard = self.shard(key).lock();
         if let Some(row) = shard.young.get(key) {

@@ -64,7 +64,7 @@ pub fn is_one_bucket(span: &KeySpan) -> bool {
 
 /// Moves a split to an edge of its key's bucket, if one is inside the span (rule G1).
 pub fn beside_bucket(key: Bytes, span: &KeySpan) -> Bytes {
-    let mut edges = Bucket::of(&key).into_iter().flat_map(|it| [it.start(), it.end()]);
+    let mut edges = Bucket::of(&key).into_iter().flat_map(|bucket| [bucket.start(), bucket.end()]);
     edges.find(|edge| *edge > span.start && span.contains(edge)).unwrap_or(key)
 }
 
@@ -84,8 +84,8 @@ fn cuts(samples: &[(Bytes, u64)], total: u64) -> impl Iterator<Item = Cut> {
     samples.windows(2).filter_map(move |pair| {
         let ((before, bytes), key) = (&pair[0], &pair[1].0);
         below += bytes;
-        let is_new = |table: &u64| table_of(before).is_some_and(|it| it != *table);
-        let table = table_of(key).filter(|it| is_new(it) && Bucket::of(key).is_none());
+        let is_new = |table: &u64| table_of(before).is_some_and(|previous| previous != *table);
+        let table = table_of(key).filter(|id| is_new(id) && Bucket::of(key).is_none());
         let distance = below.abs_diff(total / 2);
         (distance <= total / 4 && before < key).then(|| Cut {
             key: table.map_or_else(|| key.clone(), |table| index_prefix(table, FIRST_INDEX)),
@@ -134,10 +134,11 @@ fn user_key(cf: Cf, key: &[u8]) -> Result<Bytes, EngineError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Batch, Engine, MemEngine};
-    use super::*;
     use quorate_proto::Timestamp;
     use quorate_txn::state::history_key;
+
+    use super::super::{Batch, Engine, MemEngine};
+    use super::*;
 
     fn split(engine: &MemEngine, span: &KeySpan) -> Option<Bytes> {
         find_split_key(&*engine.snapshot(), span, &|_| 0).expect("in memory")
@@ -185,7 +186,7 @@ mod tests {
         });
         engine.write(&batch).expect("in memory");
         for (crossed_from, expected) in [(700, 650..700), (300, 950..1050)] {
-            let crossed = |it: &Bytes| if *it >= key(crossed_from) { 80 } else { 0 };
+            let crossed = |at: &Bytes| if *at >= key(crossed_from) { 80 } else { 0 };
             let found = find_split_key(&*engine.snapshot(), &KeySpan::default(), &crossed);
             let found = found.expect("in memory").expect("many keys");
             assert!((key(expected.start)..key(expected.end)).contains(&found), "{found:?}");

@@ -64,7 +64,8 @@ impl RecentDeletes {
     /// Whether a key may have been deleted after a timestamp. Only the newest deletes are searched.
     pub fn may_have(&self, key: &[u8], after: Timestamp) -> bool {
         let mut later = self.deletes.iter().rev().take_while(|(ts, _)| *ts > after).enumerate();
-        after < self.complete_after || later.any(|(place, it)| place == SEARCHED_MAX || it.1 == key)
+        after < self.complete_after
+            || later.any(|(place, delete)| place == SEARCHED_MAX || delete.1 == key)
     }
 
     /// The keys of a span that may have been deleted after a timestamp, in order. `None` if the

@@ -96,7 +96,7 @@ fn ended(
     let mut found = History { events: Vec::new(), since, rest: None };
     let events = &mut found.events;
     // Where the events of the present key begin.
-    let (mut own, mut bytes) = (0, 0);
+    let (mut versions, mut bytes) = (0, 0);
     let mut iter = view.iter(Cf::History, &cf_bound(&span.start), &cf_bound(&span.end));
     iter.seek_first();
     while let Some((key, interval)) = interval_at(&*iter)? {
@@ -110,15 +110,15 @@ fn ended(
         };
         let Some(interval) = whole else { continue };
         if events.last().is_some_and(|last| last.key != key) {
-            own = events.len();
+            versions = events.len();
         }
         bytes += 2 * key.len() + interval.value.len();
         events.push(Event { key: key.clone(), ts: interval.start, value: Some(interval.value) });
         if interval.end <= upto {
             events.push(Event { key: key.clone(), ts: interval.end, value: None });
         }
-        if bytes > bytes_max && own > 0 {
-            events.truncate(own);
+        if bytes > bytes_max && versions > 0 {
+            events.truncate(versions);
             found.rest = Some(key);
             break;
         }

@@ -15,19 +15,18 @@ mod version;
 mod view;
 
 use bytes::Bytes;
+pub use deletes::RecentDeletes;
+pub use history::{Event, History, history};
 use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::apply::ViewError;
 use quorate_txn::leader::{DecidedLock, Window};
 use quorate_txn::state::{DecodeError, Lock};
-
-use crate::engine::EngineError;
-
-pub use deletes::RecentDeletes;
-pub use history::{Event, History, history};
 pub use read::{get, get_each, visible_version};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
 pub use version::row_bytes;
 pub use view::{EngineView, Prepared, apply_mutations};
+
+use crate::engine::EngineError;
 
 /// The timestamp of a read, and how it treats locks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,8 +61,9 @@ impl ReadAt {
     /// Whether this lock blocks the reader.
     fn blocked_by(&self, lock: &Lock) -> bool {
         match &self.locks {
-            Locks::InSnapshot(own) => {
-                self.window.concerns(lock.min_commit_ts, lock.local_ts) && Some(lock.txn.id) != *own
+            Locks::InSnapshot(reader) => {
+                self.window.concerns(lock.min_commit_ts, lock.local_ts)
+                    && Some(lock.txn.id) != *reader
             }
             Locks::Asked(_) => false,
         }

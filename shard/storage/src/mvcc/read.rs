@@ -33,8 +33,8 @@ pub fn visible_version(
 ) -> Option<Option<Bytes>> {
     let mut visible = Some(None);
     let mut take = |bytes: &[u8]| {
-        let copy = |it: VersionRef<'_>| {
-            (it.commit_ts <= read_ts).then(|| Some(Bytes::copy_from_slice(it.value)))
+        let copy = |version: VersionRef<'_>| {
+            (version.commit_ts <= read_ts).then(|| Some(Bytes::copy_from_slice(version.value)))
         };
         visible = read_version(bytes, copy).ok().flatten();
     };
@@ -198,7 +198,9 @@ pub(super) fn first_interval_after(
                 let Some(latest) = view.get(Cf::Latest, key).map_err(engine_failed)? else {
                     return Ok(None);
                 };
-                break read_version(&latest, |it| (it.commit_ts, latest.slice_ref(it.value)))?;
+                break read_version(&latest, |version| {
+                    (version.commit_ts, latest.slice_ref(version.value))
+                })?;
             }
         }
     };

@@ -194,7 +194,9 @@ impl<'a> Scanner<'a> {
         let ScanRequest { reverse, after, limits, .. } = *self.request;
         let (read_ts, given, mut last) = (self.request.at.read_ts(), &mut self.given, None);
         self.latest.take_while(reverse, &mut |key, bytes| {
-            let is_plain = |own: &VersionRef<'_>| after < own.commit_ts && own.commit_ts <= read_ts;
+            let is_plain = |version: &VersionRef<'_>| {
+                after < version.commit_ts && version.commit_ts <= read_ts
+            };
             let Some(version) = VersionRef::parse(bytes).filter(is_plain) else { return false };
             given.rows += 1;
             given.bytes += (key.len() + version.value.len()) as u64;

@@ -37,8 +37,8 @@ struct Model {
 impl Model {
     fn read(&self, key: &Bytes, at: &ReadAt) -> Read {
         match (self.locks.get(key), &at.locks) {
-            (Some((txn, min, value)), Locks::InSnapshot(own))
-                if Some(*txn) != *own
+            (Some((txn, min, value)), Locks::InSnapshot(reader))
+                if Some(*txn) != *reader
                     && (*min <= at.window.read_ts.0
                         || (*min <= at.window.upto.0 && *min <= at.window.observed.0)) =>
             {
@@ -143,7 +143,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     let op = prop_oneof![
         10 => (any::<u8>(), any::<Option<u8>>()).prop_map(|(k, v)| Op::Write(k, v)),
         2 => (any::<u8>(), any::<bool>(), 0..30u64, any::<Option<u8>>())
-            .prop_map(|(k, own, m, v)| Op::Lock(k, own, m, v)),
+            .prop_map(|(k, is_readers, m, v)| Op::Lock(k, is_readers, m, v)),
         1 => any::<u8>().prop_map(Op::Unlock),
         1 => (0..20u64).prop_map(Op::RaiseSafePoint),
         1 => Just(Op::Flush),
@@ -183,8 +183,8 @@ fn carry_out(op: &Op, now: u64, model: &mut Model, engine: &dyn Engine) {
                 }
             }
         }
-        Op::Lock(key, own, above, value) => {
-            let (key, txn) = (key_of(*key), if *own { OWN } else { OTHER });
+        Op::Lock(key, is_readers, above, value) => {
+            let (key, txn) = (key_of(*key), if *is_readers { OWN } else { OTHER });
             let value = value.map(|byte| Bytes::from(vec![byte; usize::from(byte) % 5]));
             model.locks.insert(key.clone(), (txn, now + above, value.clone()));
             mutations.push(Mutation::PutLock { key, lock: lock_of(txn, now + above, value) });

@@ -76,14 +76,16 @@ fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 /// What a row of `latest` adds to the size of its range.
 pub fn row_bytes(key: &[u8], version: &[u8]) -> u64 {
-    (key.len() + VersionRef::parse(version).map_or(version.len(), |it| it.value.len())) as u64
+    (key.len() + VersionRef::parse(version).map_or(version.len(), |version| version.value.len()))
+        as u64
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use bytes::Bytes;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         #[test]

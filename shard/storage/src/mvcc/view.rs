@@ -202,7 +202,8 @@ impl<'a> EngineView<'a> {
         let mut events =
             deleted.iter().filter_map(|key| self.event_of_key(key, after, upto).transpose());
         let ended = events.next().transpose()?;
-        let end = ended.as_ref().map_or_else(|| span.end.clone(), |it| keys::next_key(&it.key));
+        let end =
+            ended.as_ref().map_or_else(|| span.end.clone(), |event| keys::next_key(&event.key));
         let mut iter = self.snapshot.iter(Cf::Latest, &span.start, &end);
         iter.seek_first();
         while let Some((key, value)) = iter.item() {
@@ -344,17 +345,17 @@ impl StateView for EngineView<'_> {
     fn first_foreign_lock(
         &self,
         span: &KeySpan,
-        own: TxnId,
+        txn: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError> {
         if span.end == keys::next_key(&span.start) {
-            let lock = self.lock(&span.start)?.filter(|lock| lock.txn.id != own);
+            let lock = self.lock(&span.start)?.filter(|lock| lock.txn.id != txn);
             return Ok(lock.map(|lock| (span.start.clone(), lock)));
         }
         let mut iter = self.snapshot.iter(Cf::Locks, &span.start, &span.end);
         iter.seek_first();
         while let Some((key, bytes)) = iter.item() {
             let lock = Lock::decode(bytes).map_err(damaged("locks"))?;
-            if lock.txn.id != own {
+            if lock.txn.id != txn {
                 return Ok(Some((Bytes::copy_from_slice(key), lock)));
             }
             iter.next();

@@ -15,7 +15,7 @@ enum Next {
     NotAsked,
     /// The gateway reads it, or its range is looked up or split.
     Awaited,
-    /// Its range is split once the parts in flight have their locks: a split would refuse them.
+    /// A split comes first. It waits for the parts in flight, because it would refuse them.
     BehindSplit(Vec<pb::Write>),
     /// The last part was sent.
     None,

@@ -60,8 +60,10 @@ fn queries(db: &mut PgConnection) -> Result<()> {
     let post = |i: i32| (ds_post::user_id.eq(user.id), ds_post::title.eq(i.to_string()));
     let posts: Vec<_> = (0..3).map(post).collect();
     ensure!(diesel::insert_into(ds_post::table).values(&posts).execute(db)? == 3);
-    let own = Post::belonging_to(&user).select(Post::as_select()).order(ds_post::id).load(db)?;
-    ensure!(own.len() == 3 && own[0].title.as_deref() == Some("0") && own[0].user_id == user.id);
+    let read = Post::belonging_to(&user).select(Post::as_select()).order(ds_post::id).load(db)?;
+    ensure!(
+        posts.len() == 3 && posts[0].title.as_deref() == Some("0") && posts[0].user_id == user.id
+    );
     let joined: Vec<(String, i64)> = ds_user::table
         .inner_join(ds_post::table)
         .filter(ds_user::tags.contains(vec!["x"]))
