@@ -22,6 +22,8 @@ pub(crate) enum Right {
     Owns(On),
     /// Being this role.
     Is(ObjectId),
+    /// The rights of this role, without `SET ROLE`.
+    Inherits(ObjectId),
     /// `SET ROLE` to this role.
     MayBecome(ObjectId),
     /// `ADMIN OPTION` for this role.
@@ -39,6 +41,7 @@ impl Right {
             Self::Privileges(on, sort, rights) => access.rights(role, on, sort).has(rights),
             Self::Owns(on) => access.has_rights_of(role, access.owner(on)),
             Self::Is(other) => role == other,
+            Self::Inherits(other) => access.has_rights_of(role, other),
             Self::MayBecome(other) => access.may_become(role, other),
             Self::Administers(other) => access.administers(role, other),
             Self::CreatesRoles => attributes.create_role,

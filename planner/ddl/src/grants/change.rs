@@ -63,7 +63,9 @@ impl AccessOp {
                 let all = std::iter::once(on).chain(sequences);
                 all.into_iter().try_for_each(|on| give(access, on, owner, change))
             }
-            Self::DropOwned { roles, cascade } => drop_owned(catalog, roles, *cascade, change),
+            Self::DropOwned { roles, cascade, issuer } => {
+                drop_owned(catalog, roles, *cascade, issuer.role.unwrap_or(FIRST), change)
+            }
             Self::Reassign { from, to } => {
                 let to = access.expect_role(to)?.id;
                 for from in from {

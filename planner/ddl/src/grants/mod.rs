@@ -109,6 +109,8 @@ pub enum AccessOp {
         roles: Vec<String>,
         /// `CASCADE`
         cascade: bool,
+        /// The role that executes the statement.
+        issuer: Issuer,
     },
 }
 
@@ -162,7 +164,10 @@ impl AccessOp {
 
     /// Sets the role that executes the statement.
     pub fn issued_by(&mut self, by: Issuer) {
-        if let Self::Grant { issuer, .. } | Self::Owner { issuer, .. } = self {
+        if let Self::Grant { issuer, .. }
+        | Self::Owner { issuer, .. }
+        | Self::DropOwned { issuer, .. } = self
+        {
             *issuer = by;
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::references::{Part, Referrer as _};
 use quorate_catalog::roles::defaults::change_entry;
 use quorate_catalog::roles::grants::take_grant;
 use quorate_catalog::roles::{AccessDef, FIRST, Grant, On, Rights};
@@ -27,6 +28,8 @@ use crate::views::ViewOp;
 /// The statement, with the catalog that its steps so far have left.
 struct Removal<'a> {
     roles: Vec<ObjectId>,
+    /// The role that executes it. As a mere member of the roles, it undoes nobody else's decisions.
+    issuer: ObjectId,
     left: CatalogSnapshot,
     change: &'a mut CatalogChange,
 }
@@ -35,6 +38,7 @@ pub(super) fn drop_owned(
     catalog: &CatalogSnapshot,
     names: &[String],
     cascade: bool,
+    issuer: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let roles = names.iter().map(|name| Ok(catalog.access().expect_role(name)?.id));
@@ -46,16 +50,24 @@ pub(super) fn drop_owned(
         );
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
     }
-    let mut removal = Removal { roles, left: catalog.clone(), change };
+    let mut removal = Removal { roles, issuer, left: catalog.clone(), change };
     removal.drop_objects()?;
     removal.report_dependents(catalog, cascade)?;
     removal.leave_policies()?;
     removal.revoke()
 }
 
+fn not_revoked(object: &str) -> SqlError {
+    SqlError::new(SqlState::WARNING, format!("not all privileges could be revoked for {object}"))
+}
+
 impl Removal<'_> {
     fn owns(&self, id: ObjectId) -> bool {
         self.roles.contains(&self.left.access().owner(On::Object(id)))
+    }
+
+    fn acts_for(&self, role: ObjectId) -> bool {
+        self.left.access().has_rights_of(self.issuer, role)
     }
 
     fn owned<'n>(
@@ -157,8 +169,11 @@ impl Removal<'_> {
                 policy.roles.retain(|role| !self.roles.contains(role));
                 is_for_everybody || !policy.roles.is_empty()
             });
-            if left != **table {
-                changed(left, self.change)?;
+            let owner = self.left.access().owner(On::Object(table.id));
+            match left == **table {
+                true => {}
+                false if self.acts_for(owner) => changed(left, self.change)?,
+                false => self.change.notices.push(not_revoked(&self.left.described(table.id))),
             }
         }
         Ok(())
@@ -198,6 +213,10 @@ impl Removal<'_> {
                     });
                 }
             }
+            let mut named = left.named_roles().into_iter().filter(|(part, _)| *part == Part::Grant);
+            if named.any(|(_, role)| role != def.owner && self.roles.contains(&role)) {
+                self.change.notices.push(not_revoked(&self.left.object_in_words(def.on)));
+            }
             if left != **def {
                 self.change.writes.push(codec::put_access(&left)?);
             }
@@ -209,7 +228,7 @@ impl Removal<'_> {
     fn take_grants(&self, grants: &mut Vec<Grant>, owner: ObjectId) {
         let is_named = |role: ObjectId| role != owner && self.roles.contains(&role);
         for grant in grants.clone() {
-            if grant.to.is_some_and(is_named) || is_named(grant.by) {
+            if (grant.to.is_some_and(is_named) || is_named(grant.by)) && self.acts_for(grant.by) {
                 // With `CASCADE` it cannot fail.
                 drop(take_grant(
                     grants,

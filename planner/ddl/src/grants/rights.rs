@@ -44,7 +44,7 @@ impl Needs<'_> {
             AccessOp::DropOwned { roles, .. } => {
                 for role in roles.iter().filter_map(|name| catalog.access().role_named(name)) {
                     self.any_of(
-                        [Right::MayBecome(role.id)],
+                        [Right::Inherits(role.id)],
                         refusal("permission denied to drop objects"),
                     );
                 }

@@ -5,7 +5,7 @@ use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
 use super::{CURRENT, NewPassword, RoleOp, RoleOptions, SESSION};
-use crate::grants::AccessOp;
+use crate::grants::{AccessOp, Issuer};
 use crate::statement::DdlOp;
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
@@ -19,7 +19,11 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         let roles = roles(r)?;
         let cascade = !r.take("restrict") && r.take("cascade");
         r.end()?;
-        return Ok(Some(DdlOp::Access(AccessOp::DropOwned { roles, cascade })));
+        return Ok(Some(DdlOp::Access(AccessOp::DropOwned {
+            roles,
+            cascade,
+            issuer: Issuer::default(),
+        })));
     }
     let for_all: [&[&str]; 3] = [&["system"], &["role", "all"], &["user", "all"]];
     if verb == "alter" && for_all.iter().any(|words| r.take_all(words)) {
