@@ -135,6 +135,11 @@ pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
     type_named(text, names).map(|ty| ty.oid())
 }
 
+/// Whether a user's type may be older than the built-in one of this name. It then keeps the name.
+fn is_recent(name: &str) -> bool {
+    name == "tid" || name != "citext" && is_of_extension(name)
+}
+
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
@@ -156,11 +161,9 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     let numbers: Result<Vec<i64>, _> = modifiers.iter().map(|m| m.parse()).collect();
     let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
     let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
-    // A user's type may be older than one of these, and keeps its name.
-    let is_recent = last == "tid" || last != "citext" && is_of_extension(&last);
     let is_defined =
         || object_name(name, names).is_ok_and(|name| cast_target(&name, names).is_some());
-    if let Some(found) = found.filter(|_| !is_recent || !is_defined()) {
+    if let Some(found) = found.filter(|_| !is_recent(&last) || !is_defined()) {
         return Ok(found);
     }
     const KNOWN: [&str; 7] =
@@ -207,8 +210,12 @@ pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
         ty => (ty, false),
     };
     // A domain, which a cast may not name.
+    let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
     let is_users = |name: &QualifiedName| {
         let is_built_in = PgType::by_name(name.local()).is_some();
+        if is_built_in && !is_qualified && !is_recent(name.local()) {
+            return None;
+        }
         let is_table = |catalog: &CatalogSnapshot| catalog.table(name).is_some() && !is_built_in;
         names.catalog().map(|catalog| catalog.user_type(name).is_some() || is_table(catalog))
     };
