@@ -74,6 +74,8 @@ pub const BRIEF_STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to list its jobs.
 pub const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a job that waits checks whether its statement is canceled or has timed out.
+pub const JOB_INTERRUPT_INTERVAL: Duration = Duration::from_millis(25);
 
 // Sequences and statistics
 

@@ -1,23 +1,24 @@
 //! Jobs: work whose duration grows with table size, which operators can list, pause and cancel.
 //!
 //! A job runs in one task of one gateway. Between two pieces of work it calls `step`, where it
-//! waits while it is paused and fails once it is canceled. Outside a transaction block, it holds
-//! no row locks there.
+//! waits while it is paused and fails once it or its statement is canceled. Outside a transaction
+//! block, it holds no row locks there.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_kvclient::KvClient;
+use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::session::activity::IndexProgress;
+use quorate_planner::watchdog::Interrupt;
 use quorate_proto::pb::job::State;
 use quorate_proto::pb::{self, node_request, node_response};
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
-use crate::config::JOB_LIST_TIMEOUT;
+use crate::config::{JOB_INTERRUPT_INTERVAL, JOB_LIST_TIMEOUT};
 
 /// A job's id is its node's id times this factor, plus a counter.
 const PER_NODE: u64 = 1_000_000;
@@ -28,6 +29,7 @@ type Job = Arc<watch::Sender<pb::Job>>;
 
 tokio::task_local! {
     static CURRENT: Job;
+    static INTERRUPT: Arc<dyn Interrupt>;
 }
 
 fn is_live(job: &pb::Job) -> bool {
@@ -51,22 +53,44 @@ impl Drop for Running {
     }
 }
 
+/// Runs a statement that must not be dropped, because it undoes its own changes when it fails. Its
+/// jobs fail instead when its session is interrupted.
+pub async fn obeying<T>(interrupt: Arc<dyn Interrupt>, statement: impl Future<Output = T>) -> T {
+    INTERRUPT.scope(interrupt, statement).await
+}
+
+fn check_interrupt() -> Result<(), SqlError> {
+    INTERRUPT.try_with(|interrupt| interrupt.check(true)).unwrap_or(Ok(()))
+}
+
+/// Waits until the session of the current task is interrupted, if it has one.
+async fn interruption() -> SqlError {
+    while INTERRUPT.try_with(|_| ()).is_ok() {
+        runtime::pause(JOB_INTERRUPT_INTERVAL).await;
+        if let Err(error) = check_interrupt() {
+            return error;
+        }
+    }
+    std::future::pending().await
+}
+
 /// Reports progress for the current task's job, if there is one, and waits while it is paused.
 ///
 /// # Errors
-/// `57014` if the job was canceled.
+/// `57014` if the job or its statement was canceled.
 pub async fn step(rows: usize) -> Result<(), SqlError> {
     let Ok(job) = CURRENT.try_with(Arc::clone) else { return Ok(()) };
     job.send_modify(|job| job.rows += rows as u64);
+    check_interrupt()?;
     let mut changes = job.subscribe();
-    let state = changes.wait_for(|job| job.state() != State::Paused).await.map(|job| job.state());
-    match state {
-        Ok(State::Running) => Ok(()),
-        _ => Err(canceled()),
-    }
+    unless_canceled(async {
+        let running = changes.wait_for(|job| job.state() == State::Running).await;
+        running.map(drop).map_err(|_| canceled())
+    })
+    .await
 }
 
-/// Runs work that makes no steps, and drops it when the current task's job is canceled.
+/// Runs work that makes no steps, and drops it when the current job or its statement is canceled.
 pub async fn unless_canceled<T>(
     work: impl Future<Output = Result<T, SqlError>>,
 ) -> Result<T, SqlError> {
@@ -75,6 +99,7 @@ pub async fn unless_canceled<T>(
         biased;
         done = work => done,
         _ = changes.wait_for(|job| !is_live(job)) => Err(canceled()),
+        error = interruption() => Err(error),
     }
 }
 

@@ -286,8 +286,28 @@ async fn a_rewrite_in_a_block_is_a_job_that_obeys_the_timeout() {
     let finished = "(SHOW JOBS) j WHERE description LIKE 'ALTER TABLE%' AND rows = 5000";
     assert!(count(&client, finished).await > 0);
     run(&client, "BEGIN; INSERT INTO t SELECT -g, 'new' FROM generate_series(1, 5000) g").await;
-    run(&client, "SET LOCAL statement_timeout = 1").await;
+    run(&client, "SET LOCAL statement_timeout = 5").await;
     assert_eq!(refusal(&client, "ALTER TABLE t ALTER v TYPE int USING length(v)").await, "57014");
     run(&client, "ROLLBACK").await;
     assert_eq!(count(&client, "t WHERE v LIKE 'in a block %'").await, 5000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_canceled_index_build_or_rewrite_leaves_the_table_as_it_was() {
+    let database = Database::create().await;
+    let client = connect(&database.url(0)).await;
+    let holder = connect(&database.url(1)).await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    run(&client, "INSERT INTO t SELECT g, g FROM generate_series(1, 3000) g").await;
+    // The build cannot end while a row is locked.
+    run(&holder, "BEGIN; SELECT 1 FROM t WHERE id = 1 FOR UPDATE").await;
+    run(&client, "SET statement_timeout = '2s'").await;
+    assert_eq!(refusal(&client, "CREATE INDEX by_v ON t (v)").await, "57014");
+    run(&holder, "ROLLBACK").await;
+    run(&client, "SET statement_timeout = 5").await;
+    assert_eq!(refusal(&client, "ALTER TABLE t ALTER v TYPE text").await, "57014");
+    let client = connect(&database.url(0)).await;
+    assert_eq!(count(&client, "pg_indexes WHERE indexname = 'by_v'").await, 0);
+    run(&client, "UPDATE t SET v = v + 1; CREATE INDEX by_v ON t (v)").await;
+    assert_eq!(count(&client, "t WHERE v > 1").await, 3000);
 }

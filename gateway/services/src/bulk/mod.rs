@@ -2,7 +2,7 @@
 //! restores each choose a [`Source`] of pages, a [`Transformation`] and a [`Sink`].
 //!
 //! After each page, [`run`] reports progress to the task's [job](crate::jobs), waits while that is
-//! paused, and yields, so that a timeout or a cancel request can end the statement.
+//! paused, and fails after a timeout or a cancel request.
 
 pub mod sinks;
 pub mod sources;
@@ -73,6 +73,11 @@ pub trait Sink: Send {
     async fn finish(&mut self) -> SqlResult<()> {
         Ok(())
     }
+
+    /// The key of the write that [`Self::finish`] has refused, if that is known.
+    fn refused_key(&self) -> Option<&Bytes> {
+        None
+    }
 }
 
 /// Passes all rows of a source on, and returns their number.
@@ -97,7 +102,7 @@ pub async fn run(
         tokio::task::yield_now().await;
     }
     let finished = jobs::unless_canceled(sink.finish()).await;
-    finished.map(|()| count).map_err(|error| transformation.explain(error, None))
+    finished.map(|()| count).map_err(|error| transformation.explain(error, sink.refused_key()))
 }
 
 /// Returns the number of the page's keys; `None` after the last page.
@@ -106,7 +111,7 @@ async fn pass_page(
     transformation: &dyn Transformation,
     sink: &mut dyn Sink,
 ) -> SqlResult<Option<usize>> {
-    let Some(page) = source.next_page().await? else { return Ok(None) };
+    let Some(page) = jobs::unless_canceled(source.next_page()).await? else { return Ok(None) };
     for write in transformation.writes(&page).await? {
         let key = write.key.clone();
         sink.add(&page, write).map_err(|error| transformation.explain(error, Some(&key)))?;

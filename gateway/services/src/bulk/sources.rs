@@ -120,7 +120,9 @@ impl<'a> LockedChanges<'a> {
             }
             self.left.resume(page.resume);
             self.keys = page.rows.into_iter().map(|(key, _)| key).chain(page.deleted).collect();
-            jobs::step(0).await?;
+            if self.keys.is_empty() {
+                jobs::step(0).await?;
+            }
         }
         Ok(())
     }

@@ -32,6 +32,7 @@ use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::{Feature, pb};
+use quorate_services::jobs;
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
 use quorate_services::schema::password;
@@ -423,17 +424,20 @@ impl Executor {
         }
         let style = self.settings.style();
         let session = self.txn.locks.session();
+        let interrupts = self.client.interrupts.clone();
         let (notices, changed) = match &mut self.txn.state {
             State::Block(open) | State::Implicit(open) => {
                 let Open { txn, pin, schema: pending, holds, .. } = &mut **open;
                 let releases = &self.releases;
                 let block = Block { txn, session, pin, pending, holds, releases };
-                Box::pin(self.gateway.schema.change_in_block(block, bound, style)).await?
+                let change = Box::pin(self.gateway.schema.change_in_block(block, bound, style));
+                jobs::obeying(interrupts, change).await?
             }
             State::Idle | State::Failed(_) => {
                 let home = Some(&self.client.home);
                 let locker = self.locker(bound.op.tag());
-                (Box::pin(self.gateway.schema.change_for(bound, home, style, &locker)).await?, true)
+                let change = Box::pin(self.gateway.schema.change_for(bound, home, style, &locker));
+                (jobs::obeying(interrupts, change).await?, true)
             }
         };
         self.txn.open().map_or(Ok(()), refuse_dropped_triggers)?;
