@@ -78,14 +78,14 @@ fn splits_are_read() {
     else {
         panic!("no split");
     };
-    assert_eq!(target, SplitTarget::Table(QualifiedName::public("t")));
+    assert_eq!(target, SplitTarget::Table(QualifiedName::unqualified("t")));
     let text = |s: &str| Some(s.to_owned());
     assert_eq!(rows, [vec![text("1"), text("a")], vec![text("-2"), None]]);
     assert!(matches!(
         kind("ALTER INDEX i SPLIT AT VALUES (1)"),
         StatementKind::SplitAt(SplitTarget::Index(_), _)
     ));
-    let table = || SplitTarget::Table(QualifiedName::public("t"));
+    let table = || SplitTarget::Table(QualifiedName::unqualified("t"));
     assert_eq!(kind("alter table t unsplit all"), StatementKind::UnsplitAt(table(), None));
     let rows = Some(vec![vec![text("1")]]);
     assert_eq!(

@@ -222,7 +222,7 @@ async fn every_kind_of_object_has_the_same_dump_after_a_copy_and_a_restore() {
     }
     // The target has other ids for its roles and objects.
     let client = bank::connect(target.url()).await.expect("it answers");
-    client.batch_execute("CREATE ROLE other; CREATE ROLE keeper").await.expect("made");
+    client.batch_execute("CREATE ROLE other; CREATE ROLE clerk").await.expect("made");
     client.batch_execute(&format!("RESTORE FROM {url}")).await.expect("restored");
 
     let original = dump_of(&source, "quorate");

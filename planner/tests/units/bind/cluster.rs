@@ -15,7 +15,7 @@ fn command(sql: &str) -> SqlResult<ClusterCommand> {
 fn nodes_and_ranges_are_shown_and_changed() {
     let of = |target| ClusterCommand::ShowRanges(target);
     let table = SplitTarget::Table(QualifiedName::public("t"));
-    let index = SplitTarget::Index(QualifiedName::public("I"));
+    let index = SplitTarget::Index(QualifiedName::unqualified("I"));
     for (sql, wanted) in [
         ("SHOW NODES", ClusterCommand::ShowNodes),
         ("show ranges;", of(None)),
@@ -26,10 +26,10 @@ fn nodes_and_ranges_are_shown_and_changed() {
         ("REBALANCE", ClusterCommand::Rebalance(None)),
         (
             "REBALANCE TABLE t",
-            ClusterCommand::Rebalance(Some(SplitTarget::Table(QualifiedName::public("t")))),
+            ClusterCommand::Rebalance(Some(SplitTarget::Table(QualifiedName::unqualified("t")))),
         ),
         ("CHECK CLUSTER", ClusterCommand::Check(Checked::Cluster)),
-        ("check table t", ClusterCommand::Check(Checked::Table(QualifiedName::public("t")))),
+        ("check table t", ClusterCommand::Check(Checked::Table(QualifiedName::unqualified("t")))),
         ("SHOW JOBS", ClusterCommand::ShowJobs),
         ("SHOW RATES", ClusterCommand::ShowRates),
         ("EXPLAIN STATEMENT 7", ClusterCommand::ExplainStatement(7)),
