@@ -87,6 +87,7 @@ features! {
     DatabaseDefaults = 24, "default privileges of one database";
     DisabledConstraints = 24, "disabled foreign keys, and triggers disabled for one partition";
     Receipts = 24, "receipts of forwarded statements";
+    Ingestion = 25, "log entries whose rows are ingested as sorted files";
 }
 
 /// The format of the first release.

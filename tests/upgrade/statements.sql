@@ -224,7 +224,7 @@ INSERT INTO unchecked VALUES (1, 2)
 DELETE FROM unchecked
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$
 PAUSE MOVES
@@ -234,5 +234,7 @@ INSERT INTO wide SELECT g, 1, repeat('x', 500) FROM generate_series(1, 2000) g
 ALTER TABLE wide SPLIT AT VALUES (1000)
 UPDATE wide SET body = body || 'y' WHERE id < 50
 ALTER TABLE wide UNSPLIT ALL
+CREATE TABLE loaded AS SELECT g AS id FROM generate_series(1, 5000) g
+CREATE INDEX ON loaded (id)
 CREATE TABLE dropped AS SELECT * FROM wide
 DROP TABLE dropped

@@ -129,6 +129,8 @@ pub enum Bug {
     SpilledWritesKept,
     /// I1: the rows of a rewrite are not tested for duplicate keys.
     LoadUntested,
+    /// I4: an ingestion is admitted although its span has rows.
+    IngestedAgain,
     /// D3: a unique index is not compared with its rows.
     EntriesUncounted,
     /// P15: a tested command is trusted although its transaction was decided since the test.

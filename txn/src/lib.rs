@@ -28,6 +28,7 @@ pub mod leader;
 pub mod part;
 pub mod recovery;
 pub mod sequence;
+pub mod sorted_rows;
 pub mod state;
 pub mod step;
 pub mod testing;

@@ -216,6 +216,7 @@ fn request(body: &pb::range_request::Body) -> String {
         | Body::IsTaking(_)
         | Body::KeepApart(_)
         | Body::ClearSpan(_)
+        | Body::Ingest(_)
         | Body::Checksum(_)
         | Body::Draw(_)
         | Body::CloseTimestamp(_) => String::from("not a transaction's"),

@@ -11,14 +11,15 @@
 
 mod entries;
 mod run;
+mod sorter;
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_types::error::SqlResult;
-
 pub use entries::Entries;
+use quorate_types::error::SqlResult;
 use run::Run;
 pub use run::RunWriter;
+pub use sorter::{Sorted, Sorter};
 
 /// The number of runs that are merged into one of the next level.
 const FAN_IN: usize = 8;

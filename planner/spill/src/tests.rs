@@ -72,3 +72,21 @@ fn a_damaged_file_is_an_error() {
     assert_eq!(spill.get(b"key").unwrap_err().sqlstate, SqlState::DATA_CORRUPTED);
     assert!(spill.entries(&[], None, false).next().unwrap().is_err());
 }
+
+proptest! {
+    #[test]
+    fn a_sorter_joins_the_records_of_a_key_in_order_with_any_memory(
+        rows in proptest::collection::vec((proptest::collection::vec(0..2_u8, 0..20), any::<u8>()), 0..200),
+        memory in prop_oneof![Just(usize::MAX), 1..2000_usize],
+    ) {
+        let mut sorter = Sorter::new(memory);
+        let mut expected = std::collections::BTreeMap::<Vec<u8>, Vec<u8>>::new();
+        for (key, record) in rows {
+            sorter.push(&key, &[&[record], &[]]).unwrap();
+            expected.entry(key).or_default().push(record);
+        }
+        let sorted = sorter.finish().unwrap().map(Result::unwrap);
+        let sorted = sorted.map(|(key, records)| (key.to_vec(), records.to_vec()));
+        prop_assert_eq!(Vec::from_iter(sorted), Vec::from_iter(expected));
+    }
+}

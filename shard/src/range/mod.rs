@@ -30,6 +30,7 @@ pub mod config;
 mod counters;
 pub mod errors;
 mod immediate;
+mod ingest;
 mod load;
 mod locks;
 pub mod machine;

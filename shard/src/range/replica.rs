@@ -286,7 +286,11 @@ impl Replica {
                 _ => {}
             }
         }
-        self.newest_write.fetch_max(newest.0, Ordering::Relaxed);
+        self.note_write(newest);
+    }
+
+    pub(super) fn note_write(&self, commit_ts: Timestamp) {
+        self.newest_write.fetch_max(commit_ts.0, Ordering::Relaxed);
     }
 
     /// Like [`Self::raise_marks`], for rows that come from another range or node.

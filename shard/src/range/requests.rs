@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_proto::pb::range_request::Body as Ask;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::leader::{WaitOn, Waiting};
+use quorate_txn::sorted_rows::Rows;
 use tokio::time::Instant;
 
 use super::config::LOCK_WAIT_MAX;
@@ -129,6 +130,7 @@ pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Hint(r) => r.keys.first().cloned(),
         Ask::Split(r) => Some(r.key.clone()),
         Ask::ClearSpan(r) => Some(r.start.clone()),
+        Ask::Ingest(r) => Rows(&r.rows).next().map(|(key, _)| r.rows.slice_ref(key)),
         Ask::Checksum(r) => Some(r.start.clone()),
         Ask::Draw(r) => Some(r.key.clone()),
         Ask::Lock(r) => r.keys.first().cloned(),
@@ -198,6 +200,7 @@ impl Replica {
             Ask::Draw(r) => Box::pin(self.draw(epoch, &r, deadline)).await,
             Ask::Split(r) => Box::pin(self.split(epoch, r, deadline)).await,
             Ask::ClearSpan(r) => Box::pin(self.clear_span(epoch, r, deadline)).await,
+            Ask::Ingest(r) => Box::pin(self.ingest(epoch, r, deadline)).await,
             Ask::Checksum(r) => Box::pin(self.request_checksums(epoch, r, deadline)).await,
             Ask::Merge(r) => Box::pin(self.merge(&r, deadline)).await,
             Ask::Freeze(r) => Box::pin(self.freeze(&r, deadline)).await,

@@ -41,6 +41,7 @@ mod answering;
 mod clearing;
 mod closed;
 mod heartbeats;
+mod ingesting;
 mod merging;
 mod plants;
 mod row_locks;

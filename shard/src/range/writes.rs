@@ -126,12 +126,18 @@ impl Replica {
 
     /// Rule S5. What only deletes is let through: it is how space comes back.
     fn check_disk(&self, writes: &[pb::Write]) -> Result<(), pb::RangeError> {
-        let Some(disk) = &self.node.disk else { return Ok(()) };
         if writes.iter().all(|write| write.delete) {
             return Ok(());
         }
-        let Some(raft) = self.node.raft() else { return Ok(()) };
-        let bytes = writes.iter().map(|write| (write.key.len() + write.value.len()) as u64).sum();
+        self.check_room(
+            writes.iter().map(|write| (write.key.len() + write.value.len()) as u64).sum(),
+        )
+    }
+
+    pub(super) fn check_room(&self, bytes: u64) -> Result<(), pb::RangeError> {
+        let Some((disk, raft)) = self.node.disk.as_ref().zip(self.node.raft()) else {
+            return Ok(());
+        };
         let full = disk.state_before_writing(bytes).shortage(raft.node()).or_else(|| {
             let disks = raft.disks();
             if disks.full.is_empty() { None } else { disks.blocking(&self.descriptor()) }
@@ -139,7 +145,7 @@ impl Replica {
         full.map_or(Ok(()), |full| Err(errors::disk_full(full)))
     }
 
-    async fn write(
+    pub(super) async fn write(
         self: &Arc<Self>,
         epoch: Option<pb::Epoch>,
         touched: Touched<'_>,

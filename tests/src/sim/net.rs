@@ -144,6 +144,7 @@ fn name_of(call: &pb::Call) -> String {
         Some(B::Freeze(_)) => "freeze",
         Some(B::IsTaking(_)) => "is_taking",
         Some(B::KeepApart(_)) => "keep_apart",
+        Some(B::Ingest(_)) => "ingest",
         Some(B::ClearSpan(_)) => "clear_span",
         Some(B::Checksum(_)) => "checksum",
         Some(B::Draw(_)) => "draw",

@@ -37,6 +37,7 @@ const TINY_LIMITS: Limits = Limits {
     whole_keys: 1,
     part_keys: 3,
     part_bytes: 1 << 10,
+    file_bytes: 200,
     split_bytes: 1 << 10,
 };
 

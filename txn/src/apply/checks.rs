@@ -64,7 +64,7 @@ pub fn refused(key: &[u8]) -> Refusal {
     )
 }
 
-fn too_old(floor: Timestamp, what: &str, at: Timestamp) -> Refusal {
+pub(crate) fn too_old(floor: Timestamp, what: &str, at: Timestamp) -> Refusal {
     pb::RangeError::new(
         Kind::TooOld(pb::TooOld { floor: floor.0 }),
         format!("{what} {at} lies below the range's floor {floor}"),

@@ -354,6 +354,7 @@ pub fn apply(
         | Body::Merge(_)
         | Body::KeepApart(_)
         | Body::ClearSpan(_)
+        | Body::Ingest(_)
         | Body::SetCluster(_) => return Err(ApplyError::NotTxn),
     };
     assert!(

@@ -30,6 +30,7 @@ pub mod admission;
 pub mod catalog_events;
 pub mod commit_hints;
 pub mod counters;
+pub mod ingestion;
 pub mod intent_table;
 pub mod liveness;
 mod lock_modes;
@@ -46,26 +47,27 @@ mod window;
 use std::fmt;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
-
-use crate::apply::{Mutation, StateView, ViewError};
-use crate::config::LOCK_TTL;
-use crate::injected_bugs::Bug;
-use crate::keys::KeySpan;
-use crate::state::{Lock, Record, TxnMeta};
 pub use admission::Admission;
+use bytes::Bytes;
 use catalog_events::CatalogEvents;
 pub use commit_hints::DecidedLock;
 use intent_table::LockTable;
 use liveness::CoordinatorLiveness;
 use part_locks::PartLocks;
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, TxnId, pb};
 pub use reading::{ReadSet, ReadStart};
 use recent::RecentWriters;
 use row_locks::RowLocks;
 pub use waiting::{Ticket, WaitOn, Waiting};
 pub(crate) use waiting::{locked, unavailable};
 pub use window::Window;
+
+use crate::apply::{Mutation, StateView, ViewError};
+use crate::config::LOCK_TTL;
+use crate::injected_bugs::Bug;
+use crate::keys::KeySpan;
+use crate::state::{Lock, Record, TxnMeta};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {

@@ -1,7 +1,8 @@
 //! Large transactions: their limits, and their commit in parts (rules B2 to B4 in
-//! docs/protocol.md). Index builds, rewrites and restores write their rows this way too.
+//! docs/protocol.md). New storage is filled by [`loading`] instead.
 
 mod commit;
+pub mod loading;
 mod parts;
 mod pushes;
 
@@ -30,7 +31,9 @@ pub struct Limits {
     pub part_keys: usize,
     /// A part of this size gets no more keys.
     pub part_bytes: usize,
-    /// A commit splits a range when it has sent it so many bytes.
+    /// A load ingests files of up to so many bytes.
+    pub file_bytes: usize,
+    /// A commit or a load splits a range when it has sent it so many bytes.
     pub split_bytes: usize,
 }
 
@@ -41,6 +44,7 @@ impl Default for Limits {
             whole_keys: WHOLE_KEYS_MAX,
             part_keys: PART_KEYS_MAX,
             part_bytes: 256 << 10,
+            file_bytes: 4 << 20,
             split_bytes: 64 << 20,
         }
     }

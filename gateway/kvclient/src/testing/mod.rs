@@ -236,6 +236,7 @@ fn name(body: &range_request::Body) -> &'static str {
         B::Freeze(_) => "freeze",
         B::IsTaking(_) => "is_taking",
         B::KeepApart(_) => "keep_apart",
+        B::Ingest(_) => "ingest",
         B::ClearSpan(_) => "clear_span",
         B::Checksum(_) => "checksum",
         B::Draw(_) => "draw",

@@ -12,9 +12,11 @@ use quorate_txn::apply::StateView;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::KeySpan;
 use quorate_txn::leader::counters::Drawing;
+use quorate_txn::leader::ingestion::ingested;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::{Admission, DecidedLock, LeaderState, ReadSet, ReadStart, Window};
-use quorate_txn::state::TxnMeta;
+use quorate_txn::sorted_rows;
+use quorate_txn::state::{TxnMeta, Version};
 use quorate_txn::testing::MemView;
 
 use super::invalid;
@@ -51,6 +53,7 @@ impl Range {
                 verdict: v.verdict,
                 resolve: v.resolve.clone(),
             })),
+            B::Ingest(ingest) => self.ingest(ingest, clock),
             B::Seal(seal) => self.seal(seal, clock),
             B::Close(c) => self.apply(&C::Close(pb::CloseCommand {
                 txn: c.txn.clone(),
@@ -113,6 +116,33 @@ impl Range {
                 refusal => refusal,
             },
         )
+    }
+
+    fn ingest(
+        &mut self,
+        ingest: &pb::IngestRequest,
+        clock: &NodeClock,
+    ) -> Result<Body, pb::RangeError> {
+        let span = sorted_rows::span_of(&ingest.rows).ok_or_else(|| invalid("unsorted"))?;
+        let floors = self.view.floors;
+        let admission =
+            self.leader.admit_ingest(ingest, &span, &floors, &self.view, &mut || clock.now());
+        match admission.map_err(|e| invalid(&e.to_string()))? {
+            Admission::Propose { ticket, body: pb::command::Body::Ingest(command) } => {
+                let commit_ts = Timestamp(command.commit_ts);
+                for (key, value) in sorted_rows::Rows(&command.rows) {
+                    let version = Version {
+                        commit_ts,
+                        local_ts: commit_ts,
+                        value: Bytes::copy_from_slice(value),
+                    };
+                    self.view.latest.insert(Bytes::copy_from_slice(key), version);
+                }
+                self.leader.release(ticket);
+                Ok(ingested(commit_ts))
+            }
+            other => self.admitted(other),
+        }
     }
 
     fn prepare(

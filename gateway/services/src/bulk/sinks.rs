@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use quorate_kvclient::large::loading::{LoadError, Loader};
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::SqlResult;
 use quorate_planner::kv::{KvTxn, WriteOp};
@@ -12,6 +14,9 @@ use quorate_txn::injected_bugs::Bug;
 use super::{Page, Sink};
 use crate::cluster::Cluster;
 use crate::jobs;
+
+/// The most bytes of the writes that are too few for a load.
+const FEW_BYTES_MAX: usize = 1 << 20;
 
 /// Adds the writes to the transaction that has read their page, which its owner commits.
 pub(crate) struct IntoReader;
@@ -54,8 +59,7 @@ impl<'a> OneCommit<'a> {
 
 #[async_trait]
 impl Sink for OneCommit<'_> {
-    fn add(&mut self, _: &Page, mut write: WriteOp) -> SqlResult<()> {
-        write.must_be_absent &= !Bug::LoadUntested.is_injected();
+    fn add(&mut self, _: &Page, write: WriteOp) -> SqlResult<()> {
         self.txn.write(write)
     }
 
@@ -67,5 +71,71 @@ impl Sink for OneCommit<'_> {
     async fn finish(&mut self) -> SqlResult<()> {
         jobs::phase("writing");
         self.txn.commit_writes().await
+    }
+}
+
+/// Ingests the writes as sorted files, into storage that nobody can read yet (rule I4). A few writes
+/// go to an ordinary sink instead, and so do all while the cluster's format has no ingestion.
+pub(crate) struct Load<S> {
+    ordinary: S,
+    loader: Option<Loader>,
+    /// The writes while there are few, and the transaction that has read them.
+    few: Option<Vec<WriteOp>>,
+    few_max: usize,
+    reader: Option<Arc<Txn>>,
+    refused_key: Option<Bytes>,
+}
+
+impl<S> Load<S> {
+    pub async fn new(kv: &Arc<KvClient>, cluster: &Cluster, ordinary: S) -> SqlResult<Self> {
+        Ok(Self {
+            ordinary,
+            loader: cluster.has(Feature::Ingestion).await?.then(|| Loader::new(kv)),
+            few: Some(Vec::new()),
+            few_max: kv.large.limits().whole_keys,
+            reader: None,
+            refused_key: None,
+        })
+    }
+}
+
+#[async_trait]
+impl<S: Sink> Sink for Load<S> {
+    fn add(&mut self, page: &Page, mut write: WriteOp) -> SqlResult<()> {
+        write.must_be_absent &= !Bug::LoadUntested.is_injected();
+        let Some(loader) = &mut self.loader else { return self.ordinary.add(page, write) };
+        loader.add(&write)?;
+        self.few.take_if(|few| few.len() == self.few_max || loader.bytes() > FEW_BYTES_MAX);
+        self.few.iter_mut().for_each(|few| few.push(write.clone()));
+        Ok(())
+    }
+
+    async fn end_page(&mut self, page: &Page) -> SqlResult<()> {
+        self.reader = self.few.is_some().then(|| page.txn.clone());
+        if self.loader.is_none() { self.ordinary.end_page(page).await } else { Ok(()) }
+    }
+
+    async fn finish(&mut self) -> SqlResult<()> {
+        if let Some(loader) = self.loader.take().filter(|_| self.few.is_none()) {
+            jobs::phase("writing");
+            return loader.finish(|| jobs::step(0)).await.map_err(
+                |LoadError { error, duplicate }| {
+                    self.refused_key = duplicate;
+                    error
+                },
+            );
+        }
+        if let Some((few, txn)) = self.few.take().zip(self.reader.take()) {
+            let page = Page { rows: Vec::new(), absent: Vec::new(), txn };
+            for write in few {
+                let key = write.key.clone();
+                self.ordinary.add(&page, write).inspect_err(|_| self.refused_key = Some(key))?;
+            }
+        }
+        self.ordinary.finish().await
+    }
+
+    fn refused_key(&self) -> Option<&Bytes> {
+        self.refused_key.as_ref()
     }
 }

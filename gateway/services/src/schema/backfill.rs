@@ -19,7 +19,7 @@ use quorate_planner::types::FormatSettings;
 
 use super::catalog::CatalogStore;
 use super::online_fill::OnlineFill;
-use crate::bulk::sinks::{IntoReader, OneCommit};
+use crate::bulk::sinks::{IntoReader, Load, OneCommit};
 use crate::bulk::sources::{Reader, Scan};
 use crate::bulk::{self, Page, Transformation};
 use crate::cluster::Cluster;
@@ -161,7 +161,7 @@ impl Backfiller {
         Ok(Indexing { backfill, catalog: catalog.clone(), index })
     }
 
-    /// Writes what a transformation makes of a table's rows, in a commit of its own.
+    /// Writes what a transformation makes of a table's rows, into storage that has no readers.
     pub(super) async fn write_all(
         &self,
         table: &TableDef,
@@ -170,9 +170,9 @@ impl Backfiller {
     ) -> Result<(), SqlError> {
         jobs::phase("reading rows");
         let mut source = Scan { left: rows_of(table), reader };
-        bulk::run(&mut source, transformation, &mut OneCommit::new(&self.kv, &self.cluster))
-            .await
-            .map(drop)
+        let commit = OneCommit::new(&self.kv, &self.cluster);
+        let mut sink = Load::new(&self.kv, &self.cluster, commit).await?;
+        bulk::run(&mut source, transformation, &mut sink).await.map(drop)
     }
 
     /// Does the pending work of a committed change for its author, or for the table's owner if the

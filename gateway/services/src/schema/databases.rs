@@ -23,7 +23,7 @@ use quorate_planner::names::QualifiedName;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
-use crate::bulk::sinks::IntoReader;
+use crate::bulk::sinks::{IntoReader, Load};
 use crate::bulk::sources::{Reader, Scan};
 use crate::bulk::{self, Page, Transformation};
 use crate::sequences::sequence_state;
@@ -101,7 +101,8 @@ impl SchemaChanger {
             let indexes = old.indexes.iter().map(|index| index.id).chain([IndexId::PRIMARY]);
             let indexes = BTreeSet::from_iter(indexes).into_iter();
             let left = Unread::new(indexes.flat_map(|id| old.index_spans(id)).collect());
-            bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &Adopting(new), &mut IntoReader)
+            let mut sink = Load::new(&self.kv, &self.cluster, IntoReader).await?;
+            bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &Adopting(new), &mut sink)
                 .await?;
         }
         Ok(writes)

@@ -8,11 +8,12 @@ use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{OLDEST_FORMAT, Timestamp, pb};
 use quorate_txn::apply::{self, Applied, ApplyError, Mutation, tested};
 use quorate_txn::injected_bugs::{Bug, is_audited};
+use quorate_txn::leader::ingestion::ingested;
 use quorate_txn::state::RecordState;
 
 use super::Machine;
 use super::trust::Trust;
-use crate::engine::{Batch, View};
+use crate::engine::{Batch, EngineError, View};
 use crate::mvcc::{EngineView, apply_mutations};
 use crate::raft::{Effect, Handover, LogEntry};
 use crate::range::merge::apply::TakenOver;
@@ -76,6 +77,7 @@ impl Machine {
         } else {
             let sum = |piece| self.replica.apply_checksum(piece, entry.index, state);
             let summed = command.checksum.as_ref().map(sum);
+            self.has_summed |= summed.is_some();
             self.replica.commit_spans.note(body);
             let work = self.command(body, entry, state, batch)?;
             Work { answer: summed.unwrap_or(work.answer), ..work }
@@ -142,6 +144,7 @@ impl Machine {
                 self.replica.raise_marks(state);
                 Ok(Work::answer(Answer::ClearSpan(pb::ClearSpanResponse::default())))
             }
+            Command::Ingest(command) => self.ingest(command, state).map_err(|e| e.to_string()),
             Command::RaiseFormat(raise) => self.raise_format(raise, state),
             Command::RegisterNode(register)
                 if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
@@ -176,6 +179,20 @@ impl Machine {
             | Command::DropRecord(_)
             | Command::RaiseFloors(_) => self.transaction(body, entry, state, batch),
         }
+    }
+
+    /// Rule I4. The file is durable before the applied index is, so a replay of earlier entries sees
+    /// it. Only a checksum reads its span, and the flush keeps that from being replayed.
+    fn ingest(
+        &mut self,
+        command: &pb::IngestCommand,
+        state: &mut pb::RangeState,
+    ) -> Result<Work, EngineError> {
+        if std::mem::take(&mut self.has_summed) {
+            self.node().engine.flush()?;
+        }
+        self.replica.apply_ingest(command, state)?;
+        Ok(Work::answer(ingested(Timestamp(command.commit_ts))))
     }
 
     fn transaction(

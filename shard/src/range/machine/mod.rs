@@ -65,6 +65,7 @@ impl MachineFactory for Factory {
             touched: BTreeSet::new(),
             listed: 0,
             all_touched: false,
+            has_summed: true,
             decoded: None,
             trust: Trust::after(state.applied_index),
             done: Vec::new(),
@@ -109,6 +110,8 @@ pub struct Machine {
     trust: Trust,
     /// The unwritten batch has changed keys that `touched` does not list.
     all_touched: bool,
+    /// A checksum of the rows may have been applied since the last ingestion.
+    has_summed: bool,
     done: Vec<Done>,
     /// Row locks that the leader of this term has handed over.
     row_locks: Option<(u64, Vec<pb::OwnerRowLocks>)>,

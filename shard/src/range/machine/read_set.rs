@@ -39,6 +39,8 @@ pub(super) fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> b
         | Command::Merge(_)
         | Command::ClearSpan(_)
         | Command::KeepApart(_) => true,
+        // Its rows reach the engine at once, and must not overtake the batch.
+        Command::Ingest(_) => false,
         Command::RaiseFloors(_)
         | Command::MetaReport(_)
         | Command::Allocate(_)

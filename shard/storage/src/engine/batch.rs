@@ -127,6 +127,14 @@ impl Batch {
         })
     }
 
+    /// The keys and values of the puts, in the order they were added.
+    pub fn puts(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.ops().filter_map(|op| match op {
+            BatchOp::Put { key, value, .. } => Some((key, value)),
+            BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
+        })
+    }
+
     /// The last change of each key, sorted by family and key. `None` if the batch removes a span,
     /// whose place among the other changes matters.
     pub fn net_ops(&self) -> Option<Vec<BatchOp<'_>>> {

@@ -23,6 +23,7 @@ pub fn check(open: &mut dyn FnMut() -> Box<dyn Engine>, dir: &mut dyn FnMut() ->
     durable_is_what_was_flushed(&*open());
     export_and_ingest_carry_a_span(&*open(), &*open(), dir());
     ingest_replaces_rows(&*open(), dir());
+    sorted_rows_are_seen_by_later_reads_alone(&*open());
     collection_drops_ended_intervals_only(&*open());
     split_key_is_found(&*open());
 }
@@ -226,6 +227,32 @@ fn export_and_ingest_carry_a_span(from: &dyn Engine, to: &dyn Engine, dir: PathB
             let want = rows(&*view, cf, &lower, &upper);
             assert_eq!(rows(&*to.snapshot(), cf, b"", b""), want);
         }
+    }
+}
+
+fn sorted_rows_are_seen_by_later_reads_alone(engine: &dyn Engine) {
+    // The second batch is large enough for a file.
+    for (name, count) in [("few", 3), ("many", 3000)] {
+        let key = |number: usize| format!("{name}{number:05}").into_bytes();
+        let mut rows = Batch::new();
+        (0..count).for_each(|number| rows.put(Cf::Latest, &key(number), &[7; 100]));
+        let read = |view: &dyn EngineSnapshot| view.get(Cf::Latest, &key(2)).expect("reads");
+        let before = engine.snapshot();
+        assert_eq!(read(&*engine.current()), None);
+        for _ in 0..2 {
+            engine.ingest_sorted(&rows).expect("ingests, and again");
+            assert_eq!(read(&*engine.current()).as_deref(), Some(&[7; 100][..]));
+        }
+        assert_eq!(read(&*before), None);
+        let after = engine.snapshot();
+        let mut iter = after.iter(Cf::Latest, &key(0), &key(count));
+        let mut found = 0;
+        iter.seek_first();
+        iter.take_while(false, &mut |_, _| {
+            found += 1;
+            true
+        });
+        assert_eq!(found, count);
     }
 }
 

@@ -155,6 +155,17 @@ impl Engine for MemEngine {
         Ok(())
     }
 
+    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError> {
+        let State { now, flushed, .. } = &mut *self.state.lock();
+        for families in [now, flushed] {
+            let rows = rows
+                .puts()
+                .map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            Arc::make_mut(&mut families[Cf::Latest.number()]).extend(rows);
+        }
+        Ok(())
+    }
+
     fn approximate_bytes(&self, span: &KeySpan) -> Result<u64, EngineError> {
         let snapshot = self.snapshot();
         let mut bytes = 0;

@@ -22,11 +22,10 @@ mod row_cache;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use quorate_proto::Timestamp;
-
 pub use batch::{Batch, BatchOp};
+use bytes::Bytes;
 pub use mem::MemEngine;
+use quorate_proto::Timestamp;
 pub use quorate_txn::keys::KeySpan;
 pub use rocks::{BlockCache, RocksConfig, RocksEngine};
 
@@ -318,6 +317,13 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// # Errors
     /// [`EngineError`].
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError>;
+
+    /// Like [`Self::write`], for puts into [`Cf::Latest`] whose keys ascend. Many rows bypass the
+    /// memtable as a file, which is durable at once, unlike the writes before it (rule I4).
+    ///
+    /// # Errors
+    /// [`EngineError`]: stop the node.
+    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError>;
 
     /// About how many bytes the rows of a span take on disk, all data families; what is not
     /// flushed may be missing.

@@ -87,6 +87,11 @@ const EXPORT_REST: Duration = Duration::from_millis(5);
 /// of the previous one.
 const SORTED_OPS_MIN: usize = 128;
 
+/// Fewer sorted bytes are not worth a file of their own.
+const INGESTED_BYTES_MIN: usize = 256 << 10;
+/// The folder in which a file is written before RocksDB takes it.
+const INGESTED_FOLDER: &str = "ingest";
+
 /// The keys of one batched read, whose blocks stay pinned until it ends.
 const KEYS_AT_ONCE: usize = 256;
 
@@ -200,6 +205,12 @@ impl RocksEngine {
             )])
             .collect();
         let db = DB::open_cf_descriptors(&db_options(&config), dir, families).map_err(storage)?;
+        // A crash may have left a file there, which the Raft log can make again.
+        let unfinished = dir.join(INGESTED_FOLDER);
+        let emptied = if unfinished.exists() { fs::remove_dir_all(&unfinished) } else { Ok(()) };
+        emptied
+            .and_then(|()| fs::create_dir(&unfinished))
+            .map_err(|e| EngineError::Storage(format!("{}: {e}", unfinished.display())))?;
         let engine = Self {
             db,
             safe_points,
@@ -563,6 +574,26 @@ impl Engine for RocksEngine {
                 .map_err(storage)?;
         }
         self.rows.clear();
+        Ok(())
+    }
+
+    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError> {
+        if rows.bytes() < INGESTED_BYTES_MIN {
+            return self.write_ops(|| rows.ops(), rows);
+        }
+        let number = self.writes.fetch_add(1, Ordering::Relaxed);
+        let path = self.db.path().join(INGESTED_FOLDER).join(format!("{number}.sst"));
+        let options = family_options(Cf::Latest, &self.config, None);
+        let mut writer = SstFileWriter::create(&options);
+        writer.open(&path).map_err(storage)?;
+        rows.puts().try_for_each(|(key, value)| writer.put(key, value)).map_err(storage)?;
+        writer.finish().map_err(storage)?;
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(true);
+        let _writing = self.gaps.fill(rows.puts().map(|(key, _)| key));
+        let latest = self.family(Cf::Latest);
+        self.db.ingest_external_file_cf_opts(latest, &options, vec![path]).map_err(storage)?;
+        rows.puts().for_each(|(key, value)| self.rows.written(key, Some(value)));
         Ok(())
     }
 

@@ -1,0 +1,65 @@
+//! Ingests sorted rows as a file, without passing them through the memtable (rule I4).
+
+use std::sync::Arc;
+
+use quorate_proto::{Feature, Timestamp, pb};
+use quorate_txn::apply::{Floors, StateView};
+use quorate_txn::keys::{TABLE_TAG, plain};
+use quorate_txn::leader::LeaderState;
+use quorate_txn::sorted_rows::{self, Rows};
+use quorate_txn::state::Version;
+use tokio::time::Instant;
+
+use super::errors::{self, Outcome};
+use super::replica::{Replica, format_of};
+use crate::engine::{Batch, Cf, EngineError};
+
+impl Replica {
+    pub(super) async fn ingest(
+        self: &Arc<Self>,
+        epoch: Option<pb::Epoch>,
+        request: pb::IngestRequest,
+        deadline: Instant,
+    ) -> Outcome {
+        let is_of_table = |key: &[u8]| plain(key).first() == Some(&TABLE_TAG);
+        let span = sorted_rows::span_of(&request.rows);
+        let Some(span) = span.filter(|span| is_of_table(&span.start) && is_of_table(&span.end))
+        else {
+            return Err(errors::invalid("an ingestion has ascending keys of tables"));
+        };
+        if !Feature::Ingestion.is_in(format_of(&self.core.lock().state)) {
+            return Err(errors::unavailable("the range has not adopted the format of ingestions"));
+        }
+        self.check_room(request.rows.len() as u64)?;
+        let admit = |leader: &mut LeaderState,
+                     floors: &Floors,
+                     view: &dyn StateView,
+                     clock: &mut dyn FnMut() -> Timestamp| {
+            leader.admit_ingest(&request, &span, floors, view, clock)
+        };
+        let last_key = span.end.slice(..span.end.len() - 1);
+        self.write(epoch, (&[&span.start, &last_key], &[], false), &admit, deadline).await
+    }
+
+    /// Adds the rows to the engine at once, ahead of the batch with the applied index. After a crash
+    /// they may be there already, and are then replaced by the same rows.
+    pub(super) fn apply_ingest(
+        &self,
+        command: &pb::IngestCommand,
+        state: &mut pb::RangeState,
+    ) -> Result<(), EngineError> {
+        let commit_ts = Timestamp(command.commit_ts);
+        let mut rows = Batch::new();
+        for (key, value) in Rows(&command.rows) {
+            state.bytes += (key.len() + value.len()) as u64;
+            let value = command.rows.slice_ref(value);
+            rows.put_message(
+                Cf::Latest,
+                key,
+                &Version { commit_ts, local_ts: commit_ts, value }.to_pb(),
+            );
+        }
+        self.note_write(commit_ts);
+        self.node.engine.ingest_sorted(&rows)
+    }
+}

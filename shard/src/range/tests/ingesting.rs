@@ -1,0 +1,64 @@
+//! Rule I4: what a range ingests, and what it refuses.
+
+use quorate_proto::pb::range_error::Kind;
+use quorate_txn::sorted_rows;
+
+use super::*;
+
+fn ingestion(names: &[&str], begun_at: Timestamp) -> Ask {
+    let mut rows = Vec::new();
+    names.iter().for_each(|name| sorted_rows::push(&mut rows, &key(name), b"loaded"));
+    Ask::Ingest(pb::IngestRequest { rows: rows.into(), begun_at: begun_at.0 })
+}
+
+async fn value_at(bench: &Bench, name: &str, read_ts: Timestamp) -> Option<Bytes> {
+    let Answer::Read(read) = bench.send(bench.read(name, read_ts), CALL_TIMEOUT).await else {
+        panic!("{name} cannot be read");
+    };
+    read.values[0].present.then(|| read.values[0].value.clone())
+}
+
+fn refusal(answer: Answer) -> Kind {
+    let Answer::Error(pb::RangeError { kind: Some(kind), .. }) = answer else {
+        panic!("{answer:?}")
+    };
+    kind
+}
+
+#[tokio::test]
+async fn rows_are_ingested_once_and_after_all_earlier_reads() {
+    let mut bench = Bench::new(None).await;
+    let before = bench.now();
+    assert_eq!(value_at(&bench, "b", before).await, None);
+    let first = bench.carry_out(ingestion(&["a", "b", "d"], before)).await;
+    assert!(matches!(first, Answer::Ingest(_)), "{first:?}");
+    assert_eq!(value_at(&bench, "b", before).await, None);
+    assert_eq!(value_at(&bench, "b", bench.now()).await, Some(Bytes::from("loaded")));
+    // A retry gets the same answer, also for a piece.
+    for names in [&["a", "b", "d"][..], &["b", "d"]] {
+        assert_eq!(bench.carry_out(ingestion(names, before)).await, first);
+    }
+    let other_rows = bench.carry_out(ingestion(&["c", "e"], before)).await;
+    assert!(matches!(refusal(other_rows), Kind::Conflict(_)));
+    let unsorted = bench.carry_out(ingestion(&["y", "x"], before)).await;
+    assert!(matches!(refusal(unsorted), Kind::Invalid(_)));
+}
+
+#[tokio::test]
+async fn a_late_copy_overwrites_no_newer_row() {
+    let mut bench = Bench::new(None).await;
+    let request = ingestion(&["a", "b"], bench.now());
+    bench.carry_out(request.clone()).await;
+    let update = bench.commit(1, "b");
+    bench.carry_out(update).await;
+    let updated = value_at(&bench, "b", bench.now()).await;
+    assert_ne!(updated, Some(Bytes::from("loaded")));
+    assert!(matches!(refusal(bench.carry_out(request.clone()).await), Kind::Conflict(_)));
+    assert_eq!(value_at(&bench, "b", bench.now()).await, updated);
+
+    // Without a trace of the rows, the safe point refuses it.
+    let clear = pb::ClearSpanRequest { start: key("a"), end: key("c"), unused_since: 2 };
+    bench.carry_out(Ask::ClearSpan(clear)).await;
+    let old = bench.carry_out(ingestion(&["a", "b"], Timestamp(1))).await;
+    assert!(matches!(refusal(old), Kind::TooOld(_)));
+}
