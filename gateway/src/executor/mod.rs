@@ -158,11 +158,10 @@ impl Executor {
     /// # Errors
     /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
     pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
+        let whole = gateway.catalog().current();
         let home: DatabaseName = match hello.database.as_str() {
             name if name == gateway.database() || name == "postgres" => None,
-            name if gateway.catalog().current().databases().any(|known| known == name) => {
-                Some(Arc::from(name))
-            }
+            name if whole.databases().any(|known| known == name) => Some(Arc::from(name)),
             name => {
                 let hint = format!("The first database is called \"{}\".", gateway.database());
                 return Err(missing(name).with_hint(hint));
@@ -170,9 +169,11 @@ impl Executor {
         };
         let max_offset = gateway.kv().clock().max_offset();
         let mut settings = SessionSettings::new(&hello.user, max_offset);
-        let catalog = gateway.catalog().current().of(&home);
+        let catalog = whole.of(&home);
         let left_out = begin_session(&gateway, &catalog, &hello, &mut settings)?;
-        let executor = Self::with_settings(gateway, hello.user, home, settings);
+        let database_id = home.as_deref().map(|name| whole.database_id(Some(name)));
+        let mut executor = Self::with_settings(gateway, hello.user, home, settings);
+        executor.txn.database_id = database_id;
         left_out.iter().for_each(|why| executor.notices.note(why));
         Ok(executor)
     }

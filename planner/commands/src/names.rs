@@ -46,6 +46,11 @@ impl StatementKind {
         }
     }
 
+    /// Whether [`Self::resolve_names`] has anything to resolve.
+    pub fn has_names(&mut self) -> bool {
+        matches!(self, Self::Ddl(_) | Self::CreateStatistics(..)) || !self.relations().is_empty()
+    }
+
     /// Resolves the written names. A query's names are resolved when it is bound.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! A statement that is bound to the ids of its objects and to the rights that its role needs.
 
+use quorate_catalog::roles::On;
 use quorate_catalog::store::impact::schema_changed;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::SqlResult;
@@ -19,6 +20,8 @@ pub struct BoundDdl {
     /// The relations and types that it names. An index has the id of its table.
     targets: Vec<(QualifiedName, ObjectId)>,
     requirements: Vec<Requirement>,
+    /// The database that it was bound in.
+    database: On,
     /// The stamp of the catalog that it was bound in.
     bound_in: (u64, u64),
 }
@@ -36,7 +39,14 @@ impl BoundDdl {
         };
         let targets = op.names().into_iter().filter_map(target).collect();
         let requirements = Needs::of(catalog, role, |needs| needs.statement(&op));
-        Self { op, role, targets, requirements, bound_in: catalog.stamp() }
+        Self {
+            op,
+            role,
+            targets,
+            requirements,
+            database: catalog.database(),
+            bound_in: catalog.stamp(),
+        }
     }
 
     /// Checks that the statement may be applied to a catalog, which may be newer than the one that
@@ -52,7 +62,7 @@ impl BoundDdl {
         let is_replaced = |(name, id): &(QualifiedName, ObjectId)| {
             id_of(catalog, name).is_some_and(|now| now != *id)
         };
-        if self.targets.iter().any(is_replaced) {
+        if catalog.database() != self.database || self.targets.iter().any(is_replaced) {
             return Err(schema_changed());
         }
         // The statement may reach more objects now, for example by `CASCADE`.

@@ -168,3 +168,53 @@ async fn a_renamed_database_keeps_its_objects_and_rights() {
     );
     assert_eq!(text(&inside, "INSERT INTO app.t (mood) VALUES (NULL) RETURNING id > 1").await, "t");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_ends_when_its_name_stands_for_another_database() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    text(&admin, "CREATE DATABASE reused_name").await;
+    let idle = session_in(&database, "reused_name").await;
+    let in_block = session_in(&database, "reused_name").await;
+    text(&in_block, "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1").await;
+    text(&admin, "DROP DATABASE reused_name").await;
+    text(&admin, "CREATE DATABASE reused_name").await;
+    let inside = session_in(&database, "reused_name").await;
+    text(&inside, "CREATE TABLE secret AS SELECT 1 AS n").await;
+    assert_eq!(refusal(&idle, "SELECT n FROM secret").await, "57P01");
+    assert!(in_block.batch_execute("SELECT n FROM secret").await.is_err());
+    assert_eq!(text(&inside, "SELECT n FROM secret").await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prepared_command_follows_the_search_path() {
+    let database = Database::create().await;
+    let client = session(&database).await;
+    let made = "CREATE SCHEMA one; CREATE TABLE one.t AS SELECT 1 AS n;
+        CREATE SCHEMA two; CREATE TABLE two.t AS SELECT 2 AS n; SET search_path = one";
+    text(&client, made).await;
+    let lock = client.prepare("LOCK TABLE t").await.expect("it is prepared");
+    let truncate = client.prepare("TRUNCATE t").await.expect("it is prepared");
+    text(&client, "SET search_path = two; BEGIN").await;
+    client.execute(&lock, &[]).await.expect("it is locked");
+    let other = session(&database).await;
+    assert_eq!(refusal(&other, "BEGIN; LOCK TABLE two.t NOWAIT").await, "55P03");
+    text(&client, "COMMIT").await;
+    client.execute(&truncate, &[]).await.expect("it is emptied");
+    let left = "SELECT string_agg(n::text, ',') FROM (TABLE one.t UNION ALL TABLE two.t) t";
+    assert_eq!(text(&client, left).await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_named_identity_sequence_needs_its_schema() {
+    let database = Database::create().await;
+    let client = session(&database).await;
+    let made = "CREATE ROLE counter; CREATE SCHEMA closed; GRANT ALL ON SCHEMA public TO counter;
+        SET ROLE counter; CREATE TABLE t (k int NOT NULL)";
+    text(&client, made).await;
+    let identity = "GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME closed.s)";
+    for start in ["CREATE TABLE u (k int", "ALTER TABLE t ADD n int", "ALTER TABLE t ALTER k ADD"] {
+        let end = if start.contains('(') { ")" } else { "" };
+        assert_eq!(refusal(&client, &format!("{start} {identity}{end}")).await, "42501", "{start}");
+    }
+}

@@ -91,7 +91,8 @@ impl CatalogView {
     /// they were before: it does not see its own holds.
     ///
     /// # Errors
-    /// `40001` if the copy has a name that the transaction has given to another object.
+    /// `40001` if the copy has a name that the transaction has given to another object, or if
+    /// its database was dropped or renamed.
     pub(super) fn follow(&mut self, newest: Committed, unheld: &Rows) -> Result<(), SqlError> {
         let is_written =
             |key: &Bytes| self.written.as_ref().is_some_and(|written| written.contains_key(key));
@@ -106,7 +107,12 @@ impl CatalogView {
             }
             None => with_rows(&newest.catalog, unheld.iter().chain(self.written())),
         };
-        (self.whole, self.base) = (whole.map_err(|_| schema_changed())?, newest);
+        let whole = whole.map_err(|_| schema_changed())?;
+        let home = self.catalog.home().as_deref();
+        if home.is_some() && whole.database_id(home) != self.whole.database_id(home) {
+            return Err(schema_changed());
+        }
+        (self.whole, self.base) = (whole, newest);
         self.derive_catalog();
         Ok(())
     }

@@ -31,6 +31,7 @@ use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
+use quorate_planner::watchdog::Interrupt as _;
 use quorate_proto::{Feature, pb};
 use quorate_services::jobs;
 use quorate_services::schema::abandoned::drop_schema;
@@ -73,11 +74,7 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         let mut prepared = prepared.clone();
         loop {
-            if let Some(settled) = &prepared.settled
-                && settled.catalog.as_ptr() != Arc::as_ptr(&self.txn.catalog())
-            {
-                prepared = Box::pin(self.prepare(settled.written.clone(), &[])).await?;
-            }
+            prepared = self.resolved_now(&prepared).await?;
             let (StatementKind::Ddl(op), Some(settled)) = (prepared.kind(), &prepared.settled)
             else {
                 return Err(SqlError::internal("a schema change that is not prepared"));
@@ -103,6 +100,7 @@ impl Executor {
                 && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
         let notice = password::notice(op);
         let bound = self.privileges().issued(&self.settings, op, is_new_format)?;
+        self.txn.check_database()?;
         let op = &bound.op;
         notice.iter().for_each(|notice| self.notices.note(notice));
         if let DdlOp::Database(database) = op {
@@ -279,8 +277,8 @@ impl Executor {
         Ok(self.noted("CREATE STATISTICS", &notice))
     }
 
-    /// A session knows its database by name, so a rename waits for those of the old name to end. It
-    /// also waits for those of a dropped database of the new name, which would get in unchecked.
+    /// Waits for the sessions of the old name to end, and for those of a dropped database of the
+    /// new name. One that this misses ends at its next statement.
     async fn wait_until_unused(&self, name: &str, to: &str) -> Result<(), SqlError> {
         let is_free = self.txn.catalog().database_named(to).is_err();
         let deadline = self.gateway.kv().clock().monotonic() + LEAVING_TIME;
@@ -296,6 +294,7 @@ impl Executor {
                 return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
             }
             runtime::pause(LEAVING_TIME / 50).await;
+            self.client.interrupts.check(true)?;
         }
     }
 

@@ -39,6 +39,7 @@ impl Executor {
         prepared: &Arc<PreparedStatement>,
     ) -> Result<Outcome, SqlError> {
         use StatementKind as Kind;
+        let prepared = &self.resolved_now(prepared).await?;
         match &prepared.statement.kind {
             Kind::Empty | Kind::Plan | Kind::Do(_) | Kind::Execute { .. } => Ok(Outcome::Empty),
             // The session stores prepared statements.

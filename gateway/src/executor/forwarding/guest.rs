@@ -50,6 +50,7 @@ impl Executor {
         let home = session.database.map(Arc::from);
         let mut guest = Self::with_settings(gateway, session.user, home, settings);
         (guest.client.role, guest.guest) = (session.role.map(ObjectId), Some(Arc::default()));
+        guest.txn.database_id = session.database_id.map(ObjectId);
         Ok(guest)
     }
 
@@ -99,7 +100,7 @@ impl Executor {
             ..pb::StatementResponse::default()
         };
         match error.sqlstate {
-            SqlState::QUERY_CANCELED => Ok(ended(Remote::Unsuited)),
+            SqlState::QUERY_CANCELED | SqlState::ADMIN_SHUTDOWN => Ok(ended(Remote::Unsuited)),
             SqlState::STATEMENT_COMPLETION_UNKNOWN => Ok(ended(Remote::Unknown)),
             _ if is_final(&error) => {
                 Ok(pb::StatementResponse { error: Some(messages::error(error)), ..effects })

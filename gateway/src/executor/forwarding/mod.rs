@@ -207,6 +207,7 @@ impl Executor {
                     user: self.client.user.clone(),
                     role: self.client.role.map(|role| role.0),
                     database: self.client.home.as_deref().map(str::to_owned),
+                    database_id: self.txn.database_id.map(|id| id.0),
                     setting_names,
                     setting_values,
                 };

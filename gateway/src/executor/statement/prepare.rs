@@ -64,13 +64,20 @@ impl Executor {
         if self.nesting.depth == 0 {
             self.txn.forget_reads();
         }
-        let written = matches!(statement.kind, StatementKind::Ddl(_)).then(|| statement.clone());
-        if written.is_some() {
+        self.txn.check_database()?;
+        let written = statement.kind.has_names().then(|| statement.clone());
+        if matches!(statement.kind, StatementKind::Ddl(_)) {
             self.txn.catch_up();
         }
         self.update_plan_settings(&statement);
-        let found_in = Arc::downgrade(&self.txn.catalog());
-        let mut settled = None;
+        let mut settled = written.map(|written| {
+            Box::new(Settled {
+                written,
+                catalog: Arc::downgrade(&self.txn.catalog()),
+                path: self.planner_settings.path.clone(),
+                objects: Vec::new(),
+            })
+        });
         self.planner().resolve_names(&mut statement).await?;
         let param_types = param_types.to_vec();
         let mut latest = None;
@@ -88,9 +95,9 @@ impl Executor {
                     self.client.watched(|| planner.settle_ddl(op, &catalog, &self.planner_settings))
                 };
                 let (op, dependencies) = Dependencies::record(&catalog, settle);
-                let objects = dependencies.objects().collect();
-                settled = written
-                    .map(|written| Box::new(Settled { written, catalog: found_in, objects }));
+                if let Some(settled) = &mut settled {
+                    settled.objects = dependencies.objects().collect();
+                }
                 let op = Box::pin(self.with_new_values(op?)).await?;
                 statement.kind = StatementKind::Ddl(op);
                 (None, None)
@@ -120,6 +127,21 @@ impl Executor {
             declared: Vec::new(),
             settled,
         }))
+    }
+
+    /// A prepared command with its names as the catalog and the search path resolve them now.
+    pub(crate) async fn resolved_now(
+        &mut self,
+        prepared: &Arc<PreparedStatement>,
+    ) -> Result<Arc<PreparedStatement>, SqlError> {
+        let is_outdated = |settled: &&Settled| {
+            settled.catalog.as_ptr() != Arc::as_ptr(&self.txn.catalog())
+                || settled.path != self.planner_settings.path
+        };
+        match prepared.settled.as_deref().filter(is_outdated) {
+            Some(settled) => Box::pin(self.prepare(settled.written.clone(), &[])).await,
+            None => Ok(prepared.clone()),
+        }
     }
 
     /// Plans a statement, and locks its relations so that it keeps the result columns whose

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use quorate_planner::catalog::names::Path;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::{Statement, StatementKind};
@@ -20,13 +21,15 @@ pub(crate) struct Planned {
     pub(crate) settings: Settings,
 }
 
-/// What a schema change was prepared from. It is prepared again if the catalog has changed.
+/// What a command with names was prepared from. It is prepared again if the catalog or the search
+/// path has changed.
 #[derive(Clone)]
 pub(crate) struct Settled {
     /// The statement as the client wrote it.
     pub(crate) written: Statement,
     pub(crate) catalog: Weak<CatalogSnapshot>,
-    /// The objects that were looked up.
+    pub(crate) path: Path,
+    /// The objects that a schema change has looked up.
     pub(crate) objects: Vec<ObjectId>,
 }
 

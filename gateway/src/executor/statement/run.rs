@@ -47,6 +47,7 @@ impl Executor {
         self.client
             .activity
             .set_active(&statement.text, self.gateway.kv().clock().physical().to_micros());
+        self.txn.check_database()?;
         self.txn.refuse_when_failed(statement)?;
         if self.nesting.depth == 0 {
             self.txn.forget_reads();

@@ -16,8 +16,9 @@ use open::Spare;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::roles::On;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
@@ -58,6 +59,8 @@ pub(crate) struct Transaction {
     kv: Arc<KvClient>,
     store: Arc<CatalogStore>,
     home: DatabaseName,
+    /// The id that `home` had at the login, unless it is the first database.
+    pub(super) database_id: Option<ObjectId>,
     advisory: Arc<Advisory>,
     /// The table locks. Those that are taken while a statement is prepared precede its transaction.
     pub(super) locks: Arc<TableLocks>,
@@ -85,6 +88,7 @@ impl Transaction {
             store: gateway.catalog().clone(),
             locks: TableLocks::new(gateway.kv(), advisory.session(), None),
             home,
+            database_id: None,
             advisory,
             state: State::Idle,
             spare: None,
@@ -338,6 +342,19 @@ impl Transaction {
         }
     }
 
+    /// Ends the session if the name of its database now stands for another one, or for none. An
+    /// open transaction never moves to such a catalog.
+    ///
+    /// # Errors
+    /// `57P01`
+    pub(crate) fn check_database(&self) -> Result<(), SqlError> {
+        if self.database_id.is_none_or(|id| self.catalog().database() == On::Database(id)) {
+            return Ok(());
+        }
+        let message = "terminating connection because its database was dropped or renamed";
+        Err(SqlError::new(SqlState::ADMIN_SHUTDOWN, message))
+    }
+
     /// Whether the next statement may use another catalog than the previous one.
     pub(crate) fn may_change_catalog(&self) -> bool {
         match &self.state {
@@ -402,6 +419,7 @@ impl Transaction {
         relations: &[TableLock],
         (settings, text): (&SessionSettings, &Arc<str>),
     ) -> Result<bool, SqlError> {
+        self.check_database()?;
         let Open { txn, usage, schema, .. } = self.running()?;
         if relations.is_empty() || txn.as_of().is_some() {
             return Ok(true);

@@ -6,6 +6,7 @@ use quorate_catalog::kv::WriteOp;
 use quorate_catalog::references::{Part, Referrer as _};
 use quorate_catalog::roles::defaults::change_entry;
 use quorate_catalog::roles::grants::take_grant;
+use quorate_catalog::roles::predefined::ROLES;
 use quorate_catalog::roles::{AccessDef, FIRST, Grant, On, Rights};
 use quorate_catalog::store::change::{after, changed};
 use quorate_catalog::store::codec;
@@ -43,10 +44,11 @@ pub(super) fn drop_owned(
 ) -> SqlResult<()> {
     let roles = names.iter().map(|name| Ok(catalog.access().expect_role(name)?.id));
     let roles: Vec<ObjectId> = roles.collect::<SqlResult<_>>()?;
-    if roles.contains(&FIRST) {
+    let is_built_in = |id: &&ObjectId| **id == FIRST || ROLES.iter().any(|role| role.id == **id);
+    if let Some(built_in) = roles.iter().find(is_built_in) {
         let message = format!(
             "cannot drop objects owned by role {} because they are required by the database system",
-            catalog.access().name_of(FIRST)
+            catalog.access().name_of(*built_in)
         );
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
     }

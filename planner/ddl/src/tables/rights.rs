@@ -6,7 +6,7 @@ use quorate_types::names::QualifiedName;
 
 use super::options::TableOptions;
 use super::sharding::ShardOptions;
-use super::{Alteration, TableOp};
+use super::{Alteration, NewColumn, NewSequence, TableOp};
 use crate::constraints::foreign_keys::{NewForeignKey, truncated};
 use crate::rights::Needs;
 use crate::statement::DdlOp;
@@ -19,7 +19,7 @@ impl Needs<'_> {
             } => {
                 self.creates(name);
                 self.joins(&options.sharding);
-                columns.iter().for_each(|column| self.uses(&column.ty));
+                columns.iter().for_each(|column| self.adds(column));
                 foreign_keys.iter().for_each(|key| self.refers(key));
                 likes.iter().for_each(|like| self.may(&like.source, Rights::SELECT));
                 partition_of.iter().for_each(|of| self.owns(Sort::Table, &of.0));
@@ -42,6 +42,16 @@ impl Needs<'_> {
                 alterations.iter().for_each(|alteration| self.alters(table, alteration));
             }
         }
+    }
+
+    fn adds(&mut self, column: &NewColumn) {
+        self.uses(&column.ty);
+        column.sequence.iter().for_each(|sequence| self.names_sequence(sequence));
+    }
+
+    /// `SEQUENCE NAME` may name any schema.
+    fn names_sequence(&mut self, sequence: &NewSequence) {
+        sequence.options.name.iter().for_each(|name| self.creates(name));
     }
 
     fn refers(&mut self, key: &NewForeignKey) {
@@ -75,7 +85,8 @@ impl Needs<'_> {
                 self.owns(Sort::Table, parent)
             }
             Alteration::AddForeignKey(key, _) => self.refers(key),
-            Alteration::AddColumn { column, .. } => self.uses(&column.ty),
+            Alteration::AddColumn { column, .. } => self.adds(column),
+            Alteration::AddIdentity(_, sequence) => self.names_sequence(sequence),
             Alteration::SetType(_, ty, _) => self.uses(ty),
             Alteration::SetSchema(schema) => self.creates(&table.with_schema(schema)),
             Alteration::Rename(_) => self.creates(table),
