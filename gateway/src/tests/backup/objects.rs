@@ -184,6 +184,27 @@ async fn databases_are_apart_copied_and_in_backups() {
     assert_eq!(to.tables().await.len(), 1);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_database_keeps_its_owner_and_privileges() {
+    let from = cluster();
+    let to = cluster();
+    let (_folder, url) = place();
+    from.ok("CREATE ROLE keeper").await;
+    from.ok("CREATE DATABASE closed OWNER keeper").await;
+    from.ok("REVOKE CONNECT ON DATABASE closed, quorate FROM PUBLIC").await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    to.ok(&format!("RESTORE DATABASE closed AS copy FROM {url}")).await;
+    to.ok(&format!("RESTORE DATABASE quorate AS first FROM {url}")).await;
+    to.ok("CREATE ROLE outsider").await;
+    let rights = "SELECT datname, datdba = 'keeper'::regrole FROM pg_database
+        WHERE NOT has_database_privilege('outsider', datname, 'CONNECT') ORDER BY 1";
+    assert_eq!(
+        to.run_in("quorate", rights).await.unwrap(),
+        ["closed|t", "copy|t", "first|f", "quorate|f"]
+    );
+}
+
 /// Each gateway reserves its own values, and no value is returned twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_value_of_a_sequence_is_given_once_by_whichever_gateway() {

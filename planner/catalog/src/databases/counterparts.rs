@@ -176,7 +176,7 @@ impl Copier<'_> {
     }
 
     /// Copies the owner and the privileges of an object, unless the target has its own. A database
-    /// only gains the settings and default privileges that it lacks.
+    /// also gains the settings and default privileges that it lacks.
     fn access(&mut self, def: &AccessDef) {
         let mut copy = def.clone();
         if !self.renumbering.apply(&mut copy) {
@@ -193,6 +193,12 @@ impl Copier<'_> {
         });
         copy.defaults.retain(|new| !known.defaults.iter().any(|old| old.is_for_same(new)));
         let mut merged = known.clone();
+        let is_new = self.new.schemas.iter().any(|public| On::Database(public.id) == copy.on);
+        let is_first = copy.on == On::Database(ObjectId(0));
+        if is_new || is_first && known.owner == FIRST && known.grants.is_none() {
+            merged.owner = copy.owner;
+            merged.grants = copy.grants;
+        }
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
         self.new.access.extend((merged != known).then_some(merged));

@@ -113,9 +113,14 @@ impl Definitions {
                 def.on = On::Public(moved_id);
                 true
             }
-            On::Database(database) if database == id && !def.defaults.is_empty() => {
+            On::Database(database) if database == id => {
                 def.on = On::Database(moved_id);
-                (def.owner, def.grants, def.settings) = (FIRST, None, Vec::new());
+                def.settings.clear();
+                if homes.1.is_none() {
+                    // Everybody's way into the cluster does not change hands.
+                    def.owner = FIRST;
+                    def.grants = None;
+                }
                 true
             }
             On::Database(_) | On::Public(_) => false,
