@@ -217,6 +217,9 @@ impl Gateway {
             runtime::pause(MAINTENANCE_INTERVAL).await;
             let Some(gateway) = gateway.upgrade() else { return };
             let now = gateway.kv.clock().monotonic();
+            if gateway.schema.take_suspicion() {
+                searches_at = now;
+            }
             match gateway.collect_garbage(now >= searches_at).await {
                 Ok(true) => searches_at = now + config::LEAK_SEARCH_INTERVAL,
                 Ok(false) => {}

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use attempt::Beside;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{LockStrength, LockWait};
@@ -37,7 +38,6 @@ use super::statement_info::StatementInfo;
 use super::unlocking::Unlocked;
 use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT};
 use crate::runtime;
-pub(crate) use attempt::Beside;
 
 /// The most rows that a transaction locks one by one. Further locks are escalated (rule W3).
 pub const ROWS_LOCKED_MAX: usize = 20_000;
@@ -337,6 +337,11 @@ impl Locks {
     /// Takes no more locks in a storage.
     pub fn skip_storage(&self, storage: u64) {
         self.owner.state.lock().unshared.insert(storage);
+    }
+
+    /// Whether the transaction has created a storage.
+    pub fn has_unshared(&self) -> bool {
+        !self.owner.state.lock().unshared.is_empty()
     }
 
     /// Whether a key belongs to a storage that the transaction has created.

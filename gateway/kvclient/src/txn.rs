@@ -108,6 +108,8 @@ pub(super) struct Own {
     /// The transaction has waited until all earlier commits are below this timestamp.
     pub(super) deferred: Option<Timestamp>,
     pub(super) buffer: WriteBuffer,
+    /// The rows of the storage that the transaction has created are in the ranges (rule I5).
+    pub(super) has_ingested: bool,
     /// The last statement that has written.
     writer: Option<Arc<Current>>,
     pub(super) locked: LockedRows,
@@ -142,6 +144,7 @@ impl Own {
             as_of: None,
             deferred: None,
             buffer: WriteBuffer::default(),
+            has_ingested: false,
             writer: None,
             locked: LockedRows::default(),
             right: None,
@@ -547,6 +550,9 @@ impl Txn {
             // All reads must be unchanged at commit, so that the transaction serializes there.
             let times = self.snapshot.times.lock();
             checks.extend(times.checks());
+        }
+        if state.has_ingested {
+            checks.retain(|check| !self.checks_only_created(check));
         }
         Some(Intent {
             id: self.id,

@@ -76,7 +76,10 @@ fn a_damaged_file_is_an_error() {
 proptest! {
     #[test]
     fn a_sorter_joins_the_records_of_a_key_in_order_with_any_memory(
-        rows in proptest::collection::vec((proptest::collection::vec(0..2_u8, 0..20), any::<u8>()), 0..200),
+        rows in proptest::collection::vec(
+            (proptest::collection::vec(0..2_u8, 0..20), any::<u8>()),
+            0..200,
+        ),
         memory in prop_oneof![Just(usize::MAX), 1..2000_usize],
     ) {
         let mut sorter = Sorter::new(memory);

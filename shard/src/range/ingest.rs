@@ -41,8 +41,8 @@ impl Replica {
         self.write(epoch, (&[&span.start, &last_key], &[], false), &admit, deadline).await
     }
 
-    /// Adds the rows to the engine at once, ahead of the batch with the applied index. After a crash
-    /// they may be there already, and are then replaced by the same rows.
+    /// Adds the rows to the engine at once, ahead of the batch with the applied index. After a
+    /// crash they may be there already, and are then replaced by the same rows.
     pub(super) fn apply_ingest(
         &self,
         command: &pb::IngestCommand,

@@ -1,5 +1,6 @@
-//! Fills tables through savepoints (rule B3), tries a rewrite with a duplicate key (I1), and builds
-//! indexes beside a writer (I2, D3). Afterwards each row is there, and has exactly one entry.
+//! Fills tables through savepoints (rule B3), tries a rewrite with a duplicate key (I1), builds
+//! indexes beside a writer (I2, D3), and copies tables (I4, I5). Afterwards each row is there, and
+//! has exactly one entry.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -97,6 +98,21 @@ impl Bank {
         let found = builder.query(&entries).await?;
         if found != [[Some(ROWS)]] {
             self.trace().violation(format_args!("{name} has {ROWS} rows, its index {found:?}"));
+        }
+        self.copy(name, &mut builder, &mut writer).await
+    }
+
+    /// Whatever its author was answered, a copy has all rows or does not exist.
+    async fn copy(
+        &self,
+        name: &str,
+        author: &mut Client,
+        reader: &mut Client,
+    ) -> Result<(), Failed> {
+        let _ = author.query(&format!("CREATE TABLE {name}_copy AS TABLE {name}")).await;
+        let found = reader.query(&format!("SELECT count(*) FROM {name}_copy")).await?;
+        if found != [[Some(ROWS)]] {
+            self.trace().violation(format_args!("{name} has {ROWS} rows, its copy {found:?}"));
         }
         Ok(())
     }

@@ -109,7 +109,7 @@ async fn a_statement_that_spills_keeps_its_constraints_and_savepoints() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn indexes_rewrites_and_templates_are_written_in_parts() {
+async fn indexes_rewrites_and_templates_are_ingested() {
     let database = Database::create().await;
     let client = connect(&database.url(0)).await;
     run(&client, "CREATE TABLE t (id int PRIMARY KEY, v int, tags int[])").await;
@@ -123,6 +123,8 @@ async fn indexes_rewrites_and_templates_are_written_in_parts() {
     let error = error.as_db_error().expect("the server's");
     assert_eq!(error.message(), "could not create unique index \"t_v_idx\"");
     assert_eq!(error.detail(), Some("Key (v)=(1) is duplicated."));
+    assert_eq!(refusal(&client, "ALTER TABLE t ADD UNIQUE (v)").await, "23505");
+    run(&client, "ALTER TABLE t ADD UNIQUE (v, id)").await;
     run(&client, "CREATE INDEX ON t USING gin (tags)").await;
     run(&client, "ALTER TABLE t ALTER v TYPE bigint USING id").await;
     run(&client, "BEGIN; CREATE UNIQUE INDEX ON t (v); COMMIT").await;
@@ -310,4 +312,31 @@ async fn a_canceled_index_build_or_rewrite_leaves_the_table_as_it_was() {
     assert_eq!(count(&client, "pg_indexes WHERE indexname = 'by_v'").await, 0);
     run(&client, "UPDATE t SET v = v + 1; CREATE INDEX by_v ON t (v)").await;
     assert_eq!(count(&client, "t WHERE v > 1").await, 3000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_block_that_fills_its_own_tables_commits_whole_or_not_at_all() {
+    let database = Database::create().await;
+    let loader = connect(&database.url(0)).await;
+    let other = connect(&database.url(1)).await;
+    run(&loader, "CREATE TABLE log (id int PRIMARY KEY); INSERT INTO log VALUES (1)").await;
+    let fill = format!(
+        "BEGIN; CREATE TABLE t (id int PRIMARY KEY, v text UNIQUE);
+        INSERT INTO t SELECT g, md5(g::text) FROM generate_series(1, {}) g",
+        ROWS / 4
+    );
+    // The commit fails after the rows are ingested, because the name is taken.
+    run(&loader, &fill).await;
+    run(&other, "CREATE TABLE t (id int)").await;
+    assert_eq!(refusal(&loader, "COMMIT").await, "40001");
+    assert_eq!(count(&other, "t").await, 0);
+    run(&other, "DROP TABLE t").await;
+
+    run(&loader, &format!("{fill}; UPDATE log SET id = 2; COMMIT")).await;
+    run(&other, "UPDATE t SET v = 'changed' WHERE id = 7").await;
+    for client in [&loader, &other] {
+        assert_eq!(count(client, "t, log WHERE log.id = 2").await, ROWS / 4);
+        assert_eq!(count(client, "t WHERE v IN ('changed', md5('7'), md5('8'))").await, 2);
+    }
+    assert_eq!(other.query("CHECK TABLE t", &[]).await.expect("it is checked").len(), 0);
 }

@@ -166,6 +166,16 @@ impl WriteBuffer {
         Ok(())
     }
 
+    /// Takes the writes of a buffer that has no marks instead of these. No rollback undoes them.
+    pub fn replace_writes(&mut self, other: Self) {
+        self.writes = other.writes;
+        self.spilled = other.spilled;
+        self.anchor = other.anchor;
+        self.bytes = other.bytes;
+        self.log.clear();
+        self.marks.iter_mut().for_each(|mark| mark.logged = 0);
+    }
+
     /// Sets a mark to roll back to, and returns the first command after it.
     pub fn mark(&mut self) -> CommandId {
         self.command.0 += 1;
@@ -268,6 +278,11 @@ impl WriteBuffer {
     /// The approximate memory of the writes that are not spilled.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The number of keys that were written since the last spill.
+    pub fn keys_in_memory(&self) -> usize {
+        self.writes.len()
     }
 
     /// The size of the spilled writes.

@@ -1,7 +1,9 @@
 //! Large transactions: their limits, and their commit in parts (rules B2 to B4 in
-//! docs/protocol.md). New storage is filled by [`loading`] instead.
+//! docs/protocol.md). New storage is filled by [`loading`] and [`ahead`] instead.
 
+pub mod ahead;
 mod commit;
+mod ingestion;
 pub mod loading;
 mod parts;
 mod pushes;

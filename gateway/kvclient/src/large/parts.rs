@@ -23,7 +23,7 @@ pub(super) struct Parts {
 
 /// The index of a key, or its class in the system keyspace. A part stays within one, so that it
 /// is in the way of few readers and goes with its index when that is dropped.
-pub(super) fn home(key: &[u8]) -> (Option<&[u8]>, Option<u8>) {
+fn home(key: &[u8]) -> (Option<&[u8]>, Option<u8>) {
     (before_columns(key), key.strip_prefix(&[SYSTEM_TAG]).and_then(|rest| rest.first().copied()))
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use async_trait::async_trait;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -14,10 +13,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::parse::Restored;
 use quorate_planner::plan::Planner;
-use quorate_planner::stored_rows::backfill::Backfill;
 use quorate_proto::{Feature, Timestamp};
-use quorate_services::bulk::sources::InMemory;
-use quorate_services::bulk::{self, Page, Sink, Transformation};
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
@@ -33,15 +29,13 @@ use super::publish::check_names;
 use super::schedules::Schedules;
 use super::selection::select;
 use super::store::{self, Store};
+use super::table_load::TableLoad;
 use super::{PARALLEL, Summary, is_retryable};
-
-/// The rows and index entries at which a commit in parts (rule B2) gets no more.
-const COMMIT_WRITES: usize = 100_000;
 
 /// The most tokens of a transaction.
 const TXN_ROWS: usize = 2_000;
 /// How often a transaction is attempted when it conflicts with others.
-const ATTEMPTS_MAX: usize = 20;
+pub(super) const ATTEMPTS_MAX: usize = 20;
 
 /// The state that the parts of a restore share.
 pub(super) struct Import {
@@ -53,6 +47,8 @@ pub(super) struct Import {
     pub(super) marker: RestoreMarker,
     /// The whole catalog as it will be after the restore, in which index expressions are bound.
     catalog: Arc<CatalogSnapshot>,
+    /// Whether the cluster's format has ingestions.
+    pub(super) ingests: bool,
     /// The number of table rows written.
     written: AtomicU64,
 }
@@ -152,6 +148,7 @@ impl Restores {
             timestamp,
             marker,
             catalog,
+            ingests: self.cluster.has(Feature::Ingestion).await?,
             written: AtomicU64::new(0),
         });
         import.split(&tables, &definitions).await?;
@@ -261,17 +258,17 @@ impl Import {
     ) -> Result<(), SqlError> {
         let mut files = Vec::new();
         for (table, definition) in tables.iter().zip(definitions) {
-            let definition = Arc::new(definition.clone());
-            files.extend(table.files.iter().map(|file| (definition.clone(), file.clone())));
+            let load = TableLoad::new(&self.restores.kv, definition, self.ingests);
+            files.extend(table.files.iter().map(|file| (load.clone(), file.clone())));
         }
-        let written = files.into_iter().map(|(table, file)| self.clone().write(table, file));
+        let written = files.into_iter().map(|(load, file)| self.clone().write(load, file));
         futures::stream::iter(written).buffer_unordered(PARALLEL).try_collect().await
     }
 
     /// Writes the rows of a file and their index entries.
     fn write(
         self: Arc<Self>,
-        table: Arc<TableDef>,
+        load: Arc<TableLoad>,
         file: FileInfo,
     ) -> BoxFuture<'static, Result<(), SqlError>> {
         Box::pin(async move {
@@ -279,26 +276,24 @@ impl Import {
             let rows = self.rows(&self.folder, &file).await?;
             let states = states(&file, rows, self.timestamp)?;
             let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
-            self.put(&table, &rows.collect::<Vec<_>>()).await
+            self.put(&load, &rows.collect::<Vec<_>>()).await?;
+            load.end_piece().await
         })
     }
 
     /// Writes rows, whose keys are without the table's prefix, and their index entries.
     pub(super) async fn put(
         &self,
-        table: &Arc<TableDef>,
+        load: &TableLoad,
         rows: &[(Bytes, Bytes)],
     ) -> Result<(), SqlError> {
+        let table = &load.table;
         let prefix = prefix_of(table);
         let (catalog, _) = self.catalog.beside(&table.name);
         let backfill = self.restores.planner.backfill(table, &catalog)?;
         let keyed =
             rows.iter().map(|(key, value)| (restored_key(table, &prefix, key), value.clone()));
-        let rows = Vec::from_iter(keyed);
-        let kv = &self.restores.kv;
-        let mut source = InMemory { rows: &rows, txn: Arc::new(Txn::begin(kv.clone(), true)) };
-        let mut sink = LargeCommits { kv, writes: Vec::new() };
-        let count = bulk::run(&mut source, &WithEntries { table, backfill }, &mut sink).await?;
+        let count = load.put(&Vec::from_iter(keyed), backfill).await?;
         self.written.fetch_add(count as u64, Ordering::Relaxed);
         Ok(())
     }
@@ -358,56 +353,4 @@ fn with_prefix(prefix: &Bytes, rest: &[u8]) -> Bytes {
     key.put_slice(prefix);
     key.put_slice(rest);
     key.freeze()
-}
-
-/// Restored rows with the entries of their indexes.
-struct WithEntries<'a> {
-    table: &'a TableDef,
-    backfill: Backfill,
-}
-
-#[async_trait]
-impl Transformation for WithEntries<'_> {
-    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
-        let mut writes = Vec::new();
-        // The upgrade builds a stale index after the restore.
-        for index in self.table.indexes[1..].iter().filter(|index| !index.stale) {
-            writes.extend(self.backfill.entries(None, index, &page.rows, &page.reader()).await?);
-        }
-        writes
-            .extend(page.rows.iter().map(|(key, value)| WriteOp::put(key.clone(), value.clone())));
-        Ok(writes)
-    }
-}
-
-/// Commits writes to keys that no other transaction writes, so a retry simply overwrites an attempt
-/// with an unknown outcome.
-struct LargeCommits<'a> {
-    kv: &'a Arc<KvClient>,
-    writes: Vec<WriteOp>,
-}
-
-#[async_trait]
-impl Sink for LargeCommits<'_> {
-    fn add(&mut self, _: &Page, write: WriteOp) -> Result<(), SqlError> {
-        self.writes.push(WriteOp { must_be_absent: false, ..write });
-        Ok(())
-    }
-
-    async fn end_page(&mut self, _: &Page) -> Result<(), SqlError> {
-        if self.writes.len() >= COMMIT_WRITES { self.finish().await } else { Ok(()) }
-    }
-
-    async fn finish(&mut self) -> Result<(), SqlError> {
-        let writes = std::mem::take(&mut self.writes);
-        let mut attempt = 1;
-        loop {
-            let txn = Txn::begin(self.kv.clone(), true);
-            writes.iter().try_for_each(|write| txn.write(write.clone()))?;
-            match txn.commit_writes().await {
-                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
-                done => return done,
-            }
-        }
-    }
 }

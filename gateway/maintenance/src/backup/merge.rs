@@ -15,13 +15,14 @@ use super::chain::{Chain, Layer};
 use super::files::{FileInfo, State, states};
 use super::import::Import;
 use super::manifest::TableBackup;
+use super::table_load::TableLoad;
 
 /// The approximate limit on files in memory: each merge holds one file of every backup.
 const FILES_MAX: usize = 32;
 /// The most parts of a table that are merged independently.
 const PARTS_MAX: usize = 16;
-/// The number of rows that are collected before they are written.
-const ROWS: usize = 4_000;
+/// The bytes of rows that are collected before they are written.
+const BATCH_BYTES: usize = 2 << 20;
 
 /// The read position in the files of one backup.
 struct Cursor {
@@ -68,23 +69,23 @@ impl Import {
             let mut bounds = vec![Some(Bytes::new())];
             bounds.extend(inner.cloned().map(Some));
             bounds.push(None);
-            let definition = Arc::new(definition.clone());
+            let load = TableLoad::new(&self.restores.kv, definition, self.ingests);
             for pair in bounds.windows(2) {
                 let from = pair[0].clone().unwrap_or_default();
-                parts.push((definition.clone(), layers.clone(), from, pair[1].clone()));
+                parts.push((load.clone(), layers.clone(), from, pair[1].clone()));
             }
         }
         let parallel = (FILES_MAX / most).clamp(1, PARALLEL);
         let written = parts
             .into_iter()
-            .map(|(table, layers, from, upto)| self.clone().merge(table, layers, from, upto));
+            .map(|(load, layers, from, upto)| self.clone().merge(load, layers, from, upto));
         futures::stream::iter(written).buffer_unordered(parallel).try_collect().await
     }
 
     /// Writes the rows of a table between two keys.
     fn merge(
         self: Arc<Self>,
-        table: Arc<TableDef>,
+        load: Arc<TableLoad>,
         layers: Vec<Layer>,
         from: Bytes,
         upto: Option<Bytes>,
@@ -99,6 +100,7 @@ impl Import {
             };
             let mut cursors: Vec<Cursor> = layers.into_iter().map(cursor).collect();
             let mut rows = Vec::new();
+            let mut bytes = 0;
             loop {
                 for cursor in &mut cursors {
                     while cursor.rows.is_empty()
@@ -114,13 +116,17 @@ impl Import {
                 }
                 let found = next(&mut cursors);
                 let done = found.is_none();
-                rows.extend(found.and_then(|(key, value)| Some((key, value?))));
-                if rows.len() >= ROWS || done {
+                if let Some((key, Some(value))) = found {
+                    bytes += key.len() + value.len();
+                    rows.push((key, value));
+                }
+                if bytes >= BATCH_BYTES || done {
+                    bytes = 0;
                     self.restores.markers.check(&self.marker).await?;
-                    self.put(&table, &std::mem::take(&mut rows)).await?;
+                    self.put(&load, &std::mem::take(&mut rows)).await?;
                 }
                 if done {
-                    return Ok(());
+                    return load.end_piece().await;
                 }
             }
         })

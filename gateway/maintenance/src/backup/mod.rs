@@ -25,7 +25,7 @@
 //! # `RESTORE`, step by step (`import`)
 //! 1. A name that is taken is refused. The tables get new ids, and a row of the system keyspace
 //!    names these before anything is written (`markers`).
-//! 2. Rows and their index entries are written in small transactions at current timestamps. The
+//! 2. Rows and their index entries are ingested at current timestamps (`table_load`). The
 //!    tables are not in the catalog yet, so they are invisible.
 //! 3. One transaction adds all definitions to the catalog and deletes the marker (`publish`).
 //!
@@ -55,16 +55,15 @@ mod publish;
 mod scheduler;
 mod schedules;
 mod selection;
-
-use quorate_backup_store::{self as store, files, sealed};
-use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::Timestamp;
-
-use manifest::Kind;
+mod table_load;
 
 pub use export::Backups;
 pub use import::Restores;
+use manifest::Kind;
 pub use markers::{DeadRestores, RestoreMarkers};
+use quorate_backup_store::{self as store, files, sealed};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::Timestamp;
 pub use scheduler::Scheduler;
 pub use schedules::{Schedule, Schedules, missing};
 

@@ -74,8 +74,9 @@ impl Sink for OneCommit<'_> {
     }
 }
 
-/// Ingests the writes as sorted files, into storage that nobody can read yet (rule I4). A few writes
-/// go to an ordinary sink instead, and so do all while the cluster's format has no ingestion.
+/// Ingests the writes as sorted files, into storage that nobody can read yet (rule I4). A few
+/// writes go to an ordinary sink instead, and so do all while the cluster's format has no
+/// ingestion.
 pub(crate) struct Load<S> {
     ordinary: S,
     loader: Option<Loader>,

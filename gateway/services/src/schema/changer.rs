@@ -18,6 +18,7 @@
 //! the gateway dies, another one resumes the build ([`crate::schema::abandoned`]).
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use quorate_kvclient::table_locks::{LocalLocks, TableLocks};
@@ -107,6 +108,7 @@ pub struct SchemaChanger {
     pub(super) backfiller: Arc<Backfiller>,
     pub(super) upgrade: Upgrade,
     pub(super) thaws: Thaws,
+    pub(super) suspects_leak: AtomicBool,
 }
 
 impl SchemaChanger {
@@ -131,6 +133,7 @@ impl SchemaChanger {
             backfiller: Backfiller::new(kv, catalog, planner, cluster, sequences),
             upgrade: Upgrade::default(),
             thaws: Thaws::default(),
+            suspects_leak: AtomicBool::new(false),
         })
     }
 

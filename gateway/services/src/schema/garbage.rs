@@ -11,15 +11,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_kvclient::internal::{delete_all, write_all};
+use quorate_kvclient::large::ahead::ahead_key;
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::sequences::VALUE_SUFFIX;
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, TableDef, version_key};
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{
+    KvTxn as _, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp,
+};
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_proto::{Feature, NodeId, Timestamp};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
@@ -233,7 +237,7 @@ impl SchemaChanger {
             records.extend(page.rows);
             left = page.resume;
         }
-        records.into_iter().map(decode_record).collect()
+        records.into_iter().filter(|(key, _)| *key != ahead_key()).map(decode_record).collect()
     }
 
     /// What is used now, and the version of its catalog. The markers are read first: a restore's
@@ -296,10 +300,30 @@ impl SchemaChanger {
         Ok(is_clear)
     }
 
-    /// Writes the catalog's version again. A block that has committed rows ahead (rule I1) has read
-    /// the version before that, so it has now committed or never will.
+    /// Asks for a search soon, because a change that has stored rows ahead has failed.
+    pub fn suspect_leak(&self) {
+        self.suspects_leak.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a search was asked for since the last call.
+    pub fn take_suspicion(&self) -> bool {
+        self.suspects_leak.swap(false, Ordering::Relaxed)
+    }
+
+    /// Writes the two keys of which a change that stores rows ahead of its commit validates one
+    /// (rule I5). Each such change has then committed or never will. Fails while a block ingests.
     async fn end_commits_ahead(&self) -> Result<(), SqlError> {
-        let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
+        let txn = Txn::begin(self.kv.clone(), true);
+        let has_ingestion = self.cluster.has(Feature::Ingestion).await?;
+        if has_ingestion {
+            let lock =
+                RowLock { wait: LockWait::NoWait, ..RowLock::of_write(LockStrength::Update) };
+            txn.lock_key(ahead_key(), lock).await?;
+        }
+        let txn = take_turn(&txn, 0).await?;
+        if has_ingestion {
+            txn.write(WriteOp::put(ahead_key(), Bytes::new()))?;
+        }
         let version = txn.get(vec![version_key()]).await?.pop().flatten();
         txn.write(WriteOp { key: version_key(), value: version, must_be_absent: false })?;
         txn.commit_writes().await

@@ -68,8 +68,8 @@ impl SchemaChanger {
             {
                 let description = format!("CREATE DATABASE {name} TEMPLATE {from}");
                 let copy = self.copied_database(&txn, (&newest.catalog, &change), (from, name));
-                let copied = self.jobs.run(description, copy).await?;
-                change.writes.extend(copied);
+                let copied = self.jobs.run(description, copy).await;
+                change.writes.extend(copied.inspect_err(|_| self.suspect_leak())?);
             }
             if change.writes.is_empty() {
                 return Ok((change, false));

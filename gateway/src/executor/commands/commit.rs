@@ -7,6 +7,7 @@ use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::syntax::locking::IsolationLevel;
+use quorate_proto::Feature;
 use quorate_services::schema::block_commit::keep_reads_of_destroyed;
 
 use crate::commit::HeldLocks;
@@ -256,6 +257,22 @@ impl Executor {
         &mut self,
         open: Box<Open>,
     ) -> Result<Option<Box<Open>>, SqlError> {
+        let ingests = open.schema.has_changes()
+            && open.txn.can_ingest_ahead()
+            && Box::pin(self.gateway.cluster.has(Feature::Ingestion)).await?;
+        let committed = self.commit_and_publish(open, ingests).await;
+        if ingests && committed.is_err() {
+            self.gateway.schema.suspect_leak();
+        }
+        committed
+    }
+
+    /// `ingests`: the rows of new storage are ingested ahead of the commit (rule I5).
+    async fn commit_and_publish(
+        &mut self,
+        open: Box<Open>,
+        ingests: bool,
+    ) -> Result<Option<Box<Open>>, SqlError> {
         if !self.cursors.is_empty() {
             Box::pin(self.cursors.before_commit()).await?;
         }
@@ -279,6 +296,9 @@ impl Executor {
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
             let changes = (&open.schema, &*open.usage.first_catalog);
             keep_reads_of_destroyed(&open.txn, changes, &self.txn.locks)?;
+            if ingests {
+                Box::pin(open.txn.ingest_ahead()).await?;
+            }
             let writer = (&*open.txn, self.advisory.session());
             base = Some(
                 Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))

@@ -6,6 +6,7 @@ mod earlier;
 mod features;
 mod garbage;
 mod implicit;
+mod ingestion;
 mod privileges;
 mod statistics;
 

@@ -181,8 +181,8 @@ impl Machine {
         }
     }
 
-    /// Rule I4. The file is durable before the applied index is, so a replay of earlier entries sees
-    /// it. Only a checksum reads its span, and the flush keeps that from being replayed.
+    /// Rule I4. The file is durable before the applied index is, so a replay of earlier entries
+    /// sees it. Only a checksum reads its span, and the flush keeps that from being replayed.
     fn ingest(
         &mut self,
         command: &pb::IngestCommand,

@@ -62,3 +62,15 @@ async fn a_late_copy_overwrites_no_newer_row() {
     let old = bench.carry_out(ingestion(&["a", "b"], Timestamp(1))).await;
     assert!(matches!(refusal(old), Kind::TooOld(_)));
 }
+
+#[tokio::test]
+async fn a_late_copy_would_undo_an_update_if_the_span_were_not_tested() {
+    quorate_txn::injected_bugs::Bug::IngestedAgain.inject();
+    let mut bench = Bench::new(None).await;
+    let request = ingestion(&["a", "b"], bench.now());
+    bench.carry_out(request.clone()).await;
+    let update = bench.commit(1, "b");
+    bench.carry_out(update).await;
+    bench.carry_out(request).await;
+    assert_eq!(value_at(&bench, "b", bench.now()).await, Some(Bytes::from("loaded")));
+}

@@ -1,0 +1,150 @@
+//! Stores the rows of one restored table, and the entries of its indexes.
+//!
+//! The pieces of a table have disjoint spans, so each ingests its rows at once (rule I4). The
+//! entries of all pieces are sorted together, and ingested after the last piece.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_kvclient::large::loading::Loader;
+use quorate_kvclient::{KvClient, Txn};
+use quorate_planner::catalog::{IndexId, TableDef};
+use quorate_planner::error::SqlError;
+use quorate_planner::kv::{KvTxn as _, WriteOp};
+use quorate_planner::stored_rows::backfill::Backfill;
+use quorate_services::bulk::sources::InMemory;
+use quorate_services::bulk::{self, Page, Sink, Transformation};
+use quorate_services::jobs;
+use quorate_txn::keys::table_and_index;
+
+use super::import::ATTEMPTS_MAX;
+use super::is_retryable;
+
+/// The rows and index entries at which a commit in parts (rule B2) gets no more.
+const COMMIT_WRITES: usize = 100_000;
+
+/// What the pieces of a table share.
+pub(super) struct TableLoad {
+    pub table: Arc<TableDef>,
+    kv: Arc<KvClient>,
+    /// Whether the cluster's format has ingestions.
+    ingests: bool,
+    entries: Mutex<Loader>,
+}
+
+impl TableLoad {
+    pub fn new(kv: &Arc<KvClient>, table: &TableDef, ingests: bool) -> Arc<Self> {
+        let entries = Mutex::new(Loader::new(kv));
+        Arc::new(Self { table: Arc::new(table.clone()), kv: kv.clone(), ingests, entries })
+    }
+
+    /// Stores all rows of a span, and returns their number.
+    pub async fn put(
+        &self,
+        rows: &[(Bytes, Bytes)],
+        backfill: Backfill,
+    ) -> Result<usize, SqlError> {
+        let mut source = InMemory { rows, txn: Arc::new(Txn::begin(self.kv.clone(), true)) };
+        let mut sink: Box<dyn Sink> = match self.ingests {
+            true => {
+                Box::new(Ingesting { rows: Some(Loader::new(&self.kv)), entries: &self.entries })
+            }
+            false => Box::new(LargeCommits { kv: &self.kv, writes: Vec::new() }),
+        };
+        bulk::run(&mut source, &WithEntries { table: &self.table, backfill }, &mut *sink).await
+    }
+
+    /// Ends a piece. The last one stores the entries.
+    pub async fn end_piece(self: Arc<Self>) -> Result<(), SqlError> {
+        match Arc::into_inner(self) {
+            Some(load) => ingest(load.entries.into_inner()).await,
+            None => Ok(()),
+        }
+    }
+}
+
+async fn ingest(loader: Loader) -> Result<(), SqlError> {
+    if loader.bytes() == 0 {
+        return Ok(());
+    }
+    loader.finish(|| jobs::step(0)).await.map_err(|failure| failure.error)
+}
+
+/// Restored rows with the entries of their indexes.
+struct WithEntries<'a> {
+    table: &'a TableDef,
+    backfill: Backfill,
+}
+
+#[async_trait]
+impl Transformation for WithEntries<'_> {
+    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
+        let mut writes = Vec::new();
+        // The upgrade builds a stale index after the restore.
+        for index in self.table.indexes[1..].iter().filter(|index| !index.stale) {
+            writes.extend(self.backfill.entries(None, index, &page.rows, &page.reader()).await?);
+        }
+        writes
+            .extend(page.rows.iter().map(|(key, value)| WriteOp::put(key.clone(), value.clone())));
+        Ok(writes)
+    }
+}
+
+/// Ingests the rows at the end, and leaves the entries to the table's loader.
+struct Ingesting<'a> {
+    rows: Option<Loader>,
+    entries: &'a Mutex<Loader>,
+}
+
+#[async_trait]
+impl Sink for Ingesting<'_> {
+    fn add(&mut self, _: &Page, write: WriteOp) -> Result<(), SqlError> {
+        let write = WriteOp { must_be_absent: false, ..write };
+        let is_row = table_and_index(&write.key).is_some_and(|(_, id)| id == IndexId::PRIMARY.0);
+        match self.rows.as_mut().filter(|_| is_row) {
+            Some(rows) => rows.add(&write),
+            None => self.entries.lock().add(&write),
+        }
+    }
+
+    async fn finish(&mut self) -> Result<(), SqlError> {
+        match self.rows.take() {
+            Some(rows) => ingest(rows).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Commits writes to keys that no other transaction writes, so a retry simply overwrites an attempt
+/// with an unknown outcome.
+struct LargeCommits<'a> {
+    kv: &'a Arc<KvClient>,
+    writes: Vec<WriteOp>,
+}
+
+#[async_trait]
+impl Sink for LargeCommits<'_> {
+    fn add(&mut self, _: &Page, write: WriteOp) -> Result<(), SqlError> {
+        self.writes.push(WriteOp { must_be_absent: false, ..write });
+        Ok(())
+    }
+
+    async fn end_page(&mut self, _: &Page) -> Result<(), SqlError> {
+        if self.writes.len() >= COMMIT_WRITES { self.finish().await } else { Ok(()) }
+    }
+
+    async fn finish(&mut self) -> Result<(), SqlError> {
+        let writes = std::mem::take(&mut self.writes);
+        let mut attempt = 1;
+        loop {
+            let txn = Txn::begin(self.kv.clone(), true);
+            writes.iter().try_for_each(|write| txn.write(write.clone()))?;
+            match txn.commit_writes().await {
+                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                done => return done,
+            }
+        }
+    }
+}
