@@ -22,6 +22,7 @@ use quorate_services::schema::key_names::CatalogNames;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::keys;
+use quorate_txn::sorted_rows::Rows;
 use tempfile::TempDir;
 
 use crate::Gateway;
@@ -541,9 +542,9 @@ async fn a_restore_that_died_is_given_up() {
     from.ok(&format!("BACKUP INTO {url}")).await;
     // The restore dies before it has written the second table.
     to.node.set_fault(Some(Box::new(move |body| match body {
-        Body::Commit(commit) => {
+        Body::Ingest(file) => {
             let second = keys::table_prefix(keys::SHORT_KEYS + FIRST_ID + 1);
-            let is_second = commit.writes.iter().any(|write| write.key.starts_with(&second));
+            let is_second = Rows(&file.rows).any(|(key, _)| key.starts_with(&second));
             if is_second { FaultKind::LoseRequest } else { FaultKind::Pass }
         }
         _ => FaultKind::Pass,

@@ -657,7 +657,7 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
     Ok(Interval {
         months: narrow(total[0])?,
         days: narrow(total[1])?,
-        micros: i64::try_from(micros).map_err(|_| range())? * i64::from(sign),
+        micros: i64::try_from(micros * i128::from(sign)).map_err(|_| range())?,
     })
 }
 

@@ -325,12 +325,11 @@ async fn a_block_that_fills_its_own_tables_commits_whole_or_not_at_all() {
         INSERT INTO t SELECT g, md5(g::text) FROM generate_series(1, {}) g",
         ROWS / 4
     );
-    // The commit fails after the rows are ingested, because the name is taken.
+    // The commit fails after the rows are ingested, because the table would have other privileges.
     run(&loader, &fill).await;
-    run(&other, "CREATE TABLE t (id int)").await;
+    run(&other, "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC").await;
     assert_eq!(refusal(&loader, "COMMIT").await, "40001");
-    assert_eq!(count(&other, "t").await, 0);
-    run(&other, "DROP TABLE t").await;
+    assert_eq!(refusal(&other, "TABLE t").await, "42P01");
 
     run(&loader, &format!("{fill}; UPDATE log SET id = 2; COMMIT")).await;
     run(&other, "UPDATE t SET v = 'changed' WHERE id = 7").await;

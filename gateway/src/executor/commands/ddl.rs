@@ -466,7 +466,9 @@ impl Executor {
                 OnCommit::Drop => {
                     let names = vec![name];
                     let op = DdlOp::Table(TableOp::Drop { names, if_exists: true, cascade: true });
-                    self.change_temporary(op).await?;
+                    for part in op.parts(&self.txn.catalog())? {
+                        self.change_temporary(part).await?;
+                    }
                 }
                 // Such a transaction has written nothing.
                 OnCommit::DeleteRows if self.txn.is_historical() => {}
