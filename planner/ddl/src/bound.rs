@@ -62,7 +62,9 @@ impl BoundDdl {
         let is_replaced = |(name, id): &(QualifiedName, ObjectId)| {
             id_of(catalog, name).is_some_and(|now| now != *id)
         };
-        if catalog.database() != self.database || self.targets.iter().any(is_replaced) {
+        // A statement on roles or databases is applied to the whole catalog, which has no home.
+        let is_elsewhere = catalog.home().is_some() && catalog.database() != self.database;
+        if is_elsewhere || self.targets.iter().any(is_replaced) {
             return Err(schema_changed());
         }
         // The statement may reach more objects now, for example by `CASCADE`.
