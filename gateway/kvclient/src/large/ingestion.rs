@@ -176,8 +176,7 @@ async fn ingest(kv: Arc<KvClient>, file: Bytes, begun_at: Timestamp) -> SqlResul
             Ok(other) => return Err(SqlError::internal(format!("an ingestion got {other:?}"))),
             Err(failure) => {
                 let waited = kv.clock().monotonic().saturating_sub(since);
-                let is_hopeless = kv.sender().health.missing_majority(waited).is_some();
-                if !failure.curable() || waited > LARGE_COMMIT_DEADLINE || is_hopeless {
+                if !failure.curable() || waited > LARGE_COMMIT_DEADLINE {
                     return Err(kv.read_error(failure));
                 }
                 runtime::pause(pause).await;
