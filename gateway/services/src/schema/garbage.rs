@@ -310,8 +310,9 @@ impl SchemaChanger {
         self.suspects_leak.swap(false, Ordering::Relaxed)
     }
 
-    /// Writes the two keys of which a change that stores rows ahead of its commit validates one
-    /// (rule I5). Each such change has then committed or never will. Fails while a block ingests.
+    /// Makes sure that each change which has ingested rows has committed or never will (rule I5). A
+    /// block validates [`ahead_key`] and a template copy the catalog's version, so this writes
+    /// both. It fails while a block holds its lock on the former.
     async fn end_commits_ahead(&self) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         let has_ingestion = self.cluster.has(Feature::Ingestion).await?;

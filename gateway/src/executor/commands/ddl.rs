@@ -108,6 +108,7 @@ impl Executor {
             self.refuse_own(database)?;
             if let DatabaseOp::Rename { name, to } = database {
                 bound.check(&self.txn.catalog())?;
+                Box::pin(self.refuse_scheduled(name)).await?;
                 Box::pin(self.wait_until_unused(name, to)).await?;
             }
         }
@@ -275,6 +276,20 @@ impl Executor {
         let message = "statistics over several columns are not kept, skipping";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
         Ok(self.noted("CREATE STATISTICS", &notice))
+    }
+
+    /// Refuses to rename a database whose tables a schedule names. The schedule would fail, or back
+    /// up the tables of the next database of that name.
+    async fn refuse_scheduled(&self, database: &str) -> Result<(), SqlError> {
+        let is_inside = |table: &QualifiedName| table.database() == Some(database);
+        let schedules = self.gateway.schedules.list().await?;
+        let Some(schedule) = schedules.iter().find(|known| known.tables.iter().any(is_inside))
+        else {
+            return Ok(());
+        };
+        let message = format!("a schedule backs up tables of database \"{database}\"");
+        let hint = format!("Drop schedule \"{}\", and create it again afterwards.", schedule.name);
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_hint(hint))
     }
 
     /// Waits for the sessions of the old name to end, and for those of a dropped database of the

@@ -205,6 +205,21 @@ async fn a_restored_database_keeps_its_owner_and_privileges() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_keeps_its_name_while_a_schedule_names_its_tables() {
+    let here = cluster();
+    let (_folder, url) = place();
+    here.ok("CREATE DATABASE shop").await;
+    here.run_in("shop", "CREATE TABLE t (id int)").await.unwrap();
+    let schedule = format!("CREATE SCHEDULE s FOR BACKUP TABLE t INTO {url} RECURRING '@hourly'");
+    here.run_in("shop", &schedule).await.unwrap();
+    let rename = "ALTER DATABASE shop RENAME TO store";
+    assert!(here.refused(rename).await.message.contains("a schedule backs up"));
+    here.ok("DROP SCHEDULE s").await;
+    here.ok(rename).await;
+    here.run_in("store", "TABLE t").await.unwrap();
+}
+
 /// Each gateway reserves its own values, and no value is returned twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_value_of_a_sequence_is_given_once_by_whichever_gateway() {

@@ -117,7 +117,7 @@ impl Definitions {
                 def.on = On::Database(moved_id);
                 def.settings.clear();
                 if homes.1.is_none() {
-                    // Everybody's way into the cluster does not change hands.
+                    // The first database does not take the owner and privileges of another one.
                     def.owner = FIRST;
                     def.grants = None;
                 }
