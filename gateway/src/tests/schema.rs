@@ -16,6 +16,7 @@ use quorate_planner::catalog::{CatalogChange, KeyDescription, catalog_span};
 use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::infoschema;
 use quorate_planner::kv::{KvTxn, ScanProgram, TableMode, WriteOp};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::StatementKind;
@@ -480,6 +481,33 @@ async fn an_index_that_nobody_builds_is_taken_back() {
     gateway.schema.change(ddl("create index on t (a)")).await.unwrap();
     assert_eq!(cluster.building(), 0, "it is public");
     assert!(gateway.builds.tables().is_empty());
+}
+
+/// A builder that has paused must neither publish nor take back the next rewrite of its table.
+#[tokio::test]
+async fn a_step_belongs_to_one_rewrite() {
+    let cluster = cluster(1, &[1]);
+    let gateway = &cluster.gateway;
+    gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let mut next_id = 900_000;
+    let mut begin = async || {
+        let catalog = gateway.catalog().refresh().await.unwrap();
+        next_id += 1;
+        let (op, system) = (ddl("alter table t alter a type text"), &infoschema::System);
+        let change = op.apply(&catalog, system, &mut || next_id, Timestamp(1)).unwrap();
+        let work = change.work.unwrap();
+        cluster.commit(Txn::begin(gateway.kv().clone(), true), change).await;
+        work
+    };
+    let first = begin().await;
+    gateway.schema.roll_back(first).await;
+    let second = begin().await;
+    let catalog = gateway.catalog().refresh().await.unwrap();
+    let writes =
+        |step: Step| step.direct_change(&catalog, Timestamp(2)).map(|change| change.writes.len());
+    assert_eq!(writes(Step::Finish(first)).unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE);
+    assert_eq!(writes(Step::TakeBack(first)).unwrap(), 0);
+    assert!(writes(Step::Finish(second)).unwrap() > 0);
 }
 
 /// D1: a transaction that still reads an index must not meet rows of writers that no longer

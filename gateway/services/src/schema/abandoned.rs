@@ -27,8 +27,8 @@ pub type Orphans = BTreeMap<Work, Duration>;
 
 /// The unfinished work on a table.
 fn under_way(table: &TableDef) -> Vec<Work> {
-    if table.before.is_some() {
-        return vec![Work::Table(table.id)];
+    if let Some(alteration) = table.alteration() {
+        return vec![alteration];
     }
     if table.held {
         return vec![Work::Held(table.id)];

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, ObjectId, TableDef, Work};
-use quorate_planner::ddl::tables::work::finished;
+use quorate_planner::ddl::tables::work::{check_under_way, finished};
 use quorate_planner::error::{Cause, SqlError, SqlState};
 use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::plan::Planner;
@@ -34,7 +34,7 @@ pub(super) fn rows_of(table: &TableDef) -> Unread {
 fn building(table: &TableDef, work: Work) -> impl Iterator<Item = &IndexDef> {
     table.indexes.iter().filter(move |index| match work {
         Work::Index(_, id) => index.id == id,
-        Work::Table(_) => index.state == IndexState::Building,
+        Work::Table(..) => index.state == IndexState::Building,
         Work::Held(_) => false,
     })
 }
@@ -193,6 +193,7 @@ impl Backfiller {
         author: Author,
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
+        check_under_way(table, work)?;
         let reader = block.map_or(Reader::Newest(&self.kv), Reader::In);
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let done = Arc::new(finished(catalog, work, self.kv.clock().now())?);

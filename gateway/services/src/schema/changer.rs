@@ -309,7 +309,7 @@ impl SchemaChanger {
     ) -> Result<(CatalogChange, StepLock), SqlError> {
         let lock = match work {
             Work::Index(table, _) => locker.lock_step(self.locks_of(&step, table)).await?,
-            Work::Table(_) | Work::Held(_) => locker.guard(),
+            Work::Table(..) | Work::Held(_) => locker.guard(),
         };
         Ok((self.commit_step(step).await?, lock))
     }
@@ -427,7 +427,7 @@ impl SchemaChanger {
             Work::Index(table, _) => {
                 runtime::within(STEP_LOCK_MAX, locker.lock_step(self.locks_of(&step, table))).await
             }
-            Work::Table(_) | Work::Held(_) => None,
+            Work::Table(..) | Work::Held(_) => None,
         };
         match self.commit_step(step).await {
             Ok(change) if change.writes.is_empty() => {}

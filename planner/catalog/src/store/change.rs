@@ -16,8 +16,9 @@ use crate::tables::TableDef;
 pub enum Work {
     /// `CREATE INDEX`
     Index(ObjectId, IndexId),
-    /// `ALTER TABLE`
-    Table(ObjectId),
+    /// `ALTER TABLE`, with the version of the table before it. A builder that has paused must not
+    /// take a later alteration for its own.
+    Table(ObjectId, u64),
     /// An index build or alteration in a transaction block.
     Held(ObjectId),
 }
@@ -26,7 +27,7 @@ impl Work {
     /// The table.
     pub fn table(self) -> ObjectId {
         match self {
-            Self::Index(table, _) | Self::Table(table) | Self::Held(table) => table,
+            Self::Index(table, _) | Self::Table(table, _) | Self::Held(table) => table,
         }
     }
 }

@@ -209,6 +209,11 @@ impl TableDef {
         }
     }
 
+    /// The alteration that is under way, if there is one.
+    pub fn alteration(&self) -> Option<crate::Work> {
+        self.before.as_ref().map(|before| crate::Work::Table(self.id, before.version))
+    }
+
     /// Whether an alteration is copying its rows.
     pub fn is_copied(&self) -> bool {
         self.before.as_ref().is_some_and(|before| before.storage_id != self.storage_id)

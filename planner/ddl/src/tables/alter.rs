@@ -17,7 +17,7 @@ use quorate_catalog::tables::empty::add_hidden_key;
 use quorate_catalog::tables::key_types::check_type;
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, DomainUse, IndexDef, IndexId, IndexState,
-    NewType, ObjectId, Referrer, TableDef, Work,
+    NewType, ObjectId, Referrer, TableDef,
 };
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{DIGITS_MAX, PgType};
@@ -95,7 +95,7 @@ pub(super) fn alter(
             return Err(under_way(&before.name));
         }
         table.before = Some(Box::new(TableDef::clone(before)));
-        change.work = Some(Work::Table(table.id));
+        change.work = table.alteration();
     } else {
         change.garbage.extend(gone_indexes(before, &table));
     }

@@ -12,7 +12,7 @@ use quorate_catalog::routines::Volatility;
 use quorate_catalog::store::change::after;
 use quorate_catalog::store::codec;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnDef, DefaultExpr, ObjectId, Referrer, TableDef, Work,
+    CatalogChange, CatalogSnapshot, ColumnDef, DefaultExpr, ObjectId, Referrer, TableDef,
 };
 use quorate_functions::REGISTRY;
 use quorate_proto::Timestamp;
@@ -382,8 +382,9 @@ fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
             }
             if table.is_copied() {
                 let begun = after(build.catalog, &change)?;
-                let done = Arc::new(finished(&begun, Work::Table(table.id), Timestamp::ZERO)?);
                 let gone = || SqlError::internal("the table is gone");
+                let work = table.alteration().ok_or_else(gone)?;
+                let done = Arc::new(finished(&begun, work, Timestamp::ZERO)?);
                 let finished = done.table_by_id(table.id).ok_or_else(gone)?;
                 let copying = CopyPlan::new(&build.of(&done), &table, finished)?;
                 build.author.map_or(Ok(()), |author| copying.check_calls(author))?;

@@ -28,6 +28,18 @@ pub fn finished(
     after(catalog, &change)
 }
 
+/// Checks that an alteration is still the one that its table undergoes.
+///
+/// # Errors
+/// `40001` if another gateway has taken it back.
+pub fn check_under_way(table: &TableDef, work: Work) -> SqlResult<()> {
+    if matches!(work, Work::Table(..)) && table.alteration() != Some(work) {
+        let message = "the change of the table was taken back while this node did not answer";
+        return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+    }
+    Ok(())
+}
+
 fn taken_back() -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, "the index was dropped while it was built")
 }
@@ -109,7 +121,8 @@ pub(crate) fn finish(
             (found.state, found.noted) = (IndexState::Public, None);
             rebuilds::exchange(&mut table, index);
         }
-        Work::Table(_) => {
+        Work::Table(..) => {
+            check_under_way(&table, work)?;
             let before = table.before.take();
             let before = before.ok_or_else(|| SqlError::internal("nothing is under way"))?;
             table.indexes.iter_mut().for_each(|index| index.state = IndexState::Public);
@@ -163,8 +176,8 @@ pub(crate) fn take_back(
             true => changed(TableDef { held: false, ..TableDef::clone(table) }, change),
             false => Ok(()),
         },
-        Work::Table(_) => match &table.before {
-            Some(before) => {
+        Work::Table(..) => match &table.before {
+            Some(before) if table.alteration() == Some(work) => {
                 let mut before = TableDef::clone(before);
                 before.version = table.version;
                 // An index that is made later must not find entries of this one.
@@ -173,7 +186,7 @@ pub(crate) fn take_back(
                 change.garbage.extend(gone_indexes(table, &before));
                 changed(before, change)
             }
-            None => Ok(()),
+            _ => Ok(()),
         },
     }
 }
