@@ -81,6 +81,10 @@ pub const PART_KEYS_MAX: usize = 1_024;
 pub const PART_BYTES_MAX: usize = 1 << 20;
 /// The parts of one transaction in flight at a time; other requests run in between.
 pub const PARTS_AT_ONCE: usize = 4;
+/// The files of one load that are on their way at a time.
+pub const FILES_AT_ONCE: usize = 3;
+/// How long a request waits for a reservation before it aborts that transaction (rule I6).
+pub const RESERVATION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The values of a sequence that are reserved at first (rule Q1).
 pub const SEQUENCE_BLOCK: i64 = 32;

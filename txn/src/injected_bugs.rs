@@ -131,6 +131,12 @@ pub enum Bug {
     LoadUntested,
     /// I4: an ingestion is admitted although its span has rows.
     IngestedAgain,
+    /// I6: a replica ingests a transaction's rows without a flush of the earlier entries.
+    IngestedUnflushed,
+    /// I6: writers and checks do not meet a reservation.
+    ReservationOverlooked,
+    /// I6: an abort leaves the rows that were ingested under a reservation.
+    AbortedRowsKept,
     /// D3: a unique index is not compared with its rows.
     EntriesUncounted,
     /// P15: a tested command is trusted although its transaction was decided since the test.

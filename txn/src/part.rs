@@ -13,7 +13,8 @@ use crate::state::DecodeError;
 /// Packs ascending writes. `known_absent` says of each that its key has no row.
 pub fn pack(writes: Vec<pb::LoggedWrite>) -> pb::Part {
     let last_key = writes.last().map(|write| write.key.clone()).unwrap_or_default();
-    pb::Part { last_key, writes: pb::PartWrites { writes }.encode_to_vec().into() }
+    let writes = pb::PartWrites { writes }.encode_to_vec().into();
+    pb::Part { last_key, writes, reserved_bytes: 0 }
 }
 
 /// The writes of a part, which share its memory.

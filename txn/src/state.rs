@@ -306,6 +306,11 @@ pub struct Lock {
 }
 
 impl Lock {
+    /// Whether the lock reserves a span for rows that are ingested (rule I6).
+    pub fn is_reservation(&self) -> bool {
+        self.part.as_ref().is_some_and(|part| part.reserved_bytes > 0)
+    }
+
     /// The value in `locks`.
     pub fn encode(&self) -> Vec<u8> {
         pb::LockValue {

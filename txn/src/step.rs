@@ -13,7 +13,7 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, pb};
 
 use crate::config::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
-use crate::keys::Pretty;
+use crate::keys::{KeySpan, Pretty};
 use crate::state::Verdict;
 
 /// One piece of work of a machine, through all its repetitions.
@@ -81,10 +81,12 @@ pub enum Input {
 }
 
 /// What a commit in parts asks of its gateway. A task has one result, unless it says otherwise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GatewayTask {
-    /// Read the next writes, in the order of their keys.
+    /// Read the next writes of one index, in the order of their keys.
     NextPart,
+    /// Pack the rows that are written in a span. The spans ascend.
+    PackFile(KeySpan),
     /// Make sure that the catalog pin is valid and that the clock was never off.
     CheckPin {
         /// Whether a lapsed pin may be renewed.
@@ -106,6 +108,8 @@ pub enum GatewayResult {
     Part(Vec<pb::Write>),
     /// The parts have ended, and these checks are left.
     NoMoreParts(Vec<pb::ReadCheck>),
+    /// The rows of a span, as [`crate::sorted_rows`] packs them.
+    File(Bytes),
     /// The pin and the clock are in order.
     Pinned,
     /// The clock's reading.

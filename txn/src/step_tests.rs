@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goldenscript::{Command, Context, Runner};
-use quorate_proto::{pb, pb::range_error::Kind};
+use quorate_proto::pb;
+use quorate_proto::pb::range_error::Kind;
 use test_each_file::test_each_path;
 
 use crate::apply::tests::{Args, list, meta};
@@ -60,9 +61,13 @@ fn error(args: &Args) -> Result<pb::RangeError, Box<dyn Error>> {
     let kind = match what.as_str() {
         "conflict" => Kind::Conflict(pb::Conflict { key, ..Default::default() }),
         "exists" => Kind::AlreadyExists(pb::AlreadyExists { key }),
-        "locked" => {
-            Kind::Locked(pb::Locked { is_part: false, key, txn: Some(txn()?), min_commit_ts: 0 })
-        }
+        "locked" => Kind::Locked(pb::Locked {
+            is_part: false,
+            is_reservation: false,
+            key,
+            txn: Some(txn()?),
+            min_commit_ts: 0,
+        }),
         "stale" => Kind::StaleRoute(pb::StaleRoute::default()),
         "unavailable" => Kind::Unavailable(pb::Unavailable::default()),
         "old" => Kind::TooOld(pb::TooOld::default()),

@@ -48,6 +48,9 @@ impl MemView {
                 Mutation::RemoveLatest { key } => {
                     self.latest.remove(&key);
                 }
+                Mutation::ClearReserved { span, .. } => {
+                    self.latest.retain(|key, _| !span.contains(key));
+                }
                 Mutation::PutInterval { key, interval } => {
                     self.history.insert((key, interval.end), interval);
                 }

@@ -143,6 +143,10 @@ impl<M: Machine> Driver<M> {
         Self { kv, machine, pending, timers, todo, calls, ranges, rounds, times_off, began }
     }
 
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
     /// Drives the machine until it has a result to report.
     pub async fn run(&mut self) -> Reached {
         loop {
@@ -551,7 +555,10 @@ impl KvClient {
     /// Resolves a blocking lock and returns its verdict; `None` while it is undecided.
     async fn verdict_of(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
         let txn = TxnMeta::from_pb(lock.txn.as_ref()?)?;
-        let machine = Recovery::new(txn, lock.key.clone(), wait);
+        let machine = match lock.is_reservation {
+            true => Recovery::of_reservation(txn, lock.key.clone(), self.clock().monotonic()),
+            false => Recovery::new(txn, lock.key.clone(), wait),
+        };
         let mut driver = Driver::new(self.clone(), machine);
         let verdict = match driver.run().await {
             Reached::Recovered(verdict) => verdict,

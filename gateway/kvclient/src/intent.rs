@@ -42,6 +42,8 @@ pub struct Intent {
     pub hold: Option<Hold>,
     /// The right that a commit in parts must still have when it has chosen its timestamp.
     pub right: Option<Arc<dyn ReadRight>>,
+    /// Whether the cluster's format lets a large commit ingest its rows (rule I6).
+    pub may_ingest: bool,
     /// For a forwarded statement: the id, anchor and start that replace those above (rule G4).
     pub receipt: Option<Box<Receipt>>,
 }

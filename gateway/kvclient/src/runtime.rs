@@ -10,6 +10,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use quorate_proto::trace::{self, Instrument as _};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use rand::Rng;
 
 /// Spawns a task.
@@ -51,6 +52,56 @@ pub async fn compute<T: Send + 'static>(
     match tokio::runtime::Handle::current().runtime_flavor() {
         tokio::runtime::RuntimeFlavor::CurrentThread => Ok(work()),
         _ => tokio::task::spawn_blocking(work).await,
+    }
+}
+
+/// The priority of bulk work. On a core that a short statement wants too, it gets a tenth.
+const BULK_NICENESS: i32 = 10;
+/// Bulk work evaluates expressions, like the threads of the runtime.
+const BULK_STACK_BYTES: usize = 16 << 20;
+
+/// The number of threads that one statement may give its bulk work.
+pub fn bulk_threads() -> usize {
+    const THREADS_MAX: usize = 8;
+    match tokio::runtime::Handle::current().runtime_flavor() {
+        tokio::runtime::RuntimeFlavor::CurrentThread => 2,
+        _ => tokio::runtime::Handle::current().metrics().num_workers().clamp(2, THREADS_MAX),
+    }
+}
+
+/// Starts bulk work on a thread of its own, which gives way to all others. The work ends at its
+/// next wait if the result is dropped. A runtime with a single thread starts no other.
+pub fn in_background<T: Send + 'static, F: Future<Output = SqlResult<T>> + Send + 'static>(
+    work: F,
+) -> impl Future<Output = SqlResult<T>> + Send + use<T, F> {
+    let (mut sender, result) = tokio::sync::oneshot::channel();
+    let task = async move {
+        tokio::select! {
+            biased;
+            () = sender.closed() => {}
+            // The caller may have stopped waiting.
+            done = work => _ = sender.send(done),
+        }
+    };
+    let (runtime, task) = (tokio::runtime::Handle::current(), Box::pin(task));
+    let started = if runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::CurrentThread {
+        runtime.spawn(task);
+        Ok(())
+    } else {
+        let thread = std::thread::Builder::new().name("bulk".into()).stack_size(BULK_STACK_BYTES);
+        let run = move || {
+            if cfg!(target_os = "linux") {
+                // On Linux each thread has its own priority. The work is correct at any.
+                let _ = rustix::process::nice(BULK_NICENESS);
+            }
+            runtime.block_on(task);
+        };
+        thread.spawn(run).map(drop)
+    };
+    async move {
+        let no_thread = |error| format!("could not start a thread: {error}");
+        started.map_err(|error| SqlError::new(SqlState::OUT_OF_MEMORY, no_thread(error)))?;
+        result.await.unwrap_or_else(|_| Err(SqlError::internal("bulk work broke down")))
     }
 }
 

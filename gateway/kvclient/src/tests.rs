@@ -151,8 +151,13 @@ async fn a_lock_met_while_the_clock_is_off_is_not_asked_about_again_and_again() 
         anchor: Bytes::from("a"),
         commit_start: kv.clock().now().0,
     };
-    let lock =
-        pb::Locked { is_part: false, key: Bytes::from("a"), txn: Some(txn), min_commit_ts: 1 };
+    let lock = pb::Locked {
+        is_part: false,
+        is_reservation: false,
+        key: Bytes::from("a"),
+        txn: Some(txn),
+        min_commit_ts: 1,
+    };
     kv.clock().set_standing(Standing::Off { ahead_us: Some(-10_000_000) });
     let error = kv.clear_lock(&lock).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::CANNOT_CONNECT_NOW);

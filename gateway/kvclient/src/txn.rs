@@ -571,6 +571,7 @@ impl Txn {
             counters: self.counters.clone(),
             hold: None,
             right: None,
+            may_ingest: false,
             receipt: state.receipt.clone(),
         })
     }

@@ -9,7 +9,7 @@ use quorate_types::error::SqlResult;
 use crate::run::{Block, Run};
 
 /// A position in a run.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Cursor {
     run: Arc<Run>,
     number: usize,
@@ -55,7 +55,7 @@ impl Cursor {
 }
 
 /// The keys of a span in order, each with its records from all runs.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Entries {
     /// The runs before the first read.
     unopened: Vec<Arc<Run>>,

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use clocks::ShiftedClock;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_request::Body as Ask;
 use quorate_proto::pb::range_response::Body as Answer;
@@ -16,7 +17,6 @@ use tempfile::TempDir;
 use super::config::NodeConfig;
 use super::{LocalNetwork, MemoryDisk, Network, Node, Start, Storage, SystemClock};
 use crate::range::{FIRST_DB_RANGE, META_RANGE, NoPrograms};
-use clocks::ShiftedClock;
 
 mod barriers;
 mod catalog_changes;
@@ -361,6 +361,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
         let anchor = record == pb::RecordKind::Staging;
         let request = pb::PrepareRequest {
             is_part: false,
+            reserved_bytes: 0,
             txn: Some(txn.clone()),
             writes: vec![cluster.put(key, b"1")],
             record: record as i32,
@@ -407,6 +408,7 @@ async fn silent_coordinator_expires_and_its_anchor_is_closed() {
     let txn = cluster.txn(&anchor);
     let prepare = pb::PrepareRequest {
         is_part: false,
+        reserved_bytes: 0,
         txn: Some(txn.clone()),
         writes: vec![cluster.put(&anchor, b"1")],
         record: pb::RecordKind::Preparing as i32,
@@ -749,6 +751,7 @@ async fn leftovers_go_to_the_gateway_and_the_meta_range_knows_every_node() {
     let anchor = key("a");
     let prepare = pb::PrepareRequest {
         is_part: false,
+        reserved_bytes: 0,
         txn: Some(cluster.txn(&anchor)),
         writes: vec![cluster.put(&anchor, b"1")],
         record: pb::RecordKind::Preparing as i32,

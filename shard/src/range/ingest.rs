@@ -7,12 +7,12 @@ use quorate_txn::apply::{Floors, StateView};
 use quorate_txn::keys::{TABLE_TAG, plain};
 use quorate_txn::leader::LeaderState;
 use quorate_txn::sorted_rows::{self, Rows};
-use quorate_txn::state::Version;
 use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
 use super::replica::{Replica, format_of};
 use crate::engine::{Batch, Cf, EngineError};
+use crate::mvcc::encode_version;
 
 impl Replica {
     pub(super) async fn ingest(
@@ -42,24 +42,15 @@ impl Replica {
     }
 
     /// Adds the rows to the engine at once, ahead of the batch with the applied index. After a
-    /// crash they may be there already, and are then replaced by the same rows.
-    pub(super) fn apply_ingest(
-        &self,
-        command: &pb::IngestCommand,
-        state: &mut pb::RangeState,
-    ) -> Result<(), EngineError> {
+    /// crash they may be there already, and are then replaced by the same rows. Returns their size.
+    pub(super) fn apply_ingest(&self, command: &pb::IngestCommand) -> Result<u64, EngineError> {
         let commit_ts = Timestamp(command.commit_ts);
-        let mut rows = Batch::new();
+        let (mut rows, mut bytes) = (Batch::with_capacity(command.rows.len() / 4 * 5), 0);
         for (key, value) in Rows(&command.rows) {
-            state.bytes += (key.len() + value.len()) as u64;
-            let value = command.rows.slice_ref(value);
-            rows.put_message(
-                Cf::Latest,
-                key,
-                &Version { commit_ts, local_ts: commit_ts, value }.to_pb(),
-            );
+            bytes += (key.len() + value.len()) as u64;
+            rows.put_with(Cf::Latest, key, |out| encode_version(commit_ts, value, out));
         }
         self.note_write(commit_ts);
-        self.node.engine.ingest_sorted(&rows)
+        self.node.engine.ingest_sorted(&rows).map(|()| bytes)
     }
 }

@@ -18,9 +18,9 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{KeyRead, Timestamp, TxnId, pb};
-use quorate_txn::apply::{StateView as _, ViewError};
+use quorate_txn::apply::{StateView as _, ViewError, checks};
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::{self, Pretty};
+use quorate_txn::keys;
 use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, uncertain};
 use quorate_txn::state::{Record, TxnMeta};
 use tokio::time::Instant;
@@ -224,15 +224,7 @@ impl Replica {
 
     fn blocked(&self, key: &Bytes, why: Blocked) -> pb::RangeError {
         match why {
-            Blocked::Locked(lock) => pb::RangeError::new(
-                Kind::Locked(pb::Locked {
-                    key: key.clone(),
-                    txn: Some(lock.txn.to_pb()),
-                    min_commit_ts: lock.min_commit_ts.0,
-                    is_part: lock.part.is_some(),
-                }),
-                format!("key {} is locked by transaction {}", Pretty(key), lock.txn.id),
-            ),
+            Blocked::Locked(lock) => checks::locked(key, &lock),
             Blocked::Uncertain { event_ts, .. } => {
                 let core = self.core.lock();
                 let leader = core.leader.as_ref();

@@ -253,10 +253,11 @@ impl Replica {
                 Attempt::Wait(waiting) => {
                     let until = match waiting.on {
                         WaitOn::InFlight(_) => deadline,
-                        WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Resolve(..) => {
-                            *lock_wait_ends
-                                .get_or_insert_with(|| deadline.min(now() + LOCK_WAIT_MAX))
-                        }
+                        WaitOn::Lock(..)
+                        | WaitOn::Part(..)
+                        | WaitOn::Reservation(..)
+                        | WaitOn::Resolve(..) => *lock_wait_ends
+                            .get_or_insert_with(|| deadline.min(now() + LOCK_WAIT_MAX)),
                     };
                     (until, waiting.give_up())
                 }

@@ -457,6 +457,7 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
         let name = format!("k{n:03}");
         let request = pb::PrepareRequest {
             is_part: false,
+            reserved_bytes: 0,
             txn: Some(meta(100 + n as u128, &name, start)),
             writes: vec![put(&name, start)],
             record: pb::RecordKind::Preparing as i32,

@@ -77,7 +77,9 @@ impl Replica {
         self.check_disk(&request.writes)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         if request.is_part {
-            if !Feature::Parts.is_in(format_of(&self.core.lock().state)) {
+            let needed =
+                if request.reserved_bytes > 0 { Feature::Reservations } else { Feature::Parts };
+            if !needed.is_in(format_of(&self.core.lock().state)) {
                 return Err(errors::unavailable("the range has not adopted the format of parts"));
             }
             // Admission checks that the other keys lie between these two.

@@ -105,6 +105,7 @@ pub fn locked(key: &Bytes, lock: &Lock) -> Refusal {
             txn: Some(lock.txn.to_pb()),
             min_commit_ts: lock.min_commit_ts.0,
             is_part: lock.part.is_some(),
+            is_reservation: lock.is_reservation(),
         }),
         format!("key {} is locked by transaction {}", Pretty(key), lock.txn.id),
     )

@@ -164,6 +164,13 @@ pub enum Mutation {
         /// The user key.
         key: Bytes,
     },
+    /// Removes the rows of an aborted reservation from `latest`, as if they had never been there.
+    ClearReserved {
+        /// The reserved span.
+        span: KeySpan,
+        /// The size that was reserved.
+        bytes: u64,
+    },
     /// Keeps a version that ended.
     PutInterval {
         /// The user key.
@@ -218,6 +225,7 @@ impl Mutation {
             | Self::RemoveLock { key }
             | Self::PutRecord { key, .. }
             | Self::RemoveRecord { key, .. } => Some(key),
+            Self::ClearReserved { span, .. } => Some(&span.start),
             Self::RaiseDeleteWatermark(_) | Self::RaiseSafePoint(_) | Self::RaiseTxnFloor(_) => {
                 None
             }
@@ -230,6 +238,9 @@ impl fmt::Display for Mutation {
         match self {
             Self::PutLatest { key, version } => write!(f, "latest {} {version}", Pretty(key)),
             Self::RemoveLatest { key } => write!(f, "latest {} gone", Pretty(key)),
+            Self::ClearReserved { span, .. } => {
+                write!(f, "latest from {} gone", Pretty(&span.start))
+            }
             Self::PutInterval { key, interval } => {
                 write!(f, "history {} {interval}", Pretty(key))
             }
@@ -257,6 +268,7 @@ impl Floors {
             Mutation::RaiseTxnFloor(ts) => self.txn_floor = self.txn_floor.max(*ts),
             Mutation::PutLatest { .. }
             | Mutation::RemoveLatest { .. }
+            | Mutation::ClearReserved { .. }
             | Mutation::PutInterval { .. }
             | Mutation::PutLock { .. }
             | Mutation::RemoveLock { .. }

@@ -7,6 +7,8 @@ use quorate_proto::{TxnId, pb};
 use super::checks::{self, Found};
 use super::commit::replace;
 use super::{Applied, ApplyError, Mutation, StateView, id_of};
+use crate::injected_bugs::Bug;
+use crate::keys::{KeySpan, next_key};
 use crate::part;
 use crate::state::{Lock, Verdict, Version};
 
@@ -18,14 +20,19 @@ fn resolve(
     mutations: &mut Vec<Mutation>,
 ) -> Result<(), ApplyError> {
     mutations.push(Mutation::RemoveLock { key: key.clone() });
-    let Verdict::Committed(ts) = verdict else {
-        return Ok(());
+    // The verdict is the maximum over all locks that counted (P2). A lock above it is a late
+    // duplicate of a write that was decided, and perhaps overwritten, before.
+    let ts = match verdict {
+        Verdict::Committed(ts) if ts >= lock.min_commit_ts => ts,
+        Verdict::Committed(_) | Verdict::Aborted => {
+            let is_cleared = lock.is_reservation() && !Bug::AbortedRowsKept.is_injected();
+            if let Some(part) = lock.part.as_ref().filter(|_| is_cleared) {
+                let span = KeySpan::new(key.clone(), next_key(&part.last_key));
+                mutations.push(Mutation::ClearReserved { span, bytes: part.reserved_bytes });
+            }
+            return Ok(());
+        }
     };
-    // The verdict is the maximum over all locks that counted (P2); this one did not: it is a
-    // late duplicate of a write that was decided, and perhaps overwritten, before.
-    if ts < lock.min_commit_ts {
-        return Ok(());
-    }
     let mut write = |key: &Bytes, value: Option<&Bytes>, latest: Option<Version>| {
         let newest = latest.as_ref().map(|version| version.commit_ts).unwrap_or_default();
         let found = Found { newest, latest };

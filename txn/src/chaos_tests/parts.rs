@@ -21,8 +21,15 @@ impl World {
         plan.writes.sort_by(|a, b| a.key.cmp(&b.key));
         let txn = TxnMeta { anchor: plan.writes[0].key.clone(), ..plan.txn };
         let split_bytes = if self.rng.percent(10) { 1 } else { usize::MAX };
-        let coordinator =
-            PartsCoordinator::new(PartsPlan { txn, lock_owner: None, who: None, split_bytes });
+        let coordinator = PartsCoordinator::new(PartsPlan {
+            txn,
+            lock_owner: None,
+            who: None,
+            split_bytes,
+            part_keys: usize::MAX,
+            part_bytes: usize::MAX,
+            reserved_bytes_min: None,
+        });
         Machine::InParts(coordinator, Unsent { writes: plan.writes, checks: plan.checks })
     }
 
@@ -41,6 +48,7 @@ impl World {
                 let count = 1 + self.rng.below(unsent.writes.len());
                 GatewayResult::Part(unsent.writes.drain(..count).collect())
             }
+            GatewayTask::PackFile(_) => panic!("nothing is reserved"),
             GatewayTask::CheckPin { .. } => GatewayResult::Pinned,
             GatewayTask::ReadClock { above } => {
                 let observed =

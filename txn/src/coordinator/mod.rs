@@ -92,10 +92,10 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Only the older transaction waits (P13).
+/// Only the older transaction waits (P13). A wait for a reservation ends with its abort (I6).
 fn may_wait(txn: &TxnMeta, lock: &pb::Locked) -> bool {
     let holder = lock.txn.as_ref().and_then(TxnMeta::from_pb);
-    holder.is_some_and(|holder| txn.age() < holder.age())
+    lock.is_reservation || holder.is_some_and(|holder| txn.age() < holder.age())
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -397,7 +397,10 @@ impl Coordinator {
             None => {}
         }
         match (self.calls.get(call), &error.kind) {
-            (Some(Work::Commit | Work::Prepare(_)), Some(Kind::Locked(lock))) => {
+            (
+                Some(work @ (Work::Commit | Work::Prepare(_) | Work::Check(_))),
+                Some(Kind::Locked(lock)),
+            ) if lock.is_reservation || !matches!(work, Work::Check(_)) => {
                 let wait = may_wait(&self.plan.txn, lock);
                 let lock = lock.clone();
                 self.clearing.insert(call, (error, wait));

@@ -1,7 +1,8 @@
 //! The coordinator's requests, made from its immutable plan (P12).
 
 use bytes::Bytes;
-use quorate_proto::{TxnId, pb, pb::range_request::Body};
+use quorate_proto::pb::range_request::Body;
+use quorate_proto::{TxnId, pb};
 
 use super::{Coordinator, Work};
 use crate::injected_bugs::Bug;
@@ -135,6 +136,7 @@ impl Coordinator {
             record: i32::from(record),
             keys: if at_anchor { self.all_keys() } else { Vec::new() },
             is_part: false,
+            reserved_bytes: 0,
             lock_owner: self.lock_owner(),
             who: self.plan.who.as_deref().cloned(),
         }

@@ -48,7 +48,7 @@ pub(super) struct Candidate<'a> {
     pub txn: TxnMeta,
     pub writes: &'a [pb::Write],
     checks: &'a [pb::ReadCheck],
-    lock_owner: Option<TxnId>,
+    pub lock_owner: Option<TxnId>,
     who: Option<&'a pb::LockOwner>,
     /// The request is a prepare: the transaction has keys in other ranges too.
     prepares: bool,
@@ -112,7 +112,7 @@ impl LeaderState {
             self.liveness.touch(candidate.txn.id, now);
         }
         if request.is_part {
-            return self.admit_part((&candidate, request.record()), floors, view, clock);
+            return self.admit_part((&candidate, request), floors, view, clock);
         }
         self.admit(
             &candidate,
@@ -350,6 +350,8 @@ pub(super) fn wait_or_refuse(candidate: &Candidate<'_>, waiting: Waiting) -> Adm
         {
             error(waiting.give_up())
         }
+        // The gateway waits for it, and then aborts its transaction (I6).
+        WaitOn::Reservation(..) => error(waiting.give_up()),
         WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Resolve(..) | WaitOn::InFlight(_) => {
             Admission::Wait(waiting)
         }

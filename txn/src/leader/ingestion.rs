@@ -1,5 +1,6 @@
 //! The admission of an ingestion (rule I4): a commit of many new rows into a span that has never
-//! had any. Apply tests nothing; the leader vouches for the span, as it does for a part.
+//! had any. Apply tests nothing; the leader vouches for the span, as it does for a part. A
+//! transaction ingests its rows under a reservation instead (rule I6).
 
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
@@ -44,18 +45,19 @@ impl LeaderState {
         if let Err(why) = self.check_serves() {
             return Ok(error(why));
         }
+        if let Some(waiting) = self.parts.in_flight(span) {
+            return Ok(Admission::Wait(waiting));
+        }
+        if let Some(txn) = TxnId::from_bytes(&request.txn_id) {
+            return self.admit_reserved(txn, request, span, view);
+        }
         // Rows that came and went since then would have left no trace.
         let begun_at = Timestamp(request.begun_at);
         if begun_at < floors.safe_point {
             return Ok(error(checks::too_old(floors.safe_point, "the load's start", begun_at)));
         }
-        if let Some(waiting) = self.parts.in_flight(span) {
-            return Ok(Admission::Wait(waiting));
-        }
         let taken = |key: &Bytes, event| error(checks::conflict(key, event, Timestamp::ZERO));
-        if self.table.keys_in(span).next().is_some()
-            || self.parts.with_write_in(span, &[], view, &|_| true)?.is_some()
-        {
+        if self.has_writer_in(span, view)? {
             return Ok(taken(&span.start, begun_at));
         }
         if let Some(event) = view.first_event_after(span, Timestamp::ZERO, Timestamp::MAX)?
@@ -70,13 +72,45 @@ impl LeaderState {
         if commit_ts <= self.max_read_ts {
             return Ok(Admission::ClockBehind { above: self.max_read_ts });
         }
+        let (rows, commit_ts) = (request.rows.clone(), commit_ts.0);
+        let command = pb::IngestCommand { rows, commit_ts, ..Default::default() };
+        // No transaction has id 0, so every reader and writer of the span waits for the flight.
+        Ok(self.propose_file(TxnId::default(), span, command))
+    }
+
+    fn admit_reserved(
+        &mut self,
+        txn: TxnId,
+        request: &pb::IngestRequest,
+        span: &KeySpan,
+        view: &dyn StateView,
+    ) -> Result<Admission, ViewError> {
+        let commit_ts = Timestamp(request.commit_ts);
+        let reservation = self.parts.of_txn(txn, span).filter(|(first, held)| {
+            held.is_reservation && held.covers(first, span) && held.min_commit_ts <= commit_ts
+        });
+        let Some((reserved_at, _)) = reservation else {
+            return Ok(error(checks::refused(&span.start)));
+        };
+        // Only this file can have put a row there.
+        if view.latest_start(&span.start)?.is_some() {
+            return Ok(Admission::Answer(ingested(commit_ts)));
+        }
+        let command = pb::IngestCommand {
+            rows: request.rows.clone(),
+            commit_ts: commit_ts.0,
+            txn_id: txn.to_bytes(),
+            reserved_at: reserved_at.clone(),
+        };
+        Ok(self.propose_file(txn, span, command))
+    }
+
+    fn propose_file(&mut self, txn: TxnId, span: &KeySpan, file: pb::IngestCommand) -> Admission {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
-        // No transaction has id 0, so every reader and writer of the span waits for the flight.
-        self.table.take(ticket, TxnId::default(), &[], None);
-        self.table.choose(ticket, commit_ts);
-        self.parts.take(ticket, TxnId::default(), span.clone());
-        let command = pb::IngestCommand { rows: request.rows.clone(), commit_ts: commit_ts.0 };
-        Ok(Admission::Propose { ticket, body: pb::command::Body::Ingest(command) })
+        self.table.take(ticket, txn, &[], None);
+        self.table.choose(ticket, Timestamp(file.commit_ts));
+        self.parts.take(ticket, txn, span.clone());
+        Admission::Propose { ticket, body: pb::command::Body::Ingest(file) }
     }
 }

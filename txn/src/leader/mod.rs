@@ -362,6 +362,7 @@ impl LeaderState {
                 }
                 Mutation::PutLatest { .. }
                 | Mutation::RemoveLatest { .. }
+                | Mutation::ClearReserved { .. }
                 | Mutation::PutInterval { .. }
                 | Mutation::RemoveRecord { .. }
                 | Mutation::RaiseDeleteWatermark(_)

@@ -21,7 +21,7 @@ fn answer(outcome: pb::prepare_response::Outcome) -> Admission {
 impl LeaderState {
     pub(super) fn admit_part(
         &mut self,
-        (candidate, record): (&Candidate<'_>, pb::RecordKind),
+        (candidate, request): (&Candidate<'_>, &pb::PrepareRequest),
         floors: &Floors,
         view: &dyn StateView,
         clock: &mut dyn FnMut() -> Timestamp,
@@ -29,10 +29,22 @@ impl LeaderState {
         let (txn, writes) = (&candidate.txn, candidate.writes);
         let (first, last) = (&writes[0], &writes[writes.len() - 1]);
         let span = KeySpan::new(first.key.clone(), next_key(&last.key));
-        if let Some(admission) = self.part_obstacle(candidate, &span, view)? {
+        let reserves = request.reserved_bytes > 0;
+        if let Some(admission) = self.stored_answer(candidate, (&span, reserves), view)? {
             return Ok(admission);
         }
-        let (packed, newest) = match test_part(writes, &span, floors, view)? {
+        let tested = if reserves {
+            let (last_key, reserved_bytes) = (last.key.clone(), request.reserved_bytes);
+            let part = pb::Part { last_key, writes: Bytes::new(), reserved_bytes };
+            self.test_reservation(candidate, &span, floors, view)?.map(|()| (part, Timestamp::ZERO))
+        } else if let Some(waiting) = self.other_writer(writes, &span, txn.id, view)? {
+            return Ok(wait_or_refuse(candidate, waiting));
+        } else if let Some(busy) = self.row_in_the_way(candidate) {
+            Err(busy)
+        } else {
+            test_part(writes, &span, floors, view)?
+        };
+        let (part, newest) = match tested {
             Ok(passed) => passed,
             Err(why) => return Ok(error(self.named(why))),
         };
@@ -49,21 +61,21 @@ impl LeaderState {
         let body = pb::command::Body::Prepare(pb::PrepareCommand {
             txn: Some(txn.to_pb()),
             writes: vec![pb::LoggedWrite { value: Bytes::new(), ..logged(first) }],
-            record: i32::from(record),
+            record: request.record,
             keys: Vec::new(),
             min_commit_ts: ts.0,
             local_ts: ts.0,
-            part: Some(part::pack(packed)),
+            part: Some(part),
             tested_at: None,
         });
         Ok(Admission::Propose { ticket, body })
     }
 
-    /// What answers or delays a part before its keys are tested against the rows.
-    fn part_obstacle(
+    /// What answers or delays a part before it is compared with other transactions.
+    fn stored_answer(
         &self,
         candidate: &Candidate<'_>,
-        span: &KeySpan,
+        (span, reserves): (&KeySpan, bool),
         view: &dyn StateView,
     ) -> Result<Option<Admission>, ViewError> {
         use pb::prepare_response::Outcome;
@@ -86,17 +98,44 @@ impl LeaderState {
         }
         if let Some((first, held)) = self.parts.of_txn(txn.id, span) {
             // The coordinator only ever cuts a part into smaller ones, so a request that goes
-            // beyond a stored part is a late copy.
-            let is_covered = *first <= span.start && next_key(&held.last_key) >= span.end;
+            // beyond a stored part is a late copy. So is the reservation in the way of a part.
+            let is_covered = held.covers(first, span) && held.is_reservation == reserves;
             return Ok(Some(match is_covered {
                 true => answer(Outcome::MinCommitTs(held.min_commit_ts.0)),
-                false => error(invalid("smaller parts have taken the place of this one")),
+                false => error(invalid("other parts have taken the place of this one")),
             }));
         }
-        if let Some(waiting) = self.other_writer(writes, span, txn.id, view)? {
-            return Ok(Some(wait_or_refuse(candidate, waiting)));
+        Ok(None)
+    }
+
+    /// Rule I6: only a span that has never had a row, and that nobody wants, is reserved. After a
+    /// conflict the coordinator sends the writes as parts.
+    fn test_reservation(
+        &self,
+        candidate: &Candidate<'_>,
+        span: &KeySpan,
+        floors: &Floors,
+        view: &dyn StateView,
+    ) -> Result<Result<(), pb::RangeError>, ViewError> {
+        let first = logged(&candidate.writes[0]);
+        if let Some(too_old) = checks::below_safe_point([&first].into_iter(), &[], floors) {
+            return Ok(Err(too_old));
         }
-        Ok(self.row_in_the_way(candidate).map(error))
+        let is_free = !self.has_writer_in(span, view)?
+            && !self.rows.has_others_in(span, candidate.lock_owner)
+            && view.first_event_after(span, Timestamp::ZERO, Timestamp::MAX)?.is_none();
+        let taken = || checks::conflict(&span.start, Timestamp::ZERO, Timestamp::ZERO);
+        Ok(if is_free { Ok(()) } else { Err(taken()) })
+    }
+
+    /// Whether a flight, a lock or a part has a key of a span.
+    pub(super) fn has_writer_in(
+        &self,
+        span: &KeySpan,
+        view: &dyn StateView,
+    ) -> Result<bool, ViewError> {
+        Ok(self.table.keys_in(span).next().is_some()
+            || self.parts.with_write_in(span, &[], view, &|_| true)?.is_some())
     }
 
     /// Another transaction's flight, lock or part at one of the keys.
@@ -118,14 +157,14 @@ impl LeaderState {
     }
 }
 
-/// Tests the writes of a part against the rows (P14). Returns them as the part stores them, with
+/// Tests the writes of a part against the rows (P14). Returns the part, with
 /// the newest event of their keys.
 fn test_part(
     writes: &[pb::Write],
     span: &KeySpan,
     floors: &Floors,
     view: &dyn StateView,
-) -> Result<Result<(Vec<pb::LoggedWrite>, Timestamp), pb::RangeError>, ViewError> {
+) -> Result<Result<(pb::Part, Timestamp), pb::RangeError>, ViewError> {
     let mut packed: Vec<pb::LoggedWrite> = writes.iter().map(logged).collect();
     if let Some(too_old) = checks::below_safe_point(packed.iter(), &[], floors) {
         return Ok(Err(too_old));
@@ -144,5 +183,5 @@ fn test_part(
             };
         (write.known_absent, write.must_be_absent, write.read_at) = (!has_row, false, 0);
     }
-    Ok(Ok((packed, newest)))
+    Ok(Ok((part::pack(packed), newest)))
 }

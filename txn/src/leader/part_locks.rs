@@ -13,7 +13,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
-use super::waiting::{Ticket, WaitOn, Waiting, part_locked};
+use super::waiting::{Ticket, WaitOn, Waiting};
 use super::window::Window;
 use crate::apply::{StateView, ViewError};
 use crate::injected_bugs::Bug;
@@ -30,6 +30,15 @@ pub(super) struct HeldPart {
     pub last_key: Bytes,
     pub min_commit_ts: Timestamp,
     local_ts: Timestamp,
+    /// The lock holds every key of its span, which may have rows that are not committed (rule I6).
+    pub is_reservation: bool,
+}
+
+impl HeldPart {
+    /// Whether the part with this first key holds a whole span.
+    pub fn covers(&self, first_key: &Bytes, span: &KeySpan) -> bool {
+        *first_key <= span.start && next_key(&self.last_key) >= span.end
+    }
 }
 
 /// The parts of one transaction, by their first keys.
@@ -73,6 +82,12 @@ fn overlap(a: &KeySpan, b: &KeySpan) -> bool {
 }
 
 impl Holder {
+    /// What a request waits for at a part.
+    fn waiting_at(&self, first_key: &Bytes, part: &HeldPart) -> Waiting {
+        let on = if part.is_reservation { WaitOn::Reservation } else { WaitOn::Part };
+        Waiting { key: first_key.clone(), on: on(Box::new(self.txn.clone()), part.min_commit_ts) }
+    }
+
     /// The parts whose spans overlap a span.
     fn within<'a>(&'a self, span: &'a KeySpan) -> impl Iterator<Item = (&'a Bytes, &'a HeldPart)> {
         let start = &span.start[..];
@@ -97,7 +112,8 @@ impl PartLocks {
         });
         let Lock { min_commit_ts, local_ts, .. } = *lock;
         let last_key = Bytes::copy_from_slice(&part.last_key);
-        let held = HeldPart { last_key, min_commit_ts, local_ts };
+        let held =
+            HeldPart { last_key, min_commit_ts, local_ts, is_reservation: lock.is_reservation() };
         holder.parts.insert(Bytes::copy_from_slice(first_key), held);
     }
 
@@ -146,6 +162,13 @@ impl PartLocks {
             || self.holders.values().any(|holder| holder.within(&span).any(|part| part.0 < key))
     }
 
+    /// Whether a key lies in a reserved span.
+    pub fn is_reserved(&self, key: &Bytes) -> bool {
+        let has_key =
+            |holder: &Holder| holder.within(&KeySpan::key(key)).any(|part| part.1.is_reservation);
+        self.holders.values().any(has_key)
+    }
+
     /// The least timestamp at which a replicated part may be committed.
     pub fn least_commit_ts(&self) -> Option<Timestamp> {
         let parts = self.holders.values().flat_map(|holder| holder.parts.values());
@@ -170,7 +193,7 @@ impl PartLocks {
         let part = heeded.find_map(|holder| {
             let concerns = |part: &HeldPart| window.concerns(part.min_commit_ts, part.local_ts);
             let (first, part) = holder.within(span).find(|(_, part)| concerns(part))?;
-            Some(part_locked(first, &holder.txn, part.min_commit_ts))
+            Some(holder.waiting_at(first, part).give_up())
         });
         let flight = || {
             let mut flights = self.flights.iter().filter(|flight| !is_pushed(flight.txn));
@@ -195,7 +218,8 @@ impl PartLocks {
     }
 
     /// The first part in flight in a span, or the first replicated one with a write there that
-    /// `counts`. The replicated parts of the `ignored` transactions are left out.
+    /// `counts`. A reservation always counts. The replicated parts of the `ignored` transactions
+    /// are left out.
     pub fn with_write_in(
         &self,
         span: &KeySpan,
@@ -208,17 +232,24 @@ impl PartLocks {
         }
         for holder in self.holders.values().filter(|holder| !ignored.contains(&holder.txn.id)) {
             for (first, part) in holder.within(span) {
-                let waiting = |on| Ok(Some(Waiting { key: first.clone(), on }));
+                if part.is_reservation {
+                    match Bug::ReservationOverlooked.is_injected() {
+                        true => continue,
+                        false => return Ok(Some(holder.waiting_at(first, part))),
+                    }
+                }
                 if !self.unpack(first, part, view)? {
                     // Its resolve is applied, and this table is about to follow.
-                    return waiting(WaitOn::InFlight(holder.txn.id));
+                    return Ok(Some(Waiting {
+                        key: first.clone(),
+                        on: WaitOn::InFlight(holder.txn.id),
+                    }));
                 }
                 let writes = &self.unpacked.borrow().writes;
                 let seen = if Bug::PartsOverlooked.is_injected() { &writes[..1] } else { writes };
                 let from = seen.partition_point(|write| write.key < span.start);
                 if seen[from..].iter().take_while(|write| span.contains(&write.key)).any(counts) {
-                    let txn = Box::new(holder.txn.clone());
-                    return waiting(WaitOn::Part(txn, part.min_commit_ts));
+                    return Ok(Some(holder.waiting_at(first, part)));
                 }
             }
         }

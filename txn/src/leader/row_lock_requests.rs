@@ -80,6 +80,8 @@ impl LeaderState {
                 // A row is not busy because of a transaction that has ended.
                 _ => self.table.is_answered(key) && !Bug::AnsweredLooksBusy.is_injected(),
             };
+            // The rows of a reserved span are not committed.
+            let waits_first = waits_first || self.parts.is_reserved(key);
             if waits_first && let Some(wait) = self.wait_for_writer(key, view)? {
                 return Ok(wait);
             }

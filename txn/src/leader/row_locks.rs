@@ -29,7 +29,7 @@ pub use super::lock_modes::Mode;
 use super::span_locks::{SpanLock, SpanLocks};
 use crate::config::{ADVISORY_LOCK_TTL, LOCK_TTL};
 use crate::injected_bugs::Bug;
-use crate::keys::{Pretty, advisory_lock, table_and_index};
+use crate::keys::{KeySpan, Pretty, advisory_lock, table_and_index};
 
 #[derive(Debug, Clone, Copy)]
 struct Claim {
@@ -264,6 +264,16 @@ impl RowLocks {
             || self.spans.holding(key).any(|lock| lock.owner == owner && lock.mode >= mode);
         row.and_then(|row| row.against(owner, mode).next())
             .or_else(|| of_span().filter(|_| !is_ours()))
+    }
+
+    /// Whether another owner may hold or await a key of a span.
+    pub fn has_others_in(&self, span: &KeySpan, owner: Option<TxnId>) -> bool {
+        let mut others = self.owners.iter().filter(|(id, _)| Some(**id) != owner);
+        let overlaps = |lock: &SpanLock| lock.first < span.end && lock.last >= span.start;
+        others.any(|(id, known)| {
+            let first = known.keys.range(span.start.clone()..).next();
+            first.is_some_and(|key| span.contains(key)) || self.spans.of(*id).any(overlaps)
+        })
     }
 
     /// Releases an owner's claims on these keys from requests before `sequence`. Returns the owners

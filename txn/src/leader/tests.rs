@@ -62,6 +62,7 @@ impl LeaderRunner {
         let admission = if name == "prepare" {
             let request = pb::PrepareRequest {
                 is_part: false,
+                reserved_bytes: 0,
                 txn,
                 writes: args.writes()?,
                 record: args.record(),

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, TxnId, pb};
 
 use crate::state::TxnMeta;
 
@@ -26,6 +27,8 @@ pub enum WaitOn {
     Lock(Box<TxnMeta>, Timestamp),
     /// Like `Lock`, for a part (B2). The waiter names the first key of the part.
     Part(Box<TxnMeta>, Timestamp),
+    /// Like `Part`, for a reservation (I6). No request waits for it at the leader.
+    Reservation(Box<TxnMeta>, Timestamp),
     /// A replicated lock of a transaction that is known to be committed (P10); its resolve is on
     /// its way.
     Resolve(Box<TxnMeta>, Timestamp),
@@ -47,7 +50,10 @@ impl Waiting {
             WaitOn::Lock(txn, min_commit_ts) | WaitOn::Resolve(txn, min_commit_ts) => {
                 locked(&self.key, txn, *min_commit_ts)
             }
-            WaitOn::Part(txn, min_commit_ts) => part_locked(&self.key, txn, *min_commit_ts),
+            WaitOn::Part(txn, min_commit_ts) => part_locked(&self.key, txn, *min_commit_ts, false),
+            WaitOn::Reservation(txn, min_commit_ts) => {
+                part_locked(&self.key, txn, *min_commit_ts, true)
+            }
             WaitOn::InFlight(id) => unavailable(format!("a write of {id} is being replicated")),
         }
     }
@@ -55,7 +61,7 @@ impl Waiting {
     /// Whether the wait ends regardless of any waiter. Even a request that may not wait for other
     /// transactions waits for this.
     pub fn ends_by_itself(&self) -> bool {
-        !matches!(self.on, WaitOn::Lock(..) | WaitOn::Part(..))
+        !matches!(self.on, WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Reservation(..))
     }
 }
 
@@ -65,7 +71,9 @@ impl fmt::Display for Waiting {
         match &self.on {
             WaitOn::InFlight(id) => write!(f, "wait at {key} for {id} in flight"),
             WaitOn::Lock(txn, min) => write!(f, "wait at {key} for lock of {} min={min}", txn.id),
-            WaitOn::Part(txn, min) => write!(f, "wait at {key} for part of {} min={min}", txn.id),
+            WaitOn::Part(txn, min) | WaitOn::Reservation(txn, min) => {
+                write!(f, "wait at {key} for part of {} min={min}", txn.id)
+            }
             WaitOn::Resolve(txn, _) => write!(f, "wait at {key} for the resolve of {}", txn.id),
         }
     }
@@ -77,20 +85,22 @@ pub(crate) fn locked(key: &Bytes, txn: &TxnMeta, min_commit_ts: Timestamp) -> pb
             key: key.clone(),
             txn: Some(txn.to_pb()),
             min_commit_ts: min_commit_ts.0,
-            is_part: false,
+            ..pb::Locked::default()
         }),
         format!("key {} is locked by transaction {}", crate::keys::Pretty(key), txn.id),
     )
 }
 
 /// The error for a request that a part stops.
-pub(super) fn part_locked(
+fn part_locked(
     first_key: &Bytes,
     txn: &TxnMeta,
     min_commit_ts: Timestamp,
+    is_reservation: bool,
 ) -> pb::RangeError {
     let (key, txn) = (first_key.clone(), Some(txn.to_pb()));
-    let locked = pb::Locked { key, txn, min_commit_ts: min_commit_ts.0, is_part: true };
+    let locked =
+        pb::Locked { key, txn, min_commit_ts: min_commit_ts.0, is_part: true, is_reservation };
     let message =
         format!("a large transaction writes from key {} on", crate::keys::Pretty(first_key));
     pb::RangeError::new(Kind::Locked(locked), message)

@@ -11,6 +11,7 @@
 //!
 //! # Invariants
 //! * *Nothing is closed before the leader of the anchor has called the transaction expired* (P11).
+//!   The holder of a reservation is aborted without that: its record is always preparing (I6).
 //! * *A staging transaction is committed only if every key it lists holds its lock* (P2, P3).
 //! * *Only a verdict read from the anchor is reported or used to resolve locks* (P4).
 //! * *The record is dropped only after every key it lists was confirmed resolved* (P4).
@@ -28,7 +29,7 @@ use quorate_proto::{Timestamp, pb};
 use crate::apply::close::Closed;
 use crate::config::{
     COMMIT_RETRY_DEADLINE, FINISH_DEADLINE, LOOKUP_WAIT, PART_BYTES_MAX, PART_KEYS_MAX,
-    PARTS_AT_ONCE, RETRY_PAUSE_MIN,
+    PARTS_AT_ONCE, RESERVATION_PATIENCE, RETRY_PAUSE_MIN,
 };
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Calls, Input, Repeat, TimerId, repeat_after};
@@ -62,6 +63,8 @@ pub struct Recovery {
     /// The key at which the lock was met; none when a leftover record is cleaned up.
     met: Option<Bytes>,
     wait: bool,
+    /// The time from which a preparing transaction is aborted although it lives.
+    patience_ends: Option<Duration>,
     phase: Phase,
     calls: Calls<Work>,
     keys: Vec<Bytes>,
@@ -78,12 +81,19 @@ impl Recovery {
             txn,
             met: Some(key),
             wait,
+            patience_ends: None,
             phase: Phase::Asking,
             calls: Calls::default(),
             keys: Vec::new(),
             reported: false,
             rerouted_at: None,
         }
+    }
+
+    /// For a reservation that was met at `now`: its transaction is aborted if it stays undecided
+    /// for [`RESERVATION_PATIENCE`].
+    pub fn of_reservation(txn: TxnMeta, key: Bytes, now: Duration) -> Self {
+        Self { patience_ends: Some(now + RESERVATION_PATIENCE), ..Self::new(txn, key, true) }
     }
 
     /// For a committed record whose coordinator died before its locks were resolved: resolves
@@ -93,6 +103,7 @@ impl Recovery {
             txn,
             met: None,
             wait: false,
+            patience_ends: None,
             phase: Phase::Resolving(verdict),
             calls: Calls::default(),
             keys,
@@ -206,6 +217,11 @@ impl Recovery {
         match status {
             None => out.extend(self.calls.pause(call, now)),
             Some(State::Verdict(verdict)) => self.decided(Verdict::from_pb(&verdict), out),
+            Some(State::Preparing(_))
+                if !expired && self.patience_ends.is_some_and(|end| end <= now) =>
+            {
+                self.decide(Verdict::Aborted, out);
+            }
             Some(State::Missing(_) | State::Preparing(_) | State::Staging(_)) if !expired => {
                 if self.wait {
                     self.ask_again(now, call, out);

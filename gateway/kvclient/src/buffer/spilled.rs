@@ -119,7 +119,7 @@ impl Spilled {
 }
 
 /// A reader of the spilled writes that does not borrow their buffer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct SpilledWrites {
     entries: Entries,
     undone: Undone,

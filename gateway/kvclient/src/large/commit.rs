@@ -8,71 +8,95 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_txn::coordinator::Outcome;
 use quorate_txn::coordinator::parts::{PartsCoordinator, PartsPlan};
+use quorate_txn::keys::KeySpan;
 use quorate_txn::state::TxnMeta;
 use quorate_txn::step::{Action, GatewayResult, GatewayTask, Input};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::oneshot;
 
-use super::parts::Parts;
+use super::Limits;
+use super::files::Files;
+use super::parts::{Parts, Writes};
 use crate::buffer::SpilledWrites;
 use crate::commit::{Driver, Machine, Reached};
 use crate::intent::{Hold, Intent};
+use crate::runtime::in_background;
 use crate::snapshot::ReadRight;
 use crate::written::rows_in;
 use crate::{KvClient, errors, runtime};
+
+/// A transaction ingests its rows if they fill so many files. Each replica has to flush for it.
+const INGESTED_FILES_MIN: usize = 2;
+/// Rows that fill less than this share of a file are not worth a reservation.
+const FILE_SHARE_MIN: usize = 4;
+/// The most rows of a file. A write takes more memory than a short row has bytes.
+const FILE_KEYS_MAX: usize = 64 << 10;
 
 /// What the tasks of one commit share.
 struct Commit {
     kv: Arc<KvClient>,
     right: Option<Arc<dyn ReadRight>>,
     times_off: u64,
+    limits: Limits,
+    /// The writes and the checks, which each attempt reads anew.
+    spilled: Option<SpilledWrites>,
+    writes: Vec<pb::Write>,
+    checks: Vec<pb::ReadCheck>,
     state: Mutex<State>,
 }
 
 struct State {
-    parts: Parts,
     hold: Option<Hold>,
-    /// The rows by storage, for statistics.
-    rows: Vec<(u64, u64)>,
     /// Why a task has failed. The client gets it instead of the coordinator's reason.
     error: Option<SqlError>,
     client: Option<oneshot::Sender<SqlResult<Outcome>>>,
 }
 
+/// How far an attempt has read the writes.
+struct Reading {
+    parts: Parts,
+    files: Option<Files>,
+    /// The rows by storage, for statistics.
+    rows: Vec<(u64, u64)>,
+}
+
 impl KvClient {
-    /// Commits a large transaction. If the caller stops waiting while the parts are prepared, the
-    /// transaction is aborted.
+    /// Commits a large transaction. If the caller stops waiting while the parts are prepared or the
+    /// files are sent, the transaction is aborted.
     pub(crate) async fn commit_in_parts(self: &Arc<Self>, intent: Intent) -> SqlResult<Outcome> {
         let Intent { id, writes, spilled, checks, start, lock_owner, who, .. } = intent;
         let limits = self.large.limits();
-        let mut parts =
-            Parts::new(Box::new(SpilledWrites::merged(spilled, writes)), checks, limits);
-        let anchor = Bytes::copy_from_slice(parts.first_key()?);
-        let txn = TxnMeta { id, anchor, commit_start: start.unwrap_or_else(|| self.clock().now()) };
-        let plan = PartsPlan { txn, lock_owner, who, split_bytes: limits.split_bytes };
+        let ingests = intent.may_ingest && intent.bytes >= INGESTED_FILES_MIN * limits.file_bytes;
         let (client, outcome) = oneshot::channel();
-        let state =
-            State { parts, hold: intent.hold, rows: Vec::new(), error: None, client: Some(client) };
         let commit = Arc::new(Commit {
             kv: self.clone(),
             right: intent.right,
             times_off: intent.times_off,
-            state: Mutex::new(state),
+            limits,
+            spilled,
+            writes,
+            checks,
+            state: Mutex::new(State { hold: intent.hold, error: None, client: Some(client) }),
         });
+        let mut reading = commit.reading(ingests);
+        let anchor = Bytes::copy_from_slice(reading.parts.first_key()?);
+        let txn = TxnMeta { id, anchor, commit_start: start.unwrap_or_else(|| self.clock().now()) };
+        let plan = PartsPlan {
+            txn,
+            lock_owner,
+            who,
+            split_bytes: limits.split_bytes,
+            part_keys: limits.part_keys,
+            part_bytes: limits.part_bytes,
+            reserved_bytes_min: ingests.then_some(limits.file_bytes / FILE_SHARE_MIN),
+        };
         // The parts, the seal, the verdict and the resolves.
         intent.counters.consensus_rounds.fetch_add(4, Ordering::Relaxed);
         intent.counters.rpc_rounds.fetch_add(4, Ordering::Relaxed);
-        let machine = InParts { coordinator: PartsCoordinator::new(plan), commit: commit.clone() };
-        let mut driver = Driver::new(self.clone(), machine);
-        runtime::spawn_in_trace(self.left_over.track_future(async move {
-            if let Reached::Answer(outcome) = driver.run().await {
-                commit.answer(outcome);
-                driver.finish().await;
-            }
-        }));
+        runtime::spawn_in_trace(self.left_over.track_future(commit.drive(plan, reading)));
         outcome.await.unwrap_or(Ok(Outcome::Unknown))
     }
 }
@@ -80,6 +104,7 @@ impl KvClient {
 struct InParts {
     coordinator: PartsCoordinator,
     commit: Arc<Commit>,
+    reading: Arc<Mutex<Reading>>,
 }
 
 impl Machine for InParts {
@@ -99,9 +124,15 @@ impl Machine for InParts {
     }
 
     fn serve(&self, task: GatewayTask) -> Option<BoxFuture<'static, GatewayResult>> {
-        let commit = self.commit.clone();
+        let (commit, reading) = (self.commit.clone(), self.reading.clone());
         let result: BoxFuture<'_, SqlResult<GatewayResult>> = match task {
-            GatewayTask::NextPart => Box::pin(async move { commit.next_part() }),
+            GatewayTask::NextPart if self.coordinator.reserves() => {
+                Box::pin(in_background(async move { commit.next_part(&mut reading.lock()) }))
+            }
+            GatewayTask::NextPart => Box::pin(async move { commit.next_part(&mut reading.lock()) }),
+            GatewayTask::PackFile(span) => {
+                Box::pin(in_background(async move { commit.pack_file(&mut reading.lock(), &span) }))
+            }
             GatewayTask::CheckPin { may_renew } => Box::pin(commit.check_pin(may_renew)),
             GatewayTask::ReadClock { above } => Box::pin(commit.read_clock(above)),
             GatewayTask::ReleaseHold => {
@@ -120,17 +151,63 @@ impl Machine for InParts {
 }
 
 impl Commit {
-    fn next_part(&self) -> SqlResult<GatewayResult> {
-        let mut state = self.state.lock();
-        let part = state.parts.next()?;
+    fn sorted_writes(&self) -> Writes {
+        Box::new(SpilledWrites::merged(self.spilled.clone(), self.writes.clone()))
+    }
+
+    /// Begins to read the writes: a file at a time if spans are reserved, or else a part.
+    fn reading(&self, reserves: bool) -> Reading {
+        let Limits { part_keys, part_bytes, file_bytes, .. } = self.limits;
+        let at_a_time =
+            if reserves { (FILE_KEYS_MAX, file_bytes) } else { (part_keys, part_bytes) };
+        let parts = Parts::new(self.sorted_writes(), self.checks.clone(), at_a_time);
+        Reading { parts, files: None, rows: Vec::new() }
+    }
+
+    /// Runs the commit, and once more without reservations if it has lost one (rule I6).
+    async fn drive(self: Arc<Self>, mut plan: PartsPlan, mut reading: Reading) {
+        loop {
+            let coordinator = PartsCoordinator::new(plan.clone());
+            let machine =
+                InParts { coordinator, commit: self.clone(), reading: Arc::new(reading.into()) };
+            let mut driver = Driver::new(self.kv.clone(), machine);
+            let Reached::Answer(outcome) = driver.run().await else { return };
+            let InParts { coordinator, reading: read, .. } = driver.machine();
+            let falls_back = coordinator.falls_back();
+            if let Outcome::Committed(_) = outcome {
+                self.kv.written.add(std::mem::take(&mut read.lock().rows));
+            }
+            if !falls_back {
+                self.answer(outcome);
+                driver.finish().await;
+                return;
+            }
+            driver.finish().await;
+            tracing::info!(txn = %plan.txn.id, "a load was in the way, and commits again in parts");
+            plan.txn.id = TxnId(runtime::random_u128());
+            plan.txn.commit_start = self.kv.clock().now();
+            plan.reserved_bytes_min = None;
+            reading = self.reading(false);
+        }
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.state.lock().client.as_ref().is_some_and(|client| !client.is_closed())
+    }
+
+    fn next_part(&self, reading: &mut Reading) -> SqlResult<GatewayResult> {
+        let part = reading.parts.next()?;
         if part.is_empty() {
-            return Ok(GatewayResult::NoMoreParts(state.parts.take_checks()));
+            return Ok(GatewayResult::NoMoreParts(reading.parts.take_checks()));
         }
-        if state.client.as_ref().is_none_or(oneshot::Sender::is_closed) {
-            return Ok(GatewayResult::Failed);
-        }
-        state.rows.extend(rows_in(&part));
-        Ok(GatewayResult::Part(part))
+        reading.rows.extend(rows_in(&part));
+        Ok(if self.is_awaited() { GatewayResult::Part(part) } else { GatewayResult::Failed })
+    }
+
+    fn pack_file(&self, reading: &mut Reading, span: &KeySpan) -> SqlResult<GatewayResult> {
+        let new = || Files::new(self.sorted_writes(), self.limits.file_bytes);
+        let rows = reading.files.get_or_insert_with(new).pack(span)?;
+        Ok(if self.is_awaited() { GatewayResult::File(rows) } else { GatewayResult::Failed })
     }
 
     async fn check_pin(self: Arc<Self>, may_renew: bool) -> SqlResult<GatewayResult> {
@@ -159,9 +236,6 @@ impl Commit {
 
     fn answer(&self, outcome: Outcome) {
         let mut state = self.state.lock();
-        if let Outcome::Committed(_) = outcome {
-            self.kv.written.add(std::mem::take(&mut state.rows));
-        }
         let answer = state.error.take().map_or(Ok(outcome), Err);
         if let Some(client) = state.client.take() {
             // The client may have stopped waiting.

@@ -8,7 +8,7 @@ use quorate_catalog::IndexId;
 use quorate_catalog::kv::KvTxn as _;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::config::{
-    ATTEMPT_TIMEOUT, LARGE_COMMIT_DEADLINE, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
+    ATTEMPT_TIMEOUT, FILES_AT_ONCE, LARGE_COMMIT_DEADLINE, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
 };
 use quorate_txn::keys::{Bucket, before_columns, table_and_index};
 use quorate_txn::sorted_rows::{self, Rows};
@@ -17,9 +17,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::sender::{Failure, Outgoing};
 use crate::{KvClient, Txn, runtime};
-
-/// The most files that are on their way at a time.
-const FILES_AT_ONCE: usize = 3;
 
 /// The rows that are not sent yet. A file stays within one index, so no other key lies in its span.
 #[derive(Default)]
@@ -165,7 +162,11 @@ async fn ingest(kv: Arc<KvClient>, file: Bytes, begun_at: Timestamp) -> SqlResul
             if inside > 0 && inside < rows.len() {
                 pieces.push(rows.split_off(inside));
             }
-            let request = pb::IngestRequest { rows: rows.clone(), begun_at: begun_at.0 };
+            let request = pb::IngestRequest {
+                rows: rows.clone(),
+                begun_at: begun_at.0,
+                ..Default::default()
+            };
             send(&kv, key.clone(), pb::range_request::Body::Ingest(request)).await
         };
         match attempt.await {

@@ -1,8 +1,9 @@
-//! Large transactions: their limits, and their commit in parts (rules B2 to B4 in
+//! Large transactions: their limits, and their commit in parts (rules B2 to B4 and I6 in
 //! docs/protocol.md). New storage is filled by [`loading`] and [`ahead`] instead.
 
 pub mod ahead;
 mod commit;
+mod files;
 mod ingestion;
 pub mod loading;
 mod parts;
@@ -105,5 +106,7 @@ pub(crate) fn check_spilled(bytes: u64) -> SqlResult<()> {
     }
 }
 
+#[cfg(test)]
+mod reservation_tests;
 #[cfg(test)]
 mod tests;

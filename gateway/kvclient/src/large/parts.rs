@@ -8,15 +8,16 @@ use quorate_proto::pb;
 use quorate_txn::keys::{SYSTEM_TAG, before_columns};
 use quorate_types::error::{SqlError, SqlResult};
 
-use super::Limits;
 use crate::intent::absorb;
 
-type Writes = Box<dyn Iterator<Item = SqlResult<pb::Write>> + Send>;
+pub(super) type Writes = Box<dyn Iterator<Item = SqlResult<pb::Write>> + Send>;
 
 /// The parts of a transaction, and the checks that its writes do not make needless.
 pub(super) struct Parts {
     writes: Peekable<Writes>,
-    limits: Limits,
+    /// The most keys that are read at a time, and the size at which no more are.
+    keys_max: usize,
+    bytes_max: usize,
     key_checks: BTreeMap<Bytes, Vec<pb::ReadCheck>>,
     span_checks: Vec<pb::ReadCheck>,
 }
@@ -28,14 +29,18 @@ fn home(key: &[u8]) -> (Option<&[u8]>, Option<u8>) {
 }
 
 impl Parts {
-    pub fn new(writes: Writes, checks: Vec<pb::ReadCheck>, limits: Limits) -> Self {
+    pub fn new(
+        writes: Writes,
+        checks: Vec<pb::ReadCheck>,
+        (keys_max, bytes_max): (usize, usize),
+    ) -> Self {
         let (of_keys, span_checks): (Vec<_>, _) =
             checks.into_iter().partition(|check| check.end.is_empty());
         let mut key_checks = BTreeMap::<_, Vec<_>>::new();
         for check in of_keys {
             key_checks.entry(check.start.clone()).or_default().push(check);
         }
-        Self { writes: writes.peekable(), limits, key_checks, span_checks }
+        Self { writes: writes.peekable(), keys_max, bytes_max, key_checks, span_checks }
     }
 
     /// The first key of the next part.
@@ -51,13 +56,13 @@ impl Parts {
     pub fn next(&mut self) -> SqlResult<Vec<pb::Write>> {
         let mut part = Vec::<pb::Write>::new();
         let mut bytes = 0;
-        while part.len() < self.limits.part_keys && bytes < self.limits.part_bytes {
+        while part.len() < self.keys_max && bytes < self.bytes_max {
             let belongs = |next: &SqlResult<pb::Write>| match (part.first(), next) {
                 (Some(first), Ok(next)) => home(&first.key) == home(&next.key),
                 _ => true,
             };
             let Some(mut write) = self.writes.next_if(belongs).transpose()? else { break };
-            for check in self.key_checks.remove(&write.key).unwrap_or_default() {
+            for check in self.key_checks.remove(&write.key).into_iter().flatten() {
                 absorb(&mut write, &check);
             }
             bytes += write.key.len() + write.value.len();

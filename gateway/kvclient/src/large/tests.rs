@@ -27,7 +27,7 @@ fn small_limits() -> (Arc<FakeNode>, Arc<KvClient>) {
     (node, kv)
 }
 
-fn count(node: &FakeNode, request: &str) -> usize {
+pub(super) fn count(node: &FakeNode, request: &str) -> usize {
     node.log.lock().iter().filter(|name| **name == request).count()
 }
 

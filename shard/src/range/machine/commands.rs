@@ -8,12 +8,11 @@ use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{OLDEST_FORMAT, Timestamp, pb};
 use quorate_txn::apply::{self, Applied, ApplyError, Mutation, tested};
 use quorate_txn::injected_bugs::{Bug, is_audited};
-use quorate_txn::leader::ingestion::ingested;
 use quorate_txn::state::RecordState;
 
 use super::Machine;
 use super::trust::Trust;
-use crate::engine::{Batch, EngineError, View};
+use crate::engine::{Batch, View};
 use crate::mvcc::{EngineView, apply_mutations};
 use crate::raft::{Effect, Handover, LogEntry};
 use crate::range::merge::apply::TakenOver;
@@ -40,11 +39,11 @@ pub(super) struct Work {
 }
 
 impl Work {
-    fn answer(answer: Answer) -> Self {
+    pub fn answer(answer: Answer) -> Self {
         Self { mutations: Vec::new(), answer, effect: None, change: None, news: false }
     }
 
-    fn error(error: pb::RangeError) -> Self {
+    pub fn error(error: pb::RangeError) -> Self {
         Self::answer(Answer::Error(error))
     }
 }
@@ -77,7 +76,7 @@ impl Machine {
         } else {
             let sum = |piece| self.replica.apply_checksum(piece, entry.index, state);
             let summed = command.checksum.as_ref().map(sum);
-            self.has_summed |= summed.is_some();
+            self.unflushed.note(&command);
             self.replica.commit_spans.note(body);
             let work = self.command(body, entry, state, batch)?;
             Work { answer: summed.unwrap_or(work.answer), ..work }
@@ -144,7 +143,7 @@ impl Machine {
                 self.replica.raise_marks(state);
                 Ok(Work::answer(Answer::ClearSpan(pb::ClearSpanResponse::default())))
             }
-            Command::Ingest(command) => self.ingest(command, state).map_err(|e| e.to_string()),
+            Command::Ingest(command) => self.ingest(command, state),
             Command::RaiseFormat(raise) => self.raise_format(raise, state),
             Command::RegisterNode(register)
                 if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
@@ -181,20 +180,6 @@ impl Machine {
         }
     }
 
-    /// Rule I4. The file is durable before the applied index is, so a replay of earlier entries
-    /// sees it. Only a checksum reads its span, and the flush keeps that from being replayed.
-    fn ingest(
-        &mut self,
-        command: &pb::IngestCommand,
-        state: &mut pb::RangeState,
-    ) -> Result<Work, EngineError> {
-        if std::mem::take(&mut self.has_summed) {
-            self.node().engine.flush()?;
-        }
-        self.replica.apply_ingest(command, state)?;
-        Ok(Work::answer(ingested(Timestamp(command.commit_ts))))
-    }
-
     fn transaction(
         &mut self,
         body: &Command,
@@ -220,6 +205,7 @@ impl Machine {
             floors.absorb(mutation);
             bytes += size_change(mutation);
             self.note_refusal(mutation);
+            self.all_touched |= matches!(mutation, Mutation::ClearReserved { .. });
         }
         state.bytes = u64::try_from(bytes.max(0)).unwrap_or(u64::MAX);
         state.safe_point = floors.safe_point.0;
@@ -398,6 +384,10 @@ fn size_change(mutation: &Mutation) -> i128 {
     match mutation {
         Mutation::PutLatest { key, version } => size(key, &version.value),
         Mutation::PutInterval { key, interval } => -size(key, &interval.value),
+        Mutation::PutLock { lock, .. } => {
+            lock.part.as_ref().map_or(0, |part| part.reserved_bytes.into())
+        }
+        Mutation::ClearReserved { bytes, .. } => -i128::from(*bytes),
         _ => 0,
     }
 }

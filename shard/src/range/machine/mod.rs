@@ -11,6 +11,7 @@
 //! * `refusals` holds every refusal that stands in the range, the unwritten ones included (P5).
 
 mod commands;
+mod ingesting;
 mod kind;
 mod read_set;
 mod stored;
@@ -22,6 +23,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use commands::{Change, command_of};
+use ingesting::Unflushed;
 use kind::is_of_transaction;
 use prost::Message as _;
 use quorate_proto::pb::command::Body as Command;
@@ -65,7 +67,7 @@ impl MachineFactory for Factory {
             touched: BTreeSet::new(),
             listed: 0,
             all_touched: false,
-            has_summed: true,
+            unflushed: Unflushed::unknown(),
             decoded: None,
             trust: Trust::after(state.applied_index),
             done: Vec::new(),
@@ -110,8 +112,7 @@ pub struct Machine {
     trust: Trust,
     /// The unwritten batch has changed keys that `touched` does not list.
     all_touched: bool,
-    /// A checksum of the rows may have been applied since the last ingestion.
-    has_summed: bool,
+    unflushed: Unflushed,
     done: Vec<Done>,
     /// Row locks that the leader of this term has handed over.
     row_locks: Option<(u64, Vec<pb::OwnerRowLocks>)>,

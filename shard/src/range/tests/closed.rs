@@ -128,6 +128,7 @@ async fn a_lock_in_the_way_of_a_closed_moment_is_named() {
     let start = bench.now();
     let request = pb::PrepareRequest {
         is_part: false,
+        reserved_bytes: 0,
         txn: Some(meta(1, "a", start)),
         writes: vec![put("a", start)],
         record: pb::RecordKind::Preparing as i32,

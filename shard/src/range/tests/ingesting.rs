@@ -8,7 +8,7 @@ use super::*;
 fn ingestion(names: &[&str], begun_at: Timestamp) -> Ask {
     let mut rows = Vec::new();
     names.iter().for_each(|name| sorted_rows::push(&mut rows, &key(name), b"loaded"));
-    Ask::Ingest(pb::IngestRequest { rows: rows.into(), begun_at: begun_at.0 })
+    Ask::Ingest(pb::IngestRequest { rows: rows.into(), begun_at: begun_at.0, ..Default::default() })
 }
 
 async fn value_at(bench: &Bench, name: &str, read_ts: Timestamp) -> Option<Bytes> {

@@ -74,6 +74,11 @@ impl Batch {
         Self::default()
     }
 
+    /// An empty batch with room for so many bytes of keys and values.
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self { headers: Vec::new(), data: Vec::with_capacity(bytes) }
+    }
+
     /// Sets a value.
     pub fn put(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
         self.push(Kind::Put, cf, key, value);
@@ -81,9 +86,14 @@ impl Batch {
 
     /// Sets a value, which is encoded straight into the batch.
     pub fn put_message(&mut self, cf: Cf, key: &[u8], value: &impl prost::Message) {
+        self.put_with(cf, key, |out| value.encode(out).expect("a vector has room for any message"));
+    }
+
+    /// Sets the value that `encode` appends.
+    pub fn put_with(&mut self, cf: Cf, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
         self.data.extend_from_slice(key);
         let start = self.data.len();
-        value.encode(&mut self.data).expect("a vector has room for any message");
+        encode(&mut self.data);
         let (first_len, second_len) = (key.len(), self.data.len() - start);
         self.headers.push(Header { kind: Kind::Put, cf, first_len, second_len });
     }

@@ -47,6 +47,17 @@ impl<'a> VersionRef<'a> {
     }
 }
 
+/// Appends what [`Version::encode`] gives for a version whose local time is its commit timestamp.
+pub fn encode_version(commit_ts: Timestamp, value: &[u8], out: &mut Vec<u8>) {
+    out.push(TAG_COMMIT_TS);
+    out.extend_from_slice(&commit_ts.0.to_le_bytes());
+    if !value.is_empty() {
+        out.push(TAG_VALUE);
+        prost::encoding::encode_varint(value.len() as u64, out);
+        out.extend_from_slice(value);
+    }
+}
+
 /// Hands the version to `read`, in place where possible.
 pub(super) fn read_version<T>(
     bytes: &[u8],
@@ -105,6 +116,17 @@ mod tests {
             prop_assert_eq!(seen.commit_ts, decoded.commit_ts);
             prop_assert_eq!(seen.local_ts, decoded.local_ts);
             prop_assert_eq!(seen.value, &decoded.value[..]);
+        }
+
+        #[test]
+        fn a_borrowed_row_is_encoded_like_a_version(
+            commit_ts in (1u64..).prop_map(Timestamp),
+            value in proptest::collection::vec(any::<u8>(), 0..300),
+        ) {
+            let mut encoded = Vec::new();
+            encode_version(commit_ts, &value, &mut encoded);
+            let version = Version { commit_ts, local_ts: commit_ts, value: value.into() };
+            prop_assert_eq!(&encoded[..], &version.encode()[..]);
         }
 
         #[test]

@@ -405,6 +405,9 @@ pub fn apply_mutations(mutations: &[Mutation], format: u32, batch: &mut Batch) {
                 batch.put_message(Cf::Latest, key, &version.to_pb());
             }
             Mutation::RemoveLatest { key } => batch.delete(Cf::Latest, key),
+            Mutation::ClearReserved { span, .. } => {
+                batch.delete_range(Cf::Latest, &span.start, &span.end);
+            }
             Mutation::PutInterval { key, interval } => {
                 let shortened = match mutations.get(place + 1) {
                     Some(Mutation::PutLatest { key: next, version })

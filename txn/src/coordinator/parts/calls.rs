@@ -10,9 +10,11 @@ use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::PartsCoordinator;
+use super::pieces::{Piece, bytes_of};
 use super::preparing::leading;
 use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
 use crate::coordinator::{AbortReason, may_wait};
+use crate::sorted_rows::Rows;
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, CallId, Group, TimerId, repeat_after};
 
@@ -23,13 +25,18 @@ pub(super) enum Work {
     /// Tries once to start a range at a key, and then sends the part. If that fails, the range
     /// splits later by its size.
     Split(Bytes, Vec<pb::Write>),
-    /// Locks writes. The pieces that were cut off them follow.
+    /// Locks a piece. The others follow, the last first.
     Prepare {
-        writes: Vec<pb::Write>,
-        rest: Vec<Vec<pb::Write>>,
+        piece: Piece,
+        rest: Vec<Piece>,
     },
     Seal,
     Check(Vec<pb::ReadCheck>, Timestamp),
+    /// Stores the rows of a reserved span.
+    Ingest(Bytes, Timestamp),
+    /// Finds out whether a waiter has aborted the transaction. Its record may be dropped before the
+    /// last file is stored, and the verdict would then be unknown.
+    Probe,
     Verdict(Verdict),
     Resolve(Bytes, Verdict),
 }
@@ -64,8 +71,8 @@ impl PartsCoordinator {
         let txn = &self.plan.txn;
         self.actions.push(match work {
             Work::Locate(key, writes) => route(vec![key.clone(), writes[0].key.clone()], vec![]),
-            Work::Prepare { writes, .. } => {
-                route(writes.iter().map(|write| write.key.clone()).collect(), Vec::new())
+            Work::Prepare { piece, .. } => {
+                route(piece.writes.iter().map(|write| write.key.clone()).collect(), Vec::new())
             }
             Work::Check(checks, _) => route(Vec::new(), checks.clone()),
             Work::Split(key, _) => {
@@ -75,6 +82,20 @@ impl PartsCoordinator {
             Work::Seal => {
                 let keys = self.first_keys.iter().cloned().collect();
                 send(&txn.anchor, Request::Seal(pb::SealRequest { txn: Some(txn.to_pb()), keys }))
+            }
+            Work::Ingest(rows, commit_ts) => {
+                let first = Rows(rows).next().map(|(key, _)| Bytes::copy_from_slice(key));
+                let request = pb::IngestRequest {
+                    rows: rows.clone(),
+                    begun_at: 0,
+                    txn_id: txn.id.to_bytes(),
+                    commit_ts: commit_ts.0,
+                };
+                send(&first.unwrap_or_default(), Request::Ingest(request))
+            }
+            Work::Probe => {
+                let lookup = pb::LookupRequest { txn: Some(txn.to_pb()), wait_ms: 0, push_to: 0 };
+                send(&txn.anchor, Request::Lookup(lookup))
             }
             Work::Verdict(verdict) => {
                 let verdict = Some(verdict.to_pb());
@@ -101,11 +122,14 @@ impl PartsCoordinator {
                 self.calls.remove(call);
                 self.located(writes, &groups);
             }
-            Some(Work::Prepare { writes, rest }) => {
-                let beyond = writes.split_off(leading(writes, &groups));
-                rest.extend(Some(beyond).filter(|piece| !piece.is_empty()));
-                let writes = writes.clone();
-                self.send_prepare(call, writes);
+            Some(Work::Prepare { piece, rest }) => {
+                let writes = piece.writes.split_off(leading(&piece.writes, &groups));
+                rest.extend((!writes.is_empty()).then_some(Piece { writes, ..*piece }));
+                let request = match piece.reserves {
+                    true => (piece.bounds(), bytes_of(&piece.writes)),
+                    false => (piece.writes.clone(), 0),
+                };
+                self.send_prepare(call, request);
             }
             Some(Work::Check(checks, upto)) if groups.len() == 1 => {
                 let key = checks[0].start.clone();
@@ -121,11 +145,12 @@ impl PartsCoordinator {
                 self.calls.remove(call);
                 groups.into_iter().for_each(|group| self.queue(Work::Check(group.checks, upto)));
             }
-            Some(Work::Split(..) | Work::Seal | Work::Verdict(_) | Work::Resolve(..)) | None => {}
+            Some(_) | None => {}
         }
     }
 
-    fn send_prepare(&mut self, call: CallId, writes: Vec<pb::Write>) {
+    fn send_prepare(&mut self, call: CallId, (writes, reserved_bytes): (Vec<pb::Write>, usize)) {
+        self.has_reserved |= reserved_bytes > 0;
         let key = Bytes::copy_from_slice(&writes[0].key);
         self.first_keys.insert(key.clone());
         let has_record = key == self.plan.txn.anchor;
@@ -138,6 +163,7 @@ impl PartsCoordinator {
             lock_owner: self.plan.lock_owner.map(TxnId::to_bytes).unwrap_or_default(),
             who: self.plan.who.clone(),
             is_part: true,
+            reserved_bytes: reserved_bytes as u64,
         };
         self.actions.push(Action::Send { call, key, body: Request::Prepare(request) });
     }
@@ -150,9 +176,15 @@ impl PartsCoordinator {
         match (work, reply) {
             (Work::Split(_, writes), _) => self.send_part(writes, true),
             (
-                Work::Prepare { rest, .. },
+                Work::Prepare { piece, rest },
                 Reply::Prepare(pb::PrepareResponse { outcome: Some(Prepared::MinCommitTs(ts)) }),
-            ) => self.prepared(Timestamp(ts), rest),
+            ) => {
+                self.prepared(&piece, Timestamp(ts));
+                self.send_pieces(rest);
+            }
+            (Work::Ingest(..), Reply::Ingest(_)) => self.begin(Work::Probe),
+            (Work::Probe, Reply::Lookup(pb::LookupResponse { status: Some(status), .. }))
+                if matches!(status.state, Some(pb::txn_status::State::Preparing(_))) => {}
             (Work::Seal, Reply::Seal(sealed)) => self.sealed(Timestamp(sealed.max_read_ts)),
             (Work::Check(_, commit_ts), Reply::Check(_)) => self.commit_if_checked(commit_ts),
             (
@@ -170,7 +202,16 @@ impl PartsCoordinator {
     fn refused(&mut self, call: CallId, error: pb::RangeError) {
         let Some(open) = self.calls.get_mut(call) else { return };
         match (&open.work, &error.kind) {
-            (Work::Prepare { .. }, Some(Kind::Locked(lock))) => {
+            (Work::Prepare { piece, .. }, Some(Kind::Conflict(_))) if piece.reserves => {
+                self.send_as_parts(call);
+            }
+            // A reservation that was given up has come late, and stands in the way of its parts.
+            (Work::Prepare { .. }, Some(Kind::Invalid(_))) if self.has_reserved => {
+                self.fail(AbortReason::Recovered);
+            }
+            (work @ (Work::Prepare { .. } | Work::Check(..)), Some(Kind::Locked(lock)))
+                if lock.is_reservation || matches!(work, Work::Prepare { .. }) =>
+            {
                 let wait = may_wait(&self.plan.txn, lock);
                 self.actions.push(Action::Clear { call, lock: lock.clone(), wait });
                 open.blocked_by = Some(error);
@@ -179,6 +220,15 @@ impl PartsCoordinator {
             _ if repeat_after(&error).is_some() => self.pause(call),
             (_, Some(Kind::Refused(_))) => self.fail(AbortReason::Recovered),
             _ => self.fail(AbortReason::Error(Box::new(error))),
+        }
+    }
+
+    /// The span of a piece cannot be reserved.
+    fn send_as_parts(&mut self, call: CallId) {
+        if let Some(Call { work: Work::Prepare { piece, mut rest }, .. }) = self.calls.remove(call)
+        {
+            rest.extend(self.plan.parts_of(piece.writes));
+            self.send_pieces(rest);
         }
     }
 

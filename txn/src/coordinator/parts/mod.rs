@@ -4,15 +4,18 @@
 //! 1. The first part creates an *open* record. The others follow, a few at a time.
 //! 2. The seal ends the pushes of readers, and the commit timestamp is chosen above them.
 //! 3. The gateway's catalog pin and clock are checked, and then the reads up to that timestamp.
-//! 4. The verdict is replicated, and the parts are resolved.
+//! 4. The rows of the reserved spans are ingested at that timestamp (I6).
+//! 5. The verdict is replicated, and the parts are resolved.
 //!
 //! # Invariants
-//! * Only the verdict of step 4 commits: a recovery aborts a preparing record (P9). Any earlier
+//! * Only the verdict of step 5 commits: a recovery aborts a preparing record (P9). Any earlier
 //!   failure is therefore a definite abort (P8).
 //! * The gateway keeps its hold until that verdict can no longer be admitted.
 //! * A part is cut at the bounds of ranges, and never joined again.
 
 mod calls;
+mod ingesting;
+mod pieces;
 mod preparing;
 
 use std::collections::BTreeSet;
@@ -22,6 +25,7 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use self::calls::{Call, Work};
+use self::ingesting::Reserved;
 use self::preparing::Load;
 use super::{AbortReason, Outcome};
 use crate::config::{
@@ -43,6 +47,12 @@ pub struct PartsPlan {
     pub who: Option<pb::LockOwner>,
     /// A range is split before the next part when it has got so many bytes.
     pub split_bytes: usize,
+    /// The most keys of a part.
+    pub part_keys: usize,
+    /// A part of this size gets no more keys.
+    pub part_bytes: usize,
+    /// The least size of the new rows for which a span is reserved, if any is (I6).
+    pub reserved_bytes_min: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -52,6 +62,8 @@ enum Phase {
     Pinning,
     Sealing,
     Checking(Timestamp),
+    /// All checks have passed.
+    Ingesting(Timestamp),
     /// The verdict of commit may have arrived.
     Committing,
     /// No verdict of commit was sent.
@@ -72,6 +84,10 @@ pub struct PartsCoordinator {
     load: Load,
     /// The first key of every part that was sent: the keys at which locks may stand.
     first_keys: BTreeSet<Bytes>,
+    reserved: Reserved,
+    /// Whether a reservation was sent, and whether the transaction has lost one.
+    has_reserved: bool,
+    falls_back: bool,
     /// The least timestamp at which all parts may be committed.
     least_commit_ts: Timestamp,
     /// What was read and must not have changed (P9).
@@ -92,6 +108,9 @@ impl PartsCoordinator {
             phase: Phase::Preparing,
             calls: Calls::default(),
             first_keys: BTreeSet::new(),
+            reserved: Reserved::default(),
+            has_reserved: false,
+            falls_back: false,
             least_commit_ts: Timestamp::ZERO,
             checks: Vec::new(),
             outcome: None,
@@ -103,6 +122,17 @@ impl PartsCoordinator {
     /// The transaction.
     pub fn txn(&self) -> &TxnMeta {
         &self.plan.txn
+    }
+
+    /// Whether the transaction tries to reserve spans.
+    pub fn reserves(&self) -> bool {
+        self.plan.reserved_bytes_min.is_some()
+    }
+
+    /// Whether the transaction was aborted because of its reservations. The gateway then keeps its
+    /// hold, and commits the same writes without any, under a new id (P12).
+    pub fn falls_back(&self) -> bool {
+        self.falls_back
     }
 
     /// When the oldest unanswered request was first sent. A wait for a lock does not count. The
@@ -131,8 +161,10 @@ impl PartsCoordinator {
             }
             Input::Timer(TimerId::Deadline | TimerId::GiveUp) => {}
         }
-        if self.phase == Phase::Preparing {
-            self.go_on_preparing();
+        match self.phase {
+            Phase::Preparing => self.go_on_preparing(),
+            Phase::Ingesting(commit_ts) => self.go_on_ingesting(commit_ts),
+            _ => {}
         }
         while let Some(call) = self.calls.turn(PARTS_AT_ONCE) {
             self.begin(call.work);
@@ -149,6 +181,12 @@ impl PartsCoordinator {
 
     fn ask(&mut self, task: GatewayTask) {
         self.actions.push(Action::Gateway(task));
+    }
+
+    fn release_hold(&mut self) {
+        if !self.falls_back {
+            self.ask(GatewayTask::ReleaseHold);
+        }
     }
 
     fn is_undecided(&self) -> bool {
@@ -180,7 +218,14 @@ impl PartsCoordinator {
                 }
                 self.commit_if_checked(commit_ts);
             }
-            (GatewayResult::Failed, _) if self.is_undecided() => self.fail(AbortReason::Recovered),
+            (GatewayResult::File(rows), Phase::Ingesting(commit_ts)) => {
+                self.got_file(rows, commit_ts)
+            }
+            (GatewayResult::Failed, _) if self.is_undecided() => {
+                // Another attempt would fail in the same way.
+                self.has_reserved = false;
+                self.fail(AbortReason::Recovered);
+            }
             _ => {}
         }
     }
@@ -193,8 +238,7 @@ impl PartsCoordinator {
 
     fn commit_if_checked(&mut self, commit_ts: Timestamp) {
         if self.calls.is_empty() {
-            self.phase = Phase::Committing;
-            self.begin(Work::Verdict(Verdict::Committed(commit_ts)));
+            self.phase = Phase::Ingesting(commit_ts);
         }
     }
 
@@ -203,10 +247,15 @@ impl PartsCoordinator {
         self.calls.clear();
         let is_unreachable = reason == AbortReason::Deadline;
         match self.phase {
-            Phase::Preparing | Phase::Pinning | Phase::Sealing | Phase::Checking(_) => {
+            Phase::Preparing
+            | Phase::Pinning
+            | Phase::Sealing
+            | Phase::Checking(_)
+            | Phase::Ingesting(_) => {
                 self.phase = Phase::Aborting;
+                self.falls_back = self.has_reserved && reason == AbortReason::Recovered;
                 self.outcome = Some(Outcome::Aborted(reason));
-                self.ask(GatewayTask::ReleaseHold);
+                self.release_hold();
                 if is_unreachable {
                     self.answer();
                 }
@@ -229,13 +278,14 @@ impl PartsCoordinator {
     /// The verdict that stands at the anchor is known.
     fn decided(&mut self, verdict: Verdict) {
         if self.phase == Phase::Committing {
+            self.falls_back = self.has_reserved && verdict == Verdict::Aborted;
             self.outcome = Some(match verdict {
                 Verdict::Committed(commit_ts) => Outcome::Committed(commit_ts),
                 Verdict::Aborted => Outcome::Aborted(AbortReason::Recovered),
             });
         }
         self.phase = Phase::Resolving(verdict);
-        self.ask(GatewayTask::ReleaseHold);
+        self.release_hold();
         for key in std::mem::take(&mut self.first_keys) {
             self.queue(Work::Resolve(key, verdict));
         }

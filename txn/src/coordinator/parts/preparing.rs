@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, pb};
 
 use super::calls::Work;
+use super::pieces::{Piece, bytes_of};
 use super::{PartsCoordinator, Phase};
 use crate::config::PARTS_AT_ONCE;
 use crate::keys::Bucket;
@@ -85,18 +86,24 @@ impl PartsCoordinator {
             self.load.range_key = Bytes::copy_from_slice(&writes[0].key);
             self.load.range_bytes = 0;
         }
-        let sizes = writes.iter().map(|write| write.key.len() + write.value.len());
-        self.load.range_bytes += sizes.sum::<usize>();
+        self.load.range_bytes += bytes_of(&writes);
         self.load.next = Next::NotAsked;
-        self.begin(Work::Prepare { writes, rest: Vec::new() });
+        self.send_pieces(self.plan.pieces_of(writes));
     }
 
-    /// Some writes have their lock. `rest` are the pieces that were cut off them, the last first.
-    pub(super) fn prepared(&mut self, min_commit_ts: Timestamp, mut rest: Vec<Vec<pb::Write>>) {
+    /// Sends pieces one after the other, beginning with the last.
+    pub(super) fn send_pieces(&mut self, mut rest: Vec<Piece>) {
+        if let Some(piece) = rest.pop() {
+            self.begin(Work::Prepare { piece, rest });
+        }
+    }
+
+    /// A piece has its lock.
+    pub(super) fn prepared(&mut self, piece: &Piece, min_commit_ts: Timestamp) {
         self.least_commit_ts = self.least_commit_ts.max(min_commit_ts);
         self.load.is_open = true;
-        if let Some(writes) = rest.pop() {
-            self.begin(Work::Prepare { writes, rest });
+        if piece.reserves {
+            self.reserved.add(piece.span());
         }
     }
 }

@@ -1,0 +1,69 @@
+//! Cuts the writes that the gateway has read into the requests that lock them.
+
+use quorate_proto::pb;
+
+use super::PartsPlan;
+use crate::keys::{KeySpan, next_key, table_and_index};
+
+/// Ascending writes that get one lock, unless the bound of a range cuts them.
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub writes: Vec<pb::Write>,
+    /// The lock only reserves the span, and the rows follow as a file (rule I6).
+    pub reserves: bool,
+}
+
+pub(super) fn bytes_of(writes: &[pb::Write]) -> usize {
+    writes.iter().map(|write| write.key.len() + write.value.len()).sum()
+}
+
+impl Piece {
+    pub fn span(&self) -> KeySpan {
+        let last = &self.writes[self.writes.len() - 1];
+        KeySpan::new(bytes::Bytes::copy_from_slice(&self.writes[0].key), next_key(&last.key))
+    }
+
+    /// The first and the last key, which stand for all writes of a reservation. They carry the
+    /// earliest read, which must not be below the safe point (rule S1).
+    pub fn bounds(&self) -> Vec<pb::Write> {
+        let reads = self.writes.iter().map(|write| write.read_at).filter(|read_at| *read_at > 0);
+        let read_at = reads.min().unwrap_or_default();
+        let bound = |write: &pb::Write| pb::Write {
+            key: write.key.clone(),
+            read_at,
+            must_be_absent: true,
+            ..pb::Write::default()
+        };
+        self.writes.first().into_iter().chain(self.writes[1..].last()).map(bound).collect()
+    }
+}
+
+impl PartsPlan {
+    /// The pieces of some writes of one index, the last first.
+    pub(super) fn pieces_of(&self, writes: Vec<pb::Write>) -> Vec<Piece> {
+        let is_worth_a_file = self.reserved_bytes_min.is_some_and(|min| bytes_of(&writes) >= min)
+            && table_and_index(&writes[0].key).is_some()
+            && writes.iter().all(|write| !write.delete);
+        if is_worth_a_file { vec![Piece { writes, reserves: true }] } else { self.parts_of(writes) }
+    }
+
+    /// Like [`Self::pieces_of`], without a reservation.
+    pub(super) fn parts_of(&self, writes: Vec<pb::Write>) -> Vec<Piece> {
+        let (mut pieces, mut bytes) = (Vec::<Piece>::new(), 0);
+        for write in writes {
+            let size = write.key.len() + write.value.len();
+            match pieces.last_mut() {
+                Some(part) if part.writes.len() < self.part_keys && bytes < self.part_bytes => {
+                    bytes += size;
+                    part.writes.push(write);
+                }
+                _ => {
+                    bytes = size;
+                    pieces.push(Piece { writes: vec![write], reserves: false });
+                }
+            }
+        }
+        pieces.reverse();
+        pieces
+    }
+}
