@@ -88,6 +88,7 @@ features! {
     DisabledConstraints = 24, "disabled foreign keys, and triggers disabled for one partition";
     Receipts = 24, "receipts of forwarded statements";
     Ingestion = 25, "log entries whose rows are ingested as sorted files";
+    Narrowing = 26, "scans that drop the columns which an index build does not need";
     Reservations = 26, "transactions whose rows are ingested as sorted files";
 }
 

@@ -76,12 +76,13 @@ pub fn in_background<T: Send + 'static, F: Future<Output = SqlResult<T>> + Send 
 ) -> impl Future<Output = SqlResult<T>> + Send + use<T, F> {
     let (mut sender, result) = tokio::sync::oneshot::channel();
     let task = async move {
-        tokio::select! {
+        let done = tokio::select! {
             biased;
-            () = sender.closed() => {}
-            // The caller may have stopped waiting.
-            done = work => _ = sender.send(done),
-        }
+            () = sender.closed() => return,
+            done = work => done,
+        };
+        // The caller may have stopped waiting.
+        let _ = sender.send(done);
     };
     let (runtime, task) = (tokio::runtime::Handle::current(), Box::pin(task));
     let started = if runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::CurrentThread {

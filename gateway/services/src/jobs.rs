@@ -103,6 +103,14 @@ pub async fn unless_canceled<T>(
     }
 }
 
+/// Makes work for another thread part of the current job, if there is one.
+pub(crate) fn carried<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    match CURRENT.try_with(Arc::clone) {
+        Ok(job) => futures::future::Either::Left(CURRENT.scope(job, work)),
+        Err(_) => futures::future::Either::Right(work),
+    }
+}
+
 fn canceled() -> SqlError {
     SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to CANCEL JOB")
 }

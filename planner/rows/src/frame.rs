@@ -16,6 +16,7 @@ use quorate_types::{PgType, order, watchdog};
 use crate::ops::keys::KeySet;
 use crate::ops::reads::Found;
 use crate::ops::with::Shared;
+use crate::write::row_ids::RowIds;
 use crate::{Arena, Run};
 
 /// Rows after which an execution lets other tasks run.
@@ -50,6 +51,8 @@ pub struct Frame {
     pub(crate) shared: Vec<Shared>,
     /// The rows that the caller has supplied.
     pub(crate) input: RowBuffer,
+    /// The ids for those rows, if the caller has reserved some.
+    pub(crate) row_ids: Option<RowIds>,
     /// What was read ahead for the next execution of some scans, and for which keys.
     pub(crate) ahead: BTreeMap<usize, (KeySet, Found)>,
     /// The scans among them that have needed more.
@@ -131,7 +134,7 @@ impl Frame {
 
     /// Drops what an instance must not hold while it waits for its next execution.
     pub(crate) fn release(&mut self) {
-        (self.run, self.account) = (None, None);
+        (self.run, self.account, self.row_ids) = (None, None, None);
         self.input.clear();
         self.ahead.clear();
         self.missed.clear();

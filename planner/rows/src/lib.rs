@@ -32,7 +32,7 @@ pub mod write;
 pub use arena::Arena;
 pub use demands::Demands;
 pub use detached::{Detached, Formula, Scalar};
-pub use executable::{Executable, Execution, Rows, supervised};
+pub use executable::{Encoded, Encoder, Executable, Execution, Rows, supervised};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};
 pub use host::{
     Engine, Firing, Nesting, Placement, Pushed, Reply, Returned, Run, Session, Transition,

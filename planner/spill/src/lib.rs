@@ -120,7 +120,11 @@ impl Spill {
     /// The keys from `start` up to `end`, which is exclusive, with their records. Runs that are
     /// added later are not seen.
     pub fn entries(&self, start: &[u8], end: Option<&[u8]>, reverse: bool) -> Entries {
-        Entries::new(self.runs.iter().map(|(_, run)| run), start, end, reverse)
+        Entries::new(self.runs(), start, end, reverse)
+    }
+
+    fn runs(&self) -> impl Iterator<Item = &Arc<Run>> {
+        self.runs.iter().map(|(_, run)| run)
     }
 }
 

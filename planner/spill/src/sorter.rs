@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::error::SqlResult;
 
-use crate::{RunWriter, Spill};
+use crate::{Entries, RunWriter, Spill};
 
 /// A row in memory.
 #[derive(Debug, Clone, Copy)]
@@ -33,12 +33,20 @@ pub struct Sorter {
     data: Vec<u8>,
     places: Vec<Place>,
     spill: Spill,
+    /// The files of other sorters.
+    absorbed: Vec<Spill>,
 }
 
 impl Sorter {
     /// A sorter that spills when its rows take so many bytes.
     pub fn new(memory_max: usize) -> Self {
-        Self { memory_max, data: Vec::new(), places: Vec::new(), spill: Spill::default() }
+        Self {
+            memory_max,
+            data: Vec::new(),
+            places: Vec::new(),
+            spill: Spill::default(),
+            absorbed: Vec::new(),
+        }
     }
 
     /// Adds a key, and a record in pieces. Each is shorter than 4 GiB.
@@ -70,7 +78,24 @@ impl Sorter {
         });
     }
 
-    fn write_run(&mut self) -> SqlResult<()> {
+    /// Takes the keys of another sorter. Their records come after those of this one.
+    ///
+    /// # Errors
+    /// `53100` or `58030` if the disk fails.
+    pub fn absorb(&mut self, mut other: Self) -> SqlResult<()> {
+        other.write_run()?;
+        self.absorbed.extend([other.spill].into_iter().chain(other.absorbed));
+        Ok(())
+    }
+
+    /// Sorts the keys that are in memory, and moves them to a file.
+    ///
+    /// # Errors
+    /// `53100` or `58030` if the disk fails.
+    pub fn write_run(&mut self) -> SqlResult<()> {
+        if self.places.is_empty() {
+            return Ok(());
+        }
         self.sort();
         let data = &self.data;
         let mut run = RunWriter::new(self.places.len())?;
@@ -91,11 +116,10 @@ impl Sorter {
     /// # Errors
     /// `53100` or `58030` if the disk fails.
     pub fn finish(mut self) -> SqlResult<Sorted> {
-        if !self.spill.is_empty() {
-            if !self.places.is_empty() {
-                self.write_run()?;
-            }
-            return Ok(Box::new(self.spill.entries(&[], None, false)));
+        if !self.spill.is_empty() || !self.absorbed.is_empty() {
+            self.write_run()?;
+            let runs = [&self.spill].into_iter().chain(&self.absorbed).flat_map(Spill::runs);
+            return Ok(Box::new(Entries::new(runs, &[], None, false)));
         }
         self.sort();
         let data = Bytes::from(self.data);

@@ -1,12 +1,14 @@
 //! `COPY`: conversion between files and rows.
 //!
-//! * [`records`]: bytes to records of fields, in text and CSV.
+//! * [`records`]: bytes to records, in text and CSV, and [`fields`]: records to fields.
 //! * [`binary`]: bytes to records in the binary format.
 //! * [`write`](mod@write): rows to bytes.
-//! * [`rows`]: fields to rows of a table.
+//! * [`chunks`]: records to chunks, and [`rows`]: chunks to rows of a table.
 //! * `plan`: the query that `COPY TO` reads, and the writes of `COPY FROM`.
 
 pub mod binary;
+pub mod chunks;
+pub mod fields;
 pub mod plan;
 pub mod records;
 pub mod rows;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_bind::tree::OutColumn;
+use quorate_bind::tree::{Body, Calls, OutColumn};
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
@@ -11,8 +11,7 @@ use quorate_commands::copy::{Copy, Of};
 use quorate_functions::cast::keeps_value;
 use quorate_rows::eval::cast;
 use quorate_rows::guard::guarded;
-use quorate_rows::write::Events;
-use quorate_rows::{Demands, Executable, RowBuffer, Run};
+use quorate_rows::{Demands, Executable, RowBuffer};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, PgType, style};
 
@@ -56,6 +55,8 @@ pub struct CopyIn {
     options: CopyOptions,
     /// The privileges to execute the functions of the table's expressions and of the condition.
     calls: Vec<Need>,
+    /// A default or the condition has an effect, such as a draw from a sequence.
+    is_volatile: bool,
 }
 
 impl Planner {
@@ -77,14 +78,16 @@ impl Planner {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
             let (bound, columns) = binder.copy_from(table, columns, copy.condition.as_deref())?;
             let calls = Vec::from_iter(bound.needs.iter().filter(|need| need.is_call()).cloned());
+            let is_volatile =
+                !matches!(&bound.body, Body::Modify(modify) if !modify.source.is_volatile());
             let insert = Executable::new(self.planning(catalog, settings).plan(bound)?)?;
-            Ok::<_, SqlError>((insert, columns, calls))
+            Ok::<_, SqlError>((insert, columns, calls, is_volatile))
         };
-        let (insert, columns, calls) = style::with(settings.style, || guarded(plan))??;
+        let (insert, columns, calls, is_volatile) = style::with(settings.style, || guarded(plan))??;
         let columns =
             columns.into_iter().map(|column| (column.name, column.ty.without_modifier())).collect();
         let options = copy.options.clone();
-        Ok(CopyIn { table: Arc::clone(table), insert, columns, options, calls })
+        Ok(CopyIn { table: Arc::clone(table), insert, columns, options, calls, is_volatile })
     }
 }
 
@@ -130,15 +133,19 @@ impl CopyIn {
         &self.options
     }
 
-    /// Makes rows of the bytes of the file.
-    ///
-    /// # Errors
-    /// A column that cannot be read.
-    pub fn rows(&self, style: FormatSettings) -> SqlResult<RowMaker> {
-        RowMaker::new(self.table.name.local(), self.columns.clone(), &self.options, style)
+    /// Makes rows of the chunks of the file.
+    pub fn rows(&self, style: FormatSettings) -> RowMaker {
+        let table = self.table.name.local().to_owned();
+        RowMaker { table, columns: self.columns.clone(), options: self.options.clone(), style }
     }
 
-    /// The rows of a query with these columns, in the types that [`Self::write`] takes.
+    /// Whether a row is encoded in the same way before and after the earlier rows are written.
+    pub fn has_independent_rows(&self) -> bool {
+        let Calls { has_routines, may_write, configures } = self.insert.planned().calls;
+        !(self.is_volatile || has_routines || may_write || configures)
+    }
+
+    /// The rows of a query with these columns, in the types that [`Self::executable`] takes.
     ///
     /// # Errors
     /// A value that cannot be converted.
@@ -154,15 +161,5 @@ impl CopyIn {
             converted.push(values.collect::<SqlResult<Vec<_>>>()?);
         }
         Ok(converted)
-    }
-
-    /// Writes rows and returns their number. The caller settles `events` after its last rows.
-    ///
-    /// # Errors
-    /// A constraint is violated.
-    pub async fn write(&self, rows: RowBuffer, run: Run, events: &mut Events) -> SqlResult<usize> {
-        let (count, more) = self.insert.insert(run, rows).await?;
-        events.append(more);
-        Ok(usize::try_from(count).unwrap_or(usize::MAX))
     }
 }

@@ -1,11 +1,12 @@
-//! From the bytes of a file to records of fields, in text and CSV.
+//! From the bytes of a file to records, in text and CSV.
 //!
 //! Bytes come in pieces of any size. They are brought to UTF-8 first (a byte-order mark overrides
-//! the statement's encoding), cut into records, and records into fields.
+//! the statement's encoding), and then cut into records.
 
 use std::borrow::Cow;
 
 use encoding_rs::{Decoder, DecoderResult};
+use memchr::{memchr_iter, memchr2, memchr3};
 use quorate_commands::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_types::encodings::TextEncoding;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -14,9 +15,6 @@ use super::bad_copy;
 
 /// The largest record. A larger one means that the file is not in the stated format.
 const RECORD_BYTES_MAX: usize = 256 << 20;
-
-/// The fields of a record; `None` is NULL.
-pub type Record = Vec<Option<String>>;
 
 /// What ends a line of the file: the first line shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,7 +135,7 @@ impl Records {
     ///
     /// # Errors
     /// `22P04` for a malformed record, `22021` for bytes that are no text.
-    pub fn next(&mut self, last: bool) -> SqlResult<Option<Record>> {
+    pub fn next(&mut self, last: bool) -> SqlResult<Option<&[u8]>> {
         while !self.ended {
             let Some((end, next)) = self.find_end(last && self.broken.is_none())? else {
                 return self.broken.clone().map_or(Ok(None), Err);
@@ -146,36 +144,41 @@ impl Records {
             let line = self.lines + 1;
             self.lines += self.newlines(from, end) + 1;
             (self.from, self.at, self.line) = (next, next, line);
-            let bytes = &self.text[from..end];
-            if bytes == b"\\." {
+            if &self.text[from..end] == b"\\." {
                 self.ended = true;
                 return Ok(None);
             }
-            let record = match self.options.format {
-                FileFormat::Csv => self.csv(bytes)?,
-                _ => self.escaped(bytes)?,
-            };
             if std::mem::take(&mut self.has_header) && self.options.header == Header::Line {
                 continue;
             }
-            return Ok(Some(record));
+            return Ok(Some(&self.text[from..end]));
         }
         Ok(None)
     }
 
     fn newlines(&self, from: usize, end: usize) -> u64 {
-        let ends = |byte: &&u8| match self.line_end {
-            Some(LineEnd::Return) => **byte == b'\r',
-            _ => **byte == b'\n',
+        let ends_line = if self.line_end == Some(LineEnd::Return) { b'\r' } else { b'\n' };
+        memchr_iter(ends_line, &self.text[from..end]).count() as u64
+    }
+
+    /// Moves to the next byte that may end the record or change the meaning of another one.
+    fn skip_plain_bytes(&mut self, csv: bool) -> Option<u8> {
+        let CopyOptions { quote, escape, .. } = self.options;
+        let rest = self.text.get(self.at..)?;
+        let found = match csv {
+            true if self.in_quotes => memchr2(quote, escape, rest),
+            true => memchr3(quote, b'\n', b'\r', rest),
+            false => memchr3(b'\\', b'\n', b'\r', rest),
         };
-        self.text[from..end].iter().filter(ends).count() as u64
+        self.at += found.unwrap_or(rest.len());
+        self.text.get(self.at).copied()
     }
 
     /// Where the next record ends, and where the one after it begins.
     fn find_end(&mut self, last: bool) -> SqlResult<Option<(usize, usize)>> {
         let csv = self.options.format == FileFormat::Csv;
         let CopyOptions { quote, escape, .. } = self.options;
-        while let Some(byte) = self.text.get(self.at).copied() {
+        while let Some(byte) = self.skip_plain_bytes(csv) {
             let following = self.text.get(self.at + 1).copied();
             if csv {
                 if self.in_quotes && byte == escape && escape != quote {
@@ -231,123 +234,4 @@ impl Records {
         };
         bad_copy(format!("{which} {what} found in data")).with_hint(hint)
     }
-
-    /// The fields of a line of CSV.
-    fn csv(&self, line: &[u8]) -> SqlResult<Record> {
-        let CopyOptions { delimiter, quote, escape, ref null, .. } = self.options;
-        let mut fields = Vec::new();
-        let mut field = Vec::new();
-        let mut quoted = false;
-        let mut inside = false;
-        let mut bytes = line.iter().copied().peekable();
-        loop {
-            let byte = bytes.next();
-            match byte {
-                Some(byte) if inside => {
-                    let next = bytes.peek().copied();
-                    if byte == escape && next.is_some_and(|next| next == quote || next == escape) {
-                        field.extend(bytes.next());
-                    } else if byte == quote {
-                        inside = false;
-                    } else {
-                        field.push(byte);
-                    }
-                }
-                Some(byte) if byte == quote => (inside, quoted) = (true, true),
-                Some(byte) if byte != delimiter => field.push(byte),
-                ended => {
-                    let is_null = !quoted && field == null.as_bytes();
-                    let text = utf8(std::mem::take(&mut field))?;
-                    fields.push((!is_null).then_some(text));
-                    quoted = false;
-                    if ended.is_none() {
-                        return Ok(fields);
-                    }
-                }
-            }
-        }
-    }
-
-    /// The fields of a line of text with backslashes.
-    fn escaped(&self, line: &[u8]) -> SqlResult<Record> {
-        let mut fields = Vec::new();
-        let mut rest = line;
-        loop {
-            let mut at = 0;
-            while at < rest.len() && rest[at] != self.options.delimiter {
-                if rest[at..].starts_with(b"\\.") {
-                    return Err(bad_copy("end-of-copy marker is not alone on its line"));
-                }
-                at += if rest[at] == b'\\' { 2 } else { 1 };
-            }
-            let end = at.min(rest.len());
-            let raw = &rest[..end];
-            fields.push(match raw == self.options.null.as_bytes() {
-                true => None,
-                false => Some(utf8(unescaped(raw))?),
-            });
-            match rest.get(end + 1..) {
-                Some(after) if end < rest.len() => rest = after,
-                _ => return Ok(fields),
-            }
-        }
-    }
-}
-
-fn utf8(bytes: Vec<u8>) -> SqlResult<String> {
-    // Escapes by number may make bytes that are no text.
-    String::from_utf8(bytes).map_err(|_| {
-        let message = "invalid byte sequence for encoding \"UTF8\"";
-        SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
-    })
-}
-
-type Bytes<'a> = std::iter::Peekable<std::iter::Copied<std::slice::Iter<'a, u8>>>;
-
-fn is_hex(bytes: &Bytes<'_>) -> bool {
-    bytes.clone().next().is_some_and(|byte| byte.is_ascii_hexdigit())
-}
-
-/// A byte by its number, of which the first digits are known.
-fn digits(bytes: &mut Bytes<'_>, first: u32, base: u32, most: usize) -> u8 {
-    let mut value = first;
-    for _ in 0..most {
-        let Some(digit) = bytes.peek().and_then(|byte| (*byte as char).to_digit(base)) else {
-            break;
-        };
-        value = value * base + digit;
-        bytes.next();
-    }
-    (value & 0xFF) as u8
-}
-
-/// A field without its backslashes.
-fn unescaped(raw: &[u8]) -> Vec<u8> {
-    if !raw.contains(&b'\\') {
-        return raw.to_vec();
-    }
-    let mut out = Vec::with_capacity(raw.len());
-    let mut bytes = raw.iter().copied().peekable();
-    while let Some(byte) = bytes.next() {
-        if byte != b'\\' {
-            out.push(byte);
-            continue;
-        }
-        let Some(sign) = bytes.next() else {
-            out.push(byte);
-            break;
-        };
-        out.push(match sign {
-            b'b' => 0x08,
-            b'f' => 0x0C,
-            b'n' => b'\n',
-            b'r' => b'\r',
-            b't' => b'\t',
-            b'v' => 0x0B,
-            b'0'..=b'7' => digits(&mut bytes, u32::from(sign - b'0'), 8, 2),
-            b'x' if is_hex(&bytes) => digits(&mut bytes, 0, 16, 2),
-            other => other,
-        });
-    }
-    out
 }

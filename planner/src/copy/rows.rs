@@ -1,126 +1,89 @@
-//! Fields of a file to rows of a table.
+//! Turns the records of a file into rows of a table.
 
-use quorate_commands::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_commands::copy::options::CopyOptions;
 use quorate_rows::RowBuffer;
 use quorate_types::cell::parse_value;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::{Format, FormatSettings, PgType, style};
 
-use super::binary::BinaryRecords;
-use super::records::Records;
-use super::{bad_copy, binary, records};
+use super::chunks::Chunk;
+use super::{bad_copy, binary, fields};
 
-/// Rows that are written together at most.
-const ROWS_MAX: usize = 4_096;
-/// Bytes of a batch, about.
-const BATCH_BYTES: usize = 2 << 20;
 /// Letters of a value that an error shows.
 const SHOWN_MAX: usize = 100;
 
-enum Source {
-    Text(Box<Records>),
-    Binary(BinaryRecords, u64),
+/// Makes rows of the chunks of a file, on any thread.
+pub struct RowMaker {
+    pub(super) table: String,
+    pub(super) columns: Vec<(String, PgType)>,
+    pub(super) options: CopyOptions,
+    /// The values are read as the session reads them.
+    pub(super) style: FormatSettings,
 }
 
-/// Makes rows of the bytes of a file.
-pub struct RowMaker {
-    table: String,
-    columns: Vec<(String, PgType)>,
-    options: CopyOptions,
-    style: FormatSettings,
-    source: Source,
-    rows: RowBuffer,
-    bytes: usize,
-    /// The range of lines that this batch's rows come from.
-    lines: (u64, u64),
-    names_checked: bool,
-    /// Rows that were left out.
-    pub skipped: u64,
+/// What has become of the lines of a chunk.
+#[derive(Debug, Default)]
+pub struct Lines {
+    /// The first and the last one that has given a row.
+    first: u64,
+    last: u64,
+    /// The number of rows.
+    pub rows: usize,
+    /// The number of rows that were left out because of an error.
+    pub skipped: usize,
 }
 
 impl RowMaker {
-    /// Makes rows with these columns, their values read as the session does.
-    ///
-    /// # Errors
-    /// A column that cannot be read.
-    pub fn new(
-        table: &str,
-        columns: Vec<(String, PgType)>,
-        options: &CopyOptions,
-        style: FormatSettings,
-    ) -> SqlResult<Self> {
-        let source = match options.format {
-            FileFormat::Binary => Source::Binary(BinaryRecords::default(), 0),
-            _ => Source::Text(Box::new(Records::new(options))),
-        };
-
-        Ok(Self {
-            table: table.to_owned(),
-
-            columns,
-            options: options.clone(),
-            style,
-            source,
-            rows: RowBuffer::default(),
-            bytes: 0,
-            lines: (0, 0),
-            names_checked: options.header != Header::Match,
-            skipped: 0,
-        })
-    }
-
-    /// Takes more bytes; `last`: there are no more.
-    ///
-    /// # Errors
-    /// Bytes that are no text.
-    pub fn push(&mut self, bytes: &[u8], last: bool) -> SqlResult<()> {
-        match &mut self.source {
-            Source::Text(records) => records.push(bytes, last),
-            Source::Binary(records, _) => {
-                records.push(bytes);
-                Ok(())
-            }
-        }
-    }
-
-    /// Rows, as soon as there are enough for a batch. `last`: nothing more will be pushed.
+    /// The rows of a chunk.
     ///
     /// # Errors
     /// What is wrong with a line, which the context names.
-    pub fn next(&mut self, last: bool) -> SqlResult<Option<RowBuffer>> {
-        loop {
-            let (found, line) = match &mut self.source {
-                Source::Text(records) => {
-                    let record = records.next(last);
-                    (record.map(|record| record.map(Fields::Text)), records.line())
+    pub fn rows(&self, chunk: Chunk) -> SqlResult<(RowBuffer, Lines)> {
+        let (mut rows, mut lines) = (RowBuffer::default(), Lines::default());
+        let mut values = Vec::with_capacity(self.columns.len());
+        let mut add = |fields: &Fields<'_>, line| {
+            self.check_width(fields, line)?;
+            match self.values(fields, line, &mut values) {
+                Err(_) if self.options.skips_errors => lines.skipped += 1,
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    lines.first = if rows.is_empty() { line } else { lines.first };
+                    (lines.last, lines.rows) = (line, lines.rows + 1);
+                    rows.push(values.drain(..));
                 }
-                Source::Binary(records, line) => {
-                    *line += 1;
-                    (records.next(last).map(|record| record.map(Fields::Binary)), *line)
-                }
-            };
-            let found = found.map_err(|error| error.in_context(self.context(line, None)))?;
-            let Some(fields) = found else {
-                if let Source::Binary(_, line) = &mut self.source {
-                    *line -= 1;
-                }
-                return Ok((last && !self.rows.is_empty()).then(|| self.finish()));
-            };
-            if !std::mem::replace(&mut self.names_checked, true) {
-                self.check_names(&fields).map_err(|e| e.in_context(self.context(line, None)))?;
-                continue;
             }
-            self.add(fields, line)?;
-            if self.rows.len() >= ROWS_MAX || self.bytes >= BATCH_BYTES {
-                return Ok(Some(self.finish()));
-            }
+            Ok(())
+        };
+        style::with(self.style, || self.each_record(&chunk, &mut add))?;
+        match chunk.error {
+            Some((error, line)) => Err(error.in_context(self.context(line, None))),
+            None => Ok((rows, lines)),
         }
     }
 
-    /// Describes the lines that the last batch came from.
-    pub fn of_lines(&self) -> String {
-        let (first, last) = self.lines;
+    fn each_record(
+        &self,
+        chunk: &Chunk,
+        add: &mut dyn FnMut(&Fields<'_>, u64) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let text = std::str::from_utf8(&chunk.text);
+        let text = text.map_err(|_| SqlError::internal("the decoded file is no text"))?;
+        let (mut record, mut start) = (Vec::new(), 0);
+        for (place, &(end, line)) in chunk.lines.iter().enumerate() {
+            let in_line = |error: SqlError| error.in_context(self.context(line, None));
+            fields::split(&text[start..end], &self.options, &mut record).map_err(in_line)?;
+            start = end;
+            match chunk.has_names && place == 0 {
+                true => self.check_names(&record).map_err(in_line)?,
+                false => add(&Fields::Text(&record), line)?,
+            }
+        }
+        chunk.binary.iter().try_for_each(|(record, line)| add(&Fields::Binary(record), *line))
+    }
+
+    /// Describes the lines that some rows came from.
+    pub fn of_lines(&self, Lines { first, last, .. }: &Lines) -> String {
         format!("COPY {}, lines {first} to {last}", self.table)
     }
 
@@ -138,8 +101,7 @@ impl RowMaker {
     }
 
     /// `HEADER MATCH`
-    fn check_names(&self, fields: &Fields) -> SqlResult<()> {
-        let Fields::Text(names) = fields else { return Ok(()) };
+    fn check_names(&self, names: &fields::Record<'_>) -> SqlResult<()> {
         if names.len() != self.columns.len() {
             let got = names.len();
             let expected = self.columns.len();
@@ -148,7 +110,7 @@ impl RowMaker {
             )));
         }
         for (i, (name, (column, _))) in names.iter().zip(&self.columns).enumerate() {
-            if name.as_ref() != Some(column) {
+            if name.as_deref() != Some(column) {
                 let got = name.as_ref().map_or("null value".into(), |name| format!("\"{name}\""));
                 let place = format!("column name mismatch in header line field {}", i + 1);
                 return Err(bad_copy(format!("{place}: got {got}, expected \"{column}\"")));
@@ -157,7 +119,7 @@ impl RowMaker {
         Ok(())
     }
 
-    fn add(&mut self, fields: Fields, line: u64) -> SqlResult<()> {
+    fn check_width(&self, fields: &Fields<'_>, line: u64) -> SqlResult<()> {
         let given = fields.len();
         let wanted = self.columns.len();
         if matches!(fields, Fields::Binary(_)) && given != wanted {
@@ -176,24 +138,16 @@ impl RowMaker {
         if let Some((column, _)) = self.columns.get(given) {
             return wrong(format!("missing data for column \"{column}\""));
         }
-        let values = style::with(self.style, || self.values(&fields, line));
-        let values = match values {
-            Err(_) if self.options.skips_errors => {
-                self.skipped += 1;
-                return Ok(());
-            }
-            values => values?,
-        };
-        if self.rows.is_empty() {
-            self.lines.0 = line;
-        }
-        self.lines.1 = line;
-        self.rows.push(values);
-        self.bytes += fields.bytes();
         Ok(())
     }
 
-    fn values(&self, fields: &Fields, line: u64) -> SqlResult<Vec<Datum<'static>>> {
+    /// Replaces `values` by those of a record.
+    fn values(
+        &self,
+        fields: &Fields<'_>,
+        line: u64,
+        values: &mut Vec<Datum<'static>>,
+    ) -> SqlResult<()> {
         let value = |(i, (name, ty)): (usize, &(String, PgType))| {
             let (bytes, shown, format) = match fields {
                 Fields::Text(fields) => {
@@ -220,12 +174,11 @@ impl RowMaker {
                 error.in_context(self.context(line, Some((name, shown))))
             })
         };
-        self.columns.iter().enumerate().map(value).collect()
-    }
-
-    fn finish(&mut self) -> RowBuffer {
-        self.bytes = 0;
-        std::mem::take(&mut self.rows)
+        values.clear();
+        for column in self.columns.iter().enumerate() {
+            values.push(value(column)?);
+        }
+        Ok(())
     }
 }
 
@@ -249,12 +202,12 @@ fn is_local_number(text: &str) -> bool {
     text.trim().contains(marks) && text.replace(marks, "").replace('.', "").parse::<i128>().is_ok()
 }
 
-enum Fields {
-    Text(records::Record),
-    Binary(binary::Record),
+enum Fields<'a> {
+    Text(&'a fields::Record<'a>),
+    Binary(&'a binary::Record),
 }
 
-impl Fields {
+impl Fields<'_> {
     fn len(&self) -> usize {
         match self {
             Self::Text(fields) => fields.len(),
@@ -270,13 +223,6 @@ impl Fields {
         match line.chars().count() > SHOWN_MAX {
             true => line.chars().take(SHOWN_MAX).chain("...".chars()).collect(),
             false => line,
-        }
-    }
-
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Text(fields) => fields.iter().flatten().map(String::len).sum(),
-            Self::Binary(fields) => fields.iter().flatten().map(Vec::len).sum(),
         }
     }
 }

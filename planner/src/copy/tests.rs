@@ -6,7 +6,10 @@ use quorate_types::encodings::TextEncoding;
 use quorate_types::error::SqlResult;
 
 use super::binary::BinaryRecords;
-use super::records::{Record, Records};
+use super::fields::split;
+use super::records::Records;
+
+type Record = Vec<Option<String>>;
 
 fn options(given: &[(&str, &str)]) -> CopyOptions {
     let mut options = Unsettled::default();
@@ -20,15 +23,13 @@ fn options(given: &[(&str, &str)]) -> CopyOptions {
 fn read(bytes: &[u8], options: &CopyOptions, piece: usize) -> SqlResult<Vec<Record>> {
     let mut records = Records::new(options);
     let mut found = Vec::new();
-    for piece in bytes.chunks(piece) {
-        records.push(piece, false)?;
-        while let Some(record) = records.next(false)? {
-            found.push(record);
+    for (piece, last) in bytes.chunks(piece).map(|piece| (piece, false)).chain([(&[][..], true)]) {
+        records.push(piece, last)?;
+        while let Some(line) = records.next(last)? {
+            let mut fields = Vec::new();
+            split(std::str::from_utf8(line).expect("decoded text"), options, &mut fields)?;
+            found.push(fields.into_iter().map(|field| field.map(String::from)).collect());
         }
-    }
-    records.push(&[], true)?;
-    while let Some(record) = records.next(true)? {
-        found.push(record);
     }
     Ok(found)
 }

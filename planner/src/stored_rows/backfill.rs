@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::Definition;
-use quorate_bind::tree::RowShape;
-use quorate_catalog::kv::{KvTxn, WriteOp};
+use quorate_bind::tree::{Expr, RowShape};
+use quorate_catalog::kv::{KvTxn, ScanProgram, WriteOp};
 use quorate_catalog::names::public_alone;
 use quorate_catalog::roles::On;
 use quorate_catalog::roles::privileges::check_needs;
@@ -16,13 +16,15 @@ use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef, describe_key};
 use quorate_ddl::bind::Build;
 use quorate_ddl::tables::copying::{CopyPlan, Origin};
 use quorate_rows::write::entries::{Entry, entries_of, entry_of};
-use quorate_rows::write::shape::{Row, Shape, row_id};
+use quorate_rows::write::row_ids::row_id;
+use quorate_rows::write::shape::{Row, Shape};
 use quorate_rows::{Detached, Run, Slot, supervised};
 use quorate_types::error::{Cause, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use crate::infoschema::System;
 use crate::plan::Planner;
+use crate::program::narrowing;
 use crate::session::SessionValues;
 use crate::session::node::NodeAccess;
 
@@ -39,13 +41,13 @@ impl Decoder {
         Ok(Self(Decoding::new(RowLayout::new(table, &ids)?), ids.len()))
     }
 
-    fn row(&self, (key, value): &(Bytes, Bytes)) -> SqlResult<Row> {
-        let mut row = vec![Datum::Null; self.1];
+    /// Replaces `row` by a stored one.
+    fn read(&self, (key, value): &(Bytes, Bytes), row: &mut Row) -> SqlResult<()> {
+        row.resize(self.1, Datum::Null);
         self.0.decode(key, value, |place, value| {
             row[place].assign(value);
             Ok(())
-        })?;
-        Ok(row)
+        })
     }
 }
 
@@ -136,6 +138,15 @@ impl Backfill {
         check_owners_calls(&self.catalog, &self.shape)
     }
 
+    /// The scan program that keeps the columns from which the entries of an index are made.
+    pub fn narrowing(&self, index: &IndexDef) -> ScanProgram {
+        let RowShape { def, row, parts, .. } = &self.shape.bound;
+        let is_read = |col| parts.iter().any(|part| part.columns().contains(col));
+        let read = def.columns.iter().zip(row).filter(|(_, col)| is_read(col));
+        let keys = index.columns.iter().chain(&def.primary().columns).map(|part| part.column);
+        narrowing::program(&Vec::from_iter(keys.chain(read.map(|(column, _)| column.id))))
+    }
+
     /// Refuses entries that the format of the node's cluster does not have yet.
     #[must_use]
     pub fn within_format_of(self, node: Arc<dyn NodeAccess>) -> Self {
@@ -161,8 +172,9 @@ impl Backfill {
         let mut seen = HashSet::new();
         let mut ops = Vec::with_capacity(rows.len());
         let work = async {
+            let mut row = Row::new();
             for pair in rows {
-                let mut row = self.decoder.row(pair)?;
+                self.decoder.read(pair, &mut row)?;
                 shape.add_parts(&mut row, &mut detached.frame).await?;
                 shape.check_parts(&row, &mut detached.frame).await?;
                 let entry = entry_of(&self.shape.bound.def, index, &row)?;
@@ -201,6 +213,12 @@ pub struct Copying {
 }
 
 impl Copying {
+    /// Whether the new rows depend on the order in which the old ones are read.
+    pub fn keeps_order(&self) -> bool {
+        self.plan.origins.iter().any(|origin| matches!(origin, Origin::RowId))
+            || self.plan.fills.bound.1.iter().any(Expr::is_volatile)
+    }
+
     /// The rows of a page as they will be, with the entries of their indexes.
     ///
     /// # Errors
@@ -220,13 +238,14 @@ impl Copying {
         // The conversions are the author's code, and the table's expressions are its owner's.
         let session = Arc::clone(&run.session).as_owner(self.plan.finished.def.id);
         let (mut new, mut shape) = compiled(&self.plan.shape, &Run { session, ..run.clone() })?;
-        let mut ops = Vec::new();
+        let mut ops = Vec::with_capacity(rows.len());
         let work = async {
+            let mut stored = Row::new();
             for pair in rows {
-                columns
-                    .iter()
-                    .zip(self.decoder.row(pair)?)
-                    .for_each(|(col, value)| old.frame[Slot::from(*col)] = value);
+                self.decoder.read(pair, &mut stored)?;
+                for (col, value) in columns.iter().zip(&mut stored) {
+                    std::mem::swap(&mut old.frame[Slot::from(*col)], value);
+                }
                 program.run(&mut old.frame).await?;
                 let value = |origin: &Origin| match origin {
                     Origin::Column(place) => old.frame[Slot::from(columns[*place])].clone(),

@@ -61,6 +61,8 @@ pub struct WriteBuffer {
     /// The keys that were written since the oldest mark.
     log: Vec<Bytes>,
     anchor: Option<Bytes>,
+    /// No written key is greater, so the ascending keys of a load need no look-up.
+    greatest: Bytes,
     bytes: usize,
 }
 
@@ -123,6 +125,9 @@ impl WriteBuffer {
     /// Adds a write at the transaction's current read timestamp.
     pub fn add(&mut self, WriteOp { key, value, must_be_absent }: WriteOp, read_at: Timestamp) {
         self.anchor.get_or_insert_with(|| key.clone());
+        if key > self.greatest {
+            self.greatest = key.clone();
+        }
         let version = Version { command: self.command, value };
         self.bytes += version.cost();
         let mut known = match self.writes.entry(key) {
@@ -171,6 +176,7 @@ impl WriteBuffer {
         self.writes = other.writes;
         self.spilled = other.spilled;
         self.anchor = other.anchor;
+        self.greatest = other.greatest;
         self.bytes = other.bytes;
         self.log.clear();
         self.marks.iter_mut().for_each(|mark| mark.logged = 0);

@@ -51,6 +51,9 @@ impl Written<'_> {
     /// # Errors
     /// The spilled writes cannot be read.
     pub fn get(&self, key: &[u8]) -> SqlResult<Option<Option<Bytes>>> {
+        if key > &self.buffer.greatest[..] {
+            return Ok(None);
+        }
         match self.buffer.writes.get(key).and_then(|buffered| self.value(buffered)) {
             Some(value) => Ok(Some(value)),
             None => Ok(self.buffer.spilled.get(key)?.and_then(|buffered| self.value(&buffered))),

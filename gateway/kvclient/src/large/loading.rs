@@ -41,8 +41,30 @@ pub struct Loader {
 impl Loader {
     /// Begins a load.
     pub fn new(kv: &Arc<KvClient>) -> Self {
-        let sorter = Sorter::new(kv.large.limits().buffer_bytes);
+        Self::one_of(kv, 1)
+    }
+
+    /// Begins the share that one of several threads has of a load. They share its memory.
+    pub fn one_of(kv: &Arc<KvClient>, threads: usize) -> Self {
+        let sorter = Sorter::new(kv.large.limits().buffer_bytes / threads);
         Self { kv: kv.clone(), sorter, bytes: 0 }
+    }
+
+    /// Sorts the rows so far, and moves them to disk.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn spill(&mut self) -> SqlResult<()> {
+        self.sorter.write_run()
+    }
+
+    /// Takes the rows of another thread.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn absorb(&mut self, other: Self) -> SqlResult<()> {
+        self.bytes += other.bytes;
+        self.sorter.absorb(other.sorter)
     }
 
     /// The size of the rows so far.

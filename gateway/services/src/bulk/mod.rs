@@ -4,6 +4,7 @@
 //! After each page, [`run`] reports progress to the task's [job](crate::jobs), waits while that is
 //! paused, and fails after a timeout or a cancel request.
 
+pub(crate) mod parallel;
 pub mod sinks;
 pub mod sources;
 
@@ -15,6 +16,9 @@ use quorate_kvclient::Txn;
 use quorate_planner::error::{SqlError, SqlResult};
 use quorate_planner::kv::{KvTxn, WriteOp};
 
+use self::parallel::Fill;
+use self::sinks::Load;
+use self::sources::Scan;
 use crate::jobs;
 
 /// Some stored rows.
@@ -101,8 +105,30 @@ pub async fn run(
         // A page of the transaction's own writes has not waited for anything.
         tokio::task::yield_now().await;
     }
+    finish(transformation, sink).await.map(|()| count)
+}
+
+/// Like [`run`], for a load. Once its rows have turned out to be many, several threads read and
+/// sort the others.
+pub(crate) async fn run_in_parallel(
+    mut source: Scan<'_>,
+    fill: &Fill,
+    sink: &mut Load<impl Sink>,
+) -> SqlResult<()> {
+    while sink.loader_of_many().is_none()
+        && let Some(rows) = pass_page(&mut source, &*fill.transformation, sink).await?
+    {
+        jobs::step(rows).await?;
+    }
+    if let Some(loader) = sink.loader_of_many().filter(|_| !source.left.is_empty()) {
+        fill.add_to(loader, source.left).await?;
+    }
+    finish(&*fill.transformation, sink).await
+}
+
+async fn finish(transformation: &dyn Transformation, sink: &mut dyn Sink) -> SqlResult<()> {
     let finished = jobs::unless_canceled(sink.finish()).await;
-    finished.map(|()| count).map_err(|error| transformation.explain(error, sink.refused_key()))
+    finished.map_err(|error| transformation.explain(error, sink.refused_key()))
 }
 
 /// Returns the number of the page's keys; `None` after the last page.

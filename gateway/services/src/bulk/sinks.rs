@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_kvclient::large::loading::{LoadError, Loader};
-use quorate_kvclient::{KvClient, Txn};
+use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::error::SqlResult;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_proto::Feature;
@@ -98,6 +98,11 @@ impl<S> Load<S> {
             refused_key: None,
         })
     }
+
+    /// The loader, once the writes are too many for the ordinary sink.
+    pub fn loader_of_many(&mut self) -> Option<&mut Loader> {
+        self.loader.as_mut().filter(|_| self.few.is_none())
+    }
 }
 
 #[async_trait]
@@ -119,7 +124,8 @@ impl<S: Sink> Sink for Load<S> {
     async fn finish(&mut self) -> SqlResult<()> {
         if let Some(loader) = self.loader.take().filter(|_| self.few.is_none()) {
             jobs::phase("writing");
-            return loader.finish(|| jobs::step(0)).await.map_err(
+            let merge = async { Ok(loader.finish(|| jobs::step(0)).await) };
+            return runtime::in_background(jobs::carried(merge)).await?.map_err(
                 |LoadError { error, duplicate }| {
                     self.refused_key = duplicate;
                     error

@@ -6,19 +6,21 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate_kvclient::{KvClient, Txn};
+use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{CatalogSnapshot, IndexDef, IndexState, ObjectId, TableDef, Work};
 use quorate_planner::ddl::tables::work::{check_under_way, finished};
 use quorate_planner::error::{Cause, SqlError, SqlState};
-use quorate_planner::kv::{Unread, WriteOp};
+use quorate_planner::kv::{ScanProgram, Unread, WriteOp};
 use quorate_planner::plan::Planner;
 use quorate_planner::session::SessionValues;
 use quorate_planner::stored_rows::backfill::{Backfill, Copying, violation};
 use quorate_planner::types::FormatSettings;
+use quorate_proto::Feature;
 
 use super::catalog::CatalogStore;
 use super::online_fill::OnlineFill;
+use crate::bulk::parallel::Fill;
 use crate::bulk::sinks::{IntoReader, Load, OneCommit};
 use crate::bulk::sources::{Reader, Scan};
 use crate::bulk::{self, Page, Transformation};
@@ -66,6 +68,31 @@ pub struct Author {
 impl From<ObjectId> for Author {
     fn from(role: ObjectId) -> Self {
         Self { role, style: FormatSettings::default() }
+    }
+}
+
+/// A transformation of the rows of a whole table.
+pub(super) trait OfTable: Transformation + Send + 'static {
+    /// The scan program that keeps the columns which it needs, unless those are all.
+    fn narrowing(&self) -> Option<ScanProgram> {
+        None
+    }
+
+    /// Whether it has to see the rows in the order of their keys.
+    fn keeps_order(&self) -> bool {
+        false
+    }
+}
+
+impl OfTable for Rewriting {
+    fn keeps_order(&self) -> bool {
+        self.copying.keeps_order()
+    }
+}
+
+impl OfTable for Indexing {
+    fn narrowing(&self) -> Option<ScanProgram> {
+        Some(self.backfill.narrowing(&self.index))
     }
 }
 
@@ -166,13 +193,20 @@ impl Backfiller {
         &self,
         table: &TableDef,
         reader: Reader<'_>,
-        transformation: &dyn Transformation,
+        transformation: Arc<impl OfTable>,
     ) -> Result<(), SqlError> {
         jobs::phase("reading rows");
-        let mut source = Scan { left: rows_of(table), reader };
+        let may_narrow = self.cluster.has(Feature::Narrowing).await?;
+        let fill = Fill {
+            kv: self.kv.clone(),
+            snapshot: if let Reader::In(txn) = reader { Some(txn.clone()) } else { None },
+            narrowing: transformation.narrowing().filter(|_| may_narrow).map(Arc::new),
+            threads: if transformation.keeps_order() { 1 } else { runtime::bulk_threads() },
+            transformation,
+        };
         let commit = OneCommit::new(&self.kv, &self.cluster);
         let mut sink = Load::new(&self.kv, &self.cluster, commit).await?;
-        bulk::run(&mut source, transformation, &mut sink).await.map(drop)
+        bulk::run_in_parallel(Scan { left: rows_of(table), reader }, &fill, &mut sink).await
     }
 
     /// Does the pending work of a committed change for its author, or for the table's owner if the
@@ -200,7 +234,7 @@ impl Backfiller {
             let new = done.table_by_id(table.id).ok_or_else(gone)?;
             let copying = self.planner.copying(table, new, &done)?;
             let rewriting = Rewriting { copying, session: self.values(&done, author) };
-            self.write(before, reader, &rewriting).await?;
+            self.write(before, reader, rewriting).await?;
             return self.validate(table, &done, reader, author).await;
         }
         self.validate(table, catalog, reader, author).await?;
@@ -212,8 +246,7 @@ impl Backfiller {
                 // Another builder was faster.
                 (IndexState::Public | IndexState::Withdrawn, None) => {}
                 _ => {
-                    self.write(table, reader, &self.indexing(catalog, table, index.clone())?)
-                        .await?
+                    self.write(table, reader, self.indexing(catalog, table, index.clone())?).await?
                 }
             }
         }
@@ -225,13 +258,13 @@ impl Backfiller {
         &self,
         table: &TableDef,
         reader: Reader<'_>,
-        transformation: &dyn Transformation,
+        transformation: impl OfTable,
     ) -> Result<(), SqlError> {
         if let Reader::Newest(_) = reader {
-            return self.write_all(table, reader, transformation).await;
+            return self.write_all(table, reader, Arc::new(transformation)).await;
         }
         jobs::phase("reading rows");
-        bulk::run(&mut Scan { left: rows_of(table), reader }, transformation, &mut IntoReader)
+        bulk::run(&mut Scan { left: rows_of(table), reader }, &transformation, &mut IntoReader)
             .await
             .map(drop)
     }

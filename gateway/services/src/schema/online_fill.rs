@@ -15,6 +15,7 @@ use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 
 use super::backfill::{Backfiller, Indexing, rows_of};
+use crate::bulk::parallel::without_unchanged;
 use crate::bulk::sinks::CommitEachPage;
 use crate::bulk::sources::{LockedChanges, Reader, Scan, page_of};
 use crate::bulk::{self, Page, Source, Transformation};
@@ -72,7 +73,7 @@ pub(super) struct OnlineFill<'a> {
     kv: &'a Arc<KvClient>,
     table: &'a TableDef,
     /// For the index in a state in which rows have entries.
-    pub indexing: Indexing,
+    pub indexing: Arc<Indexing>,
 }
 
 impl<'a> OnlineFill<'a> {
@@ -84,7 +85,7 @@ impl<'a> OnlineFill<'a> {
         index: &IndexDef,
     ) -> SqlResult<Self> {
         let index = IndexDef { state: IndexState::WriteOnly, ..index.clone() };
-        Ok(Self { kv, table, indexing: backfiller.indexing(catalog, table, index)? })
+        Ok(Self { kv, table, indexing: Arc::new(backfiller.indexing(catalog, table, index)?) })
     }
 
     /// Adds the missing entries of all rows.
@@ -113,7 +114,11 @@ impl<'a> OnlineFill<'a> {
 
     async fn repair(&self, after: Timestamp, repair: &dyn Transformation) -> SqlResult<usize> {
         jobs::phase(if after.is_zero() { "reading rows" } else { "catching up" });
-        let mut source = LockedChanges::new(self.kv, rows_of(self.table), after);
+        let rows = match after.is_zero() {
+            true => rows_of(self.table),
+            false => without_unchanged(self.kv, rows_of(self.table), after).await?,
+        };
+        let mut source = LockedChanges::new(self.kv, rows, after);
         bulk::run(&mut source, repair, &mut CommitEachPage).await
     }
 

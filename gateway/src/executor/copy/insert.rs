@@ -7,7 +7,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::parse::copy::Copy;
 use quorate_planner::plan::Settings;
 use quorate_planner::rows::write::Events;
-use quorate_planner::rows::{RowBuffer, Run, supervised};
+use quorate_planner::rows::{Encoded, Encoder, RowBuffer, Run, supervised};
 use quorate_planner::session::nested::Admit as _;
 
 use crate::executor::Executor;
@@ -61,10 +61,41 @@ impl BulkInsert {
         rows: RowBuffer,
     ) -> Result<(), SqlError> {
         self.begin_statement(executor).await?;
-        let Self { plan, events, .. } = self;
-        self.rows +=
-            executor.with_routines(&plan.demands(), |run| plan.write(rows, run, events)).await?;
+        let insert = self.plan.executable();
+        let write = |run| insert.insert(run, rows);
+        let added = executor.with_routines(&self.plan.demands(), write).await?;
+        self.note(added);
         Ok(())
+    }
+
+    /// An encoder for the next batch, if that can be encoded before the earlier ones are written.
+    pub(super) async fn encoder(
+        &self,
+        executor: &mut Executor,
+        rows: usize,
+    ) -> Result<Option<Encoder>, SqlError> {
+        if !self.plan.has_independent_rows() {
+            return Ok(None);
+        }
+        let encoder = async |run| self.plan.executable().encoder(run, rows);
+        executor.with_routines(&self.plan.demands(), encoder).await.map(Some)
+    }
+
+    /// Like [`Self::add`], for what an encoder has made.
+    pub(super) async fn add_encoded(
+        &mut self,
+        executor: &mut Executor,
+        rows: Encoded,
+    ) -> Result<(), SqlError> {
+        let write = async |run: Run| rows.write(&run).await;
+        let added = executor.with_routines(&self.plan.demands(), write).await?;
+        self.note(added);
+        Ok(())
+    }
+
+    fn note(&mut self, (rows, events): (u64, Events)) {
+        self.rows += usize::try_from(rows).unwrap_or(usize::MAX);
+        self.events.append(events);
     }
 
     /// Fires the statement's `BEFORE` triggers, unless that has been done.

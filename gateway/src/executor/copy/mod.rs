@@ -1,12 +1,13 @@
 //! `COPY TO` and `COPY FROM`.
 
+mod incoming;
 mod insert;
 
+pub use incoming::Incoming;
 pub(super) use insert::BulkInsert;
 use quorate_planner::copy::plan::query_of;
-use quorate_planner::copy::rows::RowMaker;
 use quorate_planner::encodings::TextEncoding;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::SqlError;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::copy::Copy;
 use quorate_planner::parse::copy::options::CopyOptions;
@@ -24,61 +25,6 @@ pub enum Copying {
     Out(RowSource, Box<CopyOptions>),
     /// Rows from the client.
     In(Box<Incoming>),
-}
-
-/// A running `COPY FROM`.
-pub struct Incoming {
-    adding: BulkInsert,
-    maker: RowMaker,
-}
-
-impl Incoming {
-    /// The number of columns.
-    pub fn width(&self) -> usize {
-        self.adding.plan.width()
-    }
-
-    /// The format of the input.
-    pub fn options(&self) -> &CopyOptions {
-        self.adding.plan.options()
-    }
-
-    /// Parses and inserts a piece of the input. `last` marks the end of the input.
-    ///
-    /// # Errors
-    /// Malformed lines and constraint violations.
-    pub async fn push(
-        &mut self,
-        executor: &mut Executor,
-        bytes: &[u8],
-        last: bool,
-    ) -> Result<(), SqlError> {
-        self.maker.push(bytes, last)?;
-        executor.client.activity.add_copy_progress(bytes.len(), 0, 0);
-        while let Some(rows) = self.maker.next(last)? {
-            let read = rows.len();
-            let before = self.adding.rows;
-            let added = self.adding.add(executor, rows).await;
-            added.map_err(|error| error.in_context(self.maker.of_lines()))?;
-            let added = self.adding.rows - before;
-            executor.client.activity.add_copy_progress(0, added, read.saturating_sub(added));
-        }
-        Ok(())
-    }
-
-    /// Finishes the `COPY` and returns the number of rows.
-    ///
-    /// # Errors
-    /// `23503` if a row violates a foreign key.
-    pub async fn finish(self, executor: &mut Executor) -> Result<usize, SqlError> {
-        if self.maker.skipped > 0 {
-            let rows = self.maker.skipped;
-            let were = if rows == 1 { "row was" } else { "rows were" };
-            let message = format!("{rows} {were} skipped due to data type incompatibility");
-            executor.notices.note(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-        }
-        self.adding.finish(executor).await
-    }
 }
 
 impl Executor {
@@ -146,7 +92,6 @@ impl Executor {
         self.txn.next_statement(&self.settings, &statement.text);
         self.in_use = Some(self.settings_in_use());
         let adding = BulkInsert::begin(self, plan)?;
-        let maker = adding.plan.rows(self.settings.style())?;
-        Ok(Copying::In(Box::new(Incoming { adding, maker })))
+        Ok(Copying::In(Box::new(Incoming::new(adding, self.settings.style()))))
     }
 }

@@ -13,6 +13,7 @@ mod codec;
 mod filter;
 mod functions;
 mod membership;
+pub mod narrowing;
 mod reader;
 mod summary;
 
@@ -28,6 +29,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::physical_expr::PhysicalExpr;
+use narrowing::Narrowing;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
 use quorate_types::error::{SqlError, SqlResult};
@@ -45,7 +47,7 @@ const STATES: &str = "quorate.states";
 /// Rows that are decoded before the filter looks at them.
 const BATCH_ROWS: usize = 1024;
 
-/// The first byte of every program.
+/// The first byte of the program of a query.
 const VERSION: u8 = 1;
 
 /// Bytes a program may have.
@@ -91,6 +93,9 @@ impl ProgramEngine {
         }
         let body = match program.split_first() {
             Some((&VERSION, body)) => body,
+            Some((&narrowing::KIND, body)) => {
+                return Narrowing::new(body).map(ProgramRun::Narrowing);
+            }
             _ => return Err(bad("its version is unknown".into())),
         };
         let parts: Parts = serde_json::from_slice(body).map_err(|error| bad(error.to_string()))?;
@@ -102,7 +107,7 @@ impl ProgramEngine {
         let projected = Arc::new(schema.project(&parts.projection)?);
         let summary =
             parts.aggregates.map(|aggregates| guarded(|| Summary::new(aggregates, &projected)));
-        Ok(ProgramRun {
+        Ok(ProgramRun::Query(Box::new(QueryRun {
             summary: summary.transpose()?,
             halvings: parts.halvings,
             decoder: TableDecoder::new(Arc::new(Decoding::new(parts.layout)), 0)?,
@@ -111,7 +116,7 @@ impl ProgramEngine {
             left: parts.limit,
             schema: projected,
             done: Vec::new(),
-        })
+        })))
     }
 }
 
@@ -122,7 +127,15 @@ fn guarded<T>(work: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
 }
 
 /// A program at work on the rows of one page.
-pub struct ProgramRun {
+pub enum ProgramRun {
+    /// A part of a query.
+    Query(Box<QueryRun>),
+    /// See [`narrowing`].
+    Narrowing(Narrowing),
+}
+
+/// The part of a query that runs beside the data.
+pub struct QueryRun {
     decoder: TableDecoder,
     filter: Arc<dyn PhysicalExpr>,
     projection: Vec<usize>,
@@ -144,6 +157,23 @@ fn is_drawn(key: &[u8], halvings: u32) -> bool {
 impl ProgramRun {
     /// Takes a row. Returns whether more are wanted.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> SqlResult<bool> {
+        match self {
+            Self::Query(run) => run.row(key, value),
+            Self::Narrowing(run) => run.row(key, value).map(|()| true),
+        }
+    }
+
+    /// Ends the run and returns its output.
+    pub fn output(&mut self) -> SqlResult<Bytes> {
+        match self {
+            Self::Query(run) => run.output(),
+            Self::Narrowing(run) => Ok(run.output()),
+        }
+    }
+}
+
+impl QueryRun {
+    fn row(&mut self, key: &[u8], value: &[u8]) -> SqlResult<bool> {
         if self.left == Some(0) {
             return Ok(false);
         }
@@ -186,8 +216,7 @@ impl ProgramRun {
         Ok(())
     }
 
-    /// Ends the run and returns its output.
-    pub fn output(&mut self) -> SqlResult<Bytes> {
+    fn output(&mut self) -> SqlResult<Bytes> {
         self.flush()?;
         let mut batches = std::mem::take(&mut self.done);
         if batches.is_empty() {

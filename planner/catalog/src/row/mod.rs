@@ -27,6 +27,8 @@ use crate::{ColumnDef, ColumnId, IndexDef, IndexId, TableDef};
 
 /// The first byte of every value.
 const VERSION: u8 = 1;
+/// Most keys of index entries fit into so many bytes.
+const ENTRY_KEY_BYTES: usize = 48;
 
 /// The columns kept in the value of a table's rows, by ascending id.
 pub fn value_columns(table: &TableDef) -> Vec<ColumnId> {
@@ -56,7 +58,8 @@ pub fn index_entry<'a>(
     index: &IndexDef,
     value_of: &dyn Fn(ColumnId) -> SqlResult<Datum<'a>>,
 ) -> SqlResult<(Bytes, Bytes)> {
-    let mut key = table.index_prefix(index.id).to_vec();
+    let mut key = Vec::with_capacity(ENTRY_KEY_BYTES);
+    key.extend_from_slice(&table.index_prefix(index.id));
     let mut any_null = false;
     for part in &index.columns {
         let value = value_of(part.column)?;
@@ -327,6 +330,23 @@ impl Encoding {
         })?;
         left.try_for_each(|column| append(column, None))
     }
+}
+
+/// Appends a value with only those of its columns that are `kept`. The ids ascend.
+pub fn append_narrowed(value: &[u8], kept: &[ColumnId], out: &mut Vec<u8>) -> SqlResult<()> {
+    let is_kept = |id| kept.binary_search(&id).is_ok();
+    let mut count = 0;
+    read_columns(value, |id, _| {
+        count += usize::from(is_kept(id));
+        Ok(())
+    })?;
+    let mut writer = ValueWriter::begin(count, out);
+    read_columns(value, |id, bytes| {
+        if is_kept(id) {
+            writer.copy(id, bytes);
+        }
+        Ok(())
+    })
 }
 
 /// Calls `each` for every column of a value: its id and bytes, `None` for NULL.

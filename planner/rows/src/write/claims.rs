@@ -18,10 +18,18 @@ fn place_of<'c>(catalog: &'c CatalogSnapshot, key: &[u8]) -> Option<(&'c TableDe
     Some((catalog.table_of_storage(ObjectId(storage))?, IndexId(index)))
 }
 
-/// Whether a key is the hidden id of a row, which no other row can get.
-pub(super) fn is_row_id(catalog: &CatalogSnapshot, key: &[u8]) -> bool {
-    place_of(catalog, key)
-        .is_some_and(|(table, id)| id == IndexId::PRIMARY && table.has_hidden_key())
+/// Removes the keys that are the hidden ids of rows, which no other row can get.
+pub(super) fn drop_row_ids(catalog: &CatalogSnapshot, keys: &mut Vec<Bytes>) {
+    let is_row_id = |(table, id): (&TableDef, _)| id == IndexId::PRIMARY && table.has_hidden_key();
+    // Many keys in a row are of one index.
+    let mut last = (None, false);
+    keys.retain(|key| {
+        let index = table_and_index(key);
+        if index != last.0 {
+            last = (index, place_of(catalog, key).is_some_and(is_row_id));
+        }
+        !last.1
+    });
 }
 
 /// The keys of the rows that some entries of secondary indexes belong to.

@@ -23,6 +23,7 @@ mod key_set;
 mod overflow;
 pub mod queue;
 mod routing;
+pub mod row_ids;
 pub mod shape;
 mod spare;
 pub mod triggers;
@@ -151,7 +152,7 @@ async fn check_absent(
     catalog: &CatalogSnapshot,
     writes: &Writes,
 ) -> SqlResult<()> {
-    keys.retain(|key| !claims::is_row_id(catalog, key));
+    claims::drop_row_ids(catalog, &mut keys);
     if keys.is_empty() {
         return Ok(());
     }
@@ -222,6 +223,14 @@ changes to other rows.";
         })
     }
 
+    /// Follows the last row. It does the part of [`Self::apply`] that needs no transaction.
+    pub fn end_rows(&mut self) {
+        if self.spilled.is_empty() {
+            self.claimed = Keys::default();
+            self.writes.puts.sort_by(|a, b| a.0.cmp(&b.0));
+        }
+    }
+
     /// Locks the unique keys that are removed, checks the new ones unless the commit may do that,
     /// and buffers the writes.
     pub async fn apply(&mut self, run: &Run, must_check: bool) -> SqlResult<Events> {
@@ -240,7 +249,8 @@ changes to other rows.";
         check_absent(unchecked, &*run.txn, &run.catalog, &self.writes).await?;
         if checks {
             let mut keys = self.writes.wanted();
-            keys.retain(|key| !self.free.contains(key) && !claims::is_row_id(&run.catalog, key));
+            keys.retain(|key| !self.free.contains(key));
+            claims::drop_row_ids(&run.catalog, &mut keys);
             let parents: Vec<Bytes> = self.events.parent_rows().cloned().collect();
             if parents.is_empty() || !run.txn.claim_with_parents(&keys, &parents).await? {
                 check_absent(keys, &*run.txn, &run.catalog, &self.writes).await?;

@@ -1,7 +1,6 @@
 //! The expressions that a table computes and checks for each row.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_bind::tree::{CheckKind, RowShape};
 use quorate_catalog::features::needed_by_value;
@@ -226,17 +225,4 @@ pub fn check_not_null(table: &TableDef, row: &Row) -> SqlResult<()> {
         }
     }
     Ok(())
-}
-
-/// A row id that no other row has. The first half is a counter that follows the clock, so that a
-/// table without a key returns rows in insertion order. The second half is random.
-pub fn row_id(now_us: i64) -> Datum<'static> {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    const PER_MICROSECOND: u64 = 256;
-    let now = u64::try_from(now_us).unwrap_or(0) * PER_MICROSECOND;
-    let taken =
-        NEXT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(next.max(now) + 1));
-    let mut id = uuid::Uuid::new_v4().into_bytes();
-    id[..8].copy_from_slice(&taken.unwrap_or_else(|next| next).max(now).to_be_bytes());
-    id.to_vec().into()
 }

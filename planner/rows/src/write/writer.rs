@@ -15,7 +15,8 @@ use quorate_types::keyenc::Datum;
 use super::conflict::Proposed;
 use super::entries::{Entries, Entry, entries_of, entries_with, key_of};
 use super::guards::Guards;
-use super::shape::{Row, Shape, failing, row_id};
+use super::row_ids::row_id;
+use super::shape::{Row, Shape, failing};
 use super::spare::SpareRows;
 use super::triggers::{RowTriggers, visible};
 use super::untouched::untouched;
@@ -167,7 +168,7 @@ impl Leaf {
     }
 
     /// Fills in the hidden row id: that of a stored row's key, or a new one.
-    fn identify(&self, row: &mut Row, key: Option<&[u8]>, frame: &Frame) -> SqlResult<()> {
+    fn identify(&self, row: &mut Row, key: Option<&[u8]>, frame: &mut Frame) -> SqlResult<()> {
         let def = &self.target.def;
         let Some(place) = def.columns.iter().position(|column| column.hidden) else {
             return Ok(());
@@ -176,6 +177,7 @@ impl Leaf {
             Some(_) if !row[place].is_null() => return Ok(()),
             // The id is the last column of the key.
             Some(key) => key[key.len() - size_of::<uuid::Uuid>()..].to_vec().into(),
+            None if let Some(reserved) = &mut frame.row_ids => reserved.take(),
             None => row_id(frame.run()?.session.value(SessionValue::StatementTime).int()?),
         };
         Ok(())

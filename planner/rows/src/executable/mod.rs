@@ -5,12 +5,15 @@
 //! * An instance is either in the pool or in use by one execution, never both.
 //! * An instance in the pool holds nothing of a transaction or a session.
 
+mod encoder;
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
+pub use encoder::{Encoded, Encoder};
 use parking_lot::Mutex;
 use quorate_bind::tree::{BoundTrigger, Command, CteId};
 use quorate_catalog::triggers::Timing;
