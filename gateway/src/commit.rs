@@ -76,7 +76,7 @@ impl Gateway {
         }
         if self.kv.large.is_large(&intent) {
             Box::pin(self.cluster.require(Feature::Parts)).await?;
-            intent.may_ingest = Box::pin(self.cluster.has(Feature::Reservations)).await?;
+            intent.has_large_commits = Box::pin(self.cluster.has(Feature::LargeCommits)).await?;
             let tables = locks.as_ref().map(|locks| locks.tables.clone());
             intent.right = Some(Arc::new(LargeCommitRight { pin: pin.right(), tables }));
         } else if has_references && !intent.checks.is_empty() {

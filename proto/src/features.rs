@@ -89,7 +89,7 @@ features! {
     Receipts = 24, "receipts of forwarded statements";
     Ingestion = 25, "log entries whose rows are ingested as sorted files";
     Narrowing = 26, "scans that drop the columns which an index build does not need";
-    Reservations = 26, "transactions whose rows are ingested as sorted files";
+    LargeCommits = 26, "commits that ingest their rows, and check their parents before the seal";
 }
 
 /// The format of the first release.

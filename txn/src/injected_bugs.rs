@@ -137,6 +137,8 @@ pub enum Bug {
     ReservationOverlooked,
     /// I6: an abort leaves the rows that were ingested under a reservation.
     AbortedRowsKept,
+    /// B5: a parent that is deleted between its look-up and the commit goes unnoticed.
+    LateDeletesOverlooked,
     /// D3: a unique index is not compared with its rows.
     EntriesUncounted,
     /// P15: a tested command is trusted although its transaction was decided since the test.

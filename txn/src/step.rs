@@ -85,6 +85,8 @@ pub enum Input {
 pub enum GatewayTask {
     /// Read the next writes of one index, in the order of their keys.
     NextPart,
+    /// Read the checks of the first rows in a span that the transaction references.
+    ReadParents(KeySpan),
     /// Pack the rows that are written in a span. The spans ascend.
     PackFile(KeySpan),
     /// Make sure that the catalog pin is valid and that the clock was never off.
@@ -106,8 +108,15 @@ pub enum GatewayTask {
 pub enum GatewayResult {
     /// The next part, which is not empty.
     Part(Vec<pb::Write>),
-    /// The parts have ended, and these checks are left.
-    NoMoreParts(Vec<pb::ReadCheck>),
+    /// The parts have ended.
+    NoMoreParts {
+        /// The checks that are left, except those of referenced rows.
+        checks: Vec<pb::ReadCheck>,
+        /// Whether there may be such rows.
+        has_parents: bool,
+    },
+    /// Ascending checks within one index; none if the span has no referenced row.
+    Parents(Vec<pb::ReadCheck>),
     /// The rows of a span, as [`crate::sorted_rows`] packs them.
     File(Bytes),
     /// The pin and the clock are in order.

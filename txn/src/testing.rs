@@ -114,6 +114,13 @@ impl StateView for MemView {
         Ok(self.latest.get(key).cloned())
     }
 
+    fn may_have_deletes(&self, span: &KeySpan, after: Timestamp) -> bool {
+        let is_replaced = |key: &Bytes, end: Timestamp| self.read(key, end).is_some();
+        self.history
+            .keys()
+            .any(|(key, end)| span.contains(key) && *end > after && !is_replaced(key, *end))
+    }
+
     fn had_version_at(&self, key: &[u8], ts: Timestamp) -> Result<bool, ViewError> {
         Ok(self
             .history

@@ -7,6 +7,7 @@ use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::buffer::SpilledWrites;
 use super::costs::Counters;
+use super::large::Parents;
 use super::snapshot::ReadRight;
 use super::tickets::Receipt;
 
@@ -27,6 +28,8 @@ pub struct Intent {
     pub bytes: usize,
     /// Keys locked but not written (rule P9).
     pub checks: Vec<pb::ReadCheck>,
+    /// The referenced rows that were too many for `checks`.
+    pub parents: Option<Box<Parents>>,
     /// The start of the commit (rule P6), if it was read earlier. It is not above the node's clock.
     pub start: Option<Timestamp>,
     /// The owner id of the transaction's row locks, if it has any.
@@ -42,8 +45,8 @@ pub struct Intent {
     pub hold: Option<Hold>,
     /// The right that a commit in parts must still have when it has chosen its timestamp.
     pub right: Option<Arc<dyn ReadRight>>,
-    /// Whether the cluster's format lets a large commit ingest its rows (rule I6).
-    pub may_ingest: bool,
+    /// Whether the cluster's format has what makes a large commit faster (rules B5, I6 and I7).
+    pub has_large_commits: bool,
     /// For a forwarded statement: the id, anchor and start that replace those above (rule G4).
     pub receipt: Option<Box<Receipt>>,
 }

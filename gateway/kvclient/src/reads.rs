@@ -7,9 +7,12 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 use quorate_catalog::kv::Span;
 use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::next_key;
+use quorate_types::error::SqlResult;
 
 use super::buffer::ENTRY_OVERHEAD;
+use super::large::Parents;
 
 /// The most keys and spans that are tracked. Beyond it neighbours are merged into spans whose gaps
 /// count as read, which may cause needless failures but misses no conflict.
@@ -178,7 +181,11 @@ impl ReadSet {
 /// * A check is left out only if `checks` has the same one since that timestamp or an earlier one.
 #[derive(Debug, Default)]
 pub struct LockedRows {
-    checks: Vec<pb::ReadCheck>,
+    /// The checks, each with its number.
+    checks: Vec<(usize, pb::ReadCheck)>,
+    next_number: usize,
+    /// The referenced rows that have come after many checks.
+    pub parents: Option<Box<Parents>>,
     /// The earliest timestamp of each check.
     since: BTreeMap<Subject, u64>,
     bytes: usize,
@@ -210,7 +217,7 @@ impl LockedRows {
 
     /// Adds a key that only has to exist (rule K1).
     pub fn add_present(&mut self, start: Bytes, read_at: Timestamp) {
-        if !quorate_txn::injected_bugs::Bug::ParentUnchecked.is_injected() {
+        if !Bug::ParentUnchecked.is_injected() {
             self.push(pb::ReadCheck {
                 start,
                 end: Bytes::new(),
@@ -221,24 +228,46 @@ impl LockedRows {
         }
     }
 
+    /// Like [`Self::add_present`], and keeps no more than so many such keys in memory.
+    pub fn add_parent(
+        &mut self,
+        key: Bytes,
+        read_at: Timestamp,
+        in_memory: usize,
+    ) -> SqlResult<()> {
+        if Bug::ParentUnchecked.is_injected() {
+            return Ok(());
+        }
+        let parents = self.parents.get_or_insert_default();
+        parents.add(key, self.next_number, read_at);
+        self.next_number += 1;
+        parents.spill_beyond(in_memory)
+    }
+
     /// Adds a check, unless an earlier one covers it.
     pub fn push(&mut self, check: pb::ReadCheck) {
         let subject = subject_of(&check);
         if self.since.get(&subject).is_none_or(|since| check.read_at < *since) {
             self.since.insert(subject, check.read_at);
             self.bytes += check.start.len() + check.end.len() + ENTRY_OVERHEAD;
-            self.checks.push(check);
+            self.checks.push((self.next_number, check));
+            self.next_number += 1;
         }
     }
 
-    /// The number of checks.
+    /// The number of the next check.
     pub fn count(&self) -> usize {
-        self.checks.len()
+        self.next_number
     }
 
-    /// Keeps only the first `len` checks.
-    pub fn truncate(&mut self, len: usize) {
-        for check in self.checks.drain(len.min(self.checks.len())..) {
+    /// Drops the checks from a number on.
+    pub fn truncate(&mut self, first: usize) {
+        match &mut self.parents {
+            Some(parents) if first < self.next_number => parents.undo(first..self.next_number),
+            _ => self.next_number = self.next_number.min(first),
+        }
+        let kept = self.checks.partition_point(|(number, _)| *number < first);
+        for (_, check) in self.checks.drain(kept..) {
             self.bytes -= check.start.len() + check.end.len() + ENTRY_OVERHEAD;
             self.since.remove(&subject_of(&check));
         }
@@ -246,7 +275,7 @@ impl LockedRows {
 
     /// The checks that show them unchanged.
     pub fn checks(&self) -> Vec<pb::ReadCheck> {
-        self.checks.clone()
+        self.checks.iter().map(|(_, check)| check.clone()).collect()
     }
 
     /// The memory of the checks.

@@ -39,6 +39,9 @@ use super::statement_info::StatementInfo;
 use super::{KvClient, errors};
 use crate::runtime;
 
+/// Referenced rows spill as if each took so much of the write buffer.
+const PARENT_BYTES: usize = 512;
+
 /// An open transaction. Reads of one statement may run in parallel.
 ///
 /// Each statement has its own handle ([`Txn::statement`]). Handles share all state, except that
@@ -119,6 +122,8 @@ pub(super) struct Own {
     reader: Option<Reader>,
     /// The memory at which the buffer spills.
     buffer_bytes_max: usize,
+    /// The number of checks beyond which those of referenced rows spill.
+    checks_in_memory: usize,
     /// How many new unique keys the statements have asked for.
     added_keys: usize,
     /// The locks that a pipeline takes later.
@@ -130,6 +135,7 @@ pub(super) struct Own {
 
 impl Own {
     fn new(kv: &KvClient, explicit: bool, isolation: IsolationLevel) -> Self {
+        let limits = kv.large.limits();
         Self {
             added_keys: 0,
             assumed: None,
@@ -149,7 +155,8 @@ impl Own {
             locked: LockedRows::default(),
             right: None,
             reader: None,
-            buffer_bytes_max: kv.large.limits().buffer_bytes,
+            buffer_bytes_max: limits.buffer_bytes,
+            checks_in_memory: limits.buffer_bytes / PARENT_BYTES + 1,
             charge: Ledger::shared().charge(),
         }
     }
@@ -561,6 +568,7 @@ impl Txn {
             spilled: state.buffer.spilled_writes(),
             bytes: state.bytes(),
             checks,
+            parents: state.locked.parents.clone(),
             start: None,
             lock_owner: self.locks.owner(),
             who: state.writer.as_ref().and_then(|statement| {
@@ -571,7 +579,7 @@ impl Txn {
             counters: self.counters.clone(),
             hold: None,
             right: None,
-            may_ingest: false,
+            has_large_commits: false,
             receipt: state.receipt.clone(),
         })
     }

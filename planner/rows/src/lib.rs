@@ -25,6 +25,7 @@ pub mod ops;
 pub mod plan;
 pub mod relations;
 pub mod spans;
+mod spool;
 pub mod statistics;
 mod undecoded;
 pub mod write;

@@ -7,15 +7,20 @@
 //! pays for a bounded piece of that work, so no call takes long. The memory is about two bytes for
 //! each key: a Bloom filter, and the first key of each block.
 //!
+//! A [`Fifo`] keeps records in the order of their arrival instead.
+//!
 //! The files have no names, so they go when the last reader drops them or the process ends.
 
 mod entries;
+mod fifo;
+mod file;
 mod run;
 mod sorter;
 
 use std::sync::{Arc, OnceLock};
 
 pub use entries::Entries;
+pub use fifo::Fifo;
 use quorate_types::error::SqlResult;
 use run::Run;
 pub use run::RunWriter;
@@ -125,6 +130,13 @@ impl Spill {
 
     fn runs(&self) -> impl Iterator<Item = &Arc<Run>> {
         self.runs.iter().map(|(_, run)| run)
+    }
+}
+
+/// A copy shares the files, and begins its merges anew.
+impl Clone for Spill {
+    fn clone(&self) -> Self {
+        Self { runs: self.runs.clone(), merges: Vec::new(), bytes: self.bytes }
     }
 }
 

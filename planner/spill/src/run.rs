@@ -4,25 +4,19 @@
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
+use crate::file::{self, Extent};
+
 /// A block of this size gets no more entries. It is small in tests, so that they cross many.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 16 << 10 };
 /// The keys that share a word of the Bloom filter.
 const KEYS_PER_WORD: usize = 5;
 const HEADER_BYTES: usize = 8;
-
-fn failed(error: &io::Error) -> SqlError {
-    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-    let state = if is_full { SqlState::DISK_FULL } else { SqlState::IO_ERROR };
-    SqlError::new(state, format!("could not use a temporary file of the transaction: {error}"))
-}
 
 pub(crate) fn hash(key: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
@@ -34,15 +28,6 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
 fn filter_bits(hash: u64, words: usize) -> (usize, u64) {
     let bits = (0..5).fold(0, |bits, step| bits | 1 << (hash >> (6 * step) & 63));
     (usize::try_from(hash >> 32).unwrap_or_default() % words, bits)
-}
-
-/// Where a block is.
-#[derive(Debug)]
-struct Extent {
-    first_key: Box<[u8]>,
-    offset: u64,
-    len: usize,
-    checksum: u32,
 }
 
 /// A block in memory.
@@ -89,6 +74,8 @@ impl Block {
 #[derive(Debug)]
 pub(crate) struct Run {
     file: File,
+    /// The first key of each block, and where the block is.
+    first_keys: Vec<Box<[u8]>>,
     extents: Vec<Extent>,
     last_key: Vec<u8>,
     filter: Vec<u64>,
@@ -113,13 +100,12 @@ impl Run {
 
     /// Whether a key lies between the first and the last one.
     pub fn spans(&self, key: &[u8]) -> bool {
-        key <= &self.last_key[..]
-            && self.extents.first().is_some_and(|extent| &*extent.first_key <= key)
+        key <= &self.last_key[..] && self.first_keys.first().is_some_and(|first| &**first <= key)
     }
 
     /// The number of blocks that begin at or below a key.
     pub fn blocks_upto(&self, key: &[u8]) -> usize {
-        self.extents.partition_point(|extent| &*extent.first_key <= key)
+        self.first_keys.partition_point(|first| &**first <= key)
     }
 
     pub fn block(&self, number: usize) -> SqlResult<Arc<Block>> {
@@ -128,11 +114,7 @@ impl Run {
             return Ok(Arc::clone(block));
         }
         let extent = &self.extents[number];
-        let mut data = vec![0; extent.len];
-        self.file.read_exact_at(&mut data, extent.offset).map_err(|error| failed(&error))?;
-        let block = (crc32fast::hash(&data) == extent.checksum).then(|| Block::parse(data));
-        let damaged = || SqlError::corrupt("a temporary file of the transaction is damaged");
-        let block = Arc::new(block.flatten().ok_or_else(damaged)?);
+        let block = Arc::new(Block::parse(extent.read(&self.file)?).ok_or_else(file::damaged)?);
         // A block with one huge row is not worth keeping.
         *recent = (extent.len <= 4 * BLOCK_BYTES).then(|| (number, Arc::clone(&block)));
         Ok(block)
@@ -170,10 +152,9 @@ impl RunWriter {
     /// # Errors
     /// `53100` or `58030` if no file can be created.
     pub fn new(keys: usize) -> SqlResult<Self> {
-        let file = quorate_types::memory::spill_folder()
-            .map_or_else(tempfile::tempfile, tempfile::tempfile_in);
         let run = Run {
-            file: file.map_err(|error| failed(&error))?,
+            file: file::create()?,
+            first_keys: Vec::new(),
             extents: Vec::new(),
             last_key: Vec::new(),
             filter: vec![0; keys / KEYS_PER_WORD + 1],
@@ -196,12 +177,7 @@ impl RunWriter {
         let run = &mut self.run;
         assert!(run.keys == 0 || &run.last_key[..] < key, "the keys of a run ascend");
         if self.block.is_empty() {
-            run.extents.push(Extent {
-                first_key: key.into(),
-                offset: run.bytes,
-                len: 0,
-                checksum: 0,
-            });
+            run.first_keys.push(key.into());
         }
         for length in [key.len(), records.len()] {
             let length = u32::try_from(length).map_err(|_| {
@@ -223,12 +199,10 @@ impl RunWriter {
 
     fn end_block(&mut self) -> SqlResult<()> {
         let Self { run, block } = self;
-        let Some(extent) = run.extents.last_mut().filter(|_| !block.is_empty()) else {
+        if block.is_empty() {
             return Ok(());
-        };
-        crate::DISK_CHECK.get().map_or(Ok(()), |check| check(block.len() as u64))?;
-        run.file.write_all(block).map_err(|error| failed(&error))?;
-        (extent.len, extent.checksum) = (block.len(), crc32fast::hash(block));
+        }
+        run.extents.push(Extent::write(&run.file, run.bytes, block)?);
         run.bytes += block.len() as u64;
         block.clear();
         Ok(())

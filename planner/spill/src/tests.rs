@@ -93,3 +93,21 @@ proptest! {
         prop_assert_eq!(Vec::from_iter(sorted), Vec::from_iter(expected));
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn a_fifo_returns_its_records_in_order(steps in proptest::collection::vec(0usize..40, 0..200)) {
+        let (mut fifo, mut model) = (Fifo::default(), std::collections::VecDeque::new());
+        let take = |record: &mut bytes::Bytes| record.split_to(usize::from(record[0])).to_vec();
+        // A short record stands for a read.
+        for (number, length) in steps.into_iter().chain([0; 200]).enumerate() {
+            if length < 12 {
+                proptest::prop_assert_eq!(fifo.pop(take).unwrap(), model.pop_front());
+            } else {
+                let record = [vec![length as u8], vec![number as u8; length - 1]].concat();
+                fifo.push(|out| out.extend(&record)).unwrap();
+                model.push_back(record);
+            }
+        }
+    }
+}

@@ -390,6 +390,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
     assert_eq!(state, verdict.map(txn_status::State::Verdict));
     for key in [&a, &z] {
         let request = pb::ResolveRequest {
+            ingests: false,
             txn_id: txn.txn_id.clone(),
             keys: vec![key.clone().into()],
             verdict,

@@ -51,6 +51,6 @@ impl Replica {
             rows.put_with(Cf::Latest, key, |out| encode_version(commit_ts, value, out));
         }
         self.note_write(commit_ts);
-        self.node.engine.ingest_sorted(&rows).map(|()| bytes)
+        self.node.engine.ingest_sorted(Cf::Latest, &rows).map(|()| bytes)
     }
 }

@@ -44,6 +44,7 @@ mod heartbeats;
 mod ingesting;
 mod merging;
 mod plants;
+mod reserving;
 mod row_locks;
 mod trusting;
 
@@ -752,7 +753,7 @@ fn an_entry_that_reads_what_is_not_written_yet_waits_for_it() {
     assert!(waits(&mut alone, Command::Commit(checking)));
     let (txn_id, anchor) = (TxnId(1).to_bytes(), key("a"));
     let keys = vec![key("m")];
-    let resolve = pb::ResolveCommand { txn_id: txn_id.clone(), keys, verdict: None };
+    let resolve = pb::ResolveCommand { txn_id: txn_id.clone(), keys, ..Default::default() };
     assert!(waits(&mut alone, Command::Resolve(resolve)));
     let verdict = pb::VerdictCommand {
         txn: Some(meta(1, "m", Timestamp(10))),

@@ -78,7 +78,7 @@ impl Replica {
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         if request.is_part {
             let needed =
-                if request.reserved_bytes > 0 { Feature::Reservations } else { Feature::Parts };
+                if request.reserved_bytes > 0 { Feature::LargeCommits } else { Feature::Parts };
             if !needed.is_in(format_of(&self.core.lock().state)) {
                 return Err(errors::unavailable("the range has not adopted the format of parts"));
             }
@@ -356,12 +356,18 @@ impl Replica {
         request: pb::ResolveRequest,
         deadline: Instant,
     ) -> Outcome {
-        let pb::ResolveRequest { txn_id, keys, verdict } = request;
+        let pb::ResolveRequest { txn_id, mut keys, verdict, ingests } = request;
+        let ingests = ingests && Feature::LargeCommits.is_in(format_of(&self.core.lock().state));
         let resolve = async |keys: Vec<Bytes>| {
             let command =
-                pb::ResolveCommand { txn_id: txn_id.clone(), keys: keys.clone(), verdict };
+                pb::ResolveCommand { txn_id: txn_id.clone(), keys: keys.clone(), verdict, ingests };
             self.replicate(epoch, &Vec::from_iter(&keys), Command::Resolve(command), deadline).await
         };
+        if ingests {
+            keys.sort_unstable();
+            keys.dedup();
+            return resolve(keys).await;
+        }
         // Each part gets a command of its own, or one entry would occupy the range for long.
         let (parts, others): (Vec<_>, Vec<_>) = match &self.core.lock().leader {
             Some(leader) if keys.len() > 1 && leader.has_parts() => {

@@ -295,8 +295,8 @@ impl Engine for SimEngine {
         self.doing("an ingest", |engine| engine.ingest(files))
     }
 
-    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError> {
-        self.doing("a write", |engine| engine.ingest_sorted(rows))
+    fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
+        self.doing("a write", |engine| engine.ingest_sorted(cf, rows))
     }
 
     fn approximate_bytes(&self, span: &KeySpan) -> Result<u64, EngineError> {

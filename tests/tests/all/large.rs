@@ -339,3 +339,31 @@ async fn a_block_that_fills_its_own_tables_commits_whole_or_not_at_all() {
     }
     assert_eq!(other.query("CHECK TABLE t", &[]).await.expect("it is checked").len(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returned_rows_events_and_parents_spill_and_keep_their_order() {
+    let database = Database::create().await;
+    let client = connect(&database.url(0)).await;
+    let schema = format!(
+        "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE fired (n serial, id int, v text);
+        CREATE TABLE child (id int PRIMARY KEY REFERENCES parent ON DELETE CASCADE, v text);
+        INSERT INTO parent SELECT generate_series(1, {ROWS});
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN INSERT INTO fired (id, v) VALUES (NEW.id, right(NEW.v, 9)); RETURN NULL; END';
+        CREATE TRIGGER note AFTER INSERT ON child FOR EACH ROW WHEN (NEW.id % 100 = 0)
+        EXECUTE FUNCTION note()"
+    );
+    run(&client, &schema).await;
+    let insert = |last: i64| {
+        format!("INSERT INTO child SELECT g, lpad(g::text, 300) FROM generate_series(1, {last}) g")
+    };
+    assert_eq!(refusal(&client, &insert(ROWS + 1)).await, "23503");
+    let returned = client.query(&format!("{} RETURNING id, v", insert(ROWS)), &[]).await;
+    let returned = returned.expect("the parents exist");
+    let pairs = returned.iter().map(|row| (row.get::<_, i32>(0), row.get::<_, String>(1)));
+    assert!(pairs.eq((1..=ROWS as i32).map(|id| (id, format!("{id:>300}")))));
+    let in_order = "(SELECT *, rank() OVER (ORDER BY n) FROM fired) f WHERE id = 100 * rank";
+    assert_eq!(count(&client, &format!("{in_order} AND v::int = id")).await, ROWS / 100);
+    run(&client, "UPDATE child SET v = v || '!'; DELETE FROM parent WHERE id % 400 = 0").await;
+    assert_eq!(count(&client, "child WHERE v LIKE '%!'").await, ROWS - ROWS / 400);
+}

@@ -144,11 +144,22 @@ pub fn test_write(
     write: &pb::LoggedWrite,
     view: &dyn StateView,
 ) -> Result<Result<Found, Refusal>, ViewError> {
+    test_write_over(write, view.latest(&write.key)?, view)
+}
+
+/// Like [`test_write`], given the current version of the key.
+///
+/// # Errors
+/// As for [`test_write`].
+pub fn test_write_over(
+    write: &pb::LoggedWrite,
+    latest: Option<Version>,
+    view: &dyn StateView,
+) -> Result<Result<Found, Refusal>, ViewError> {
     let read_at = match Bug::ConflictsForgotten.is_injected() {
         true => Timestamp::MAX,
         false => Timestamp(write.read_at),
     };
-    let latest = view.latest(&write.key)?;
     if let Some(version) = latest {
         if was_read(write) && version.commit_ts > read_at {
             return Ok(Err(conflict(&write.key, version.commit_ts, read_at)));
@@ -212,7 +223,14 @@ pub fn test_versions(
 ) -> Result<Result<(), Refusal>, ViewError> {
     for check in checks {
         let refusal = match check.present {
-            true => absence(check, upto, view)?,
+            true if check.end.is_empty() => absence(check, upto, view)?,
+            // B5: the sender looks up the keys that it references.
+            true => {
+                let read_at = Timestamp(check.read_at);
+                let is_doubted = view.may_have_deletes(&KeySpan::of_check(check), read_at)
+                    && !Bug::LateDeletesOverlooked.is_injected();
+                is_doubted.then(|| conflict(&check.start, upto, read_at))
+            }
             false => test_events(std::slice::from_ref(check), upto, view)?.err(),
         };
         if let Some(refusal) = refusal {

@@ -96,6 +96,10 @@ pub trait StateView {
     fn latest_start(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
         Ok(self.latest(key)?.map(|version| version.commit_ts))
     }
+    /// The current versions of ascending keys.
+    fn latest_of(&self, keys: &[Bytes]) -> Result<Vec<Option<Version>>, ViewError> {
+        keys.iter().map(|key| self.latest(key)).collect()
+    }
     /// The greatest end among the history intervals of a key.
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError>;
     /// Whether one of the history intervals of a key contains this timestamp.
@@ -131,6 +135,8 @@ pub trait StateView {
     fn may_be_deleted_after(&self, _key: &[u8], _after: Timestamp) -> bool {
         true
     }
+    /// The same for any key of a span.
+    fn may_have_deletes(&self, span: &KeySpan, after: Timestamp) -> bool;
     /// Whether any refusal stands in the range; `true` if that is not known. An implementation
     /// that mirrors refusals in memory spares a look-up per written key (rule P5).
     fn refusals_stand(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::state::{Lock, Verdict, Version};
 fn resolve(
     key: &Bytes,
     lock: &Lock,
-    verdict: Verdict,
+    (verdict, ingests): (Verdict, bool),
     view: &dyn StateView,
     mutations: &mut Vec<Mutation>,
 ) -> Result<(), ApplyError> {
@@ -43,18 +43,26 @@ fn resolve(
     let Some(part) = &lock.part else {
         return write(key, lock.value.as_ref(), view.latest(key)?);
     };
-    part::unpack(part)?.iter().try_for_each(|next| {
-        // The leader has kept other writers away since it looked at the key.
-        let latest = if next.known_absent { None } else { view.latest(&next.key)? };
-        write(&next.key, (!next.delete).then_some(&next.value), latest)
-    })
+    // The leader has kept other writers away since it found the other keys absent.
+    let writes = part::unpack(part)?;
+    let stored = writes.iter().filter(|next| !next.known_absent).map(|next| next.key.clone());
+    let mut versions = view.latest_of(&Vec::from_iter(stored))?.into_iter();
+    for next in &writes {
+        let latest = if next.known_absent { None } else { versions.next().flatten() };
+        // I7: the entry is replayed, and its files have outlived the crash.
+        if !(ingests && latest.as_ref().is_some_and(|version| version.commit_ts == ts)) {
+            write(&next.key, (!next.delete).then_some(&next.value), latest)?;
+        }
+    }
+    Ok(())
 }
 
-/// Resolves the locks of a transaction at these keys; shared with the verdict.
+/// Resolves the locks of a transaction at these keys; shared with the verdict. `how` has the
+/// verdict, and whether the rows become files.
 pub(super) fn all(
     keys: &[Bytes],
     id: TxnId,
-    verdict: Verdict,
+    how: (Verdict, bool),
     view: &dyn StateView,
 ) -> Result<Vec<Mutation>, ApplyError> {
     let mut mutations = Vec::with_capacity(3 * keys.len());
@@ -62,7 +70,7 @@ pub(super) fn all(
         if let Some(lock) = view.lock(key)?
             && lock.txn.id == id
         {
-            resolve(key, &lock, verdict, view, &mut mutations)?;
+            resolve(key, &lock, how, view, &mut mutations)?;
         }
     }
     Ok(mutations)
@@ -80,6 +88,6 @@ pub fn apply(command: &pb::ResolveCommand, view: &dyn StateView) -> Result<Appli
     let Some(verdict) = command.verdict.as_ref().map(Verdict::from_pb) else {
         return Ok(Applied::invalid("it names no verdict"));
     };
-    let mutations = all(&command.keys, id, verdict, view)?;
+    let mutations = all(&command.keys, id, (verdict, command.ingests), view)?;
     Ok(Applied { mutations, answer: pb::range_response::Body::Resolve(pb::ResolveResponse {}) })
 }

@@ -50,6 +50,10 @@ pub fn apply(body: &pb::command::Body, floors: &Floors) -> Result<Applied, Apply
 struct Vacant;
 
 impl StateView for Vacant {
+    fn may_have_deletes(&self, _: &KeySpan, _: Timestamp) -> bool {
+        false
+    }
+
     fn latest(&self, _: &[u8]) -> Result<Option<Version>, ViewError> {
         Ok(None)
     }

@@ -213,6 +213,7 @@ impl ApplyRunner {
                 record: args.has("record"),
             }),
             "resolve" => Body::Resolve(pb::ResolveCommand {
+                ingests: false,
                 txn_id,
                 keys: args.keys("keys"),
                 verdict: args.verdict()?,

@@ -5,8 +5,7 @@
 
 use quorate_proto::{Timestamp, pb};
 
-use super::checks;
-use super::{Applied, ApplyError, Floors, Mutation, StateView, meta_of, resolve};
+use super::{Applied, ApplyError, Floors, Mutation, StateView, checks, meta_of, resolve};
 use crate::state::{Record, RecordState, TxnMeta, Verdict};
 
 fn answer(verdict: Verdict) -> Applied {
@@ -77,7 +76,7 @@ pub fn apply(
     let id = command.txn.as_ref().and_then(TxnMeta::from_pb).map(|txn| txn.id);
     if let (Some(stands), Some(id)) = (stands, id) {
         answer.resolved = true;
-        applied.mutations.extend(resolve::all(&command.resolve, id, stands, view)?);
+        applied.mutations.extend(resolve::all(&command.resolve, id, (stands, false), view)?);
     }
     Ok(applied)
 }

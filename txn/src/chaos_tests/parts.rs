@@ -29,6 +29,8 @@ impl World {
             part_keys: usize::MAX,
             part_bytes: usize::MAX,
             reserved_bytes_min: None,
+            parts_per_file: self.rng.percent(50).then_some(2),
+            prechecks: true,
         });
         Machine::InParts(coordinator, Unsent { writes: plan.writes, checks: plan.checks })
     }
@@ -41,14 +43,15 @@ impl World {
         Some(Input::Gateway(match task {
             GatewayTask::ReleaseHold => return None,
             _ if !self.calm && self.rng.percent(2) => GatewayResult::Failed,
-            GatewayTask::NextPart if unsent.writes.is_empty() => {
-                GatewayResult::NoMoreParts(std::mem::take(&mut unsent.checks))
-            }
+            GatewayTask::NextPart if unsent.writes.is_empty() => GatewayResult::NoMoreParts {
+                checks: std::mem::take(&mut unsent.checks),
+                has_parents: false,
+            },
             GatewayTask::NextPart => {
                 let count = 1 + self.rng.below(unsent.writes.len());
                 GatewayResult::Part(unsent.writes.drain(..count).collect())
             }
-            GatewayTask::PackFile(_) => panic!("nothing is reserved"),
+            GatewayTask::PackFile(_) | GatewayTask::ReadParents(_) => panic!("it has neither"),
             GatewayTask::CheckPin { .. } => GatewayResult::Pinned,
             GatewayTask::ReadClock { above } => {
                 let observed =

@@ -30,9 +30,12 @@ fn command(body: pb::range_request::Body, now: Timestamp) -> pb::command::Body {
         }
         From::Seal(m) => To::Seal(pb::SealCommand { txn: m.txn, keys: m.keys, sealed_at: now.0 }),
         From::Close(m) => To::Close(pb::CloseCommand { txn: m.txn, key: m.key, record: m.record }),
-        From::Resolve(m) => {
-            To::Resolve(pb::ResolveCommand { txn_id: m.txn_id, keys: m.keys, verdict: m.verdict })
-        }
+        From::Resolve(m) => To::Resolve(pb::ResolveCommand {
+            txn_id: m.txn_id,
+            keys: m.keys,
+            verdict: m.verdict,
+            ingests: m.ingests,
+        }),
         From::DropRecord(m) => {
             To::DropRecord(pb::DropRecordCommand { txn_id: m.txn_id, anchor: m.anchor })
         }

@@ -102,6 +102,7 @@ impl Coordinator {
             }
             Work::Resolve(keys, verdict) => {
                 let request = pb::ResolveRequest {
+                    ingests: false,
                     txn_id: txn.id.to_bytes(),
                     keys: keys.clone(),
                     verdict: Some(verdict.to_pb()),

@@ -172,9 +172,11 @@ fn test_part(
     // A load into new storage needs no look-up of single keys.
     let is_untouched = view.first_event_after(span, Timestamp::ZERO, Timestamp::MAX)?.is_none();
     let mut newest = Timestamp::ZERO;
+    let keys = writes.iter().filter(|_| !is_untouched).map(|write| write.key.clone());
+    let mut versions = view.latest_of(&Vec::from_iter(keys))?.into_iter();
     for write in &mut packed {
         let has_row = !is_untouched
-            && match checks::test_write(write, view)? {
+            && match checks::test_write_over(write, versions.next().flatten(), view)? {
                 Err(refusal) => return Ok(Err(refusal)),
                 Ok(found) => {
                     newest = newest.max(found.newest);

@@ -260,6 +260,7 @@ impl LeaderRunner {
             }
             "resolve" => {
                 let command = pb::ResolveCommand {
+                    ingests: false,
                     txn_id: self.txn(args)?.id.to_bytes(),
                     keys: args.keys("keys"),
                     verdict: args.verdict()?,

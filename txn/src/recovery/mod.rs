@@ -360,6 +360,7 @@ impl Recovery {
                 txn_id: self.txn.id.to_bytes(),
                 keys: keys.to_vec(),
                 verdict: Some(verdict.to_pb()),
+                ingests: false,
             };
             Some((keys.first()?.clone(), Body::Resolve(request)))
         };

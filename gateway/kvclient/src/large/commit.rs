@@ -17,9 +17,9 @@ use quorate_txn::step::{Action, GatewayResult, GatewayTask, Input};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::oneshot;
 
-use super::Limits;
 use super::files::Files;
 use super::parts::{Parts, Writes};
+use super::{Limits, Parents};
 use crate::buffer::SpilledWrites;
 use crate::commit::{Driver, Machine, Reached};
 use crate::intent::{Hold, Intent};
@@ -45,6 +45,7 @@ struct Commit {
     spilled: Option<SpilledWrites>,
     writes: Vec<pb::Write>,
     checks: Vec<pb::ReadCheck>,
+    parents: Parents,
     state: Mutex<State>,
 }
 
@@ -59,6 +60,7 @@ struct State {
 struct Reading {
     parts: Parts,
     files: Option<Files>,
+    parents: Parents,
     /// The rows by storage, for statistics.
     rows: Vec<(u64, u64)>,
 }
@@ -69,7 +71,8 @@ impl KvClient {
     pub(crate) async fn commit_in_parts(self: &Arc<Self>, intent: Intent) -> SqlResult<Outcome> {
         let Intent { id, writes, spilled, checks, start, lock_owner, who, .. } = intent;
         let limits = self.large.limits();
-        let ingests = intent.may_ingest && intent.bytes >= INGESTED_FILES_MIN * limits.file_bytes;
+        let ingests =
+            intent.has_large_commits && intent.bytes >= INGESTED_FILES_MIN * limits.file_bytes;
         let (client, outcome) = oneshot::channel();
         let commit = Arc::new(Commit {
             kv: self.clone(),
@@ -79,6 +82,7 @@ impl KvClient {
             spilled,
             writes,
             checks,
+            parents: intent.parents.map(|parents| *parents).unwrap_or_default(),
             state: Mutex::new(State { hold: intent.hold, error: None, client: Some(client) }),
         });
         let mut reading = commit.reading(ingests);
@@ -92,6 +96,8 @@ impl KvClient {
             part_keys: limits.part_keys,
             part_bytes: limits.part_bytes,
             reserved_bytes_min: ingests.then_some(limits.file_bytes / FILE_SHARE_MIN),
+            parts_per_file: ingests.then_some((limits.file_bytes / limits.part_bytes).max(2)),
+            prechecks: intent.has_large_commits,
         };
         // The parts, the seal, the verdict and the resolves.
         intent.counters.consensus_rounds.fetch_add(4, Ordering::Relaxed);
@@ -130,6 +136,10 @@ impl Machine for InParts {
                 Box::pin(in_background(async move { commit.next_part(&mut reading.lock()) }))
             }
             GatewayTask::NextPart => Box::pin(async move { commit.next_part(&mut reading.lock()) }),
+            GatewayTask::ReadParents(span) => Box::pin(async move {
+                let checks = reading.lock().parents.checks_in(&span, commit.limits.part_keys);
+                checks.map(GatewayResult::Parents)
+            }),
             GatewayTask::PackFile(span) => {
                 Box::pin(in_background(async move { commit.pack_file(&mut reading.lock(), &span) }))
             }
@@ -161,7 +171,7 @@ impl Commit {
         let at_a_time =
             if reserves { (FILE_KEYS_MAX, file_bytes) } else { (part_keys, part_bytes) };
         let parts = Parts::new(self.sorted_writes(), self.checks.clone(), at_a_time);
-        Reading { parts, files: None, rows: Vec::new() }
+        Reading { parts, files: None, parents: self.parents.clone(), rows: Vec::new() }
     }
 
     /// Runs the commit, and once more without reservations if it has lost one (rule I6).
@@ -198,7 +208,14 @@ impl Commit {
     fn next_part(&self, reading: &mut Reading) -> SqlResult<GatewayResult> {
         let part = reading.parts.next()?;
         if part.is_empty() {
-            return Ok(GatewayResult::NoMoreParts(reading.parts.take_checks()));
+            let mut checks = reading.parts.take_checks();
+            for parent in checks.extract_if(.., |check| check.present) {
+                reading.parents.add(parent.start, 0, Timestamp(parent.read_at));
+            }
+            return Ok(GatewayResult::NoMoreParts {
+                checks,
+                has_parents: !reading.parents.is_empty(),
+            });
         }
         reading.rows.extend(rows_in(&part));
         Ok(if self.is_awaited() { GatewayResult::Part(part) } else { GatewayResult::Failed })

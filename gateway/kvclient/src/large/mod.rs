@@ -1,4 +1,4 @@
-//! Large transactions: their limits, and their commit in parts (rules B2 to B4 and I6 in
+//! Large transactions: their limits, and their commit in parts (rules B2 to B5, I6 and I7 in
 //! docs/protocol.md). New storage is filled by [`loading`] and [`ahead`] instead.
 
 pub mod ahead;
@@ -6,9 +6,11 @@ mod commit;
 mod files;
 mod ingestion;
 pub mod loading;
+mod parents;
 mod parts;
 mod pushes;
 
+pub use parents::Parents;
 use parking_lot::Mutex;
 use quorate_proto::pb;
 use quorate_txn::config::{PART_KEYS_MAX, WHOLE_BYTES_MAX, WHOLE_KEYS_MAX};
@@ -73,6 +75,7 @@ impl Large {
     /// Whether a transaction should commit in parts.
     pub fn is_large(&self, intent: &crate::intent::Intent) -> bool {
         intent.spilled.is_some()
+            || intent.parents.is_some()
             || intent.bytes > WHOLE_BYTES_MAX
             || intent.writes.len() > self.limits().whole_keys
     }

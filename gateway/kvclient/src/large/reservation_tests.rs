@@ -1,6 +1,7 @@
-//! Commits that reserve spans and ingest their rows (rule I6), over a cluster of fakes.
+//! Commits that ingest their rows (rule I6) and check their parents early (B5), over fakes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
@@ -40,7 +41,7 @@ fn small_files() -> (Arc<FakeNode>, Arc<KvClient>) {
 fn load(kv: &Arc<KvClient>) -> JoinHandle<SqlResult<()>> {
     let txn = Txn::begin(kv.clone(), true);
     (0..ROWS).for_each(|row| txn.write(WriteOp::insert(key(2 * row), "loaded")).unwrap());
-    let intent = crate::intent::Intent { may_ingest: true, ..txn.intent().unwrap() };
+    let intent = crate::intent::Intent { has_large_commits: true, ..txn.intent().unwrap() };
     let kv = kv.clone();
     tokio::spawn(async move { kv.commit(intent).await.map(drop) })
 }
@@ -151,4 +152,64 @@ async fn an_uncommitted_row_is_no_parent() {
     assert_eq!(child.commit_writes().await.unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE);
     node.set_fault(None);
     commit.await.unwrap().unwrap();
+}
+
+/// Starts a commit of children whose parents are [`load`]ed, and which loses some requests.
+async fn stalled_children(
+    node: &FakeNode,
+    kv: &Arc<KvClient>,
+    is_lost: fn(&Body) -> bool,
+) -> JoinHandle<SqlResult<()>> {
+    load(kv).await.unwrap().unwrap();
+    let txn = Txn::begin(kv.clone(), true);
+    for row in 0..ROWS / 2 {
+        txn.write(WriteOp::insert(vec![b'c', row], "child")).unwrap();
+        txn.keep_present(key(4 * row)).unwrap();
+    }
+    let mut intent = txn.intent().unwrap();
+    assert!(intent.parents.is_some() && intent.checks.len() < 3, "the parents have spilled");
+    intent.has_large_commits = true;
+    let has_stalled = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    node.set_fault(Some(Box::new({
+        let has_stalled = has_stalled.clone();
+        move |body| {
+            has_stalled.fetch_or(is_lost(body), SeqCst);
+            if is_lost(body) { FaultKind::LoseRequest } else { FaultKind::Pass }
+        }
+    })));
+    let kv = kv.clone();
+    let commit = tokio::spawn(async move { kv.commit(intent).await.map(drop) });
+    until(|| has_stalled.load(SeqCst)).await;
+    commit
+}
+
+#[tokio::test]
+async fn a_reader_does_not_wait_while_parents_are_looked_up() {
+    let (node, kv) = small_files();
+    let commit = stalled_children(&node, &kv, |body| matches!(body, Body::Check(_))).await;
+    let child =
+        async || Txn::begin_fixed(kv.clone()).get(vec![vec![b'c', 0].into()]).await.unwrap();
+    assert_eq!(child().await, [None]);
+    node.set_fault(None);
+    commit.await.unwrap().unwrap();
+    assert_eq!(child().await, [Some(Bytes::from("child"))]);
+}
+
+/// Whether children commit if a row is deleted after their parents were looked up.
+async fn commits_after_the_delete_of(number: u8) -> bool {
+    let (node, kv) = small_files();
+    let commit = stalled_children(&node, &kv, |body| matches!(body, Body::Seal(_))).await;
+    let deleter = Txn::begin(kv.clone(), true);
+    deleter.write(WriteOp::delete(key(number))).unwrap();
+    deleter.commit_writes().await.unwrap();
+    node.set_fault(None);
+    commit.await.unwrap().is_ok()
+}
+
+#[tokio::test]
+async fn only_the_late_delete_of_a_parent_fails_its_children() {
+    assert!(commits_after_the_delete_of(6).await);
+    assert!(!commits_after_the_delete_of(8).await);
+    quorate_txn::injected_bugs::Bug::LateDeletesOverlooked.inject();
+    assert!(commits_after_the_delete_of(8).await);
 }

@@ -64,6 +64,7 @@ impl Range {
                 txn_id: r.txn_id.clone(),
                 keys: r.keys.clone(),
                 verdict: r.verdict,
+                ingests: r.ingests,
             })),
             B::DropRecord(d) => self.apply(&C::DropRecord(pb::DropRecordCommand {
                 txn_id: d.txn_id.clone(),

@@ -490,7 +490,13 @@ impl KvTxn for Txn {
     fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
         let read_at = self.read_ts();
         let mut state = self.state.lock();
-        state.locked.add_present(key, read_at);
+        if state.locked.count() < state.checks_in_memory {
+            state.locked.add_present(key, read_at);
+        } else if state.buffer.written().get(&key)?.is_none() {
+            // A key that is written is tested anyway (rule P14), and may have no committed row.
+            let in_memory = state.checks_in_memory;
+            state.locked.add_parent(key, read_at, in_memory)?;
+        }
         state.charge(0)
     }
 

@@ -154,7 +154,8 @@ impl Borrowed {
         let (state, mut work) = (txn.state.lock(), pb::TxnWork::default());
         let times = txn.snapshot.times.lock();
         let bytes = state.bytes() + times.earlier.bytes() + times.reads.bytes();
-        if state.buffer.spilled_bytes() > 0 || bytes > RESULT_BYTES_MAX {
+        let has_files = state.buffer.spilled_bytes() > 0 || state.locked.parents.is_some();
+        if has_files || bytes > RESULT_BYTES_MAX {
             return None;
         }
         if shares_snapshot {

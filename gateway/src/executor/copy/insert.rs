@@ -64,8 +64,7 @@ impl BulkInsert {
         let insert = self.plan.executable();
         let write = |run| insert.insert(run, rows);
         let added = executor.with_routines(&self.plan.demands(), write).await?;
-        self.note(added);
-        Ok(())
+        self.note(added)
     }
 
     /// An encoder for the next batch, if that can be encoded before the earlier ones are written.
@@ -89,13 +88,12 @@ impl BulkInsert {
     ) -> Result<(), SqlError> {
         let write = async |run: Run| rows.write(&run).await;
         let added = executor.with_routines(&self.plan.demands(), write).await?;
-        self.note(added);
-        Ok(())
+        self.note(added)
     }
 
-    fn note(&mut self, (rows, events): (u64, Events)) {
+    fn note(&mut self, (rows, events): (u64, Events)) -> Result<(), SqlError> {
         self.rows += usize::try_from(rows).unwrap_or(usize::MAX);
-        self.events.append(events);
+        self.events.append(events)
     }
 
     /// Fires the statement's `BEFORE` triggers, unless that has been done.

@@ -26,6 +26,7 @@ use crate::guard::guarded;
 use crate::ops::with::Shared;
 use crate::ops::{Boxed, Builder, Next, Reset};
 use crate::plan::{Main, Planned};
+use crate::spool::Spool;
 use crate::write::{ActionPlans, Events, Pending, Writer};
 use crate::{Frame, RowBuffer, Run, Session, Slot};
 
@@ -79,7 +80,7 @@ pub struct Rows(Source);
 enum Source {
     Running(Loan, Arc<dyn Session>),
     /// Rows, and how many of them have been returned.
-    Buffered(RowBuffer, usize),
+    Buffered(Spool, usize),
 }
 
 /// An instance in use. Dropping the loan gives the instance back, unless it has failed.
@@ -303,7 +304,8 @@ impl Instance {
         let mut late_events = Vec::new();
         for (id, writer) in writes.iter_mut() {
             let earlier = (!read_ctes.contains(id)).then(|| std::mem::take(&mut pending.events));
-            frame.shared[id.0].rows = writer.run(frame, &mut pending).await?.1;
+            writer.is_read_back = true;
+            frame.shared[id.0].rows = writer.run(frame, &mut pending).await?.1.rows;
             late_events
                 .extend(earlier.map(|events| std::mem::replace(&mut pending.events, events)));
         }
@@ -313,7 +315,7 @@ impl Instance {
                 Execution::Command {
                     command: writer.command,
                     count,
-                    returning: writer.returns().then(|| rows.into()),
+                    returning: writer.returns().then_some(Rows(Source::Buffered(rows, 0))),
                 }
             }
             Root::Query(source, outputs) => {
@@ -324,7 +326,7 @@ impl Instance {
                 Execution::Rows(rows.into())
             }
         };
-        late_events.into_iter().rev().for_each(|events| pending.events.append(events));
+        late_events.into_iter().rev().try_for_each(|events| pending.events.append(events))?;
         // A client must not see the rows of a statement whose commit then finds a duplicate.
         let shows_rows = !matches!(execution, Execution::Command { returning: None, .. });
         let run = frame.run()?.clone();
@@ -334,7 +336,7 @@ impl Instance {
 
 impl From<RowBuffer> for Rows {
     fn from(rows: RowBuffer) -> Self {
-        Self(Source::Buffered(rows, 0))
+        Self(Source::Buffered(rows.into(), 0))
     }
 }
 
@@ -342,9 +344,13 @@ impl Rows {
     /// Moves to the next row.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Next {
         let next = match &mut self.0 {
-            Source::Buffered(rows, at) => {
-                *at = (*at + 1).min(rows.len() + 1);
-                return Poll::Ready(Ok(*at <= rows.len()));
+            Source::Buffered(spool, at) => {
+                if *at >= spool.rows.len() {
+                    *at = 0;
+                    spool.refill()?;
+                }
+                *at += 1;
+                return Poll::Ready(Ok(*at <= spool.rows.len()));
             }
             Source::Running(loan, session) => match loan.instance.as_deref_mut() {
                 Some(Instance { frame, root: Root::Query(rows, _), .. }) => {
@@ -370,7 +376,7 @@ impl Rows {
     /// The values of the current row.
     pub fn values(&self) -> impl Iterator<Item = &Datum<'static>> {
         let (buffered, running) = match &self.0 {
-            Source::Buffered(rows, at) => {
+            Source::Buffered(Spool { rows, .. }, at) => {
                 (at.checked_sub(1).filter(|at| *at < rows.len()).map(|at| rows.row(at)), None)
             }
             Source::Running(loan, _) => match loan.instance.as_deref() {

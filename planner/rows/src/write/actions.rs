@@ -5,7 +5,7 @@
 //! A referential action is a statement of its own. Its events go to the end of the queue, as in
 //! PostgreSQL, so a cascade proceeds level by level and its depth costs no stack.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -21,6 +21,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::watchdog;
 
 use super::claims::reference;
+use super::event_list::EventList;
 use super::events::{Cause, Changed, Event, Events, Referenced, Removed};
 use super::foreign::{ForeignKey, Key};
 use super::queue::Check;
@@ -143,7 +144,7 @@ impl ActionPlans {
             plans: self,
             run: run.clone(),
             has_waited: true,
-            events: VecDeque::new(),
+            events: EventList::default(),
             changed_tables,
             has_fired: false,
             begun,
@@ -163,7 +164,7 @@ struct Queue<'a> {
     run: Run,
     /// Whether the statement may have waited for a row since it took its snapshot.
     has_waited: bool,
-    events: VecDeque<Event>,
+    events: EventList,
     /// The tables in which actions have changed rows.
     changed_tables: HashSet<ObjectId>,
     /// Whether a trigger has run, which may have changed any table.
@@ -199,7 +200,8 @@ impl Queue<'_> {
                 }
             }
         }
-        for mut event in events.into_ordered()? {
+        let mut ordered = events.into_ordered()?;
+        while let Some(mut event) = ordered.pop()? {
             if let Event::Fire(firing) = &mut event {
                 if firing.trigger.def.has_transition_tables() {
                     let changed = (firing.trigger.table.id, firing.event);
@@ -210,7 +212,7 @@ impl Queue<'_> {
                     *self.ending.entry(ending_of(firing)).or_default() += 1;
                 }
             }
-            self.events.push_back(event);
+            self.events.push(event)?;
         }
         Ok(())
     }
@@ -263,7 +265,7 @@ impl Queue<'_> {
     async fn drain(mut self) -> SqlResult<()> {
         // The parents of consecutive events are read in one request.
         let mut batch = Vec::new();
-        while let Some(event) = self.events.pop_front() {
+        while let Some(event) = self.events.pop()? {
             watchdog::step();
             match event {
                 Event::Referenced(referenced) => {

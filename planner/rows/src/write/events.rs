@@ -16,9 +16,13 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, owned};
 
 use super::entries::value_in;
+use super::event_list::EventList;
 use super::foreign::{ForeignKey, Key, Values};
 use super::shape::Row;
 use crate::RowBuffer;
+
+/// The most parents that a statement remembers, so that it checks each only once.
+const REFERENCED_MAX: usize = 100_000;
 
 /// The values of a row in an exclusion constraint; `None` if it can conflict with no other row.
 pub(super) fn excluded_values(
@@ -166,8 +170,10 @@ pub(super) struct UniqueValues {
 /// The events of a statement.
 #[derive(Debug, Default)]
 pub struct Events {
-    list: Vec<Event>,
-    /// The parents that `list` already checks, each with the address of its foreign key.
+    list: EventList,
+    /// Whether a cascading update moves children to another key.
+    has_movers: bool,
+    /// Some parents that `list` already checks, each with the address of its foreign key.
     referenced: HashSet<(usize, Bytes)>,
     /// The old and the new rows for transition tables, by table and event.
     pub(super) changed: Vec<(Changed, [RowBuffer; 2])>,
@@ -197,9 +203,9 @@ impl Events {
         self.list.is_empty()
     }
 
-    /// The rows that the statement is certain to lock as parents.
+    /// Some rows that the statement is certain to lock as parents.
     pub(super) fn parent_rows(&self) -> impl Iterator<Item = &Bytes> {
-        self.list.iter().filter_map(|event| match event {
+        self.list.first().filter_map(|event| match event {
             Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) => {
                 let is_row = table_and_index(entry).is_some_and(|ids| ids.1 == IndexId::PRIMARY.0);
                 (is_row && !foreign_key.def.deferrable).then_some(entry)
@@ -209,9 +215,15 @@ impl Events {
     }
 
     /// Appends the events of more rows.
-    pub fn append(&mut self, more: Self) {
-        more.list.into_iter().for_each(|event| self.push(event));
+    ///
+    /// # Errors
+    /// `53100` or `58030` if the disk fails.
+    pub fn append(&mut self, mut more: Self) -> SqlResult<()> {
+        while let Some(event) = more.list.pop()? {
+            self.push(event)?;
+        }
         self.changed.extend(more.changed);
+        Ok(())
     }
 
     /// Keeps an old and a new row for the transition tables of their table.
@@ -223,13 +235,22 @@ impl Events {
         sides.try_for_each(|(buffer, row)| row.map_or(Ok(()), |row| buffer.keep(&row)))
     }
 
-    pub(super) fn push(&mut self, event: Event) {
-        if let Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) = &event
-            && !self.referenced.insert((identity(foreign_key), entry.clone()))
-        {
-            return;
+    pub(super) fn push(&mut self, event: Event) -> SqlResult<()> {
+        match &event {
+            Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) => {
+                if self.referenced.len() == REFERENCED_MAX {
+                    self.referenced.clear();
+                }
+                if !self.referenced.insert((identity(foreign_key), entry.clone())) {
+                    return Ok(());
+                }
+            }
+            Event::Removed(Removed { foreign_key, new: Some(_), .. }) => {
+                self.has_movers |= foreign_key.def.on_update == Action::Cascade;
+            }
+            _ => {}
         }
-        self.list.push(event);
+        self.list.push(event)
     }
 
     /// Records the checks for an inserted or updated row.
@@ -251,7 +272,7 @@ impl Events {
             if nulls == 0 && before.as_ref() != Some(&after) {
                 let key = foreign_key.key_of_child(&after)?;
                 let referenced = Referenced::new(Arc::clone(foreign_key), key, Cause::Child)?;
-                self.push(Event::Referenced(referenced));
+                self.push(Event::Referenced(referenced))?;
             }
         }
         for index in table.indexes.iter().filter(|index| index.searched_exclusion().is_some()) {
@@ -260,7 +281,7 @@ impl Events {
                 excluded_values(table, index, row)?.filter(|values| before.as_ref() != Some(values))
             {
                 let table = Arc::clone(table);
-                self.push(Event::Unique(UniqueValues { table, index: index.id, values }));
+                self.push(Event::Unique(UniqueValues { table, index: index.id, values }))?;
             }
         }
         for index in table
@@ -272,7 +293,7 @@ impl Events {
             let values = values(table, row, &columns)?;
             if index.nulls_equal || !values.contains(&Datum::Null) {
                 let table = Arc::clone(table);
-                self.push(Event::Unique(UniqueValues { table, index: index.id, values }));
+                self.push(Event::Unique(UniqueValues { table, index: index.id, values }))?;
             }
         }
         Ok(())
@@ -298,7 +319,7 @@ impl Events {
             if !before.contains(&Datum::Null) && !stays {
                 let key = foreign_key.key_of_parent(&before)?;
                 let foreign_key = Arc::clone(foreign_key);
-                self.push(Event::Removed(Removed { foreign_key, key, new }));
+                self.push(Event::Removed(Removed { foreign_key, key, new }))?;
             }
         }
         Ok(())
@@ -306,12 +327,14 @@ impl Events {
 
     /// The events in the order in which they run. A statement may give a row the key that another
     /// row had. No child may follow both changes, so 2 to 3 is moved before 1 to 2.
-    pub(super) fn into_ordered(self) -> SqlResult<Vec<Event>> {
-        let successors = self.successors()?;
-        if successors.is_empty() {
+    pub(super) fn into_ordered(mut self) -> SqlResult<EventList> {
+        if !self.has_movers {
             return Ok(self.list);
         }
-        let mut left: Vec<Option<Event>> = self.list.into_iter().map(Some).collect();
+        let list = std::iter::from_fn(|| self.list.pop().transpose());
+        let list: Vec<Event> = list.collect::<SqlResult<_>>()?;
+        let successors = Self::successors(&list)?;
+        let mut left: Vec<Option<Event>> = list.into_iter().map(Some).collect();
         let mut ordered = Vec::with_capacity(left.len());
         for first in 0..left.len() {
             let chain_start = ordered.len();
@@ -327,18 +350,15 @@ impl Events {
             }
             ordered[chain_start..].reverse();
         }
-        Ok(ordered)
+        ordered.into_iter().try_for_each(|event| self.list.push(event))?;
+        Ok(self.list)
     }
 
     /// For each cascading update, the place of the event that removes the key it moves to.
-    fn successors(&self) -> SqlResult<HashMap<usize, usize>> {
+    fn successors(list: &[Event]) -> SqlResult<HashMap<usize, usize>> {
         let mut removers = HashMap::new();
         let mut movers = Vec::new();
-        let has_updates = self
-            .list
-            .iter()
-            .any(|event| matches!(event, Event::Removed(Removed { new: Some(_), .. })));
-        for (place, event) in self.list.iter().enumerate().filter(|_| has_updates) {
+        for (place, event) in list.iter().enumerate() {
             let Event::Removed(Removed { foreign_key, key, new }) = event else { continue };
             if foreign_key.def.on_update != Action::Cascade {
                 continue;

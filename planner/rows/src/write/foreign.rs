@@ -22,7 +22,7 @@ pub(super) type Values = Vec<Datum<'static>>;
 
 /// The values of a foreign key in its common types. None of them is NULL.
 #[derive(Debug, Clone)]
-pub(super) struct Key(Values);
+pub(super) struct Key(pub Values);
 
 /// A foreign key with the definitions of its tables.
 #[derive(Debug)]

@@ -7,7 +7,7 @@
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign`, `unique` and `exclusion` know the
 //!   keys, and `routing` the partitions of a parent; `claims` waits for the other writers of a key.
-//! * `overflow` moves the writes of a large statement to disk.
+//! * `overflow` moves the writes of a large statement to disk, and `event_list` its events.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
 mod actions;
@@ -15,6 +15,7 @@ mod claims;
 mod conflict;
 pub mod deferred;
 pub mod entries;
+mod event_list;
 mod events;
 mod exclusion;
 mod foreign;

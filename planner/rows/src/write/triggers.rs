@@ -168,7 +168,7 @@ impl RowTriggers {
             self.list.iter_mut().filter(|compiled| compiled.bound.is_for(Timing::After, event))
         {
             if compiled.applies(&self.rows, rows, frame).await? {
-                events.push(Event::Fire(firing(&compiled.bound.trigger, event, rows)));
+                events.push(Event::Fire(firing(&compiled.bound.trigger, event, rows)))?;
             }
         }
         Ok(())
@@ -227,7 +227,7 @@ impl Events {
     pub(crate) async fn end_statement(&mut self, all: &[BoundTrigger], run: &Run) -> SqlResult<()> {
         if !all.is_empty() {
             for firing in Box::pin(of_statement(all, Timing::After, run)).await? {
-                self.push(Event::Fire(firing));
+                self.push(Event::Fire(firing))?;
             }
         }
         Ok(())

@@ -25,8 +25,9 @@ use crate::eval::{Program, Test};
 use crate::ops::reads::GETS_PER_REQUEST;
 use crate::ops::{Boxed, Builder, Reset, slots};
 use crate::plan::Change;
+use crate::spool::Spool;
 use crate::statistics::usage::{Figure, TableUsage};
-use crate::{Frame, RowBuffer, Slot};
+use crate::{Frame, Slot};
 
 pub(super) struct Action {
     pub condition: Test,
@@ -103,7 +104,9 @@ pub(crate) struct Writer {
     captured: Vec<(TriggerEvent, [bool; 2])>,
     returning: Option<(Program, Vec<Slot>)>,
     /// The number of rows written, and the rows of `RETURNING`.
-    result: (u64, RowBuffer),
+    result: (u64, Spool),
+    /// The statement itself reads the rows of `RETURNING`, so they stay in memory.
+    pub is_read_back: bool,
     spare: SpareRows,
 }
 
@@ -253,6 +256,7 @@ impl Writer {
             captured: super::triggers::captured(modify),
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
             result: Default::default(),
+            is_read_back: false,
             spare: SpareRows::default(),
         })
     }
@@ -286,7 +290,7 @@ impl Writer {
         &mut self,
         frame: &mut Frame,
         pending: &mut Pending,
-    ) -> SqlResult<(u64, RowBuffer)> {
+    ) -> SqlResult<(u64, Spool)> {
         let mut proposed = Vec::new();
         while poll_fn(|cx| self.source.next(frame, cx)).await? {
             for number in 0..self.actions.len() {
@@ -397,9 +401,17 @@ impl Writer {
             .for_each(|(slot, value)| frame[*slot].assign(value));
         self.guards.check(Guarded::Written, frame).await?;
         self.result.0 += 1;
+        self.add_returned(frame).await
+    }
+
+    /// Computes `RETURNING` for the row in the frame.
+    async fn add_returned(&mut self, frame: &mut Frame) -> SqlResult<()> {
         let Some((program, outputs)) = &mut self.returning else { return Ok(()) };
         program.run(frame).await?;
-        self.result.1.save(frame, outputs)
+        match self.is_read_back {
+            true => self.result.1.rows.save(frame, outputs),
+            false => self.result.1.save(frame, outputs),
+        }
     }
 
     /// The leaf that a row of the statement's table belongs to, and the row as that leaf stores it.
@@ -618,13 +630,14 @@ impl Writer {
             }
         }
         self.result.0 += 1;
-        let Some((program, outputs)) = &mut self.returning else { return Ok(()) };
+        if self.returning.is_none() {
+            return Ok(());
+        }
         match new {
             Some((leaf, row)) => self.leaves[leaf].show(row, frame, &self.new),
             None => frame.set_null(&self.new),
         }
-        program.run(frame).await?;
-        self.result.1.save(frame, outputs)
+        self.add_returned(frame).await
     }
 }
 

@@ -143,6 +143,9 @@ impl Machine {
                 self.replica.raise_marks(state);
                 Ok(Work::answer(Answer::ClearSpan(pb::ClearSpanResponse::default())))
             }
+            Command::Resolve(command) if command.ingests => {
+                self.resolve_as_files(command, entry, state, batch)
+            }
             Command::Ingest(command) => self.ingest(command, state),
             Command::RaiseFormat(raise) => self.raise_format(raise, state),
             Command::RegisterNode(register)
@@ -187,6 +190,18 @@ impl Machine {
         state: &mut pb::RangeState,
         batch: &mut Batch,
     ) -> Result<Work, String> {
+        let Applied { mutations, answer } = self.changes_of(body, entry, state)?;
+        apply_mutations(&mutations, state.format, batch);
+        Ok(Work { mutations, ..Work::answer(answer) })
+    }
+
+    /// Applies a transaction's command to all but the engine.
+    pub(super) fn changes_of(
+        &mut self,
+        body: &Command,
+        entry: LogEntry<'_>,
+        state: &mut pb::RangeState,
+    ) -> Result<Applied, String> {
         let mut floors = floors_of(state);
         let is_trusted = self.trust.holds_for(body);
         let applied = match is_trusted {
@@ -212,10 +227,7 @@ impl Machine {
         state.txn_floor = floors.txn_floor.0;
         state.delete_watermark = floors.delete_watermark.0;
         self.replica.note_changes(state, &applied.mutations);
-        apply_mutations(&applied.mutations, state.format, batch);
-        let mut work = Work::answer(applied.answer);
-        work.mutations = applied.mutations;
-        Ok(work)
+        Ok(applied)
     }
 
     fn look_up_and_apply(

@@ -1,4 +1,4 @@
-//! Applies the commands whose rows become files (rules I4 and I6).
+//! Applies the commands whose rows become files (rules I4, I6 and I7).
 //!
 //! A file is durable at once, so the entries that a crash replays see its rows. The replica
 //! therefore flushes first, unless it knows that none of those entries looks at them.
@@ -7,18 +7,49 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
+use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{Timestamp, TxnId, pb};
-use quorate_txn::apply::{StateView as _, checks};
+use quorate_txn::apply::{Mutation, StateView as _, checks};
 use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::table_and_index;
 use quorate_txn::leader::ingestion::ingested;
+use quorate_txn::state::history_key;
 
 use super::Machine;
 use super::commands::Work;
-use crate::engine::KeySpan;
-use crate::mvcc::EngineView;
+use crate::engine::{Batch, Cf, KeySpan};
+use crate::mvcc::{EngineView, apply_mutations};
+use crate::raft::LogEntry;
 
 /// The most transactions whose parts are told apart.
 const TXNS_MAX: usize = 64;
+/// The files of a resolve are stored when they have this size, also before its end.
+const FILES_BYTES_MAX: usize = 16 << 20;
+
+/// The rows that some parts add to two families, each in the order of its keys.
+#[derive(Default)]
+struct Files {
+    history: Batch,
+    latest: Batch,
+}
+
+impl Files {
+    /// Returns whether a change is such a row.
+    fn add(&mut self, mutation: &Mutation) -> bool {
+        match mutation {
+            Mutation::PutLatest { key, version } => {
+                self.latest.put_message(Cf::Latest, key, &version.to_pb());
+            }
+            // Not as a difference: its successor is stored later (rule S7).
+            Mutation::PutInterval { key, interval } => {
+                let key = history_key(key, interval.end);
+                self.history.put_message(Cf::History, &key, &interval.to_pb());
+            }
+            _ => return false,
+        }
+        true
+    }
+}
 
 /// What the replica has applied since it last flushed.
 #[derive(Debug)]
@@ -50,7 +81,7 @@ impl Unflushed {
 
 impl Machine {
     /// Prepares the engine for the files of a transaction, or for those of a load without one.
-    pub(super) fn flush_before_files(&mut self, txn_id: &Bytes) -> Result<(), String> {
+    fn flush_before_files(&mut self, txn_id: &Bytes) -> Result<(), String> {
         let Unflushed { is_unknown, lockers } = &self.unflushed;
         let has_locked = TxnId::from_bytes(txn_id).is_some_and(|id| lockers.contains(&id));
         if (*is_unknown || has_locked) && !Bug::IngestedUnflushed.is_injected() {
@@ -75,6 +106,45 @@ impl Machine {
         // The rows of a reservation count from its lock on.
         state.bytes += if is_reserved { 0 } else { bytes };
         Ok(Work::answer(ingested(Timestamp(command.commit_ts))))
+    }
+
+    /// Rule I7. Only deletes and the removal of the locks pass through the batch.
+    pub(super) fn resolve_as_files(
+        &mut self,
+        command: &pb::ResolveCommand,
+        entry: LogEntry<'_>,
+        state: &mut pb::RangeState,
+        batch: &mut Batch,
+    ) -> Result<Work, String> {
+        let mut work = Work::answer(Answer::Resolve(pb::ResolveResponse {}));
+        let mut files = Files::default();
+        for key in &command.keys {
+            let part = pb::ResolveCommand { keys: vec![key.clone()], ..command.clone() };
+            let applied = self.changes_of(&Command::Resolve(part), entry, state)?;
+            work.answer = applied.answer;
+            // The leader follows the changes of the catalog.
+            let is_of_table = table_and_index(key).is_some();
+            let others =
+                applied.mutations.into_iter().filter(|next| !(is_of_table && files.add(next)));
+            work.mutations.extend(others);
+            if files.history.bytes() + files.latest.bytes() > FILES_BYTES_MAX {
+                self.store(std::mem::take(&mut files), &command.txn_id)?;
+            }
+        }
+        self.store(files, &command.txn_id)?;
+        apply_mutations(&work.mutations, state.format, batch);
+        Ok(work)
+    }
+
+    fn store(&mut self, files: Files, txn_id: &Bytes) -> Result<(), String> {
+        // A version must be in `history` before it leaves `latest`.
+        for (cf, rows) in [(Cf::History, files.history), (Cf::Latest, files.latest)] {
+            if !rows.is_empty() {
+                self.flush_before_files(txn_id)?;
+                self.node().engine.ingest_sorted(cf, &rows).map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
     }
 
     fn has_reservation(&self, command: &pb::IngestCommand) -> Result<bool, String> {

@@ -28,7 +28,7 @@ pub(super) fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> b
         Command::Seal(c) => anchor(&c.txn),
         Command::Verdict(c) => anchor(&c.txn) && c.resolve.iter().all(clean),
         Command::Close(c) => anchor(&c.txn) && clean(&c.key),
-        Command::Resolve(c) => c.keys.iter().all(clean),
+        Command::Resolve(c) => !c.ingests && c.keys.iter().all(clean),
         Command::DropRecord(c) => clean(&c.anchor),
         Command::Split(_)
         | Command::LeaseHandover(_)

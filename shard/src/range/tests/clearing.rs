@@ -25,7 +25,7 @@ async fn a_span_is_not_clear_while_it_has_a_lock() {
     assert!(!has_row(&bench, "a").await);
 
     let verdict = Some(Verdict::Committed(bench.now()).to_pb());
-    let resolve = pb::ResolveRequest { txn_id, keys: vec![key("b")], verdict };
+    let resolve = pb::ResolveRequest { txn_id, keys: vec![key("b")], verdict, ingests: false };
     bench.carry_out(Ask::Resolve(resolve)).await;
     assert!(has_row(&bench, "b").await);
     assert_eq!(bench.carry_out(Ask::ClearSpan(clear)).await, answer(true));

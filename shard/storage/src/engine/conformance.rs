@@ -240,7 +240,7 @@ fn sorted_rows_are_seen_by_later_reads_alone(engine: &dyn Engine) {
         let before = engine.snapshot();
         assert_eq!(read(&*engine.current()), None);
         for _ in 0..2 {
-            engine.ingest_sorted(&rows).expect("ingests, and again");
+            engine.ingest_sorted(Cf::Latest, &rows).expect("ingests, and again");
             assert_eq!(read(&*engine.current()).as_deref(), Some(&[7; 100][..]));
         }
         assert_eq!(read(&*before), None);

@@ -155,13 +155,13 @@ impl Engine for MemEngine {
         Ok(())
     }
 
-    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError> {
+    fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         let State { now, flushed, .. } = &mut *self.state.lock();
         for families in [now, flushed] {
             let rows = rows
                 .puts()
                 .map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            Arc::make_mut(&mut families[Cf::Latest.number()]).extend(rows);
+            Arc::make_mut(&mut families[cf.number()]).extend(rows);
         }
         Ok(())
     }

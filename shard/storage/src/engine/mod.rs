@@ -318,12 +318,12 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// [`EngineError`].
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError>;
 
-    /// Like [`Self::write`], for puts into [`Cf::Latest`] whose keys ascend. Many rows bypass the
+    /// Like [`Self::write`], for puts into one family whose keys ascend. Many rows bypass the
     /// memtable as a file, which is durable at once, unlike the writes before it (rule I4).
     ///
     /// # Errors
     /// [`EngineError`]: stop the node.
-    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError>;
+    fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError>;
 
     /// About how many bytes the rows of a span take on disk, all data families; what is not
     /// flushed may be missing.

@@ -577,23 +577,24 @@ impl Engine for RocksEngine {
         Ok(())
     }
 
-    fn ingest_sorted(&self, rows: &Batch) -> Result<(), EngineError> {
+    fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         if rows.bytes() < INGESTED_BYTES_MIN {
             return self.write_ops(|| rows.ops(), rows);
         }
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
         let path = self.db.path().join(INGESTED_FOLDER).join(format!("{number}.sst"));
-        let options = family_options(Cf::Latest, &self.config, None);
+        let options = family_options(cf, &self.config, None);
         let mut writer = SstFileWriter::create(&options);
         writer.open(&path).map_err(storage)?;
         rows.puts().try_for_each(|(key, value)| writer.put(key, value)).map_err(storage)?;
         writer.finish().map_err(storage)?;
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
-        let _writing = self.gaps.fill(rows.puts().map(|(key, _)| key));
-        let latest = self.family(Cf::Latest);
-        self.db.ingest_external_file_cf_opts(latest, &options, vec![path]).map_err(storage)?;
-        rows.puts().for_each(|(key, value)| self.rows.written(key, Some(value)));
+        let current = || rows.puts().filter(|_| cf == Cf::Latest);
+        let _writing = self.gaps.fill(current().map(|(key, _)| key));
+        let family = self.family(cf);
+        self.db.ingest_external_file_cf_opts(family, &options, vec![path]).map_err(storage)?;
+        current().for_each(|(key, value)| self.rows.written(key, Some(value)));
         Ok(())
     }
 

@@ -24,6 +24,8 @@ use crate::engine::{Batch, Cf, EngineSnapshot, KeySpan};
 const MISSES_BEFORE_GAP: usize = 32;
 /// The threshold for the families whose filters detect an absent key quickly.
 const FILTERED_MISSES_BEFORE_GAP: usize = 128;
+/// The rows that an iterator steps over on its way to a key, before it seeks instead.
+const STEPS_BEFORE_SEEK: usize = 8;
 
 /// What a view has found of keys that a family does not have.
 #[derive(Default)]
@@ -266,19 +268,20 @@ fn interval_event(interval: &Interval, after: Timestamp, upto: Timestamp) -> Opt
     [interval.start, interval.end].into_iter().find(|ts| after < *ts && *ts <= upto)
 }
 
+fn owned_version(bytes: &[u8]) -> Result<Version, ViewError> {
+    read_version(bytes, |VersionRef { commit_ts, local_ts, value }| Version {
+        commit_ts,
+        local_ts,
+        value: Bytes::copy_from_slice(value),
+    })
+}
+
 impl StateView for EngineView<'_> {
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError> {
         if let Some((_, version)) = self.prepared.and_then(|known| known.locks.get(key)) {
             return Ok(version.clone());
         }
-        let decode = |bytes: &[u8]| {
-            read_version(bytes, |VersionRef { commit_ts, local_ts, value }| Version {
-                commit_ts,
-                local_ts,
-                value: Bytes::copy_from_slice(value),
-            })
-        };
-        self.outside_gap(Cf::Latest, key, || self.decoded(Cf::Latest, key, decode))
+        self.outside_gap(Cf::Latest, key, || self.decoded(Cf::Latest, key, owned_version))
     }
 
     fn latest_start(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
@@ -287,6 +290,36 @@ impl StateView for EngineView<'_> {
         }
         let decode = |bytes: &[u8]| read_version(bytes, |version| version.commit_ts);
         self.outside_gap(Cf::Latest, key, || self.decoded(Cf::Latest, key, decode))
+    }
+
+    /// Neighbouring keys are read by stepping, which costs a fraction of a look-up.
+    fn latest_of(&self, keys: &[Bytes]) -> Result<Vec<Option<Version>>, ViewError> {
+        let mut versions = Vec::with_capacity(keys.len());
+        let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(versions) };
+        let mut iter = self.snapshot.iter(Cf::Latest, first, &keys::next_key(last));
+        iter.seek_first();
+        let mut seeks = 0;
+        for key in keys {
+            let mut steps = 0;
+            while steps < STEPS_BEFORE_SEEK && iter.item().is_some_and(|(at, _)| at < key) {
+                iter.next();
+                steps += 1;
+            }
+            if iter.item().is_some_and(|(at, _)| at < key) {
+                seeks += 1;
+                if seeks > STEPS_BEFORE_SEEK + versions.len() / 4 {
+                    break;
+                }
+                iter.seek(key);
+            }
+            let found = iter.item().filter(|(at, _)| at == key);
+            versions.push(found.map(|(_, bytes)| owned_version(bytes)).transpose()?);
+        }
+        iter.status().map_err(engine_failed)?;
+        for key in &keys[versions.len()..] {
+            versions.push(self.latest(key)?);
+        }
+        Ok(versions)
     }
 
     fn had_version_at(&self, key: &[u8], ts: Timestamp) -> Result<bool, ViewError> {
@@ -389,6 +422,11 @@ impl StateView for EngineView<'_> {
 
     fn may_be_deleted_after(&self, key: &[u8], after: Timestamp) -> bool {
         self.deletes.is_none_or(|deletes| deletes.lock().may_have(key, after))
+    }
+
+    fn may_have_deletes(&self, span: &KeySpan, after: Timestamp) -> bool {
+        let deleted = self.deletes.and_then(|deletes| deletes.lock().after(after, span));
+        deleted.is_none_or(|keys| !keys.is_empty())
     }
 
     fn refusals_stand(&self) -> bool {

@@ -10,6 +10,7 @@ use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::PartsCoordinator;
+use super::checking::is_summary;
 use super::pieces::{Piece, bytes_of};
 use super::preparing::leading;
 use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
@@ -38,7 +39,7 @@ pub(super) enum Work {
     /// last file is stored, and the verdict would then be unknown.
     Probe,
     Verdict(Verdict),
-    Resolve(Bytes, Verdict),
+    Resolve(Vec<Bytes>, Verdict),
 }
 
 #[derive(Debug)]
@@ -103,14 +104,7 @@ impl PartsCoordinator {
                     pb::VerdictRequest { txn: Some(txn.to_pb()), verdict, resolve: vec![] };
                 send(&txn.anchor, Request::Verdict(request))
             }
-            Work::Resolve(key, verdict) => {
-                let request = pb::ResolveRequest {
-                    txn_id: txn.id.to_bytes(),
-                    keys: vec![key.clone()],
-                    verdict: Some(verdict.to_pb()),
-                };
-                send(key, Request::Resolve(request))
-            }
+            Work::Resolve(keys, _) => route(keys.clone(), Vec::new()),
         });
     }
 
@@ -144,6 +138,20 @@ impl PartsCoordinator {
             Some(&mut Work::Check(_, upto)) => {
                 self.calls.remove(call);
                 groups.into_iter().for_each(|group| self.queue(Work::Check(group.checks, upto)));
+            }
+            Some(&mut Work::Resolve(ref keys, verdict)) if groups.len() == 1 => {
+                let request = pb::ResolveRequest {
+                    txn_id: self.plan.txn.id.to_bytes(),
+                    keys: keys.clone(),
+                    verdict: Some(verdict.to_pb()),
+                    ingests: self.plan.parts_per_file.is_some() && verdict != Verdict::Aborted,
+                };
+                let (key, body) = (keys[0].clone(), Request::Resolve(request));
+                self.actions.push(Action::Send { call, key, body });
+            }
+            Some(&mut Work::Resolve(_, verdict)) => {
+                self.calls.remove(call);
+                groups.into_iter().for_each(|group| self.queue(Work::Resolve(group.keys, verdict)));
             }
             Some(_) | None => {}
         }
@@ -186,7 +194,7 @@ impl PartsCoordinator {
             (Work::Probe, Reply::Lookup(pb::LookupResponse { status: Some(status), .. }))
                 if matches!(status.state, Some(pb::txn_status::State::Preparing(_))) => {}
             (Work::Seal, Reply::Seal(sealed)) => self.sealed(Timestamp(sealed.max_read_ts)),
-            (Work::Check(_, commit_ts), Reply::Check(_)) => self.commit_if_checked(commit_ts),
+            (Work::Check(..), Reply::Check(_)) => {}
             (
                 Work::Verdict(_),
                 Reply::Verdict(pb::VerdictResponse { verdict: Some(stands), .. }),
@@ -204,6 +212,13 @@ impl PartsCoordinator {
         match (&open.work, &error.kind) {
             (Work::Prepare { piece, .. }, Some(Kind::Conflict(_))) if piece.reserves => {
                 self.send_as_parts(call);
+            }
+            (Work::Check(checks, upto), Some(Kind::Conflict(_) | Kind::Locked(_)))
+                if is_summary(&checks[0]) =>
+            {
+                let (summaries, upto) = (checks.clone(), *upto);
+                self.calls.remove(call);
+                self.doubt(summaries, upto);
             }
             // A reservation that was given up has come late, and stands in the way of its parts.
             (Work::Prepare { .. }, Some(Kind::Invalid(_))) if self.has_reserved => {

@@ -9,6 +9,7 @@ use super::calls::Work;
 use super::{PartsCoordinator, Phase};
 use crate::config::FILES_AT_ONCE;
 use crate::keys::KeySpan;
+use crate::state::Verdict;
 use crate::step::GatewayTask;
 
 /// The spans that the transaction has reserved, and that have no rows yet.
@@ -37,7 +38,7 @@ impl PartsCoordinator {
             self.ask(GatewayTask::PackFile(KeySpan::new(start, end)));
         } else if self.calls.is_empty() {
             self.phase = Phase::Committing;
-            self.begin(Work::Verdict(crate::state::Verdict::Committed(commit_ts)));
+            self.begin(Work::Verdict(Verdict::Committed(commit_ts)));
         }
     }
 

@@ -2,6 +2,7 @@
 //! which gets its writes from the gateway one part at a time.
 //!
 //! 1. The first part creates an *open* record. The others follow, a few at a time.
+//!    The referenced rows are then looked up (B5).
 //! 2. The seal ends the pushes of readers, and the commit timestamp is chosen above them.
 //! 3. The gateway's catalog pin and clock are checked, and then the reads up to that timestamp.
 //! 4. The rows of the reserved spans are ingested at that timestamp (I6).
@@ -14,6 +15,7 @@
 //! * A part is cut at the bounds of ranges, and never joined again.
 
 mod calls;
+mod checking;
 mod ingesting;
 mod pieces;
 mod preparing;
@@ -25,12 +27,11 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use self::calls::{Call, Work};
+use self::checking::Checks;
 use self::ingesting::Reserved;
 use self::preparing::Load;
 use super::{AbortReason, Outcome};
-use crate::config::{
-    HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PART_KEYS_MAX, PARTS_AT_ONCE, SETTLE_PAUSE_MAX,
-};
+use crate::config::{HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PARTS_AT_ONCE, SETTLE_PAUSE_MAX};
 use crate::injected_bugs::Bug;
 use crate::keys::{SystemClass, system_prefix};
 use crate::state::{TxnMeta, Verdict};
@@ -53,14 +54,22 @@ pub struct PartsPlan {
     pub part_bytes: usize,
     /// The least size of the new rows for which a span is reserved, if any is (I6).
     pub reserved_bytes_min: Option<usize>,
+    /// The number of parts whose rows become one file at their resolve, if any do (I7).
+    pub parts_per_file: Option<usize>,
+    /// Whether the referenced rows are looked up before the seal (B5).
+    pub prechecks: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Phase {
     Preparing,
-    /// All parts have their locks. A lapsed pin is renewed while readers can still push.
+    /// All parts have their locks. The referenced rows are looked up at this timestamp.
+    Prechecking(Timestamp),
+    /// A lapsed pin is renewed while readers can still push.
     Pinning,
     Sealing,
+    /// The pin is checked again, now that the timestamp is chosen.
+    Sealed(Timestamp),
     Checking(Timestamp),
     /// All checks have passed.
     Ingesting(Timestamp),
@@ -90,8 +99,7 @@ pub struct PartsCoordinator {
     falls_back: bool,
     /// The least timestamp at which all parts may be committed.
     least_commit_ts: Timestamp,
-    /// What was read and must not have changed (P9).
-    checks: Vec<pb::ReadCheck>,
+    checks: Checks,
     /// The answer for the client, who gets it when the parts are gone and cannot be in its way.
     outcome: Option<Outcome>,
     /// The time of the current step, and its actions.
@@ -112,7 +120,7 @@ impl PartsCoordinator {
             has_reserved: false,
             falls_back: false,
             least_commit_ts: Timestamp::ZERO,
-            checks: Vec::new(),
+            checks: Checks::default(),
             outcome: None,
             now: Duration::ZERO,
             actions: Vec::new(),
@@ -161,8 +169,14 @@ impl PartsCoordinator {
             }
             Input::Timer(TimerId::Deadline | TimerId::GiveUp) => {}
         }
-        match self.phase {
+        let phase = self.phase;
+        match phase {
             Phase::Preparing => self.go_on_preparing(),
+            Phase::Prechecking(_) if self.go_on_checking() => self.pin(),
+            Phase::Checking(commit_ts) if self.go_on_checking() => {
+                self.phase = Phase::Ingesting(commit_ts);
+                self.go_on_ingesting(commit_ts);
+            }
             Phase::Ingesting(commit_ts) => self.go_on_ingesting(commit_ts),
             _ => {}
         }
@@ -196,28 +210,29 @@ impl PartsCoordinator {
     fn gateway_answered(&mut self, result: GatewayResult) {
         match (result, self.phase) {
             (GatewayResult::Part(writes), Phase::Preparing) => self.got_part(writes),
-            (GatewayResult::NoMoreParts(checks), Phase::Preparing) => {
-                self.checks = checks;
+            (GatewayResult::NoMoreParts { checks, has_parents }, Phase::Preparing) => {
+                self.checks = Checks::new(checks, has_parents);
                 self.load.end();
+            }
+            (GatewayResult::Time(now), Phase::Preparing) => {
+                (self.phase, self.least_commit_ts) = (Phase::Prechecking(now), now);
+            }
+            (GatewayResult::Parents(checks), Phase::Prechecking(upto) | Phase::Checking(upto)) => {
+                self.got_parents(checks, upto);
             }
             (GatewayResult::Pinned, Phase::Pinning) => {
                 self.phase = Phase::Sealing;
                 self.begin(Work::Seal);
             }
             (GatewayResult::Time(commit_ts), Phase::Sealing) => {
-                self.phase = Phase::Checking(commit_ts);
+                self.phase = Phase::Sealed(commit_ts);
                 // A barrier that ends without this gateway ends after this check, so its readers
                 // meet a sealed record. A renewal would wait for a sealed part in the catalog.
                 let catalog = system_prefix(SystemClass::Catalog);
                 let may_renew = !self.first_keys.iter().any(|key| key.starts_with(&catalog));
                 self.ask(GatewayTask::CheckPin { may_renew });
             }
-            (GatewayResult::Pinned, Phase::Checking(commit_ts)) => {
-                for checks in std::mem::take(&mut self.checks).chunks(PART_KEYS_MAX) {
-                    self.queue(Work::Check(checks.to_vec(), commit_ts));
-                }
-                self.commit_if_checked(commit_ts);
-            }
+            (GatewayResult::Pinned, Phase::Sealed(commit_ts)) => self.begin_checking(commit_ts),
             (GatewayResult::File(rows), Phase::Ingesting(commit_ts)) => {
                 self.got_file(rows, commit_ts)
             }
@@ -230,16 +245,15 @@ impl PartsCoordinator {
         }
     }
 
+    fn pin(&mut self) {
+        self.phase = Phase::Pinning;
+        self.ask(GatewayTask::CheckPin { may_renew: true });
+    }
+
     fn sealed(&mut self, max_read_ts: Timestamp) {
         let pushed_to =
             if Bug::PushesForgotten.is_injected() { Timestamp::ZERO } else { max_read_ts };
         self.ask(GatewayTask::ReadClock { above: pushed_to.max(self.least_commit_ts) });
-    }
-
-    fn commit_if_checked(&mut self, commit_ts: Timestamp) {
-        if self.calls.is_empty() {
-            self.phase = Phase::Ingesting(commit_ts);
-        }
     }
 
     /// A request was refused for good, or was not answered in time.
@@ -248,8 +262,10 @@ impl PartsCoordinator {
         let is_unreachable = reason == AbortReason::Deadline;
         match self.phase {
             Phase::Preparing
+            | Phase::Prechecking(_)
             | Phase::Pinning
             | Phase::Sealing
+            | Phase::Sealed(_)
             | Phase::Checking(_)
             | Phase::Ingesting(_) => {
                 self.phase = Phase::Aborting;
@@ -286,8 +302,10 @@ impl PartsCoordinator {
         }
         self.phase = Phase::Resolving(verdict);
         self.release_hold();
-        for key in std::mem::take(&mut self.first_keys) {
-            self.queue(Work::Resolve(key, verdict));
+        let together = self.plan.parts_per_file.filter(|_| verdict != Verdict::Aborted);
+        let keys = Vec::from_iter(std::mem::take(&mut self.first_keys));
+        for keys in keys.chunks(together.unwrap_or(1)) {
+            self.queue(Work::Resolve(keys.to_vec(), verdict));
         }
         self.end_if_resolved(verdict);
     }

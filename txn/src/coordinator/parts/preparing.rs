@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use quorate_proto::{Timestamp, pb};
 
+use super::PartsCoordinator;
 use super::calls::Work;
 use super::pieces::{Piece, bytes_of};
-use super::{PartsCoordinator, Phase};
 use crate::config::PARTS_AT_ONCE;
 use crate::keys::Bucket;
 use crate::step::{GatewayTask, Group};
@@ -14,7 +14,7 @@ use crate::step::{GatewayTask, Group};
 #[derive(Debug)]
 enum Next {
     NotAsked,
-    /// The gateway reads it, or its range is looked up or split.
+    /// The gateway reads it, or its range is looked up or split. After the last, the clock is read.
     Awaited,
     /// A split comes first. It waits for the parts in flight, because it would refuse them.
     BehindSplit(Vec<pb::Write>),
@@ -59,10 +59,11 @@ impl PartsCoordinator {
                 self.load.next = Next::Awaited;
                 self.begin(Work::Split(at, writes));
             }
-            Next::None if in_flight == 0 => {
-                self.phase = Phase::Pinning;
-                self.ask(GatewayTask::CheckPin { may_renew: true });
+            Next::None if in_flight == 0 && self.plan.prechecks && self.checks.has_parents() => {
+                self.load.next = Next::Awaited;
+                self.ask(GatewayTask::ReadClock { above: self.least_commit_ts });
             }
+            Next::None if in_flight == 0 => self.pin(),
             Next::NotAsked | Next::Awaited | Next::BehindSplit(_) | Next::None => {}
         }
     }
