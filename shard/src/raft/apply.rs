@@ -231,6 +231,9 @@ fn apply_entry(
         entry.index == group.state.applied_index + 1 || Bug::DeferredOvertaken.is_injected(),
         "entries are applied in log order without holes"
     );
+    if entry.data.len() >= super::config::BULK_ENTRY_BYTES {
+        (group.bulk_bytes, group.bulk_upto) = (group.bulk_bytes + entry.data.len(), entry.index);
+    }
     match entry.get_entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => {}
         EntryType::EntryNormal => {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_proto::client::MESSAGE_BYTES_MAX;
-
 /// How long a lease runs from the sending of the round that a majority answered (rule L1).
 pub use quorate_txn::config::LEASE;
 /// A new leader waits that long after winning (rule L2).
@@ -109,6 +108,12 @@ pub const LOG_KEPT_ENTRIES_MAX: u64 = 50_000;
 pub const FOLLOWER_TAIL_ENTRIES: u64 = 2_000;
 /// The log is truncated once this many entries can be removed.
 pub const COMPACT_ENTRIES_MIN: u64 = 256;
+/// An entry of this size belongs to a load.
+pub const BULK_ENTRY_BYTES: usize = 64 << 10;
+/// When a log has so many bytes of such entries, it is truncated after them however few they are.
+pub const BULK_BYTES_MAX: usize = 2 << 20;
+/// At so many the engine is flushed first, so that the log need not move them to newer files.
+pub const BULK_FLUSH_BYTES: usize = 32 << 20;
 /// Groups named by a purge that are looked after in one go (rule S6).
 pub const PURGE_GROUPS_MAX: usize = 16;
 

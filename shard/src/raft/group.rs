@@ -97,6 +97,9 @@ pub(crate) struct Group {
     pub deferred: Deferred,
     pub durable: u64,
     pub pinned: bool,
+    /// The bytes of the entries of loads that are still in the log, and the index of the last one.
+    pub bulk_bytes: usize,
+    pub bulk_upto: u64,
     pub destroy: bool,
     learned: HashMap<u64, NodeId>,
     election_ticks: u32,
@@ -209,6 +212,8 @@ impl Group {
             deferred: Deferred::default(),
             durable,
             pinned: false,
+            bulk_bytes: 0,
+            bulk_upto: 0,
             destroy: false,
             learned: HashMap::new(),
             election_ticks: first_ticks,

@@ -31,6 +31,7 @@ impl Worker {
             }
             let behind = group.state.applied_index - group.durable;
             unflushed |= behind > 0;
+            urgent |= group.bulk_bytes >= BULK_FLUSH_BYTES && group.durable < group.bulk_upto;
             urgent |= behind > UNFLUSHED_ENTRIES_MAX || (group.pinned && behind > 0);
             group.pinned &= behind > 0;
         }
@@ -96,6 +97,11 @@ fn read_back(node: &NodeShared, group: &mut Group) -> Result<(), String> {
     Ok(())
 }
 
+/// A load has few entries, so the limits that count entries would keep its rows in the log.
+fn has_load(group: &Group) -> bool {
+    group.bulk_bytes >= BULK_BYTES_MAX
+}
+
 /// How far this group's log may be cut: what is durable here, and what the slowest replica has
 /// unless it is too far behind; followers keep a tail for when they lead.
 fn cut_upto(group: &Group) -> u64 {
@@ -106,6 +112,7 @@ fn cut_upto(group: &Group) -> u64 {
     let floor = last.saturating_sub(LOG_KEPT_ENTRIES_MAX);
     let kept_for = match group.leading() {
         true => group.raw.raft.prs().iter().map(|(_, p)| p.matched).min().unwrap_or(last),
+        false if has_load(group) => group.bulk_upto.max(last.saturating_sub(FOLLOWER_TAIL_ENTRIES)),
         false => last.saturating_sub(FOLLOWER_TAIL_ENTRIES),
     };
     group.durable.min(kept_for.max(floor))
@@ -114,7 +121,7 @@ fn cut_upto(group: &Group) -> u64 {
 fn cut(node: &NodeShared, group: &mut Group) -> Result<(), String> {
     let upto = cut_upto(group);
     let begins = group.raw.store().truncated().index;
-    let worth = if group.pinned { 1 } else { COMPACT_ENTRIES_MIN };
+    let worth = if group.pinned || has_load(group) { 1 } else { COMPACT_ENTRIES_MIN };
     if upto < begins + worth {
         return Ok(());
     }
@@ -122,6 +129,9 @@ fn cut(node: &NodeShared, group: &mut Group) -> Result<(), String> {
     let term = store.term(group.range, upto).map_err(|e| e.to_string())?;
     log::truncate(store, group.range, upto, group.durable).map_err(|e| e.to_string())?;
     group.raw.mut_store().cut(Truncated { index: upto, term });
+    if upto >= group.bulk_upto {
+        group.bulk_bytes = 0;
+    }
     RaftMetrics::add(&node.metrics.entries_compacted, upto - begins);
     Ok(())
 }

@@ -389,10 +389,11 @@ fn what_a_replica_lacks_leaves_in_frames_that_the_stream_takes() {
 /// S4: a crash between the mark and its clearing is redone at start.
 #[test]
 fn half_installed_snapshot_is_redone_at_start() {
+    use prost::Message as _;
+
     use crate::engine::install::{Install, InstallStep, install};
     use crate::engine::{Engine as _, KeySpan};
     use crate::log::{LogStore as _, Truncated};
-    use prost::Message as _;
     let mut cluster = Cluster::new(3, 51);
     for i in 0..5 {
         cluster.write(RANGE, &format!("k{i}"), "v");
@@ -430,6 +431,19 @@ fn half_installed_snapshot_is_redone_at_start() {
     assert_eq!(log.truncated(RANGE).unwrap(), at);
     cluster.write(RANGE, "more", "1");
     cluster.wait_value(away, "more", "1");
+}
+
+#[test]
+fn the_few_large_entries_of_a_load_leave_every_log() {
+    let mut cluster = Cluster::new(3, 69);
+    for number in 0..3 {
+        cluster.write(RANGE, &format!("k{number}"), &"v".repeat(super::config::BULK_BYTES_MAX / 2));
+    }
+    let loaded_upto = cluster.state(cluster.leader(RANGE).unwrap(), RANGE).unwrap().applied_index;
+    cluster.wait("no log has them", |cluster| {
+        (1..=3).for_each(|node| cluster.flush(node));
+        cluster.nodes.values().all(|node| node.log.truncated(RANGE).unwrap().index >= loaded_upto)
+    });
 }
 
 /// L6: idle groups cost one heartbeat per pair, keep their lease, and wake for traffic.
