@@ -224,7 +224,7 @@ INSERT INTO unchecked VALUES (1, 2)
 DELETE FROM unchecked
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$
 PAUSE MOVES
@@ -236,5 +236,9 @@ UPDATE wide SET body = body || 'y' WHERE id < 50
 ALTER TABLE wide UNSPLIT ALL
 CREATE TABLE loaded AS SELECT g AS id FROM generate_series(1, 5000) g
 CREATE INDEX ON loaded (id)
+CREATE TABLE filled (id int PRIMARY KEY, parent int REFERENCES typed, body text)
+INSERT INTO filled SELECT g, 1, repeat('x', 2000) FROM generate_series(1, 5000) g
+UPDATE filled SET body = body || 'y'
+CREATE INDEX ON filled (parent)
 CREATE TABLE dropped AS SELECT * FROM wide
 DROP TABLE dropped

@@ -50,7 +50,7 @@ type MachineNo = usize;
 
 enum Machine {
     Commit(Coordinator),
-    InParts(PartsCoordinator, parts::Unsent),
+    InParts(Box<PartsCoordinator>, parts::Unsent),
     /// A recovery, and the call that waits for it.
     Recover(Recovery, Option<(MachineNo, CallId)>),
     Dead,

@@ -137,7 +137,10 @@ impl StepRunner {
             "checked" => reply(args, Body::Check(pb::CheckResponse {})),
             "looked" => {
                 let (status, expired) = (Some(status(args)?), args.has("expired"));
-                reply(args, Body::Lookup(pb::LookupResponse { is_pushed: false, status, expired }))
+                reply(
+                    args,
+                    Body::Lookup(pb::LookupResponse { status, expired, ..Default::default() }),
+                )
             }
             "closed" => {
                 use pb::close_response::Outcome;

@@ -556,7 +556,7 @@ impl KvClient {
     async fn verdict_of(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
         let txn = TxnMeta::from_pb(lock.txn.as_ref()?)?;
         let machine = match lock.is_reservation {
-            true => Recovery::of_reservation(txn, lock.key.clone(), self.clock().monotonic()),
+            true => Recovery::of_reservation(txn, lock.key.clone()),
             false => Recovery::new(txn, lock.key.clone(), wait),
         };
         let mut driver = Driver::new(self.clone(), machine);

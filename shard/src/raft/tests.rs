@@ -442,7 +442,9 @@ fn the_few_large_entries_of_a_load_leave_every_log() {
     let loaded_upto = cluster.state(cluster.leader(RANGE).unwrap(), RANGE).unwrap().applied_index;
     cluster.wait("no log has them", |cluster| {
         (1..=3).for_each(|node| cluster.flush(node));
-        cluster.nodes.values().all(|node| node.log.truncated(RANGE).unwrap().index >= loaded_upto)
+        cluster.nodes.values().all(|node| {
+            crate::log::LogStore::truncated(&*node.log, RANGE).unwrap().index >= loaded_upto
+        })
     });
 }
 

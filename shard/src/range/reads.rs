@@ -633,12 +633,9 @@ impl Replica {
         epoch: Option<pb::Epoch>,
         request: &pb::HeartbeatRequest,
     ) -> Outcome {
-        let Some(id) = TxnId::from_bytes(&request.txn_id) else {
-            return Err(errors::invalid("a transaction id has 16 bytes"));
-        };
         let now = self.node.clock.monotonic();
         // Before the lease check: a heartbeat counts without a lease.
-        let recorded = self.core.lock().leader.as_mut().map(|leader| leader.heartbeat(id, now));
+        let recorded = self.core.lock().leader.as_mut().map(|leader| leader.hear(request, now));
         self.lead()?;
         let end = keys::next_key(&request.anchor);
         let anchor = std::iter::once((&request.anchor[..], &end[..]));

@@ -13,8 +13,8 @@ use super::scenario::Fault::{
 };
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
-    Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, IndexLoads, Lists,
-    Migrations, Moves, PastReads, References, Tenants, Transfers,
+    Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, Fills, IndexLoads,
+    Lists, Migrations, Moves, PastReads, References, Tenants, Transfers,
 };
 use super::scenario::{Scenario, Storage};
 use super::watch::COPIES;
@@ -242,6 +242,24 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "I1",
             &[Bug::LoadUntested],
             Scenario::new(&[IndexLoads], &[]).in_parts(),
+        ),
+        plant(
+            "ingested-again",
+            "I4",
+            &[Bug::IngestedAgain],
+            Scenario::new(&[Fills], &[Weather]).in_parts(),
+        ),
+        plant(
+            "reservation-overlooked",
+            "I6",
+            &[Bug::ReservationOverlooked],
+            Scenario::new(&[Fills], &[]).in_parts(),
+        ),
+        plant(
+            "aborted-rows-kept",
+            "I6",
+            &[Bug::AbortedRowsKept],
+            Scenario::new(&[Fills], &[CrashSoon, SlowDisk, Weather]).in_parts(),
         ),
         plant(
             "entries-uncounted",

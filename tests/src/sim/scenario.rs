@@ -25,6 +25,8 @@ pub enum Workload {
     Constraints,
     /// Indexes are loaded beside a writer.
     IndexLoads,
+    /// Tables are loaded, updated and rewritten beside a writer, a reader and backups.
+    Fills,
     /// Tables are dropped under a reader.
     Drops,
     /// Rules and columns come and go beside slow writers.
@@ -258,6 +260,7 @@ impl Scenario {
             (Workload::Families, seed % 5 == 4),
             (Workload::Constraints, seed.is_multiple_of(5)),
             (Workload::IndexLoads, seed % 30 == 23),
+            (Workload::Fills, seed % 12 == 2),
             (Workload::Drops, seed % 6 == 5 && seed % 30 != 23),
             (Workload::Migrations, seed % 5 == 1 || is_healthy),
             (Workload::Tenants, has_tenants),

@@ -143,3 +143,37 @@ async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
     client.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(count(&other, "t").await, MANY + 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_chunks_of_a_long_file_keep_their_order_and_their_errors() {
+    const LINES: i64 = 30_000;
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let tables = "CREATE TABLE heap (v int); CREATE TABLE keyed (v int PRIMARY KEY CHECK (v > 0));
+        CREATE TABLE counted (id serial PRIMARY KEY, v int)";
+    client.batch_execute(tables).await.expect("made");
+    let lines = |wrong: &[(i64, &str)]| {
+        let text = |n: i64| wrong.iter().find(|(at, _)| *at == n).map(|line| line.1.to_owned());
+        vec![String::from_iter((1..=LINES).map(|n| text(n).unwrap_or(n.to_string()) + "\n"))]
+    };
+    for (table, query) in [("heap", "heap"), ("counted (v)", "(SELECT id FROM counted ORDER BY v)")]
+    {
+        copy(&client, &format!("COPY {table} FROM STDIN"), lines(&[])).await.expect("copied");
+        assert!(
+            file(&client, &format!("COPY {query} TO STDOUT")).await == lines(&[])[0],
+            "{table}"
+        );
+    }
+    for (wrong, code) in [
+        ([(20_000, "x"), (25_000, "0")], "22P02"),
+        ([(20_000, "0"), (25_000, "x")], "23514"),
+        ([(20_000, "9000"), (25_000, "x")], "23505"),
+        ([(20_000, "0"), (25_000, "1\r")], "23514"),
+    ] {
+        let error = copy(&client, "COPY keyed FROM STDIN", lines(&wrong)).await.expect_err(code);
+        assert_eq!((sqlstate(&error), count(&client, "keyed").await), (code.to_owned(), 0));
+    }
+    let skipping = "COPY keyed FROM STDIN (ON_ERROR ignore)";
+    let copied = copy(&client, skipping, lines(&[(5, "x"), (29_000, "y")])).await;
+    assert_eq!(copied.expect("copied"), LINES as u64 - 2);
+}

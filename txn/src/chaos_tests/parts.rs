@@ -32,7 +32,7 @@ impl World {
             parts_per_file: self.rng.percent(50).then_some(2),
             prechecks: true,
         });
-        Machine::InParts(coordinator, Unsent { writes: plan.writes, checks: plan.checks })
+        Machine::InParts(Box::new(coordinator), Unsent { writes: plan.writes, checks: plan.checks })
     }
 
     /// Does a task of a gateway, which now and then fails or finds its ranges unreachable.

@@ -158,6 +158,7 @@ impl Coordinator {
             call: self.calls.id(),
             key: anchor.clone(),
             body: pb::range_request::Body::Heartbeat(pb::HeartbeatRequest {
+                is_ingesting: false,
                 txn_id: TxnId::to_bytes(self.plan.txn.id),
                 anchor,
             }),

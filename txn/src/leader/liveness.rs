@@ -11,10 +11,11 @@ use crate::injected_bugs::Bug;
 /// Entries above which old ones are thrown away. A lost entry only restarts its time.
 const ENTRIES_MAX: usize = 10_000;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct LastSign {
     last_seen: Duration,
     first_asked: Option<Duration>,
+    is_ingesting: bool,
 }
 
 impl LastSign {
@@ -39,15 +40,26 @@ impl CoordinatorLiveness {
     /// Records a message from the coordinator.
     pub fn touch(&mut self, id: TxnId, now: Duration) {
         self.make_room(now);
-        let sign = self.signs.entry(id).or_insert(LastSign { last_seen: now, first_asked: None });
+        let sign = self.signs.entry(id).or_default();
         sign.last_seen = sign.last_seen.max(now);
+    }
+
+    /// Records that a coordinator, which was just heard, sends the files of its reservations.
+    pub fn note_ingesting(&mut self, id: TxnId) {
+        self.signs.entry(id).and_modify(|sign| sign.is_ingesting = true);
+    }
+
+    /// Whether a coordinator has said so.
+    pub fn is_ingesting(&self, id: TxnId) -> bool {
+        self.signs.get(&id).is_some_and(|sign| sign.is_ingesting)
     }
 
     /// Records a look-up, and returns whether the coordinator is considered dead.
     pub fn expired(&mut self, id: TxnId, now: Duration) -> bool {
         self.make_room(now);
         let began = self.began;
-        let sign = self.signs.entry(id).or_insert(LastSign { last_seen: began, first_asked: None });
+        let sign =
+            self.signs.entry(id).or_insert(LastSign { last_seen: began, ..LastSign::default() });
         sign.first_asked.get_or_insert(now);
         now >= self.expires_at(id) || Bug::LivingExpired.is_injected()
     }

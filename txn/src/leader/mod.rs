@@ -421,6 +421,23 @@ impl LeaderState {
         Ok(())
     }
 
+    /// Like [`Self::heartbeat`], with what else the request says (I6).
+    ///
+    /// # Errors
+    /// Not ready, or the request names no transaction.
+    pub fn hear(
+        &mut self,
+        beat: &pb::HeartbeatRequest,
+        now: Duration,
+    ) -> Result<(), pb::RangeError> {
+        let id = crate::apply::id_of(&beat.txn_id)?;
+        self.heartbeat(id, now)?;
+        if beat.is_ingesting {
+            self.liveness.note_ingesting(id);
+        }
+        Ok(())
+    }
+
     /// Answers a look-up at the anchor from its record as applied now (P11).
     ///
     /// # Errors
@@ -437,7 +454,8 @@ impl LeaderState {
         let expired = !decided && self.liveness.expired(txn.id, now);
         let status = if expired { Record::status } else { Record::status_alone };
         let status = Some(record.map_or_else(missing, status));
-        Ok(pb::LookupResponse { status, expired, is_pushed: false })
+        let is_ingesting = self.liveness.is_ingesting(txn.id);
+        Ok(pb::LookupResponse { status, expired, is_pushed: false, is_ingesting })
     }
 
     /// Makes a live, open transaction commit after `read_ts` (B4), and notes that in the answer to

@@ -63,8 +63,9 @@ pub struct Recovery {
     /// The key at which the lock was met; none when a leftover record is cleaned up.
     met: Option<Bytes>,
     wait: bool,
-    /// The time from which a preparing transaction is aborted although it lives.
-    patience_ends: Option<Duration>,
+    /// The transaction has a reservation, so it is aborted at `patience_ends` although it lives.
+    yields: bool,
+    patience_ends: Duration,
     phase: Phase,
     calls: Calls<Work>,
     keys: Vec<Bytes>,
@@ -81,7 +82,8 @@ impl Recovery {
             txn,
             met: Some(key),
             wait,
-            patience_ends: None,
+            yields: false,
+            patience_ends: Duration::MAX,
             phase: Phase::Asking,
             calls: Calls::default(),
             keys: Vec::new(),
@@ -90,10 +92,10 @@ impl Recovery {
         }
     }
 
-    /// For a reservation that was met at `now`: its transaction is aborted if it stays undecided
+    /// For a reservation: its transaction is aborted if it stays undecided
     /// for [`RESERVATION_PATIENCE`].
-    pub fn of_reservation(txn: TxnMeta, key: Bytes, now: Duration) -> Self {
-        Self { patience_ends: Some(now + RESERVATION_PATIENCE), ..Self::new(txn, key, true) }
+    pub fn of_reservation(txn: TxnMeta, key: Bytes) -> Self {
+        Self { yields: true, ..Self::new(txn, key, true) }
     }
 
     /// For a committed record whose coordinator died before its locks were resolved: resolves
@@ -103,7 +105,8 @@ impl Recovery {
             txn,
             met: None,
             wait: false,
-            patience_ends: None,
+            yields: false,
+            patience_ends: Duration::MAX,
             phase: Phase::Resolving(verdict),
             calls: Calls::default(),
             keys,
@@ -151,6 +154,9 @@ impl Recovery {
         if let Phase::Resolving(verdict) = self.phase {
             return self.resolve_rest(now, verdict, out);
         }
+        if self.wait {
+            self.patience_ends = now + RESERVATION_PATIENCE;
+        }
         self.add_and_send(Work::Lookup, out);
         out.push(Action::SetTimer { timer: TimerId::Deadline, at: now + COMMIT_RETRY_DEADLINE });
     }
@@ -169,6 +175,7 @@ impl Recovery {
         match (work, body) {
             (_, Answer::Error(error)) => self.refused(now, call, &error, out),
             (Work::Lookup, Answer::Lookup(m)) => {
+                self.yields |= m.is_ingesting;
                 let status = m.status.and_then(|status| status.state);
                 self.looked_up(now, call, status, m.expired, out);
             }
@@ -217,9 +224,7 @@ impl Recovery {
         match status {
             None => out.extend(self.calls.pause(call, now)),
             Some(State::Verdict(verdict)) => self.decided(Verdict::from_pb(&verdict), out),
-            Some(State::Preparing(_))
-                if !expired && self.patience_ends.is_some_and(|end| end <= now) =>
-            {
+            Some(State::Preparing(_)) if !expired && self.yields && self.patience_ends <= now => {
                 self.decide(Verdict::Aborted, out);
             }
             Some(State::Missing(_) | State::Preparing(_) | State::Staging(_)) if !expired => {

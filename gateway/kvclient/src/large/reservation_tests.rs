@@ -123,9 +123,21 @@ async fn a_reader_sees_no_uncommitted_file_and_makes_the_load_fall_back() {
     let commit = stalled_load(&node, &kv).await;
     let reader = Txn::begin_fixed(kv.clone());
     assert_eq!(rows_seen_by(&reader).await, 0);
+    node.set_fault(None);
     commit.await.unwrap().unwrap();
     assert_eq!((node.locks(), rows_seen_by(&reader).await, rows(&kv).await), (0, 0, 40));
     assert_eq!(node.committed_at(&key(0)), node.committed_at(&key(78)));
+}
+
+#[tokio::test]
+async fn a_reader_of_an_ordinary_part_does_not_wait_for_the_files_either() {
+    let (node, kv) = small_files();
+    insert(&kv, 77).await.unwrap();
+    let commit = stalled_load(&node, &kv).await;
+    assert_eq!(Txn::begin_fixed(kv.clone()).get(vec![key(76)]).await.unwrap(), [None]);
+    node.set_fault(None);
+    commit.await.unwrap().unwrap();
+    assert_eq!((node.locks(), rows(&kv).await), (0, 41));
 }
 
 #[tokio::test]
@@ -133,6 +145,7 @@ async fn a_writer_between_the_keys_of_a_load_commits_and_so_does_the_load() {
     let (node, kv) = small_files();
     let commit = stalled_load(&node, &kv).await;
     insert(&kv, 3).await.unwrap();
+    node.set_fault(None);
     commit.await.unwrap().unwrap();
     assert_eq!((node.locks(), rows(&kv).await), (0, 41));
 }

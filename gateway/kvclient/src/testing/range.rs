@@ -78,8 +78,7 @@ impl Range {
                 Ok(Body::Check(pb::CheckResponse {}))
             }
             B::Heartbeat(beat) => {
-                let id = TxnId::from_bytes(&beat.txn_id).ok_or_else(|| invalid("id"))?;
-                self.leader.heartbeat(id, clock.monotonic())?;
+                self.leader.hear(beat, clock.monotonic())?;
                 Ok(Body::Heartbeat(pb::HeartbeatResponse {}))
             }
             B::Hint(hint) => {

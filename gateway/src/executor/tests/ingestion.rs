@@ -83,3 +83,54 @@ async fn the_search_for_leaks_spares_ingested_rows_or_fails_their_commit() {
     assert!(!is_stored().await);
     assert_eq!(txn.commit_writes().await.unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE);
 }
+
+#[tokio::test]
+async fn the_statements_of_a_dump_store_each_row_once() {
+    let (node, gateway) = cluster();
+    let kv = gateway.kv();
+    kv.large.set_limits(Limits { file_bytes: 2 << 10, ..kv.large.limits() });
+    let mut client = session(&gateway);
+    let tables = "CREATE TABLE parent (k int PRIMARY KEY); CREATE TABLE t (k int, v int)";
+    run(&mut client, tables).await.unwrap();
+    run(&mut client, "INSERT INTO parent VALUES (0), (1)").await.unwrap();
+    let mut requests_of = async |text| {
+        node.log.lock().clear();
+        run(&mut client, text).await.expect(text);
+        let count = |name| node.log.lock().iter().filter(|request| **request == name).count();
+        ["ingest", "prepare", "read"].map(count)
+    };
+    let [files, locks, _] =
+        requests_of("INSERT INTO t SELECT -g, g % 2 FROM generate_series(1, 190) g").await;
+    assert!(files > 1 && locks <= files + 1, "{files} files, {locks} locks");
+    kv.large.set_limits(Limits { file_bytes: 1 << 20, ..kv.large.limits() });
+    assert_eq!(requests_of("ALTER TABLE t ADD PRIMARY KEY (k)").await[..2], [1, 0]);
+    let [.., reads] = requests_of("ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES parent").await;
+    assert!(reads < 40, "{reads} reads for 190 rows");
+}
+
+#[tokio::test]
+async fn an_index_is_built_from_the_columns_that_it_needs() {
+    let (_node, gateway) = cluster();
+    let mut client = session(&gateway);
+    let fill = "CREATE TABLE t (k numeric PRIMARY KEY, a int, wide text, b text, c int);
+        INSERT INTO t SELECT g * 1.0, g % 7, repeat('x', 200), 'b' || g, nullif(g % 3, 0)
+        FROM generate_series(1, 200) g";
+    for text in [
+        fill,
+        "ALTER TABLE t ADD later int DEFAULT 5",
+        "CREATE INDEX ON t (upper(b), later) WHERE c IS NOT NULL",
+        "CREATE UNIQUE INDEX ON t (a, b)",
+        "CREATE INDEX ON t (c)",
+    ] {
+        run(&mut client, text).await.expect(text);
+    }
+    for (condition, rows) in
+        [("upper(b) = 'B199' AND later = 5 AND c IS NOT NULL", 1), ("a = 3", 29), ("c = 2", 67)]
+    {
+        let query = format!("SELECT 1 FROM t WHERE {condition}");
+        assert_eq!(run(&mut client, &query).await, Ok(rows), "{condition}");
+    }
+    // Entries with other keys would stay behind.
+    run(&mut client, "DELETE FROM t").await.unwrap();
+    assert_eq!(run(&mut client, "SELECT k FROM t WHERE c = 2").await, Ok(0));
+}

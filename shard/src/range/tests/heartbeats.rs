@@ -17,7 +17,7 @@ async fn a_heartbeat_counts_without_a_lease() {
     };
     assert!(!expired(bench.send(look.clone(), CALL_TIMEOUT).await), "asked for the first time");
     bench.physical.advance(TXN_TTL);
-    let beat = pb::HeartbeatRequest { txn_id: txn.txn_id, anchor: txn.anchor };
+    let beat = pb::HeartbeatRequest { txn_id: txn.txn_id, anchor: txn.anchor, is_ingesting: false };
     let answer = bench.send(Ask::Heartbeat(beat), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)), "the lease is over");
     while !bench.replica.serves() {

@@ -9,10 +9,10 @@ use quorate_proto::pb::range_request::Body as Request;
 use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
-use super::PartsCoordinator;
 use super::checking::is_summary;
 use super::pieces::{Piece, bytes_of};
 use super::preparing::leading;
+use super::{PartsCoordinator, Phase};
 use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
 use crate::coordinator::{AbortReason, may_wait};
 use crate::sorted_rows::Rows;
@@ -274,7 +274,12 @@ impl PartsCoordinator {
     pub(super) fn heartbeat(&mut self) {
         if self.is_undecided() {
             let TxnMeta { id, anchor, .. } = &self.plan.txn;
-            let request = pb::HeartbeatRequest { txn_id: id.to_bytes(), anchor: anchor.clone() };
+            let is_ingesting = matches!(self.phase, Phase::Ingesting(_));
+            let request = pb::HeartbeatRequest {
+                txn_id: id.to_bytes(),
+                anchor: anchor.clone(),
+                is_ingesting,
+            };
             let body = Request::Heartbeat(request);
             self.actions.push(Action::Send { call: self.calls.id(), key: anchor.clone(), body });
             self.set_timer(TimerId::Heartbeat, self.now + HEARTBEAT_INTERVAL);
