@@ -45,12 +45,18 @@ impl Replica {
     /// crash they may be there already, and are then replaced by the same rows. Returns their size.
     pub(super) fn apply_ingest(&self, command: &pb::IngestCommand) -> Result<u64, EngineError> {
         let commit_ts = Timestamp(command.commit_ts);
-        let (mut rows, mut bytes) = (Batch::with_capacity(command.rows.len() / 4 * 5), 0);
+        let mut rows = Batch::with_capacity(command.rows.len() / 4 * 5);
+        let mut bytes = 0;
         for (key, value) in Rows(&command.rows) {
             bytes += (key.len() + value.len()) as u64;
             rows.put_with(Cf::Latest, key, |out| encode_version(commit_ts, value, out));
         }
         self.note_write(commit_ts);
-        self.node.engine.ingest_sorted(Cf::Latest, &rows).map(|()| bytes)
+        let engine = &self.node.engine;
+        match engine.is_worth_a_file(&rows) {
+            true => engine.ingest_sorted(Cf::Latest, &rows)?,
+            false => engine.write(&rows)?,
+        }
+        Ok(bytes)
     }
 }

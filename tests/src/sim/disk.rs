@@ -295,6 +295,10 @@ impl Engine for SimEngine {
         self.doing("an ingest", |engine| engine.ingest(files))
     }
 
+    fn is_worth_a_file(&self, rows: &Batch) -> bool {
+        self.inner().is_worth_a_file(rows)
+    }
+
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         self.doing("a write", |engine| engine.ingest_sorted(cf, rows))
     }

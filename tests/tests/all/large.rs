@@ -272,10 +272,35 @@ async fn a_load_without_key_locks_still_finds_every_duplicate() {
         assert_eq!(refusal(&loader, &load(taken)).await, "23505");
         run(&loader, "ROLLBACK TO loaded").await;
     }
+    // Between dense rows, and far apart among them.
+    run(&other, "CREATE TABLE odd (id int PRIMARY KEY)").await;
+    run(&other, "BEGIN; INSERT INTO odd SELECT generate_series(1, 9999, 2); COMMIT").await;
+    let second = connect(&cluster.url(0)).await;
+    run(&second, "BEGIN; INSERT INTO odd SELECT generate_series(-20000, -1); SAVEPOINT s").await;
+    for even in ["0, 1000, 2", "0, 9998, 50"] {
+        let load = format!("INSERT INTO odd SELECT generate_series({even})");
+        assert_eq!(refusal(&second, &format!("{load} UNION ALL SELECT 901")).await, "23505");
+        run(&second, &format!("ROLLBACK TO s; {load}; ROLLBACK TO s")).await;
+    }
     run(&loader, &load("40000, 41000")).await;
     run(&other, "INSERT INTO t VALUES (40500)").await;
     assert_eq!(refusal(&loader, "COMMIT").await, "23505");
     assert_eq!(count(&other, "t").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_versions_that_a_large_update_replaces_outlive_a_crash() {
+    let _permit = permit::exclusive().await;
+    let mut cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let client = connect(&cluster.url(0)).await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;
+    run(&client, "INSERT INTO t SELECT g, 'narrow' FROM generate_series(1, 2000) g").await;
+    let now = client.query_one("SELECT clock_timestamp()::text", &[]).await.expect("it answers");
+    let past = format!("t AS OF SYSTEM TIME '{}' WHERE v = 'narrow'", now.get::<_, &str>(0));
+    run(&client, "UPDATE t SET v = repeat('x', 5000)").await;
+    cluster.kill(0);
+    cluster.restart(0);
+    assert_eq!(count(&connect(&cluster.url(0)).await, &past).await, 2000);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

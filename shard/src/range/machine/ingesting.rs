@@ -21,7 +21,7 @@ use crate::engine::{Batch, Cf, KeySpan};
 use crate::mvcc::{EngineView, apply_mutations};
 use crate::raft::LogEntry;
 
-/// The most transactions whose parts are told apart.
+/// The number of transactions with parts that a replica remembers.
 const TXNS_MAX: usize = 64;
 /// The files of a resolve are stored when they have this size, also before its end.
 const FILES_BYTES_MAX: usize = 16 << 20;
@@ -137,12 +137,18 @@ impl Machine {
     }
 
     fn store(&mut self, files: Files, txn_id: &Bytes) -> Result<(), String> {
-        // A version must be in `history` before it leaves `latest`.
-        for (cf, rows) in [(Cf::History, files.history), (Cf::Latest, files.latest)] {
-            if !rows.is_empty() {
-                self.flush_before_files(txn_id)?;
-                self.node().engine.ingest_sorted(cf, &rows).map_err(|error| error.to_string())?;
-            }
+        let engine = self.node().engine.clone();
+        // A version must be durable in `history` before it leaves `latest`. So both families get a
+        // file, or neither.
+        let families = [(Cf::History, files.history), (Cf::Latest, files.latest)];
+        let are_files = families.iter().any(|(_, rows)| engine.is_worth_a_file(rows));
+        if are_files {
+            self.flush_before_files(txn_id)?;
+        }
+        for (cf, rows) in families.iter().filter(|(_, rows)| !rows.is_empty()) {
+            let stored =
+                if are_files { engine.ingest_sorted(*cf, rows) } else { engine.write(rows) };
+            stored.map_err(|error| error.to_string())?;
         }
         Ok(())
     }

@@ -231,7 +231,6 @@ fn export_and_ingest_carry_a_span(from: &dyn Engine, to: &dyn Engine, dir: PathB
 }
 
 fn sorted_rows_are_seen_by_later_reads_alone(engine: &dyn Engine) {
-    // The second batch is large enough for a file.
     for (name, count) in [("few", 3), ("many", 3000)] {
         let key = |number: usize| format!("{name}{number:05}").into_bytes();
         let mut rows = Batch::new();

@@ -155,6 +155,11 @@ impl Engine for MemEngine {
         Ok(())
     }
 
+    fn is_worth_a_file(&self, rows: &Batch) -> bool {
+        // So small that simulations take both ways.
+        rows.bytes() >= 200
+    }
+
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         let State { now, flushed, .. } = &mut *self.state.lock();
         for families in [now, flushed] {

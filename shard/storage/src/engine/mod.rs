@@ -318,8 +318,11 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// [`EngineError`].
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError>;
 
-    /// Like [`Self::write`], for puts into one family whose keys ascend. Many rows bypass the
-    /// memtable as a file, which is durable at once, unlike the writes before it (rule I4).
+    /// Whether rows are so many that [`Self::ingest_sorted`] costs less than [`Self::write`].
+    fn is_worth_a_file(&self, rows: &Batch) -> bool;
+
+    /// Like [`Self::write`], for one or more puts into one family whose keys ascend. They bypass
+    /// the memtable as a file, which is durable at once, unlike the writes before it (rule I4).
     ///
     /// # Errors
     /// [`EngineError`]: stop the node.

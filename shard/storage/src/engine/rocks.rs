@@ -577,10 +577,11 @@ impl Engine for RocksEngine {
         Ok(())
     }
 
+    fn is_worth_a_file(&self, rows: &Batch) -> bool {
+        rows.bytes() >= INGESTED_BYTES_MIN
+    }
+
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
-        if rows.bytes() < INGESTED_BYTES_MIN {
-            return self.write_ops(|| rows.ops(), rows);
-        }
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
         let path = self.db.path().join(INGESTED_FOLDER).join(format!("{number}.sst"));
         let options = family_options(cf, &self.config, None);
