@@ -18,10 +18,9 @@ use super::bank::Bank;
 use super::clock::OFFSET_MAX;
 use super::machine::{Machine, Up};
 use super::net::{Net, Weather};
-use super::runtime;
 use super::scenario::Fault;
-use super::system;
 use super::trace::Trace;
+use super::{runtime, system};
 
 /// Longest time between two faults.
 const GAP_MAX_MS: u64 = 900;
@@ -92,6 +91,9 @@ impl Faults {
             Fault::LongCut => self.cut_for_long().await,
             Fault::Pause => self.pause_machine().await,
             Fault::Weather => self.change_weather(),
+            Fault::LateFiles => {
+                self.net.set_weather(Weather { late_files_per_mille: 200, ..Weather::FAIR });
+            }
             Fault::CrashSoon => self.crash_soon(),
             Fault::CrashNow => self.crash_now(),
             Fault::CrashAll => self.crash_all(),
@@ -210,6 +212,7 @@ impl Faults {
                     late_per_mille: [0, 5, 20, 60][rng.random_range(0..4)],
                     disorder_per_mille: [0, 0, 10, 50][rng.random_range(0..4)],
                     twice_per_mille: [0, 0, 10, 50][rng.random_range(0..4)],
+                    ..Weather::FAIR
                 }
             }
         };

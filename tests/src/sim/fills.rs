@@ -85,7 +85,9 @@ impl Filler {
         table: &str,
         [first, second]: [&str; 2],
     ) -> Result<[Option<bool>; 2], Failed> {
-        let (mut one, mut other, mut reader) = (self.connect()?, self.connect()?, self.connect()?);
+        let mut one = self.connect()?;
+        let mut other = self.connect()?;
+        let mut reader = self.connect()?;
         let delay = Duration::from_millis(self.rng.random_range(0..DELAY_MAX_MS));
         let is_over = AtomicBool::new(self.rng.random());
         let delayed = async {

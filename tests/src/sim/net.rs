@@ -47,6 +47,8 @@ pub struct Weather {
     pub loss_per_mille: u32,
     /// Calls per thousand that arrive after their caller has given up.
     pub late_per_mille: u32,
+    /// The same for calls that carry a file. Half of their callers wait for their timeout.
+    pub late_files_per_mille: u32,
     /// Frames per thousand that arrive out of order.
     pub disorder_per_mille: u32,
     /// Frames or calls per thousand that arrive a second time.
@@ -60,6 +62,7 @@ impl Weather {
         delay_max: Duration::from_millis(3),
         loss_per_mille: 0,
         late_per_mille: 0,
+        late_files_per_mille: 0,
         disorder_per_mille: 0,
         twice_per_mille: 0,
     };
@@ -550,6 +553,10 @@ enum TxnStatusCall {
     Silence,
 }
 
+fn has_file(call: &pb::Call) -> bool {
+    call.requests.iter().any(|next| matches!(next.body, Some(pb::range_request::Body::Ingest(_))))
+}
+
 impl Caller {
     fn broken(&self) -> CallError {
         CallError::Broken { node: format!("m{}", self.to) }
@@ -560,8 +567,9 @@ impl Caller {
         let (from, to) = (self.life.machine, self.to);
         let mut inner = self.net.inner.lock();
         let delay = inner.draw_delay();
-        let late = inner.weather.late_per_mille;
-        let late = inner.draws(late);
+        let Weather { late_per_mille, late_files_per_mille, .. } = inner.weather;
+        let is_late_file = has_file(&call) && inner.draws(late_files_per_mille);
+        let late = inner.draws(late_per_mille) || is_late_file;
         let lost = inner.loses();
         let silence = inner.draws(500);
         if inner.cut.contains(&(from, to)) {
@@ -581,7 +589,10 @@ impl Caller {
                 let later = Duration::from_micros(inner.rng.random_range(0..most));
                 let parcel = Parcel::Call(Box::new(call), answer);
                 inner.push(system::now() + delay + later, from, to, parcel);
-                TxnStatusCall::Fails { after: delay, unsent: false }
+                match is_late_file && silence {
+                    true => TxnStatusCall::Silence,
+                    false => TxnStatusCall::Fails { after: delay, unsent: false },
+                }
             }
             (false, true, true) => TxnStatusCall::Silence,
             (false, true, false) => TxnStatusCall::Fails { after: delay, unsent: false },

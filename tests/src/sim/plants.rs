@@ -8,8 +8,8 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::moves::Clients;
 use super::scenario::Fault::{
-    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, MoveLead, OlderCopy, Pause, Restart,
-    SlowDisk, Weather,
+    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, LateFiles, MoveLead, OlderCopy, Pause,
+    Restart, SlowDisk, Weather,
 };
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
@@ -247,7 +247,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "ingested-again",
             "I4",
             &[Bug::IngestedAgain],
-            Scenario::new(&[Fills], &[Weather]).in_parts(),
+            Scenario::new(&[Fills], &[LateFiles]).in_parts(),
         ),
         plant(
             "reservation-overlooked",
@@ -259,7 +259,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "aborted-rows-kept",
             "I6",
             &[Bug::AbortedRowsKept],
-            Scenario::new(&[Fills], &[CrashSoon, SlowDisk, Weather]).in_parts(),
+            Scenario::new(&[Fills], &[LateFiles]).in_parts(),
         ),
         plant(
             "entries-uncounted",

@@ -58,6 +58,8 @@ pub enum Fault {
     Pause,
     /// The delays and losses of messages change.
     Weather,
+    /// Many files of loads arrive late from now on.
+    LateFiles,
     /// A machine crashes within its next operations.
     CrashSoon,
     /// A machine crashes.
