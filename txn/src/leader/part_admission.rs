@@ -34,7 +34,8 @@ impl LeaderState {
             return Ok(admission);
         }
         let tested = if reserves {
-            let (last_key, reserved_bytes) = (last.key.clone(), request.reserved_bytes);
+            let last_key = last.key.clone();
+            let reserved_bytes = request.reserved_bytes;
             let part = pb::Part { last_key, writes: Bytes::new(), reserved_bytes };
             self.test_reservation(candidate, &span, floors, view)?.map(|()| (part, Timestamp::ZERO))
         } else if let Some(waiting) = self.other_writer(writes, &span, txn.id, view)? {
@@ -42,7 +43,7 @@ impl LeaderState {
         } else if let Some(busy) = self.row_in_the_way(candidate) {
             Err(busy)
         } else {
-            test_part(writes, &span, floors, view)?
+            test_part(writes, (&span, self.max_read_ts), floors, view)?
         };
         let (part, newest) = match tested {
             Ok(passed) => passed,
@@ -158,10 +159,10 @@ impl LeaderState {
 }
 
 /// Tests the writes of a part against the rows (P14). Returns the part, with
-/// the newest event of their keys.
+/// the newest event of their keys if that is above `max_read_ts`.
 fn test_part(
     writes: &[pb::Write],
-    span: &KeySpan,
+    (span, max_read_ts): (&KeySpan, Timestamp),
     floors: &Floors,
     view: &dyn StateView,
 ) -> Result<Result<(pb::Part, Timestamp), pb::RangeError>, ViewError> {
@@ -174,7 +175,11 @@ fn test_part(
     let mut newest = Timestamp::ZERO;
     let keys = writes.iter().filter(|_| !is_untouched).map(|write| write.key.clone());
     let mut versions = view.latest_of(&Vec::from_iter(keys))?.into_iter();
+    // An earlier delete neither conflicts nor moves the timestamp, so `history` is not searched.
+    let reads = writes.iter().map(|write| Timestamp(write.read_at)).filter(|ts| !ts.is_zero());
+    let lacks_deletes = !view.may_have_deletes(span, reads.fold(max_read_ts, Timestamp::min));
     for write in &mut packed {
+        write.known_absent |= lacks_deletes;
         let has_row = !is_untouched
             && match checks::test_write_over(write, versions.next().flatten(), view)? {
                 Err(refusal) => return Ok(Err(refusal)),

@@ -434,7 +434,7 @@ impl KvTxn for Txn {
     async fn claim(&self, keys: Vec<Bytes>, addition: Addition) -> SqlResult<Vec<Option<Bytes>>> {
         if addition == Addition::Insert
             && (self.assume_free(&keys)?
-                || self.count_as_load(&keys) && Box::pin(self.fall_into_empty_spans(&keys)).await?)
+                || self.count_as_load(&keys) && Box::pin(self.are_not_stored(&keys)).await?)
         {
             // The end of the pipeline or the commit tests these keys.
             return self.written(|written| {

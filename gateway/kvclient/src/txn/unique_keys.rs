@@ -1,7 +1,6 @@
 //! Locks the unique keys that a statement adds or references, and learns in the same call whether
 //! they have a row (rule W1 in docs/protocol.md).
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -20,8 +19,12 @@ use crate::pages::{Past, progress};
 
 /// A transaction that has added so many unique keys is a load.
 const LOAD_KEYS: usize = 16_384;
-/// The least keys of a request for which a load looks for an empty span.
+/// The least keys of a request that a load does not lock.
 const LOAD_BATCH_KEYS: usize = 128;
+/// The rows from which a load estimates how many lie between its keys.
+const SAMPLED_ROWS: u64 = 16;
+/// A scan of so many rows costs about as much as a look-up.
+const SCANNED_ROWS_PER_KEY: usize = 4;
 
 impl Txn {
     /// Counts keys that a statement adds, and returns whether they are a batch of a load.
@@ -31,28 +34,40 @@ impl Txn {
         *added > LOAD_KEYS && keys.len() >= LOAD_BATCH_KEYS
     }
 
-    /// Whether no stored row lies between the least and the greatest of these keys in any index.
-    /// Such keys are not worth a lock and a look-up each.
-    pub(super) async fn fall_into_empty_spans(&self, keys: &[Bytes]) -> SqlResult<bool> {
+    /// Whether none of the keys of a load has a stored row. Such keys are not worth a lock each.
+    pub(super) async fn are_not_stored(&self, keys: &[Bytes]) -> SqlResult<bool> {
         self.snapshot.may_be_read().await?;
-        let mut bounds = BTreeMap::new();
-        for key in keys {
-            let (least, greatest) = bounds.entry(before_columns(key)).or_insert((key, key));
-            (*least, *greatest) = (key.min(least), key.max(greatest));
-        }
-        for (least, greatest) in bounds.into_values() {
-            let mut left = Some(Span::new(least.clone(), next_key(greatest)));
-            while let Some(span) = left {
-                let first = ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) };
-                match self.stored_page(&first, Bytes::new(), Past::default()).await? {
-                    Some((page, clipped, _)) if page.rows.is_empty() => {
-                        left = progress(&first, &clipped, &page).1;
-                    }
-                    _ => return Ok(false),
-                }
+        let mut sorted = keys.to_vec();
+        sorted.sort();
+        for keys in sorted.chunk_by(|a, b| before_columns(a) == before_columns(b)) {
+            let Some(unseen) = self.scan_between(keys).await? else { return Ok(false) };
+            let unseen = self.unwritten(unseen)?;
+            if !unseen.is_empty() && self.get(unseen).await?.iter().any(Option::is_some) {
+                return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Reads the stored rows between ascending keys, for as long as that costs less than a look-up
+    /// of each. Returns the keys that it has not reached, or `None` if one has a row.
+    async fn scan_between<'k>(&self, keys: &'k [Bytes]) -> SqlResult<Option<&'k [Bytes]>> {
+        let mut left = Some(Span::new(keys[0].clone(), next_key(&keys[keys.len() - 1])));
+        let mut rows = 0;
+        let mut passed = 0;
+        while let Some(span) = left.take_if(|_| rows <= SCANNED_ROWS_PER_KEY * passed) {
+            let rows_max = if rows == 0 { SAMPLED_ROWS } else { keys.len() as u64 };
+            let request = ScanRequest { rows_max: Some(rows_max), ..ScanRequest::all(span) };
+            let page = self.stored_page(&request, Bytes::new(), Past::default()).await?;
+            let Some((page, clipped, _)) = page else { return Ok(None) };
+            if page.rows.iter().any(|row| keys.binary_search(&row.key).is_ok()) {
+                return Ok(None);
+            }
+            rows += page.rows.len();
+            left = progress(&request, &clipped, &page).1;
+            passed = keys.partition_point(|key| left.as_ref().is_none_or(|left| *key < left.start));
+        }
+        Ok(Some(&keys[passed..]))
     }
 
     /// Makes a lock request, and returns its result with the time that it took.
