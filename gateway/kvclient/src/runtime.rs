@@ -84,7 +84,8 @@ pub fn in_background<T: Send + 'static, F: Future<Output = SqlResult<T>> + Send 
         // The caller may have stopped waiting.
         let _ = sender.send(done);
     };
-    let (runtime, task) = (tokio::runtime::Handle::current(), Box::pin(task));
+    let runtime = tokio::runtime::Handle::current();
+    let task = Box::pin(task);
     let started = if runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::CurrentThread {
         runtime.spawn(task);
         Ok(())

@@ -493,7 +493,8 @@ async fn a_step_belongs_to_one_rewrite() {
     let mut begin = async || {
         let catalog = gateway.catalog().refresh().await.unwrap();
         next_id += 1;
-        let (op, system) = (ddl("alter table t alter a type text"), &infoschema::System);
+        let op = ddl("alter table t alter a type text");
+        let system = &infoschema::System;
         let change = op.apply(&catalog, system, &mut || next_id, Timestamp(1)).unwrap();
         let work = change.work.unwrap();
         cluster.commit(Txn::begin(gateway.kv().clone(), true), change).await;

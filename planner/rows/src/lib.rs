@@ -25,6 +25,7 @@ pub mod ops;
 pub mod plan;
 pub mod relations;
 pub mod spans;
+mod spilled_values;
 mod spool;
 pub mod statistics;
 mod undecoded;

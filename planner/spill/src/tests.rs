@@ -97,7 +97,8 @@ proptest! {
 proptest::proptest! {
     #[test]
     fn a_fifo_returns_its_records_in_order(steps in proptest::collection::vec(0usize..40, 0..200)) {
-        let (mut fifo, mut model) = (Fifo::default(), std::collections::VecDeque::new());
+        let mut fifo = Fifo::default();
+        let mut model = std::collections::VecDeque::new();
         let take = |record: &mut bytes::Bytes| record.split_to(usize::from(record[0])).to_vec();
         // A short record stands for a read.
         for (number, length) in steps.into_iter().chain([0; 200]).enumerate() {

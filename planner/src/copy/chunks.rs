@@ -70,6 +70,11 @@ impl Chunks {
         Ok(())
     }
 
+    /// Whether a chunk has an error. No other follows it.
+    pub fn is_broken(&self) -> bool {
+        matches!(self.source, Source::Broken)
+    }
+
     /// The next chunk, as soon as it is full. `last`: nothing more will be pushed.
     pub fn next(&mut self, last: bool) -> Option<Chunk> {
         while self.chunk.records() < RECORDS_MAX && self.chunk.bytes < BYTES_MAX {

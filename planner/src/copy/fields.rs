@@ -43,7 +43,9 @@ type Field = (Option<Cow<'static, str>>, usize);
 /// The first field of some CSV, which has a quote.
 fn quoted(bytes: &[u8], options: &CopyOptions) -> SqlResult<Field> {
     let CopyOptions { delimiter, quote, escape, .. } = *options;
-    let (mut field, mut is_inside, mut at) = (Vec::new(), false, 0);
+    let mut field = Vec::new();
+    let mut is_inside = false;
+    let mut at = 0;
     while let Some(&byte) = bytes.get(at).filter(|byte| is_inside || **byte != delimiter) {
         at += 1;
         match bytes.get(at) {

@@ -40,7 +40,8 @@ impl RowMaker {
     /// # Errors
     /// What is wrong with a line, which the context names.
     pub fn rows(&self, chunk: Chunk) -> SqlResult<(RowBuffer, Lines)> {
-        let (mut rows, mut lines) = (RowBuffer::default(), Lines::default());
+        let mut rows = RowBuffer::default();
+        let mut lines = Lines::default();
         let mut values = Vec::with_capacity(self.columns.len());
         let mut add = |fields: &Fields<'_>, line| {
             self.check_width(fields, line)?;
@@ -69,7 +70,8 @@ impl RowMaker {
     ) -> SqlResult<()> {
         let text = std::str::from_utf8(&chunk.text);
         let text = text.map_err(|_| SqlError::internal("the decoded file is no text"))?;
-        let (mut record, mut start) = (Vec::new(), 0);
+        let mut record = Vec::new();
+        let mut start = 0;
         for (place, &(end, line)) in chunk.lines.iter().enumerate() {
             let in_line = |error: SqlError| error.in_context(self.context(line, None));
             fields::split(&text[start..end], &self.options, &mut record).map_err(in_line)?;

@@ -72,7 +72,8 @@ impl LeaderState {
         if commit_ts <= self.max_read_ts {
             return Ok(Admission::ClockBehind { above: self.max_read_ts });
         }
-        let (rows, commit_ts) = (request.rows.clone(), commit_ts.0);
+        let rows = request.rows.clone();
+        let commit_ts = commit_ts.0;
         let command = pb::IngestCommand { rows, commit_ts, ..Default::default() };
         // No transaction has id 0, so every reader and writer of the span waits for the flight.
         Ok(self.propose_file(TxnId::default(), span, command))

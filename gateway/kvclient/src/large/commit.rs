@@ -130,7 +130,8 @@ impl Machine for InParts {
     }
 
     fn serve(&self, task: GatewayTask) -> Option<BoxFuture<'static, GatewayResult>> {
-        let (commit, reading) = (self.commit.clone(), self.reading.clone());
+        let commit = self.commit.clone();
+        let reading = self.reading.clone();
         let result: BoxFuture<'_, SqlResult<GatewayResult>> = match task {
             GatewayTask::NextPart if self.coordinator.reserves() => {
                 Box::pin(in_background(async move { commit.next_part(&mut reading.lock()) }))

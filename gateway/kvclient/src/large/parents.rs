@@ -55,7 +55,8 @@ impl Parents {
     /// The read timestamp in the first record that counts.
     fn found_at(&self, mut records: Bytes) -> Option<Timestamp> {
         while records.has_remaining() {
-            let (number, read_at) = (records.get_u64() as usize, records.get_u64());
+            let number = records.get_u64() as usize;
+            let read_at = records.get_u64();
             let next = self.undone.get(self.undone.partition_point(|undone| undone.end <= number));
             if !next.is_some_and(|undone| undone.contains(&number)) {
                 return Some(Timestamp(read_at));

@@ -26,7 +26,9 @@ fn small_files() -> (Arc<FakeNode>, Arc<KvClient>) {
     let (node, kv) = cluster();
     node.split(&key(30));
     let file_bytes = 10 * (key(0).len() + "loaded".len());
-    let (buffer_bytes, whole_keys, part_keys) = (1_000, 2, 5);
+    let buffer_bytes = 1_000;
+    let whole_keys = 2;
+    let part_keys = 5;
     kv.large.set_limits(Limits {
         buffer_bytes,
         whole_keys,
@@ -53,7 +55,8 @@ async fn insert(kv: &Arc<KvClient>, number: u8) -> SqlResult<()> {
 }
 
 async fn rows_seen_by(reader: &Txn) -> usize {
-    let (mut left, mut rows) = (Some(Span::new(key(0), key(u8::MAX))), 0);
+    let mut left = Some(Span::new(key(0), key(u8::MAX)));
+    let mut rows = 0;
     while let Some(span) = left {
         let page = reader.scan(ScanRequest::all(span)).await.unwrap();
         (left, rows) = (page.resume, rows + page.rows.len());

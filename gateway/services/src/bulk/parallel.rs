@@ -86,7 +86,8 @@ impl Fill {
         let Some(span) = left.take() else { return Ok(None) };
         let newest = || Arc::new(Txn::begin(self.kv.clone(), true));
         let txn = self.snapshot.clone().unwrap_or_else(newest);
-        let (rows_max, program) = (Some(PAGE_ROWS), self.narrowing.clone());
+        let rows_max = Some(PAGE_ROWS);
+        let program = self.narrowing.clone();
         let page = txn.scan(ScanRequest { span, reverse: false, rows_max, program }).await?;
         *left = page.resume;
         drop(left);
@@ -106,7 +107,8 @@ pub(crate) async fn without_unchanged(
     let threads = runtime::bulk_threads().min(shares.0.len());
     let past = Past { changes_after: after, history_after: Timestamp::ZERO };
     let start = |thread| {
-        let (kv, shares) = (kv.clone(), shares.clone());
+        let kv = kv.clone();
+        let shares = shares.clone();
         runtime::in_background(jobs::carried(async move {
             for share in shares.0.iter().skip(thread).step_by(threads) {
                 let mut left = share.lock().await;

@@ -81,7 +81,7 @@ impl Incoming {
                 self.write_all_but(executor, runtime::bulk_threads()).await?;
             }
         }
-        if last { self.write_all_but(executor, 0).await } else { Ok(()) }
+        if last || self.chunks.is_broken() { self.write_all_but(executor, 0).await } else { Ok(()) }
     }
 
     /// Gives a chunk to another thread, which writes nothing.

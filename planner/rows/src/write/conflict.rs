@@ -17,10 +17,9 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use super::claims::claim;
-use super::entries::Entries;
+use super::entries::{Entries, Row};
 use super::events::excluded_values;
 use super::exclusion::Search;
-use super::shape::Row;
 use super::{Pending, Writer};
 use crate::Frame;
 use crate::ops::reads::get_all;

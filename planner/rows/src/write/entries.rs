@@ -11,6 +11,9 @@ use super::Target;
 use super::key_set::Keys;
 use crate::Arena;
 
+/// A row of a table: its columns, and then the expressions of its indexes once they are computed.
+pub type Row = Vec<Datum<'static>>;
+
 /// The approximate memory of a key in a set.
 pub(super) const KEY_BYTES: usize = 64;
 

@@ -13,7 +13,7 @@ use quorate_types::keyenc::Datum;
 
 use super::events::{Cause, Event, Referenced, Removed, UniqueValues};
 use super::foreign::{ForeignKey, Key, Values};
-use crate::spool::{MEMORY_BYTES, put_bytes, put_values, take_bytes, take_values};
+use crate::spilled_values::{MEMORY_BYTES, put_bytes, put_values, take_bytes, take_values};
 use crate::{Firing, Transition};
 
 const REFERENCED: u8 = 0;

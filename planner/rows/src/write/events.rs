@@ -15,10 +15,9 @@ use quorate_txn::keys::table_and_index;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, owned};
 
-use super::entries::value_in;
+use super::entries::{Row, value_in};
 use super::event_list::EventList;
 use super::foreign::{ForeignKey, Key, Values};
-use super::shape::Row;
 use crate::RowBuffer;
 
 /// The most parents that a statement remembers, so that it checks each only once.

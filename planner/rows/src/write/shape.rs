@@ -10,14 +10,12 @@ use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
 
+use super::entries::Row;
 use crate::eval::Program;
 use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
 use crate::undecoded::Undecoded;
 use crate::{Frame, Slot};
-
-/// A row of a table: its columns, and after [`Shape::add_parts`] the expressions of its indexes.
-pub type Row = Vec<Datum<'static>>;
 
 /// The compiled expressions of a table.
 pub struct Shape {

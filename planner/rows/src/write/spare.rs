@@ -1,6 +1,6 @@
 //! The buffers of the last changed row, in which the next one is built without allocations.
 
-use super::shape::Row;
+use super::entries::Row;
 use crate::frame::release_if_large;
 use crate::{Frame, Slot};
 

@@ -8,8 +8,8 @@ use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
+use super::entries::Row;
 use super::events::{Event, Events};
-use super::shape::Row;
 use crate::eval::{Program, Test};
 use crate::ops::{Builder, Reset, slots};
 use crate::{Firing, Frame, Run, Scalar, Slot};

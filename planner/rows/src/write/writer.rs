@@ -13,10 +13,10 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use super::conflict::Proposed;
-use super::entries::{Entries, Entry, entries_of, entries_with, key_of};
+use super::entries::{Entries, Entry, Row, entries_of, entries_with, key_of};
 use super::guards::Guards;
 use super::row_ids::row_id;
-use super::shape::{Row, Shape, failing};
+use super::shape::{Shape, failing};
 use super::spare::SpareRows;
 use super::triggers::{RowTriggers, visible};
 use super::untouched::untouched;

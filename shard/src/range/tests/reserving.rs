@@ -44,7 +44,8 @@ impl Bench {
         let commit_ts = self.lock_part(id, vec![bound(0), bound(ROWS - 1)], 1_000).await;
         let mut rows = Vec::new();
         (0..ROWS).for_each(|number| sorted_rows::push(&mut rows, &row(number), b"loaded"));
-        let (rows, txn_id) = (rows.into(), TxnId(id).to_bytes());
+        let rows = rows.into();
+        let txn_id = TxnId(id).to_bytes();
         let file = pb::IngestRequest { rows, begun_at: 0, txn_id, commit_ts: commit_ts.0 };
         (Ask::Ingest(file), commit_ts)
     }
@@ -74,7 +75,8 @@ impl Bench {
 }
 
 fn resolve(id: u128, verdict: Verdict) -> Ask {
-    let (txn_id, verdict) = (TxnId(id).to_bytes(), Some(verdict.to_pb()));
+    let txn_id = TxnId(id).to_bytes();
+    let verdict = Some(verdict.to_pb());
     Ask::Resolve(pb::ResolveRequest { txn_id, keys: vec![row(0)], verdict, ingests: true })
 }
 
@@ -109,7 +111,8 @@ async fn load_and_change() -> bool {
     bench.carry_out(resolve(1, Verdict::Committed(loaded_at))).await;
 
     let change = |number| {
-        let (value, read_at) = (Bytes::from("changed"), loaded_at.0);
+        let value = Bytes::from("changed");
+        let read_at = loaded_at.0;
         pb::Write { key: row(number), value, delete: number == 2, read_at, must_be_absent: false }
     };
     let changed_at = bench.lock_part(2, (0..ROWS).map(change).collect(), 0).await;

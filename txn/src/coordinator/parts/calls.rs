@@ -10,7 +10,7 @@ use quorate_proto::pb::range_response::Body as Reply;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::checking::is_summary;
-use super::pieces::{Piece, bytes_of};
+use super::plan::{Piece, bytes_of};
 use super::preparing::leading;
 use super::{PartsCoordinator, Phase};
 use crate::config::{HEARTBEAT_INTERVAL, RETRY_PAUSE_MAX};
@@ -146,7 +146,8 @@ impl PartsCoordinator {
                     verdict: Some(verdict.to_pb()),
                     ingests: self.plan.parts_per_file.is_some() && verdict != Verdict::Aborted,
                 };
-                let (key, body) = (keys[0].clone(), Request::Resolve(request));
+                let key = keys[0].clone();
+                let body = Request::Resolve(request);
                 self.actions.push(Action::Send { call, key, body });
             }
             Some(&mut Work::Resolve(_, verdict)) => {
@@ -216,7 +217,8 @@ impl PartsCoordinator {
             (Work::Check(checks, upto), Some(Kind::Conflict(_) | Kind::Locked(_)))
                 if is_summary(&checks[0]) =>
             {
-                let (summaries, upto) = (checks.clone(), *upto);
+                let summaries = checks.clone();
+                let upto = *upto;
                 self.calls.remove(call);
                 self.doubt(summaries, upto);
             }

@@ -16,49 +16,29 @@
 
 mod calls;
 mod checking;
-mod ingesting;
-mod pieces;
+mod plan;
 mod preparing;
+mod reserved;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::{Timestamp, pb};
 
 use self::calls::{Call, Work};
 use self::checking::Checks;
-use self::ingesting::Reserved;
+pub use self::plan::PartsPlan;
 use self::preparing::Load;
+use self::reserved::Reserved;
 use super::{AbortReason, Outcome};
-use crate::config::{HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PARTS_AT_ONCE, SETTLE_PAUSE_MAX};
+use crate::config::{
+    FILES_AT_ONCE, HEARTBEAT_INTERVAL, LARGE_COMMIT_DEADLINE, PARTS_AT_ONCE, SETTLE_PAUSE_MAX,
+};
 use crate::injected_bugs::Bug;
 use crate::keys::{SystemClass, system_prefix};
 use crate::state::{TxnMeta, Verdict};
 use crate::step::{Action, Calls, GatewayResult, GatewayTask, Input, TimerId};
-
-/// What a commit in parts knows when it begins.
-#[derive(Debug, Clone)]
-pub struct PartsPlan {
-    /// The transaction. Its anchor is the first key of its first part.
-    pub txn: TxnMeta,
-    /// The owner of the transaction's row locks, if it may have any.
-    pub lock_owner: Option<TxnId>,
-    /// The writer, for diagnostics.
-    pub who: Option<pb::LockOwner>,
-    /// A range is split before the next part when it has got so many bytes.
-    pub split_bytes: usize,
-    /// The most keys of a part.
-    pub part_keys: usize,
-    /// A part of this size gets no more keys.
-    pub part_bytes: usize,
-    /// The least size of the new rows for which a span is reserved, if any is (I6).
-    pub reserved_bytes_min: Option<usize>,
-    /// The number of parts whose rows become one file at their resolve, if any do (I7).
-    pub parts_per_file: Option<usize>,
-    /// Whether the referenced rows are looked up before the seal (B5).
-    pub prechecks: bool,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Phase {
@@ -234,7 +214,8 @@ impl PartsCoordinator {
             }
             (GatewayResult::Pinned, Phase::Sealed(commit_ts)) => self.begin_checking(commit_ts),
             (GatewayResult::File(rows), Phase::Ingesting(commit_ts)) => {
-                self.got_file(rows, commit_ts)
+                self.reserved.is_awaited = false;
+                self.begin(Work::Ingest(rows, commit_ts));
             }
             (GatewayResult::Failed, _) if self.is_undecided() => {
                 // Another attempt would fail in the same way.
@@ -254,6 +235,21 @@ impl PartsCoordinator {
         let pushed_to =
             if Bug::PushesForgotten.is_injected() { Timestamp::ZERO } else { max_read_ts };
         self.ask(GatewayTask::ReadClock { above: pushed_to.max(self.least_commit_ts) });
+    }
+
+    /// Sends the files a few at a time, and then the verdict (rule I6).
+    fn go_on_ingesting(&mut self, commit_ts: Timestamp) {
+        let in_flight = self.calls.works().count();
+        if self.reserved.is_awaited || in_flight >= FILES_AT_ONCE {
+            return;
+        }
+        if let Some(span) = self.reserved.take_first() {
+            self.reserved.is_awaited = true;
+            self.ask(GatewayTask::PackFile(span));
+        } else if self.calls.is_empty() {
+            self.phase = Phase::Committing;
+            self.begin(Work::Verdict(Verdict::Committed(commit_ts)));
+        }
     }
 
     /// A request was refused for good, or was not answered in time.

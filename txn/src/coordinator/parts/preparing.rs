@@ -5,7 +5,7 @@ use quorate_proto::{Timestamp, pb};
 
 use super::PartsCoordinator;
 use super::calls::Work;
-use super::pieces::{Piece, bytes_of};
+use super::plan::{Piece, bytes_of};
 use crate::config::PARTS_AT_ONCE;
 use crate::keys::{Bucket, SystemClass, system_prefix};
 use crate::step::{GatewayTask, Group};
@@ -90,7 +90,7 @@ impl PartsCoordinator {
         self.load.range_bytes += bytes_of(&writes);
         self.load.next = Next::NotAsked;
         if writes[0].key.starts_with(&system_prefix(SystemClass::Catalog)) {
-            // Every gateway would wait for this part while the files are sent. It precedes all rows.
+            // All gateways would wait for this part while the files are sent. It comes first.
             self.plan.reserved_bytes_min = None;
         }
         self.send_pieces(self.plan.pieces_of(writes));

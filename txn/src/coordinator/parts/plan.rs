@@ -1,9 +1,32 @@
-//! Cuts the writes that the gateway has read into the requests that lock them.
+//! The plan of a commit in parts, which cuts its writes into the requests that lock them.
 
-use quorate_proto::pb;
+use quorate_proto::{TxnId, pb};
 
-use super::PartsPlan;
 use crate::keys::{KeySpan, next_key, table_and_index};
+use crate::state::TxnMeta;
+
+/// What a commit in parts knows when it begins.
+#[derive(Debug, Clone)]
+pub struct PartsPlan {
+    /// The transaction. Its anchor is the first key of its first part.
+    pub txn: TxnMeta,
+    /// The owner of the transaction's row locks, if it may have any.
+    pub lock_owner: Option<TxnId>,
+    /// The writer, for diagnostics.
+    pub who: Option<pb::LockOwner>,
+    /// A range is split before the next part when it has got so many bytes.
+    pub split_bytes: usize,
+    /// The most keys of a part.
+    pub part_keys: usize,
+    /// A part of this size gets no more keys.
+    pub part_bytes: usize,
+    /// The least size of the new rows for which a span is reserved, if any is (I6).
+    pub reserved_bytes_min: Option<usize>,
+    /// The number of parts whose rows become one file at their resolve, if any do (I7).
+    pub parts_per_file: Option<usize>,
+    /// Whether the referenced rows are looked up before the seal (B5).
+    pub prechecks: bool,
+}
 
 /// Ascending writes that get one lock, unless the bound of a range cuts them.
 #[derive(Debug)]
@@ -49,7 +72,8 @@ impl PartsPlan {
 
     /// Like [`Self::pieces_of`], without a reservation.
     pub(super) fn parts_of(&self, writes: Vec<pb::Write>) -> Vec<Piece> {
-        let (mut pieces, mut bytes) = (Vec::<Piece>::new(), 0);
+        let mut pieces = Vec::<Piece>::new();
+        let mut bytes = 0;
         for write in writes {
             let size = write.key.len() + write.value.len();
             match pieces.last_mut() {
