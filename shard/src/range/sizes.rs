@@ -1,6 +1,7 @@
 //! How the bytes of a range divide between a span and its other keys.
 
 use quorate_txn::apply::ViewError;
+use quorate_txn::state::Lock;
 
 use super::replica::Replica;
 use crate::engine::{Cf, EngineError, EngineSnapshot, KeySpan};
@@ -34,11 +35,39 @@ impl Replica {
     /// The range's bytes inside a span of its keys, and outside it. The result is exact if one side
     /// is small, and the time then depends on that side alone.
     pub(super) fn divide_bytes(&self, inside: &KeySpan) -> Result<(u64, u64), ViewError> {
-        self.try_divide_bytes(inside).map_err(|error| ViewError::Engine(error.to_string()))
+        let divide = || {
+            let (promised_within, promised_beside) = self.divide_promised_bytes(inside)?;
+            let total = self.core.lock().state.bytes;
+            let stored = total.saturating_sub(promised_within + promised_beside);
+            let (within, beside) = self.divide_stored_bytes(inside, stored)?;
+            Ok((within + promised_within, beside + promised_beside))
+        };
+        divide().map_err(|error: EngineError| ViewError::Engine(error.to_string()))
     }
 
-    fn try_divide_bytes(&self, inside: &KeySpan) -> Result<(u64, u64), EngineError> {
-        let (bounds, total) = (self.span(), self.core.lock().state.bytes);
+    /// The same for reservations that have no rows yet. They count from their lock on (rule I6).
+    fn divide_promised_bytes(&self, inside: &KeySpan) -> Result<(u64, u64), EngineError> {
+        let mut bytes = (0, 0);
+        if !self.core.lock().leader.as_ref().is_some_and(|leader| leader.has_parts()) {
+            return Ok(bytes);
+        }
+        let bounds = self.span();
+        let snapshot = self.node.engine.snapshot();
+        let mut locks = snapshot.iter(Cf::Locks, &bounds.start, &bounds.end);
+        locks.seek_first();
+        while let Some((key, stored)) = locks.item() {
+            let lock = Lock::decode(stored).map_err(|why| EngineError::Damaged(why.to_string()))?;
+            let reserved = lock.part.map_or(0, |part| part.reserved_bytes);
+            if reserved > 0 && snapshot.get(Cf::Latest, key)?.is_none() {
+                *(if inside.contains(key) { &mut bytes.0 } else { &mut bytes.1 }) += reserved;
+            }
+            locks.next();
+        }
+        locks.status().map(|()| bytes)
+    }
+
+    fn divide_stored_bytes(&self, inside: &KeySpan, total: u64) -> Result<(u64, u64), EngineError> {
+        let bounds = self.span();
         let below = KeySpan::new(bounds.start.clone(), inside.start.clone());
         let above = KeySpan::new(inside.end.clone(), bounds.end.clone());
         let outside = [(below, bounds.start != inside.start), (above, bounds.end != inside.end)];

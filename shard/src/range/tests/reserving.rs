@@ -92,6 +92,17 @@ async fn an_abort_takes_the_ingested_rows_back_and_refuses_a_late_file() {
 }
 
 #[tokio::test]
+async fn a_split_counts_a_reservation_once_with_or_without_its_rows() {
+    let mut bench = Bench::new(None).await;
+    let (file, _) = bench.reserve(1).await;
+    let behind = crate::engine::KeySpan::new(row(ROWS), Bytes::new());
+    assert_eq!(bench.replica.divide_bytes(&behind).unwrap(), (0, 1_000));
+    bench.carry_out(file).await;
+    let stored = u64::from(ROWS) * (row(0).len() + "loaded".len()) as u64;
+    assert_eq!(bench.replica.divide_bytes(&behind).unwrap(), (0, stored));
+}
+
+#[tokio::test]
 async fn a_file_that_an_abort_has_overtaken_is_not_stored() {
     let mut bench = Bench::new(None).await;
     let (file, _) = bench.reserve(1).await;
