@@ -188,7 +188,15 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
     let client = bank::connect(&of("back")).await.expect("it answers");
     let added = "INSERT INTO author (name) VALUES ('C') RETURNING id, m::text, nextval('orders')";
     let row = client.query_one(added, &[]).await.expect("it counts on");
-    assert_eq!((row.get::<_, i32>(0), row.get(1), row.get::<_, i64>(2)), (3, "ok", 7));
+    // A change of the leader before the dump leaves a gap in the sequences (rule Q1).
+    let dumped = |sequence: &str| -> i64 {
+        let (_, rest) = first.split_once(&format!("setval('public.{sequence}', ")).expect("dumped");
+        rest.split_once(", true)").and_then(|(value, _)| value.parse().ok()).expect("a position")
+    };
+    let (author, order) = (dumped("author_id_seq"), dumped("orders"));
+    assert!(author >= 2 && order >= 5, "{first}");
+    let next = (i64::from(row.get::<_, i32>(0)), row.get(1), row.get::<_, i64>(2));
+    assert_eq!(next, (author + 1, "ok", order + 2));
     let refused = client.execute("INSERT INTO author (name, p) VALUES ('D', -1)", &[]).await;
     assert_eq!(bank::sqlstate(&refused.expect_err("the domain came along")), "23514");
 }
