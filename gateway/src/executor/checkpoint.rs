@@ -32,6 +32,7 @@ impl Executor {
             configured: _,
             // Each attempt sets these anew.
             planner_settings: _, situation: _, nesting: _, restriction: _, in_use: _,
+            statement_time_us: _,
             // These are fixed, or caches and measurements.
             gateway: _, client: _, guest: _, surroundings: _, boundaries: _, forwarding: _,
             recorder: _,
@@ -69,7 +70,7 @@ impl Executor {
             // A block sends a copy of its transaction (rule G5).
             txn: _,
             // No other statement is running.
-            releases: _, situation: _, nesting: _, restriction: _, in_use: _,
+            releases: _, situation: _, nesting: _, restriction: _, in_use: _, statement_time_us: _,
             // Each node has its own.
             gateway: _, guest: _, planner_settings: _, surroundings: _, boundaries: _,
             forwarding: _, recorder: _,

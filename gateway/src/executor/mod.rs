@@ -131,6 +131,8 @@ pub struct Executor {
     planner_settings: Settings,
     /// The circumstances of the running statement.
     situation: Situation,
+    /// When the client's running statement began. The commands of its routines share the time.
+    statement_time_us: i64,
     /// The routines for which the running statement is a command.
     nesting: quorate_planner::rows::Nesting,
     /// What the running statement must not do, because it has another role than the session.
@@ -201,6 +203,7 @@ impl Executor {
             sequences: SessionSequences::new(&advisory.grants),
             releases: Arc::default(),
             situation: Situation::default(),
+            statement_time_us: gateway.kv().clock().physical().to_micros(),
             nesting: Default::default(),
             restriction: Restriction::None,
             has_committed: false,

@@ -2,16 +2,16 @@
 //! functions.
 
 use std::fmt;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use quorate_functions::advisory::Function;
 pub use quorate_functions::advisory::{AdvisoryKey, Asked};
-use quorate_rows::Reply;
+use quorate_rows::{Reply, Session as _};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::notice::Notice;
-use std::sync::Arc;
 
 use super::SessionValues;
 
@@ -46,7 +46,7 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
             AdvisoryCall::Sleep(i64::try_from(span.order().max(0)).unwrap_or(i64::MAX))
         }
         (Function::Sleep, _) => {
-            AdvisoryCall::Sleep(args[0].int()?.saturating_sub(session.statement_time_us))
+            AdvisoryCall::Sleep(args[0].int()?.saturating_sub(session.clock_us()))
         }
         (Function::Lock(asked), _) => AdvisoryCall::Lock(key_of(args)?, asked),
         (Function::Unlock { shared }, _) => AdvisoryCall::Unlock(key_of(args)?, shared),

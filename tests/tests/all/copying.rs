@@ -8,6 +8,7 @@ use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::permit;
 use quorate_tests::shared::Database;
+use tokio_postgres::SimpleQueryMessage::CommandComplete;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
@@ -176,4 +177,21 @@ async fn the_chunks_of_a_long_file_keep_their_order_and_their_errors() {
     let skipping = "COPY keyed FROM STDIN (ON_ERROR ignore)";
     let copied = copy(&client, skipping, lines(&[(5, "x"), (29_000, "y")])).await;
     assert_eq!(copied.expect("copied"), LINES as u64 - 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_has_one_time_in_all_its_chunks_and_routines() {
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let table = "CREATE TABLE stamped (v int, at timestamptz DEFAULT statement_timestamp())";
+    client.batch_execute(table).await.expect("made");
+    let times = "(SELECT DISTINCT at FROM stamped) t";
+    copy(&client, "COPY stamped (v) FROM STDIN", vec!["1\n".repeat(30_000)]).await.expect("copied");
+    assert_eq!(count(&client, times).await, 1);
+    let routine = "DO $$ BEGIN FOR i IN 1..3 LOOP
+        INSERT INTO stamped VALUES (i); PERFORM pg_sleep(0.002); COMMIT; END LOOP; END $$";
+    client.batch_execute(routine).await.expect("it runs");
+    assert_eq!(count(&client, times).await, 2);
+    let first = client.simple_query("SELECT 1 WHERE statement_timestamp() = now()").await;
+    assert!(matches!(first.expect("it answers").last(), Some(CommandComplete(1))));
 }

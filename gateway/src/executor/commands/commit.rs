@@ -147,7 +147,12 @@ impl Executor {
 
     pub(crate) fn begin_implicit(&mut self) {
         self.recorder.begin_transaction(self.situation.had_conflict);
-        self.txn.state = State::Implicit(self.txn.begin_txn(&self.settings, false));
+        let open = self.txn.begin_txn(&self.settings, false);
+        if self.nesting.depth == 0 {
+            // A statement that begins its transaction has that transaction's time.
+            self.statement_time_us = open.txn.begun_at().to_micros();
+        }
+        self.txn.state = State::Implicit(open);
     }
 
     /// Adds a hint to a conflict that PostgreSQL's default level would not have had.

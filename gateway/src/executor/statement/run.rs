@@ -44,12 +44,12 @@ impl Executor {
         self.advisory.check()?;
         self.releases.done().await;
         let statement = &prepared.statement;
-        self.client
-            .activity
-            .set_active(&statement.text, self.gateway.kv().clock().physical().to_micros());
+        let now_us = self.gateway.kv().clock().physical().to_micros();
+        self.client.activity.set_active(&statement.text, now_us);
         self.txn.check_database()?;
         self.txn.refuse_when_failed(statement)?;
         if self.nesting.depth == 0 {
+            self.statement_time_us = now_us;
             self.txn.forget_reads();
             self.sequences.end_statement();
         }
@@ -358,7 +358,7 @@ impl Executor {
             database: self.client.database.clone(),
             backend_pid: self.client.backend_pid,
             txn_time_us: begun,
-            statement_time_us: self.gateway.kv().clock().physical().to_micros(),
+            statement_time_us: self.statement_time_us,
             node_started_us: self.gateway.began.to_micros(),
             style: self.settings.style(),
             settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),

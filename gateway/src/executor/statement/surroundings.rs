@@ -54,7 +54,7 @@ impl Executor {
             && is_same(values.notify.as_ref(), &open.notifications);
         holds.then_some(())?;
         values.txn_time_us = open.txn.begun_at().to_micros();
-        values.statement_time_us = self.gateway.kv().clock().physical().to_micros();
+        values.statement_time_us = self.statement_time_us;
         values.style = self.settings.style();
         // A stand-in serves many sessions.
         values.backend_pid = self.client.backend_pid;
