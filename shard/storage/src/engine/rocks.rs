@@ -58,8 +58,11 @@ const WRITE_BUFFER_BYTES_MAX: usize = 128 << 20;
 const WRITE_BUFFERS: usize = 3;
 /// The least number of files that RocksDB may keep open.
 const OPEN_FILES_MIN: u64 = 512;
-/// The greatest number of open files: 4 TiB in files of 64 MiB.
+/// The greatest number of open files: 1 TiB in files of [`FILE_BYTES`].
 const OPEN_FILES_MAX: u64 = 65_536;
+/// The size at which a compaction begins a new file. A small ingested file is compacted by itself,
+/// and the files that it overlaps are written anew.
+const FILE_BYTES: u64 = 16 << 20;
 /// The row cache gets one in so many bytes of the caches.
 const ROW_CACHE_SHARE: usize = 3;
 /// The least size of a shard of the block cache. A shard cannot hold a larger block, and RocksDB's
@@ -473,6 +476,7 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
     // Files of level 0 are soon compacted.
     options.set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
     options.set_level_compaction_dynamic_level_bytes(true);
+    options.set_target_file_size_base(FILE_BYTES);
     if let (Cf::History, Some(points)) = (cf, safe_points) {
         options.set_compaction_filter_factory(HistoryFilters(points.clone()));
     }
