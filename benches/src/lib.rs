@@ -1,9 +1,9 @@
 //! Benchmarks: drivers that speak plain Postgres protocol, so that Quorate and PostgreSQL can be
-//! put side by side: [`tpcc`], [`kv`] and [`tpcb`]. And [`verify`], which does not measure but
-//! checks, with [`history`], what isolation levels promise.
+//! put side by side: [`tpcc`], [`kv`], [`tpcb`] and [`tpch`]. And [`verify`], which does not
+//! measure but checks, with [`history`], what isolation levels promise.
 //!
-//! A driver is a [`runner::Workload`]; terminals, retries, reconnects, statistics and reports are
-//! the same for all.
+//! A driver of transactions is a [`runner::Workload`]; terminals, retries, reconnects, statistics
+//! and reports are the same for all.
 
 pub mod args;
 mod cpu;
@@ -24,6 +24,7 @@ mod stats;
 mod timeline;
 pub mod tpcb;
 pub mod tpcc;
+pub mod tpch;
 pub mod verify;
 
 pub use args::CommonArgs;

@@ -39,7 +39,7 @@ pub enum Command {
     Admin(AdminArgs),
     /// Create the certificates that secure a cluster
     Cert(CertCommand),
-    /// Run TPC-C and smaller benchmarks against any Postgres URL
+    /// Run TPC-C, TPC-H and smaller benchmarks against any Postgres URL
     Bench(BenchArgs),
     /// Restore a backup into a temporary cluster and compare it with its source
     Drill(DrillArgs),
@@ -361,4 +361,6 @@ pub enum Workload {
     Kv(quorate_benches::kv::KvArgs),
     /// Contended updates of a few rows (like pgbench's TPC-B)
     Tpcb(quorate_benches::tpcb::TpcbArgs),
+    /// The 22 reports of TPC-H, optionally compared with a second server
+    Tpch(quorate_benches::tpch::TpchArgs),
 }

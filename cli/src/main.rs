@@ -151,6 +151,11 @@ async fn bench(args: BenchArgs) -> Result<u8, BenchError> {
         Workload::Tpcc(args) => quorate_benches::tpcc::run(*args).await?,
         Workload::Kv(args) => quorate_benches::kv::run(args).await?,
         Workload::Tpcb(args) => quorate_benches::tpcb::run(args).await?,
+        Workload::Tpch(args) => {
+            let report = quorate_benches::tpch::run(args).await?;
+            output::print(format_args!("{report}"));
+            return Ok(if report.is_consistent() { 0 } else { FAILED });
+        }
     };
     output::print(format_args!("{report}"));
     Ok(if report.is_consistent() { 0 } else { FAILED })

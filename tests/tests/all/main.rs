@@ -53,5 +53,6 @@ mod startup;
 mod texts;
 mod tls;
 mod tpcc;
+mod tpch;
 mod traces;
 mod verify;
