@@ -210,8 +210,8 @@ pub struct StartArgs {
     /// in 64MB [default: the larger of 1 GiB and 5 % of the disk]
     #[arg(long, env = "QUORATE_DISK_RESERVE", value_name = "SIZE", value_parser = parse_size)]
     pub disk_reserve: Option<u64>,
-    /// Bytes of memory for cached rows and blocks [default: a sixteenth of the machine's memory,
-    /// from 64 MiB to 4 GiB]
+    /// Bytes of memory for cached rows, blocks and columns [default: a sixteenth of the machine's
+    /// memory, from 64 MiB to 4 GiB]
     #[arg(long, env = "QUORATE_CACHE_BYTES", value_name = "SIZE", value_parser = parse_size)]
     pub cache_bytes: Option<u64>,
     /// Bytes of memory that all statements together may use for joins, sorts and groups; beyond it

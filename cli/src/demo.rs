@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::args::DemoArgs;
 use crate::clock;
 use crate::output::say;
-use crate::process::{Programs, stop_signal};
+use crate::process::stop_signal;
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 /// Block cache of all nodes together.
@@ -171,7 +171,7 @@ fn node_config(
         start,
         format!("in-process:{number}"),
         clock,
-        Arc::new(Programs::default()),
+        Arc::new(quorate_planner::program::ProgramEngine),
     );
     config.network = Network::InProcess(network.clone());
     config.reserve = Reserve::Ballast { path: node_folder.join("ballast"), bytes: BALLAST_BYTES };

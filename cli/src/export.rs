@@ -19,7 +19,6 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::args::ExportArgs;
 use crate::output::say;
-use crate::process::Programs;
 use crate::serving::attach_gateway;
 use crate::{clock, output, process, recover};
 
@@ -105,7 +104,7 @@ pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
     let storage = Storage::Open(disk);
     let network = LocalNetwork::new();
     let clock = clock::of_this_process();
-    let programs = Arc::new(Programs::default());
+    let programs = Arc::new(quorate_planner::program::ProgramEngine);
     let mut config = NodeConfig::new(storage, Start::Restart, "export", clock, programs);
     config.network = Network::InProcess(network.clone());
     let node = Node::open(config.clone()).await?;

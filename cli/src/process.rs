@@ -1,41 +1,12 @@
-//! What a process needs around its nodes: signals, runtime, limits, scan programs.
+//! What a process needs around its nodes: signals, runtime, limits.
 
 #![expect(clippy::disallowed_methods, reason = "runtime module: it owns the process's tasks")]
 
 use std::future::Future;
 
-use bytes::Bytes;
-use quorate_planner::program::{ProgramEngine, ProgramRun};
-use quorate_shard::range::{ScanEngine, ScanRun};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
-
-/// Plugs the planner's scan programs into the shards.
-#[derive(Debug, Default)]
-pub struct Programs(ProgramEngine);
-
-struct Run(ProgramRun);
-
-impl ScanEngine for Programs {
-    fn start(&self, program: &[u8]) -> Result<Box<dyn ScanRun>, String> {
-        Ok(Box::new(Run(self.0.start(program).map_err(|e| e.to_string())?)))
-    }
-
-    fn row_keys(&self, layout: &[u8], entries: &[(&[u8], &[u8])]) -> Vec<Bytes> {
-        quorate_planner::catalog::row::row_keys(layout, entries)
-    }
-}
-
-impl ScanRun for Run {
-    fn row(&mut self, key: &[u8], value: &[u8]) -> Result<bool, String> {
-        self.0.row(key, value).map_err(|e| e.to_string())
-    }
-
-    fn output(&mut self) -> Result<Bytes, String> {
-        self.0.output().map_err(|e| e.to_string())
-    }
-}
 
 /// Spawns a background task.
 pub fn spawn<F>(task: F) -> JoinHandle<F::Output>

@@ -14,7 +14,7 @@ use quorate_shard::node::{Start, Storage};
 use crate::clock;
 use crate::config::StartConfig;
 use crate::output::say;
-use crate::process::{self, Programs, stop_signal, survive_hangups};
+use crate::process::{self, stop_signal, survive_hangups};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 /// The variable in which a process that restarts passes its SQL, RPC and HTTP addresses on.
@@ -94,7 +94,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
         start,
         advertised,
         clock::of_this_process(),
-        Arc::new(Programs::default()),
+        Arc::new(quorate_planner::program::ProgramEngine),
     );
     node.sql_addr = config.advertise_sql_addr.clone().unwrap_or_else(|| sql_addr.clone());
     node.http_addr = http_addr.clone().unwrap_or_default();

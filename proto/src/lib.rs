@@ -7,6 +7,7 @@
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
+//! * [`programs`]: how a shard runs the scan programs of a SQL engine.
 //! * [`tls`]: certificates, and encrypted connections. [`saslprep`]: how passwords are normalized.
 //! * [`trace`]: spans that continue across nodes.
 //! * [`error`]: what can go wrong on the way, sorted by what the caller must do.
@@ -17,6 +18,7 @@ pub mod features;
 pub mod ids;
 pub mod locality;
 mod one_task;
+pub mod programs;
 pub mod saslprep;
 pub mod service;
 pub mod tls;

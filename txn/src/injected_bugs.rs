@@ -137,6 +137,10 @@ pub enum Bug {
     ReservationOverlooked,
     /// I6: an abort leaves the rows that were ingested under a reservation.
     AbortedRowsKept,
+    /// S9: the column cache is not told of ingested rows.
+    CachedIngestionUnnoticed,
+    /// S9: a block of the column cache serves reads from before its rows.
+    CachedBlockTooNew,
     /// B5: a parent that is deleted between its look-up and the commit goes unnoticed.
     LateDeletesOverlooked,
     /// D3: a unique index is not compared with its rows.

@@ -164,6 +164,7 @@ impl Txn {
         let rows_read = rows.len() as u64;
         self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
         self.kv.copies.reads.fetch_add(1, Ordering::Relaxed);
-        self.with_program(scan, ScanPage { rows, output: None, resume, rows_read }).map(Some)
+        self.with_program(scan, ScanPage { rows, resume, rows_read, ..Default::default() })
+            .map(Some)
     }
 }

@@ -41,7 +41,7 @@ impl TableScan {
             let batch = self.reader.page(&page)?;
             self.usage.read(page.rows_read as usize);
             if let Some((meter, is_summary)) = &self.meter {
-                meter.examined(page.rows_read);
+                meter.examined(&page);
                 if let Some(counts) = batch.columns().last().filter(|_| *is_summary) {
                     meter.returned(
                         counts.as_primitive::<Int64Type>().values().iter().sum::<i64>() as u64

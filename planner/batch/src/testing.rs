@@ -12,8 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_catalog::kv::{CommandId, LockStrength, LockWait, Mark};
-use quorate_catalog::kv::{KvStats, KvTxn, RowLock, ScanPage, ScanRequest, Span, WriteOp};
+use quorate_catalog::kv::{
+    CommandId, KvStats, KvTxn, LockStrength, LockWait, Mark, RowLock, ScanPage, ScanRequest, Span,
+    WriteOp,
+};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -235,7 +237,7 @@ impl KvTxn for MemTxn {
         let count = |bytes: usize| self.store.bytes_sent.fetch_add(bytes as u64, Ordering::SeqCst);
         let Some(program) = req.program else {
             count(page.iter().map(|(key, value)| key.len() + value.len()).sum());
-            return Ok(ScanPage { rows: page, output: None, resume, rows_read });
+            return Ok(ScanPage { rows: page, resume, rows_read, ..Default::default() });
         };
         let mut run = ProgramEngine::new().start(program.bytes())?;
         for (key, value) in &page {
@@ -246,7 +248,7 @@ impl KvTxn for MemTxn {
         }
         let output = run.output()?;
         count(output.len());
-        Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read })
+        Ok(ScanPage { output: Some(output), resume, rows_read, ..Default::default() })
     }
 
     /// Several scans count as one call.

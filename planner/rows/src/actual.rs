@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_catalog::kv::ScanPage;
 
 use crate::Session;
 
@@ -13,6 +14,8 @@ pub(crate) struct Counts {
     pub rows: u64,
     /// The rows of a scan before its filter.
     pub examined: u64,
+    /// Those of them that a column cache had.
+    pub cached: u64,
     /// The microseconds until the first row, and until the last one.
     pub first_us: i64,
     pub total_us: i64,
@@ -31,6 +34,14 @@ impl Actual {
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut Counts)) {
         change(&mut self.0.lock());
+    }
+
+    /// Counts the rows that a program has read for a page.
+    pub(crate) fn examined(&self, page: &ScanPage) {
+        self.change(|counts| {
+            counts.examined += page.rows_read;
+            counts.cached += page.rows_cached;
+        });
     }
 }
 
@@ -61,8 +72,8 @@ impl Meter {
         });
     }
 
-    /// Counts rows that a scan has read.
-    pub fn examined(&self, rows: u64) {
-        self.actual.change(|counts| counts.examined += rows);
+    /// Counts the rows that a scan has read for a page.
+    pub fn examined(&self, page: &ScanPage) {
+        self.actual.examined(page);
     }
 }

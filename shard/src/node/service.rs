@@ -494,6 +494,7 @@ impl Node {
         let others = [
             ("engine_unflushed_bytes", engine.unflushed_bytes, "Rows in memory alone.", now),
             ("engine_cache_bytes", engine.cache_bytes, "Rows and blocks in the caches.", now),
+            ("column_cache_bytes", engine.column_bytes, "Decoded columns in the caches.", now),
             ("engine_reader_bytes", engine.reader_bytes, "Indexes of open files.", now),
             ("engine_writes_all", engine.writes, "Batches written to RocksDB.", total),
             ("engine_reads_all", engine.reads, "Look-ups and iterators of RocksDB.", total),

@@ -17,6 +17,14 @@ counters! {
         timestamps_closed,
         /// Rows looked at by scans.
         scan_rows,
+        /// Those of them that the column cache had.
+        scan_rows_cached,
+        /// Blocks of the column cache that were decoded from rows.
+        column_blocks_filled,
+        /// Blocks of the column cache that were read together with changed rows.
+        column_blocks_merged,
+        /// Blocks of the column cache that a filter skipped by their least and greatest values.
+        column_blocks_skipped,
         /// Prepares asked for.
         prepares,
         /// One-range commits asked for.

@@ -21,6 +21,7 @@
 mod abandoned_txns;
 pub mod admin;
 mod behind;
+mod cached_pages;
 mod checksums;
 mod clear;
 mod closed;
@@ -41,17 +42,16 @@ mod partners;
 mod reads;
 pub mod replica;
 mod requests;
-pub mod scan;
-mod sizes;
+pub mod sizes;
 mod writes;
 
 pub use abandoned_txns::SweepCursor;
 pub use cluster::Cluster;
 pub use machine::Factory;
 pub use meta::{BOOTSTRAP_NODE, FIRST_DB_RANGE, META_RANGE};
+pub use quorate_proto::programs::{NoPrograms, ScanEngine, ScanRun};
 pub use replica::{RangeEvents, Ranges, Replica};
 pub(crate) use replica::{floors_of, format_of, span_of, version_of};
-pub use scan::{NoPrograms, ScanEngine, ScanRun};
 
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,7 @@ use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, 
 use quorate_txn::state::{Record, TxnMeta};
 use tokio::time::Instant;
 
+use super::ScanRun;
 use super::config::{
     HISTORY_BYTES_MAX, PROGRAM_BYTES_MAX, PROGRAM_ROWS_MAX, SCAN_BYTES_DEFAULT, SCAN_BYTES_MAX,
 };
@@ -152,7 +153,7 @@ impl Replica {
     }
 
     /// To be called after the snapshot was taken: the watermark is then not older than it (R5).
-    fn at(&self, begun: &Begun) -> ReadAt {
+    pub(super) fn at(&self, begun: &Begun) -> ReadAt {
         ReadAt {
             window: begun.window,
             locks: match begun.leave {
@@ -198,7 +199,7 @@ impl Replica {
     }
 
     /// Step 4. What was read is thrown away if it fails.
-    fn end(
+    pub(super) fn end(
         &self,
         begun: &Begun,
         epoch: Option<pb::Epoch>,
@@ -312,7 +313,7 @@ impl Replica {
         };
         let mut page = match changes {
             Some(changes) => changes,
-            None => self.page(request, &span, &begun, Timestamp::ZERO)?.0,
+            None => self.whole_page(epoch, request, &span, &begun)?,
         };
         if request.history_after > 0 {
             self.add_history(request, &span, &begun, &mut page)?;
@@ -375,7 +376,8 @@ impl Replica {
                 (all.done, all.resume) = (false, key);
                 break;
             }
-            match self.page(request, &KeySpan::key(&key), begun, Timestamp::ZERO)?.0.rows.pop() {
+            let span = KeySpan::key(&key);
+            match self.page(request, &span, begun, Timestamp::ZERO, None)?.0.rows.pop() {
                 Some(row) => {
                     bytes += row.value.len() as u64;
                     all.rows.push(row);
@@ -402,7 +404,7 @@ impl Replica {
         if !fits || forgotten() {
             return Ok(None);
         }
-        let (mut page, snapshot) = self.page(request, span, begun, after)?;
+        let (mut page, snapshot) = self.page(request, span, begun, after, None)?;
         let end = if page.done { span.end.clone() } else { page.resume.clone() };
         let covered = KeySpan::new(span.start.clone(), end);
         if self.delete_watermark() > after {
@@ -456,20 +458,39 @@ impl Replica {
         Ok(())
     }
 
-    /// A page of rows, and the snapshot they are of.
+    /// A page of all rows, or what the request's program makes of them.
+    fn whole_page(
+        &self,
+        epoch: Option<pb::Epoch>,
+        request: &pb::ScanRequest,
+        span: &KeySpan,
+        begun: &Begun,
+    ) -> Result<pb::ScanResponse, pb::RangeError> {
+        if request.program.is_empty() {
+            return Ok(self.page(request, span, begun, Timestamp::ZERO, None)?.0);
+        }
+        let mut run = self.node.programs.start(&request.program).map_err(errors::invalid)?;
+        let mut page = match run.column_reader() {
+            Some(reader) if !request.reverse && !span.end.is_empty() => {
+                self.cached_page(epoch, request, span, begun, reader)?
+            }
+            _ => self.page(request, span, begun, Timestamp::ZERO, Some(&mut *run))?.0,
+        };
+        page.output = run.output().map_err(errors::invalid)?;
+        Ok(page)
+    }
+
+    /// A page of rows, and the snapshot they are of. A run takes the rows instead of the page.
     fn page(
         &self,
         request: &pb::ScanRequest,
         span: &KeySpan,
         begun: &Begun,
         after: Timestamp,
+        mut run: Option<&mut dyn ScanRun>,
     ) -> Result<(pb::ScanResponse, Box<dyn EngineSnapshot + '_>), pb::RangeError> {
         let mut page = pb::ScanResponse::default();
         let mut failed = None;
-        let mut run = match request.program.is_empty() {
-            true => None,
-            false => Some(self.node.programs.start(&request.program).map_err(errors::invalid)?),
-        };
         let snapshot = self.node.engine.snapshot();
         let at = self.at(begun);
         let read_ts = Some(at.window.read_ts).filter(|ts| *ts < at.delete_watermark);
@@ -502,6 +523,17 @@ impl Replica {
         if let Some(why) = failed {
             return Err(errors::invalid(why));
         }
+        Ok((self.ended_page(page, ended, request, begun)?, snapshot))
+    }
+
+    /// Says in a page where its scan goes on.
+    pub(super) fn ended_page(
+        &self,
+        mut page: pb::ScanResponse,
+        ended: ScanEnd,
+        request: &pb::ScanRequest,
+        begun: &Begun,
+    ) -> Result<pb::ScanResponse, pb::RangeError> {
         let rest = match ended {
             ScanEnd::Done => None,
             ScanEnd::More(rest) => Some(rest),
@@ -512,16 +544,13 @@ impl Replica {
                 return Err(self.blocked(&key, why));
             }
         };
-        if let Some(run) = &mut run {
-            page.output = run.output().map_err(errors::invalid)?;
-        }
         page.done = rest.is_none();
         page.resume = match (rest, request.reverse) {
             (None, _) => Bytes::new(),
             (Some(rest), false) => rest.start,
             (Some(rest), true) => rest.end,
         };
-        Ok((page, snapshot))
+        Ok(page)
     }
 
     /// Rule P9.
@@ -650,7 +679,7 @@ fn read_value(value: Option<Bytes>, changed: bool) -> pb::ReadValue {
     pb::ReadValue { present, value, commit_ts: 0, changed }
 }
 
-fn limits(request: &pb::ScanRequest) -> ScanLimits {
+pub(super) fn limits(request: &pb::ScanRequest) -> ScanLimits {
     let bytes = match request.bytes_max {
         0 => SCAN_BYTES_DEFAULT,
         bytes => bytes.min(SCAN_BYTES_MAX),

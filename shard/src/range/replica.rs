@@ -19,10 +19,9 @@ use tokio::sync::{Notify, oneshot};
 
 use super::cluster::Cluster;
 use super::config::DESCRIPTORS_MAX;
-use super::errors;
 use super::load::Load;
 use super::locks::Parked;
-use super::scan::ScanEngine;
+use super::{ScanEngine, errors};
 use crate::disk::DiskGuard;
 use crate::engine::{Engine, KeySpan};
 use crate::mvcc::RecentDeletes;

@@ -295,6 +295,10 @@ impl Engine for SimEngine {
         self.doing("an ingest", |engine| engine.ingest(files))
     }
 
+    fn columns(&self) -> &quorate_shard::engine::columns::ColumnCache {
+        self.inner().columns()
+    }
+
     fn is_worth_a_file(&self, rows: &Batch) -> bool {
         self.inner().is_worth_a_file(rows)
     }

@@ -9,13 +9,12 @@ use parking_lot::Mutex;
 use quorate_gateway::Gateway;
 use quorate_gateway::session::guests;
 use quorate_planner::kv::Span;
-use quorate_planner::program::{ProgramEngine, ProgramRun};
+use quorate_planner::program::ProgramEngine;
 use quorate_proto::{Timestamp, pb};
 use quorate_shard::disk::SetSpace;
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{GatewayHook, MemoryDisk, Network, Node, Start, Storage};
-use quorate_shard::range::{ScanEngine, ScanRun};
 use quorate_txn::config::SAFE_POINT_LAG;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -35,30 +34,6 @@ const DRAINED_MAX_MS: u64 = 200;
 
 /// How often the simulator checks whether a node on an older copy was admitted.
 const LOOK_AT_COPY_EVERY: Duration = Duration::from_millis(10);
-
-struct Programs(ProgramEngine);
-
-struct Run(ProgramRun);
-
-impl ScanEngine for Programs {
-    fn start(&self, program: &[u8]) -> Result<Box<dyn ScanRun>, String> {
-        Ok(Box::new(Run(self.0.start(program).map_err(|e| e.to_string())?)))
-    }
-
-    fn row_keys(&self, layout: &[u8], entries: &[(&[u8], &[u8])]) -> Vec<bytes::Bytes> {
-        quorate_planner::catalog::row::row_keys(layout, entries)
-    }
-}
-
-impl ScanRun for Run {
-    fn row(&mut self, key: &[u8], value: &[u8]) -> Result<bool, String> {
-        self.0.row(key, value).map_err(|e| e.to_string())
-    }
-
-    fn output(&mut self) -> Result<bytes::Bytes, String> {
-        self.0.output().map_err(|e| e.to_string())
-    }
-}
 
 /// The node's way to its gateway.
 struct Hook(Arc<Gateway>, Arc<guests::Guests>);
@@ -344,7 +319,7 @@ impl Machine {
 
     fn config(&self, life: &Arc<Life>, how: Start) -> NodeConfig {
         let disk = disk::open(life, &self.trace);
-        let programs = Arc::new(Programs(ProgramEngine::new()));
+        let programs = Arc::new(ProgramEngine);
         let mut config = NodeConfig::new(
             Storage::Open(disk),
             how,

@@ -256,6 +256,12 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Fills], &[]).in_parts(),
         ),
         plant(
+            "cached-ingestion-unnoticed",
+            "S9",
+            &[Bug::CachedIngestionUnnoticed],
+            Scenario::new(&[Fills], &[]).in_parts(),
+        ),
+        plant(
             "aborted-rows-kept",
             "I6",
             &[Bug::AbortedRowsKept],

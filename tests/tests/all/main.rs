@@ -10,6 +10,7 @@ mod browser;
 mod bundle;
 mod certificates;
 mod clocks;
+mod column_cache;
 mod compare;
 mod compat;
 mod conformity;

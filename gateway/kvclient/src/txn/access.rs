@@ -130,7 +130,8 @@ impl Txn {
         let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
         if !self.has_buffered_rows(req)? {
             let output = req.program.is_some().then_some(page.output);
-            return Ok(Some(ScanPage { rows, output, resume, rows_read }));
+            let rows_cached = page.rows_cached;
+            return Ok(Some(ScanPage { rows, output, resume, rows_read, rows_cached }));
         }
         let rows_max = req.rows_max.and_then(|rows| usize::try_from(rows).ok());
         let order_and_limit = (req.reverse, rows_max.unwrap_or(usize::MAX).max(1));
@@ -142,7 +143,7 @@ impl Txn {
                 false => Span::new(next_key(last), req.span.end.clone()),
             });
         }
-        self.with_program(req, ScanPage { rows, output: None, resume, rows_read }).map(Some)
+        self.with_program(req, ScanPage { rows, resume, rows_read, ..Default::default() }).map(Some)
     }
 
     /// Runs a scan's program, if it has one, over a page of rows.

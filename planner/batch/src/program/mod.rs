@@ -9,7 +9,9 @@
 //! A node of an older release ignores aggregates or a sample and puts out the rows. So the
 //! output is tagged with its kind, and the gateway does what was left undone.
 
+mod bounds;
 mod codec;
+mod columns;
 mod filter;
 mod functions;
 mod membership;
@@ -24,14 +26,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::compute::{concat_batches, filter_record_batch};
+use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::ipc::writer::StreamWriter;
+use datafusion::common::ScalarValue;
 use datafusion::common::cast::as_boolean_array;
+use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 use narrowing::Narrowing;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
+use quorate_proto::programs::{ColumnReader, ScanEngine, ScanRun};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::watchdog::watched;
 pub(crate) use reader::{Reader, Rows};
@@ -120,6 +125,44 @@ impl ProgramEngine {
     }
 }
 
+impl ScanEngine for ProgramEngine {
+    fn start(&self, program: &[u8]) -> Result<Box<dyn ScanRun>, String> {
+        Ok(Box::new(Self::start(self, program).map_err(|error| error.to_string())?))
+    }
+
+    fn row_keys(&self, layout: &[u8], entries: &[(&[u8], &[u8])]) -> Vec<Bytes> {
+        quorate_catalog::row::row_keys(layout, entries)
+    }
+}
+
+impl ScanRun for ProgramRun {
+    fn row(&mut self, key: &[u8], value: &[u8]) -> Result<bool, String> {
+        Self::row(self, key, value).map_err(|error| error.to_string())
+    }
+
+    fn output(&mut self) -> Result<Bytes, String> {
+        Self::output(self).map_err(|error| error.to_string())
+    }
+
+    fn column_reader(&mut self) -> Option<&mut dyn ColumnReader> {
+        // A sample needs the keys, and a limit must not read the rows behind it.
+        match self {
+            Self::Query(run) if run.halvings == 0 && run.left.is_none() => Some(&mut **run),
+            Self::Query(_) | Self::Narrowing(_) => None,
+        }
+    }
+}
+
+impl ScanRun for QueryRun {
+    fn row(&mut self, key: &[u8], value: &[u8]) -> Result<bool, String> {
+        Self::row(self, key, value).map_err(|error| error.to_string())
+    }
+
+    fn output(&mut self) -> Result<Bytes, String> {
+        Self::output(self).map_err(|error| error.to_string())
+    }
+}
+
 /// Limits the working memory, and turns a panic of a library into an error.
 fn guarded<T>(work: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
     catch_unwind(AssertUnwindSafe(|| watched(None, work).flatten()))
@@ -197,14 +240,18 @@ impl QueryRun {
             return Ok(());
         }
         let batch = self.decoder.finish()?;
-        let mask = guarded(|| {
-            self.filter
-                .evaluate(&batch)
-                .and_then(|value| value.into_array(batch.num_rows()))
-                .or_sql()
-        })?;
-        let mut kept = filter_record_batch(&batch, as_boolean_array(&mask).or_sql()?)?
-            .project(&self.projection)?;
+        self.keep_matching(&batch)
+    }
+
+    fn keep_matching(&mut self, batch: &RecordBatch) -> SqlResult<()> {
+        let mut kept = batch.project(&self.projection)?;
+        match guarded(|| self.filter.evaluate(batch).or_sql())? {
+            ColumnarValue::Scalar(ScalarValue::Boolean(Some(true))) => {}
+            mask => {
+                let mask = mask.into_array(batch.num_rows()).or_sql()?;
+                kept = filter_record_batch(&kept, as_boolean_array(&mask).or_sql()?)?;
+            }
+        }
         if let Some(left) = &mut self.left {
             let rows = kept.num_rows().min(usize::try_from(*left).unwrap_or(usize::MAX));
             kept = kept.slice(0, rows);
@@ -224,8 +271,7 @@ impl QueryRun {
         }
         let mut schema = self.schema.as_ref().clone();
         if let Some(summary) = &self.summary {
-            let rows = concat_batches(&self.schema, &batches)?;
-            batches = vec![guarded(|| summary.of(&rows))?];
+            batches = vec![guarded(|| summary.of(batches))?];
             let mark = HashMap::from([(STATES.to_owned(), String::new())]);
             schema = summary.schema().as_ref().clone().with_metadata(mark);
         }

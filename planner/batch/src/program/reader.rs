@@ -113,7 +113,7 @@ impl Reader {
         self.summary
             .as_ref()
             .filter(|_| !has_states)
-            .map_or(Ok(batch.clone()), |summary| summary.of(&batch))
+            .map_or(Ok(batch.clone()), |summary| summary.of(vec![batch]))
     }
 }
 

@@ -78,12 +78,12 @@ impl Summary {
     }
 
     /// The states after these rows. A page is small: its memory is not accounted.
-    pub fn of(&self, rows: &RecordBatch) -> SqlResult<RecordBatch> {
-        if rows.num_rows() == 0 {
+    pub fn of(&self, rows: Vec<RecordBatch>) -> SqlResult<RecordBatch> {
+        let Some(schema) = rows.iter().find(|rows| rows.num_rows() > 0).map(RecordBatch::schema)
+        else {
             return Ok(RecordBatch::new_empty(Arc::clone(&self.schema)));
-        }
-        let input = MemorySourceConfig::try_new_exec(&[vec![rows.clone()]], rows.schema(), None)
-            .or_sql()?;
+        };
+        let input = MemorySourceConfig::try_new_exec(&[rows], schema, None).or_sql()?;
         let plan = AggregateExec::try_new(
             AggregateMode::Partial,
             self.plan.group_expr().clone(),

@@ -56,6 +56,35 @@ impl RowLayout {
         Ok(Self { prefix, key, in_both, columns, missing })
     }
 
+    /// The place of each column in another layout, if that decodes all of them as this one does.
+    pub fn places_in(&self, other: &Self) -> Option<Vec<usize>> {
+        let place = |(id, ty, ..): &(ColumnId, PgType, String, bool)| {
+            let place = other.columns.iter().position(|column| (&column.0, &column.1) == (id, ty));
+            place.filter(|_| self.missing_of(*id) == other.missing_of(*id))
+        };
+        self.has_keys_of(other).then(|| self.columns.iter().map(place).collect())?
+    }
+
+    /// This layout with the further columns of another one of the same rows. All may be NULL.
+    pub fn widened(&self, other: Option<&Self>) -> Self {
+        let mut all = self.clone();
+        if let Some(other) = other.filter(|other| self.has_keys_of(other)) {
+            let is_new = |id: ColumnId| self.columns.iter().all(|column| column.0 != id);
+            all.columns.extend(other.columns.iter().filter(|column| is_new(column.0)).cloned());
+            all.missing.extend(other.missing.iter().filter(|(id, _)| is_new(*id)).cloned());
+        }
+        all.columns.iter_mut().for_each(|(.., nullable)| *nullable = true);
+        all
+    }
+
+    fn has_keys_of(&self, other: &Self) -> bool {
+        self.prefix == other.prefix && self.key == other.key && self.in_both == other.in_both
+    }
+
+    fn missing_of(&self, id: ColumnId) -> Option<&[u8]> {
+        self.missing.iter().find(|(column, _)| *column == id).map(|(_, value)| &value[..])
+    }
+
     /// The Arrow schema of what is decoded; its fields remember their types.
     pub fn schema(&self) -> SchemaRef {
         let fields: Vec<_> =
@@ -166,10 +195,7 @@ impl Decoding {
 
     /// A column's value in rows that were written before it was added.
     fn missing(&self, id: ColumnId, at: usize) -> SqlResult<Datum<'_>> {
-        match self.layout.missing.iter().find(|(missing, _)| *missing == id) {
-            Some((_, value)) => value_from(value, self.ty(at)),
-            None => Ok(Datum::Null),
-        }
+        self.layout.missing_of(id).map_or(Ok(Datum::Null), |value| value_from(value, self.ty(at)))
     }
 }
 
@@ -192,6 +218,11 @@ impl TableDecoder {
     /// The schema of the batches.
     pub fn schema(&self) -> &SchemaRef {
         &self.decoding.schema
+    }
+
+    /// What it decodes.
+    pub fn decoding(&self) -> &Arc<Decoding> {
+        &self.decoding
     }
 
     /// Rows since the last batch.

@@ -206,6 +206,9 @@ impl Printer<'_> {
         self.names.near = Some(plan.defined());
         let mut item = self.names.scan(scan, &alias, plan.is_sorted);
         item = self.filtered(item, &scan.filter, plan, plan.actual.counts().examined);
+        if item.counts.cached > 0 {
+            item.details.push(("Rows From Column Cache", item.per_loop(item.counts.cached)));
+        }
         item.details.extend(scan.ahead.map(|_| ("Batched", Value::Plain(true.to_string()))));
         self.names.near = self.qualifies.then(Cols::new);
         item

@@ -285,7 +285,7 @@ mod tests {
             let mut keys = self.0.range(span.start..span.end.clone()).cloned();
             let rows: Vec<_> = keys.by_ref().take(100).map(|key| (key, Bytes::new())).collect();
             let resume = keys.next().map(|start| Span { start, end: span.end });
-            Ok(ScanPage { rows_read: rows.len() as u64, rows, output: None, resume })
+            Ok(ScanPage { rows_read: rows.len() as u64, rows, resume, ..Default::default() })
         }
 
         async fn get(&self, _: Vec<Bytes>) -> SqlResult<Vec<Option<Bytes>>> {

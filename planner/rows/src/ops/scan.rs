@@ -250,13 +250,9 @@ impl Scan {
         self.page_rows = rows.filter(|rows| *rows < LONG || self.wanted.is_some());
     }
 
-    fn count_examined(&self, rows: u64) {
-        self.actual.iter().for_each(|actual| actual.change(|counts| counts.examined += rows));
-    }
-
     fn decode(&self, (key, value): &Pair, frame: &mut Frame) -> SqlResult<()> {
         let plan::Scan { table, access, .. } = &*self.plan;
-        self.count_examined(1);
+        self.actual.iter().for_each(|actual| actual.change(|counts| counts.examined += 1));
         let index =
             (!plain(key).starts_with(&self.rows_prefix)).then(|| table.def.index(access.index));
         let Some(index) = index.flatten() else {
@@ -388,7 +384,7 @@ impl Scan {
         self.is_short = self.page_rows.is_some_and(|most| page.rows_read >= most);
         match (&page.output, &self.pushed, &self.engine) {
             (Some(output), Some(pushed), _) => {
-                self.count_examined(page.rows_read);
+                self.actual.iter().for_each(|actual| actual.examined(&page));
                 self.output = Default::default();
                 pushed.decode(output, &mut self.output.0)?;
             }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quorate_proto::Timestamp;
 use quorate_txn::injected_bugs::Bug;
 
+use super::columns::{ColumnCache, ColumnConfig};
 use super::{
     Batch, BatchOp, Cf, Engine, EngineError, EngineIter, EngineMetrics, EngineSnapshot,
     ExportedFile, KeySpan, SafePoints,
@@ -22,10 +23,21 @@ type Families = [Arc<Map>; 5];
 
 /// An engine in memory. The object is the disk: after [`crash`](MemEngine::crash) the caller
 /// reopens it simply by using it again.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct MemEngine {
     state: Mutex<State>,
     safe_points: SafePoints,
+    columns: ColumnCache,
+}
+
+/// So small that simulations fill, merge and evict blocks. Each hit is compared with the rows.
+const COLUMNS: ColumnConfig = ColumnConfig { bytes: 32 << 10, block_rows: 8, is_verified: true };
+
+impl Default for MemEngine {
+    fn default() -> Self {
+        let columns = ColumnCache::new(COLUMNS);
+        Self { state: Mutex::default(), safe_points: SafePoints::default(), columns }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +56,7 @@ impl MemEngine {
 
     /// Loses everything since the last flush.
     pub fn crash(&self) {
+        let _changing = self.columns.before_any_write();
         let mut state = self.state.lock();
         state.now = state.flushed.clone();
     }
@@ -52,7 +65,7 @@ impl MemEngine {
     pub fn after_crash(&self) -> Self {
         let flushed = self.state.lock().flushed.clone();
         let state = State { now: flushed.clone(), flushed, ..State::default() };
-        Self { state: Mutex::new(state), safe_points: SafePoints::default() }
+        Self { state: Mutex::new(state), ..Self::default() }
     }
 }
 
@@ -69,6 +82,7 @@ fn delete_range(map: &mut Map, start: &[u8], end: &[u8]) {
 
 impl Engine for MemEngine {
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
+        let _changing = self.columns.before_write(batch.ops());
         let mut state = self.state.lock();
         state.writes += 1;
         for op in batch.ops() {
@@ -144,6 +158,7 @@ impl Engine for MemEngine {
     }
 
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
+        let _changing = self.columns.before_any_write();
         for (cf, path) in files {
             let data = fs::read(path).map_err(|e| failed(path, &e))?;
             let rows = parse_rows(&data).ok_or_else(|| {
@@ -161,6 +176,8 @@ impl Engine for MemEngine {
     }
 
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
+        let noticed = rows.ops().filter(|_| !Bug::CachedIngestionUnnoticed.is_injected());
+        let _changing = self.columns.before_write(noticed);
         let State { now, flushed, .. } = &mut *self.state.lock();
         for families in [now, flushed] {
             let rows = rows
@@ -183,6 +200,10 @@ impl Engine for MemEngine {
             }
         }
         Ok(bytes)
+    }
+
+    fn columns(&self) -> &ColumnCache {
+        &self.columns
     }
 
     fn safe_points(&self) -> &SafePoints {

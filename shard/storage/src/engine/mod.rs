@@ -9,6 +9,8 @@
 mod appends;
 pub mod background;
 mod batch;
+mod block_cache;
+pub mod columns;
 pub mod conformance;
 mod gaps;
 pub mod install;
@@ -23,11 +25,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use batch::{Batch, BatchOp};
+pub use block_cache::BlockCache;
 use bytes::Bytes;
 pub use mem::MemEngine;
 use quorate_proto::Timestamp;
 pub use quorate_txn::keys::KeySpan;
-pub use rocks::{BlockCache, RocksConfig, RocksEngine};
+pub use rocks::{RocksConfig, RocksEngine};
 
 /// A column family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -153,6 +156,8 @@ pub struct EngineMetrics {
     pub unflushed_bytes: u64,
     /// The block cache's content.
     pub cache_bytes: u64,
+    /// The column cache's content.
+    pub column_bytes: u64,
     /// Indexes and filters of open files outside the cache.
     pub reader_bytes: u64,
     /// Batches written since the start (a count).
@@ -343,6 +348,9 @@ pub trait Engine: Send + Sync + fmt::Debug {
     fn ended_bytes(&self, _span: &KeySpan) -> Result<u64, EngineError> {
         Ok(0)
     }
+
+    /// The column cache, which the engine tells of every change before it is visible (rule S9).
+    fn columns(&self) -> &columns::ColumnCache;
 
     /// Where garbage collection reads the flushed safe points of ranges (rule S1).
     fn safe_points(&self) -> &SafePoints;

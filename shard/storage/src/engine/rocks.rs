@@ -27,15 +27,16 @@ use quorate_proto::{NEWEST_FORMAT, OLDEST_FORMAT, Timestamp};
 use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DataBlockIndexType, FlushOptions, IngestExternalFileOptions,
-    LruCacheOptions, Options, Range, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch,
-    WriteOptions, properties,
+    BlockBasedIndexType, BlockBasedOptions, ColumnFamily, ColumnFamilyDescriptor, DB,
+    DBCompressionType, DataBlockIndexType, FlushOptions, IngestExternalFileOptions, Options, Range,
+    ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions, properties,
 };
 use rustix::process::{Resource, getrlimit};
 
 use super::appends::Appends;
 use super::background::{BACKGROUND_JOBS, start_compaction_threads};
+use super::block_cache::BlockCache;
+use super::columns::ColumnCache;
 use super::gaps::Gaps;
 use super::rocks_iter::{JumpingIter, PlainIter, Rows, bounded, learn_gap_at};
 use super::row_cache::RowCache;
@@ -63,13 +64,6 @@ const OPEN_FILES_MAX: u64 = 65_536;
 /// The size at which a compaction begins a new file. A small ingested file is compacted by itself,
 /// and the files that it overlaps are written anew.
 const FILE_BYTES: u64 = 16 << 20;
-/// The row cache gets one in so many bytes of the caches.
-const ROW_CACHE_SHARE: usize = 3;
-/// The least size of a shard of the block cache. A shard cannot hold a larger block, and RocksDB's
-/// own 512 KiB is less than one large row.
-const CACHE_SHARD_BYTES_MIN: usize = 4 << 20;
-/// The block cache has at most 64 shards, as by RocksDB's default.
-const CACHE_SHARD_BITS_MAX: u32 = 6;
 /// Level-0 files at which writes slow down; at twice as many they stop. Each replica that comes or
 /// goes flushes a few small ones, and at RocksDB's own 20 its Raft worker would wait for seconds.
 const LEVEL_ZERO_FILES_SLOW: i32 = 96;
@@ -106,33 +100,6 @@ const BLOOM_BITS_PER_KEY: f64 = 10.0;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 const INFO_LOG_FILES_MAX: usize = 4;
 
-/// The block cache, and the size of the row cache. Nodes of one process share the blocks by sharing
-/// clones.
-#[derive(Clone)]
-pub struct BlockCache {
-    blocks: Cache,
-    row_bytes: usize,
-}
-
-impl BlockCache {
-    /// Caches of this many bytes together.
-    pub fn new(bytes: usize) -> Self {
-        let row_bytes = bytes / ROW_CACHE_SHARE;
-        let bytes = bytes - row_bytes;
-        let shard_bits = (bytes / CACHE_SHARD_BYTES_MIN).max(1).ilog2().min(CACHE_SHARD_BITS_MAX);
-        let mut options = LruCacheOptions::default();
-        options.set_capacity(bytes);
-        options.set_num_shard_bits(shard_bits.cast_signed());
-        Self { blocks: Cache::new_lru_cache_opts(&options), row_bytes }
-    }
-}
-
-impl fmt::Debug for BlockCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BlockCache({} bytes used)", self.blocks.get_usage())
-    }
-}
-
 /// The settings.
 #[derive(Debug, Clone)]
 pub struct RocksConfig {
@@ -168,6 +135,7 @@ pub struct RocksEngine {
     gaps: Gaps,
     appends: Appends,
     rows: RowCache,
+    columns: ColumnCache,
     /// For look-ups without a snapshot.
     reading: ReadOptions,
     writes: AtomicU64,
@@ -218,6 +186,7 @@ impl RocksEngine {
             db,
             safe_points,
             rows: RowCache::new(config.cache.row_bytes),
+            columns: config.cache.column_cache(),
             config,
             gaps: Gaps::default(),
             appends: Appends::default(),
@@ -322,6 +291,7 @@ impl RocksEngine {
             BatchOp::Put { cf: Cf::Latest, key, .. } => Some(key),
             BatchOp::Put { .. } | BatchOp::Delete { .. } | BatchOp::DeleteRange { .. } => None,
         }));
+        let _changing = self.columns.before_write(ops());
         self.db.write_opt(out, &options).map_err(storage)?;
         for op in ops() {
             match op {
@@ -569,6 +539,7 @@ impl Engine for RocksEngine {
 
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
         let _writing = self.gaps.fill_all();
+        let _changing = self.columns.before_any_write();
         for (cf, path) in files {
             let mut options = IngestExternalFileOptions::default();
             // A mark found at startup repeats the ingestion, so the files must stay.
@@ -597,6 +568,7 @@ impl Engine for RocksEngine {
         options.set_move_files(true);
         let current = || rows.puts().filter(|_| cf == Cf::Latest);
         let _writing = self.gaps.fill(current().map(|(key, _)| key));
+        let _changing = self.columns.before_write(rows.ops());
         let family = self.family(cf);
         self.db.ingest_external_file_cf_opts(family, &options, vec![path]).map_err(storage)?;
         current().for_each(|(key, value)| self.rows.written(key, Some(value)));
@@ -609,6 +581,10 @@ impl Engine for RocksEngine {
 
     fn ended_bytes(&self, span: &KeySpan) -> Result<u64, EngineError> {
         Ok(self.file_bytes(Cf::History, span)? + self.file_bytes(Cf::Locks, span)?)
+    }
+
+    fn columns(&self) -> &ColumnCache {
+        &self.columns
     }
 
     fn safe_points(&self) -> &SafePoints {
@@ -639,6 +615,7 @@ impl Engine for RocksEngine {
             file_bytes: Cf::ALL.map(|cf| self.int_property(cf, properties::TOTAL_SST_FILES_SIZE)),
             unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
             cache_bytes: (self.config.cache.blocks.get_usage() + self.rows.bytes()) as u64,
+            column_bytes: self.columns.bytes() as u64,
             reader_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
             writes: self.writes.load(Ordering::Relaxed),
             reads: self.reads.load(Ordering::Relaxed),

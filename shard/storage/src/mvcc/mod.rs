@@ -6,6 +6,7 @@
 //! deleted or never there, and only below the range's last-delete watermark can `history` have a
 //! version of it (rule R5).
 
+mod cached_scan;
 mod deletes;
 mod difference;
 mod history;
@@ -15,6 +16,7 @@ mod version;
 mod view;
 
 use bytes::Bytes;
+pub use cached_scan::{CachedCounts, CachedScanError, RangeRead, scan_cached};
 pub use deletes::RecentDeletes;
 pub use history::{Event, History, history};
 use quorate_proto::{Timestamp, TxnId};

@@ -147,10 +147,7 @@ impl<'a> Scanner<'a> {
         let history = (at.read_ts() < at.delete_watermark)
             .then(|| EndedKeys::new(view, request))
             .transpose()?;
-        let lock = match at.locks {
-            Locks::InSnapshot(_) => first_blocking_lock(view, request)?,
-            Locks::Asked(_) => None,
-        };
+        let lock = first_blocking_lock(view, span, at, request.reverse)?;
         let decided = decided_rows(view, request)?;
         Ok(Self { view, request, latest, history, lock, decided, given: ScanLimits::default() })
     }
@@ -513,19 +510,23 @@ fn decided_rows(
 }
 
 /// The first lock that blocks the reader: the scan ends at its key.
-fn first_blocking_lock(
+pub(super) fn first_blocking_lock(
     view: &dyn EngineSnapshot,
-    request: &ScanRequest,
+    span: &KeySpan,
+    at: &ReadAt,
+    reverse: bool,
 ) -> Result<Option<(Bytes, Box<Lock>)>, ViewError> {
-    let span = &request.span;
+    if matches!(at.locks, Locks::Asked(_)) {
+        return Ok(None);
+    }
     let mut iter = view.iter(Cf::Locks, &span.start, &span.end);
-    start(&mut *iter, request.reverse);
+    start(&mut *iter, reverse);
     while let Some((key, bytes)) = iter.item() {
         let lock = Lock::decode(bytes).map_err(damaged("locks"))?;
-        if request.at.blocked_by(&lock) {
+        if at.blocked_by(&lock) {
             return Ok(Some((Bytes::copy_from_slice(key), Box::new(lock))));
         }
-        if request.reverse {
+        if reverse {
             iter.prev();
         } else {
             iter.next();
