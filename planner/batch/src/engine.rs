@@ -23,6 +23,7 @@ use quorate_types::memory::spill_folder;
 use crate::at_once::run_to_end;
 use crate::error::OrSql as _;
 use crate::feed::Feed;
+use crate::lower::Lowered;
 use crate::memory::QueryPool;
 use crate::physical::{self, BatchRows};
 use crate::{lower, program, values};
@@ -82,16 +83,18 @@ impl Engine for DataFusion {
         let limit = wanted
             .filter(|wanted| wanted.is_exact)
             .and_then(|wanted| usize::try_from(wanted.rows).ok());
-        let Some((logical, feeds)) = lower::lower(plan, builder, limit)? else { return Ok(None) };
+        let Some(Lowered { logical, feeds, build_keys }) = lower::lower(plan, builder, limit)?
+        else {
+            return Ok(None);
+        };
         let (memory, batch_rows) = (QueryPool::shared(), Arc::new(BatchRows::default()));
-        let stream = execute(
-            &logical,
-            &memory,
-            STATE.config().clone().with_extension(Arc::clone(&batch_rows)),
-        )?;
+        let config = STATE.config().clone().with_extension(Arc::clone(&batch_rows));
+        let config = config.with_extension(Arc::new(build_keys));
+        let stream = execute(&logical, &memory, config.clone())?;
         let columns = plan.live.iter().map(|col| Slot::from(*col)).collect();
         Ok(Some(Box::new(Batches {
             logical,
+            config,
             feeds,
             stream,
             memory,
@@ -142,6 +145,7 @@ fn execute(
 /// One execution of a plan, row by row.
 struct Batches {
     logical: LogicalPlan,
+    config: SessionConfig,
     feeds: Vec<Feed>,
     stream: SendableRecordBatchStream,
     memory: Arc<QueryPool>,
@@ -173,11 +177,7 @@ impl Batches {
                 return Poll::Ready(next.transpose().or_sql());
             };
             self.feeds.iter_mut().for_each(Feed::rewind);
-            let config = STATE
-                .config()
-                .clone()
-                .with_batch_size(rows)
-                .with_extension(Arc::clone(&self.batch_rows));
+            let config = self.config.clone().with_batch_size(rows);
             self.stream = execute(&self.logical, &self.memory, config)?;
         }
     }

@@ -1,5 +1,5 @@
-//! An expression of the row executor as a function of DataFusion. It is evaluated row by row, so it
-//! skips the same branches and raises the same errors.
+//! An expression of the row executor as a function of DataFusion. Where no kernel applies, it is
+//! evaluated row by row, so it skips the same branches and raises the same errors.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -11,7 +11,7 @@ use datafusion::logical_expr::{
     self as df, ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use parking_lot::Mutex;
-use quorate_bind::tree::{Expr, Kind};
+use quorate_bind::tree::Expr;
 use quorate_rows::Formula;
 use quorate_types::column::ColumnBuilder;
 use quorate_types::error::SqlResult;
@@ -33,28 +33,20 @@ pub enum Yield {
 
 struct Function {
     formula: Mutex<Formula>,
-    ty: PgType,
+    expr: Expr,
     yields: Yield,
-    /// The name of the function that the expression calls on its two columns, if that is all.
-    operator: Option<&'static str>,
     signature: Signature,
 }
 
 /// A call of an expression over the columns `0..args.len()`.
 pub fn call(expr: &Expr, yields: Yield, args: Vec<df::Expr>) -> SqlResult<df::Expr> {
-    let are_in_order =
-        expr.args.iter().map(|arg| arg.as_column().map(|col| col.0)).eq([Some(0), Some(1)]);
-    let operator = match (&expr.kind, yields) {
-        (Kind::Call(function), Yield::Value(_)) if are_in_order => Some(function.0.name),
-        _ => None,
-    };
     let (formula, signature) = (
         Mutex::new(Formula::new(expr, args.len())?),
         Signature::any(args.len(), Volatility::Immutable),
     );
     let signature =
         if args.is_empty() { Signature::nullary(Volatility::Immutable) } else { signature };
-    Ok(ScalarUDF::new_from_impl(Function { formula, ty: expr.ty, yields, operator, signature })
+    Ok(ScalarUDF::new_from_impl(Function { formula, expr: expr.clone(), yields, signature })
         .call(args))
 }
 
@@ -65,8 +57,8 @@ impl Function {
 
     fn evaluate(&self, arrays: &[ArrayRef], rows: usize) -> SqlResult<ArrayRef> {
         watchdog::progress(rows);
-        if let Some(done) =
-            self.operator.and_then(|name| kernels::vectorized(name, arrays, self.ret(), rows))
+        if let Yield::Value(ty) = self.yields
+            && let Some(done) = kernels::evaluate(&self.expr, arrays, rows, ty)
         {
             return Ok(done);
         }
@@ -85,7 +77,7 @@ impl Function {
                 continue;
             }
             key.clear();
-            append_key(value, self.ty, &mut key)?;
+            append_key(value, self.expr.ty, &mut key)?;
             builder.append(&Datum::Bytes(key[..].into()))?;
         }
         Ok(builder.finish())

@@ -3,7 +3,7 @@
 //! * [`DataFusion`] is the row executor's [`quorate_rows::Engine`]. `lower` turns a subtree into a
 //!   logical plan, whose leaves are a `scan` of a table or a `feed` of rows from the row executor.
 //! * `formula` and `aggregates` run the row executor's functions on arrays; `kernels` is faster for
-//!   some arithmetic. `physical` adapts DataFusion's plans to a task that must stay responsive.
+//!   common expressions. `physical` adapts DataFusion's plans to a task that must stay responsive.
 //! * [`program`] is the part of a scan that runs beside the data; [`sample`] gathers statistics.
 //! * `error`, `memory` and `at_once` connect errors, memory and futures with DataFusion's.
 //! * [`testing`] is a store in memory.

@@ -9,7 +9,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::{TryStreamExt as _, stream};
-use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
+use quorate_catalog::kv::{KvTxn, ScanProgram, ScanRequest, Span};
 use quorate_rows::actual::Meter;
 use quorate_rows::ops::pages::Pages;
 use quorate_rows::statistics::usage::ScanUsage;
@@ -17,6 +17,7 @@ use quorate_types::error::SqlResult;
 
 use crate::engine::BATCH_ROWS;
 use crate::error::OrDf as _;
+use crate::physical::SharedFilter;
 use crate::program::Reader;
 use crate::values;
 
@@ -31,12 +32,26 @@ pub struct TableScan {
     /// The meter of `EXPLAIN ANALYZE`, and whether the last column counts the rows of each group.
     pub meter: Option<(Arc<Meter>, bool)>,
     pub usage: ScanUsage,
+    /// The filters of joins above, each with its place among the reader's columns.
+    pub key_filters: Vec<(usize, SharedFilter)>,
+}
+
+/// One execution of a scan.
+struct Progress {
+    pages: Pages,
+    program: Option<Arc<ScanProgram>>,
 }
 
 impl TableScan {
-    async fn next(&self, pages: &mut Pages) -> SqlResult<Option<RecordBatch>> {
-        let request =
-            |span| ScanRequest { program: Some(self.reader.program()), ..ScanRequest::all(span) };
+    async fn next(&self, progress: &mut Progress) -> SqlResult<Option<RecordBatch>> {
+        let Progress { pages, program } = progress;
+        // A join asks for the first rows when its hash table is complete.
+        if program.is_none() {
+            let ready =
+                self.key_filters.iter().filter_map(|(place, filter)| Some((*place, filter.get()?)));
+            *program = Some(self.reader.program_for_joins(ready)?);
+        }
+        let request = |span| ScanRequest { program: program.clone(), ..ScanRequest::all(span) };
         while let Some(page) = pages.next(&self.txn, request, true).await? {
             let batch = self.reader.page(&page)?;
             self.usage.read(page.rows_read as usize);
@@ -64,10 +79,11 @@ impl PartitionStream for TableScan {
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         self.usage.began();
-        let start = (self.clone(), Pages::new(self.spans.clone()));
-        let batches = stream::try_unfold(start, |(scan, mut pages)| async move {
+        let start =
+            (self.clone(), Progress { pages: Pages::new(self.spans.clone()), program: None });
+        let batches = stream::try_unfold(start, |(scan, mut progress)| async move {
             Ok::<_, DataFusionError>(
-                scan.next(&mut pages).await.or_df()?.map(|batch| (batch, (scan, pages))),
+                scan.next(&mut progress).await.or_df()?.map(|batch| (batch, (scan, progress))),
             )
         });
         // A page is cut up only if wide rows have made the execution's batches smaller.

@@ -24,6 +24,11 @@ use crate::program::ProgramEngine;
 /// Rows a page holds: few, so that tests go through several.
 const PAGE_ROWS: usize = 100;
 
+/// The batches that this thread has evaluated row by row.
+pub fn kernel_misses() -> u64 {
+    crate::kernels::MISSES.get()
+}
+
 type Rows = BTreeMap<Bytes, Bytes>;
 
 /// The committed rows.

@@ -9,6 +9,7 @@ mod engine;
 mod everyday;
 mod executors;
 mod explain;
+mod kernels;
 mod lazy;
 mod names;
 mod operators;

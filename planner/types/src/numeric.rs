@@ -27,6 +27,9 @@ const QUOTIENT_DIGITS_MIN: i32 = 16;
 /// Digits after the point that a quotient or a root shows at most.
 const INEXACT_SCALE_MAX: i32 = 1000;
 
+/// The digits of 128 bits.
+const SMALL_DIGITS_MAX: usize = 39;
+
 /// In the place of a key's exponent: four more bytes hold it.
 const LONG_EXPONENT: u16 = u16::MAX;
 
@@ -465,14 +468,19 @@ impl Numeric {
         let negative = mantissa.sign() < 0;
         out.push(if negative { TAG_NEGATIVE } else { TAG_POSITIVE });
         let start = out.len();
-        let digits = mantissa.digits();
+        let (mut buffer, long) = ([0; SMALL_DIGITS_MAX], std::cell::OnceCell::new());
+        let digits = match mantissa.to_i128() {
+            Some(small) => small_digits(small.unsigned_abs(), &mut buffer),
+            None => long.get_or_init(|| mantissa.digits()).as_bytes(),
+        };
         let exponent = digits.len() as i32 - i32::from(scale);
         let short = u16::try_from(exponent + 0x8000).unwrap_or(LONG_EXPONENT);
         out.extend_from_slice(&short.to_be_bytes());
         if short == LONG_EXPONENT {
             out.extend_from_slice(&exponent.to_be_bytes());
         }
-        for pair in digits.trim_end_matches('0').as_bytes().chunks(2) {
+        let zeros = digits.iter().rev().take_while(|digit| **digit == b'0').count();
+        for pair in digits[..digits.len() - zeros].chunks(2) {
             let low = pair.get(1).map_or(0, |b| b - b'0');
             out.push((pair[0] - b'0') * 10 + low + 1);
         }
@@ -484,14 +492,22 @@ impl Numeric {
 
     /// The bytes of a value in an array: its key and the digits it shows.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = self.key();
-        let scale = self.scale().unwrap_or(0);
-        out.extend_from_slice(&scale.to_be_bytes());
+        let mut out = Vec::with_capacity(16);
+        self.write_bytes(&mut out);
         out
+    }
+
+    /// Appends [`Numeric::to_bytes`].
+    pub fn write_bytes(&self, out: &mut Vec<u8>) {
+        self.write_key(out);
+        out.extend_from_slice(&self.scale().unwrap_or(0).to_be_bytes());
     }
 
     /// A value from what [`Numeric::to_bytes`] wrote.
     pub fn from_bytes(bytes: &[u8]) -> SqlResult<Self> {
+        if let Some((mantissa, scale)) = small_from_bytes(bytes) {
+            return Self::finite(mantissa.into(), scale.into());
+        }
         let corrupt = || SqlError::corrupt("bytes that are no numeric");
         let (key, scale) = bytes.split_last_chunk::<2>().ok_or_else(corrupt)?;
         let (value, used) = Self::read_key(key, Some(u16::from_be_bytes(*scale)))?;
@@ -544,6 +560,49 @@ impl Numeric {
         };
         Ok((value, used + 1))
     }
+}
+
+/// The decimal digits of a number, at the end of a buffer.
+fn small_digits(mut value: u128, buffer: &mut [u8; SMALL_DIGITS_MAX]) -> &[u8] {
+    let mut start = buffer.len();
+    let mut push = |digit: u8| {
+        start -= 1;
+        buffer[start] = b'0' + digit;
+    };
+    while value > u64::MAX.into() {
+        push((value % 10) as u8);
+        value /= 10;
+    }
+    // Dividing 64 bits is several times faster.
+    let mut rest = value as u64;
+    while rest > 0 {
+        push((rest % 10) as u8);
+        rest /= 10;
+    }
+    &buffer[start..]
+}
+
+/// The mantissa and the scale in what [`Numeric::to_bytes`] wrote, if the mantissa has 128 bits.
+pub fn small_from_bytes(bytes: &[u8]) -> Option<(i128, u16)> {
+    let (key, scale) = bytes.split_last_chunk::<2>()?;
+    let scale = u16::from_be_bytes(*scale);
+    let (flip, exponent, pairs) = match *key {
+        [TAG_ZERO] => return Some((0, scale)),
+        [TAG_POSITIVE, high, low, ref pairs @ .., 0] => (0, [high, low], pairs),
+        [TAG_NEGATIVE, high, low, ref pairs @ .., u8::MAX] => (u8::MAX, [!high, !low], pairs),
+        _ => return None,
+    };
+    (pairs.len() < SMALL_DIGITS_MAX / 2).then_some(())?;
+    let digits = pairs.iter().try_fold(0, |digits: i128, pair| {
+        Some(digits * 100 + i128::from((pair ^ flip).checked_sub(1).filter(|pair| *pair < 100)?))
+    })?;
+    let whole_digits = i32::from(u16::from_be_bytes(exponent)) - 0x8000;
+    let size = match whole_digits + i32::from(scale) - 2 * pairs.len() as i32 {
+        -1 if digits % 10 == 0 => digits / 10,
+        0 => digits,
+        zeros => digits.checked_mul(10_i128.checked_pow(u32::try_from(zeros).ok()?)?)?,
+    };
+    Some((if flip == 0 { size } else { -size }, scale))
 }
 
 /// The part of an array's bytes to compare, group and join by.

@@ -53,7 +53,7 @@ impl Hash for Call {
 }
 
 /// The state of an aggregate for one group.
-trait State: Debug + Send + Sync + 'static {
+trait State: Debug + Sized + Send + Sync + 'static {
     fn new(call: &Call) -> Self;
 
     /// Adds a row of arguments, which is the `number`th of all groups.
@@ -61,6 +61,11 @@ trait State: Debug + Send + Sync + 'static {
 
     /// Adds all rows at once, and returns whether that was possible.
     fn add_all(&mut self, _args: &ArrayRef, _call: &Call) -> SqlResult<bool> {
+        Ok(false)
+    }
+
+    /// Adds each row to the state of its group, and returns whether that was possible.
+    fn add_each(_states: &mut [Self], _args: &ArrayRef, _groups: &[usize]) -> SqlResult<bool> {
         Ok(false)
     }
 
@@ -236,6 +241,13 @@ impl<S: State> GroupsAccumulator for Groups<S> {
         total: usize,
     ) -> DfResult<()> {
         debug_assert!(filter.is_none(), "a FILTER is part of the arguments");
+        self.states.resize_with(total.max(self.states.len()), || S::new(&self.call));
+        if self.call.input == Input::Values
+            && S::add_each(&mut self.states, &values[0], groups).or_df()?
+        {
+            watchdog::progress(groups.len());
+            return Ok(());
+        }
         self.take(
             values,
             groups.iter().copied().enumerate(),

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _};
 use datafusion::arrow::compute;
 use datafusion::arrow::datatypes::{
-    ArrowNumericType, Date32Type, Int16Type, Int32Type, Int64Type, TimestampMicrosecondType,
+    ArrowNumericType, Date32Type, Decimal128Type, Int16Type, Int32Type, Int64Type,
+    TimestampMicrosecondType,
 };
 use quorate_functions::aggregates::{self, Accumulator, Extreme, Sum};
 use quorate_types::column::ColumnBuilder;
@@ -26,6 +27,33 @@ fn add_value(accumulator: &mut impl Accumulator, array: &ArrayRef, row: usize) -
     }
 }
 
+/// Passes each integer or decimal of an array that is not NULL with its row. Passes none and returns
+/// false for other types, and if their sum might overflow or one is NaN.
+#[inline]
+fn for_each_mantissa(array: &ArrayRef, mut take: impl FnMut(usize, i128)) -> bool {
+    #[inline]
+    fn each<T: ArrowNumericType<Native: Into<i128>>>(
+        array: &ArrayRef,
+        take: &mut impl FnMut(usize, i128),
+    ) -> bool {
+        let Some(array) = array.as_primitive_opt::<T>() else { return false };
+        let values = array.values();
+        match array.nulls() {
+            None => values.iter().enumerate().for_each(|(row, value)| take(row, (*value).into())),
+            Some(nulls) => nulls.valid_indices().for_each(|row| take(row, values[row].into())),
+        }
+        true
+    }
+    if let Some(decimals) = array.as_primitive_opt::<Decimal128Type>() {
+        let most = i128::MAX.unsigned_abs() / (array.len() as u128 + 1);
+        let are_small = decimals.values().iter().all(|value| value.unsigned_abs() < most);
+        return are_small && each::<Decimal128Type>(array, &mut take);
+    }
+    each::<Int32Type>(array, &mut take)
+        || each::<Int64Type>(array, &mut take)
+        || each::<Int16Type>(array, &mut take)
+}
+
 #[derive(Debug)]
 pub(super) struct Count(i64);
 
@@ -41,6 +69,14 @@ impl State for Count {
 
     fn add_all(&mut self, values: &ArrayRef, _: &Call) -> SqlResult<bool> {
         self.0 += (values.len() - values.logical_null_count()) as i64;
+        Ok(true)
+    }
+
+    fn add_each(states: &mut [Self], values: &ArrayRef, groups: &[usize]) -> SqlResult<bool> {
+        match values.logical_nulls() {
+            None => groups.iter().for_each(|group| states[*group].0 += 1),
+            Some(nulls) => nulls.valid_indices().for_each(|row| states[groups[row]].0 += 1),
+        }
         Ok(true)
     }
 
@@ -67,20 +103,32 @@ impl State for Sum {
     }
 
     fn add_all(&mut self, values: &ArrayRef, _: &Call) -> SqlResult<bool> {
-        fn total<T: ArrowNumericType<Native: Into<i128>>>(array: &ArrayRef) -> Option<i128> {
-            let array = array.as_primitive_opt::<T>()?;
-            Some(match array.null_count() {
-                0 => array.values().iter().map(|value| (*value).into()).sum(),
-                _ => array.iter().flatten().map(Into::<i128>::into).sum(),
-            })
+        let mut total = 0;
+        let count = (values.len() - values.null_count()) as i64;
+        if count == 0 || !for_each_mantissa(values, |_, value| total += value) {
+            return Ok(false);
         }
-        let count = values.len() - values.null_count();
-        let total = total::<Int32Type>(values)
-            .or_else(|| total::<Int64Type>(values))
-            .or_else(|| total::<Int16Type>(values));
-        total
-            .filter(|_| count > 0)
-            .map_or(Ok(false), |total| self.add_total(total, count as i64).map(|()| true))
+        self.add_total(total, count).map(|()| true)
+    }
+
+    fn add_each(states: &mut [Self], values: &ArrayRef, groups: &[usize]) -> SqlResult<bool> {
+        if states.len() > groups.len() {
+            let mut added = Ok(());
+            let is_possible = for_each_mantissa(values, |row, value| {
+                if let Err(error) = states[groups[row]].add_total(value, 1) {
+                    added = Err(error);
+                }
+            });
+            return added.map(|()| is_possible);
+        }
+        let mut totals = vec![(0, 0); states.len()];
+        let is_possible = for_each_mantissa(values, |row, value| {
+            let (total, count) = &mut totals[groups[row]];
+            (*total, *count) = (*total + value, *count + 1);
+        });
+        let mut changed = states.iter_mut().zip(totals).filter(|(_, (_, count))| *count > 0);
+        changed.try_for_each(|(state, (total, count))| state.add_total(total, count))?;
+        Ok(is_possible)
     }
 
     fn save(&self, to: &mut [ColumnBuilder]) -> SqlResult<()> {

@@ -1,5 +1,5 @@
-//! Expressions for DataFusion. Comparisons and arithmetic of ordinary types work on whole arrays;
-//! anything else becomes a [formula].
+//! Expressions for DataFusion. DataFusion compares ordinary types itself; anything else becomes a
+//! [formula].
 
 use datafusion::logical_expr::{self as df, Operator, binary_expr, lit};
 use quorate_bind::tree::{Col, Cols, ColumnInfo, CompareOp, Expr, Kind};
@@ -7,13 +7,13 @@ use quorate_functions::arrays::elements;
 use quorate_rows::{Formula, Frame, Slot};
 use quorate_types::PgType;
 use quorate_types::array::element_of;
+use quorate_types::datetime::DAY;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::nearest;
 use quorate_types::value::exact;
 
 use crate::formula::{self, Yield};
-use crate::kernels;
 use crate::values::{common_type, is_ordinary, scalar};
 
 /// Bytes from which on a constant is not a literal, which DataFusion would copy for a whole batch
@@ -82,11 +82,25 @@ fn fold(expr: &mut Expr) {
         expr.kind = Kind::In;
         expr.args.splice(1.., items.into_iter().map(|item| Expr::constant(item, element)));
     }
+    compare_as_dates(expr);
     if matches!(expr.kind, Kind::Compare(_) | Kind::In)
         && let Some(ty) = expr.args.iter().find(|arg| arg.as_const().is_none()).map(|arg| arg.ty)
     {
         expr.args.iter_mut().for_each(|arg| retype(arg, ty));
     }
+}
+
+/// Compares a date with a constant midnight without a cast, so that the comparison can travel.
+/// As in PostgreSQL, a date beyond the last timestamp then raises no error.
+fn compare_as_dates(expr: &mut Expr) -> Option<()> {
+    let (Kind::Compare(_), [a, b]) = (&expr.kind, expr.args.as_mut_slice()) else { return None };
+    let (cast, midnight) = if b.as_const().is_some() { (a, b) } else { (b, a) };
+    let micros = midnight.as_const()?.int().ok().filter(|micros| micros % DAY == 0)?;
+    let date = cast.args.first().filter(|date| date.ty == PgType::Date)?.clone();
+    (matches!(cast.kind, Kind::Cast { .. }) && cast.ty == PgType::Timestamp).then(|| {
+        *cast = date;
+        *midnight = Expr::constant(Datum::Int(micros / DAY), PgType::Date);
+    })
 }
 
 /// Gives a constant number the type of what it is compared with, if that keeps its value.
@@ -111,29 +125,11 @@ impl Lowering<'_> {
     /// An expression whose arrays are those of a type with the same representation of values.
     #[recursive::recursive]
     pub fn value(&self, expr: &Expr, ty: PgType) -> SqlResult<df::Expr> {
-        let (lowered, lowered_type) = match (&expr.kind, expr.args.as_slice()) {
-            (Kind::Const(value), _) if value.length() < LITERAL_BYTES_MAX => {
+        let (lowered, lowered_type) = match &expr.kind {
+            Kind::Const(value) if value.length() < LITERAL_BYTES_MAX => {
                 (lit(scalar(value, ty)?), ty)
             }
-            (Kind::Column(col), _) => (column(*col), self.0[col.index()].ty),
-            (Kind::Call(function), [a, b])
-                if kernels::named(function.0.name).is_some() && is_ordinary(expr.ty) =>
-            {
-                let operand = |place, arg: &Expr| {
-                    let ty =
-                        if expr.ty.is_integer() && arg.ty.is_integer() { expr.ty } else { arg.ty };
-                    self.value(arg, ty).map(|value| (Expr::column(Col(place), arg.ty), value))
-                };
-                let (operands, values) = [operand(0, a)?, operand(1, b)?].into_iter().unzip();
-                (
-                    formula::call(
-                        &Expr::new(expr.kind.clone(), expr.ty, operands),
-                        Yield::Value(ty),
-                        values,
-                    )?,
-                    ty,
-                )
-            }
+            Kind::Column(col) => (column(*col), self.0[col.index()].ty),
             _ if let Some(test) = self.test(expr)? => (test, PgType::Bool),
             _ => (self.by_rows(expr, Yield::Value(ty))?, ty),
         };

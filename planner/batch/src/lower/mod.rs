@@ -6,6 +6,7 @@
 
 mod aggregate;
 pub mod expr;
+mod join;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,11 +14,11 @@ use std::task::{Context, Poll, Waker};
 
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::streaming::StreamingTable;
-use datafusion::common::{Column, JoinType};
+use datafusion::common::Column;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::streaming::PartitionStream;
-use quorate_bind::tree::{Col, Cols, Expr, JoinKind, Op, SetOperator, SortKey};
+use quorate_bind::tree::{Col, Cols, Expr, Op, SetOperator, SortKey};
 use quorate_catalog::kv::Span;
 use quorate_rows::actual::Meter;
 use quorate_rows::ops::Builder;
@@ -31,6 +32,7 @@ use self::expr::{Lowering, column, is_detached, name_of, with_constants};
 use crate::error::OrSql as _;
 use crate::feed::Feed;
 use crate::metering::counting;
+use crate::physical::{BuildKeys, SharedFilter};
 use crate::program::Reader;
 use crate::scan::TableScan;
 
@@ -83,26 +85,35 @@ pub fn conditions(scan: &Scan, frame: &Frame) -> SqlResult<Vec<Expr>> {
     scan.filter.iter().map(|condition| with_constants(condition, &defined, frame)).collect()
 }
 
-/// The logical plan with the columns `plan.live`, and its feeds; `None` if the row executor is
-/// better for this execution. At most `limit` rows will be read.
+/// A subtree as DataFusion's plan.
+pub struct Lowered {
+    /// It has the live columns of the subtree.
+    pub logical: LogicalPlan,
+    pub feeds: Vec<Feed>,
+    pub build_keys: BuildKeys,
+}
+
+/// `None` if the row executor is better for this execution. At most `limit` rows will be read.
 pub fn lower(
     plan: &Plan,
     builder: &mut Builder<'_>,
     limit: Option<usize>,
-) -> SqlResult<Option<(LogicalPlan, Vec<Feed>)>> {
+) -> SqlResult<Option<Lowered>> {
     let planned = Arc::clone(builder.planned);
     let mut lowerer = Lowerer {
         builder,
         planned: &planned,
         defined: plan.defined(),
         feeds: Vec::new(),
+        build_keys: BuildKeys::default(),
+        key_filters: Vec::new(),
         names: 0,
     };
     if !takes(plan, planned.placement) {
         return Ok(None);
     }
     let logical = lowerer.plan(plan, limit)?.build().or_sql()?;
-    Ok(Some((logical, lowerer.feeds)))
+    Ok(Some(Lowered { logical, feeds: lowerer.feeds, build_keys: lowerer.build_keys }))
 }
 
 struct Lowerer<'a, 'b> {
@@ -111,6 +122,9 @@ struct Lowerer<'a, 'b> {
     /// The columns that the subtree defines.
     defined: Cols,
     feeds: Vec<Feed>,
+    build_keys: BuildKeys,
+    /// The filters of the joins above, each with the scan and the column that it is for.
+    key_filters: Vec<(Arc<Scan>, Col, SharedFilter)>,
     /// The helper columns so far.
     names: usize,
 }
@@ -217,7 +231,12 @@ impl Lowerer<'_, '_> {
     ) -> SqlResult<LogicalPlanBuilder> {
         let (txn, spans) = (Arc::clone(&self.builder.frame.run()?.txn), self.spans(scan)?);
         let (reader, usage) = (Arc::new(reader), self.builder.usage(scan));
-        leaf(Arc::new(TableScan { txn, spans, reader, schema, meter, usage }))
+        let located = |(source, col, filter): &(Arc<Scan>, Col, SharedFilter)| {
+            let place = reader.columns().iter().position(|(_, known)| known == col)?;
+            Arc::ptr_eq(source, scan).then(|| (place, Arc::clone(filter)))
+        };
+        let key_filters = self.key_filters.iter().filter_map(located).collect();
+        leaf(Arc::new(TableScan { txn, spans, reader, schema, meter, usage, key_filters }))
     }
 
     fn scan(
@@ -303,46 +322,5 @@ impl Lowerer<'_, '_> {
         Ok(LogicalPlanBuilder::from(LogicalPlan::Union(
             df::Union::try_new_with_loose_types(inputs).or_sql()?,
         )))
-    }
-
-    /// DataFusion builds its hash table of the left input. So the sides change places, unless the
-    /// left one is known to be much smaller.
-    fn join(&mut self, plan: &Plan, kind: JoinKind, on: &[Expr]) -> SqlResult<LogicalPlanBuilder> {
-        let Some(Plan { node: Node::Hashed { keys, .. }, inputs, .. }) = plan.inputs.last() else {
-            return Err(SqlError::internal("a join without a hash table"));
-        };
-        let (mut values, mut names): ([Vec<df::Expr>; 2], [Vec<Column>; 2]) = Default::default();
-        for [inner, outer] in keys {
-            for (side, key) in
-                self.exprs().keys(&self.bound(inner)?, &self.bound(outer)?)?.into_iter().enumerate()
-            {
-                let name = self.new_name();
-                names[side].push(Column::new_unqualified(&name));
-                values[side].push(key.alias(name));
-            }
-        }
-        let ([built, probing], [left, right]) = (values, names);
-        let mut sides = [
-            (extended(self.plan(&inputs[0], None)?, built)?, left),
-            (extended(self.plan(&plan.inputs[0], None)?, probing)?, right),
-        ];
-        let mut kind = match kind {
-            JoinKind::Inner => JoinType::Inner,
-            JoinKind::Left => JoinType::Right,
-            JoinKind::Full => JoinType::Full,
-            JoinKind::Semi => JoinType::RightSemi,
-            JoinKind::Anti => JoinType::RightAnti,
-        };
-        if plan.inputs[0].is_known
-            && inputs[0].is_known
-            && plan.inputs[0].rows * 2.0 < inputs[0].rows
-        {
-            sides.reverse();
-            kind = kind.swap();
-        }
-        let [(built, left), (probing, right)] = sides;
-        let filter = (!on.is_empty())
-            .then(|| self.exprs().value(&self.bound(&Expr::all(on.to_vec()))?, PgType::Bool));
-        built.join(probing.build().or_sql()?, kind, (left, right), filter.transpose()?).or_sql()
     }
 }

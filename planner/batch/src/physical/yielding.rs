@@ -21,6 +21,7 @@ use datafusion::physical_plan::{
 };
 use futures::Stream;
 
+use super::build_keys::Collector;
 use super::wide_rows::{Consumer, Measure};
 
 /// The turn of a join's output.
@@ -97,8 +98,10 @@ impl ExecutionPlan for YieldExec {
     ) -> DfResult<SendableRecordBatchStream> {
         let turn = self.turn;
         let measure = turn.consumer.map(|consumer| Measure::new(&context, consumer));
+        let keys = (turn.consumer == Some(Consumer::Join))
+            .then(|| Collector::new(&context, &self.input.schema()));
         let inner = self.input.execute(partition, context)?;
-        Ok(Box::pin(Turns { inner, turn, measure, left: turn.batches }))
+        Ok(Box::pin(Turns { inner, turn, measure, keys, left: turn.batches }))
     }
 }
 
@@ -107,6 +110,8 @@ struct Turns {
     inner: SendableRecordBatchStream,
     turn: Turn,
     measure: Option<Measure>,
+    /// `None` after an error, since keys are missing then.
+    keys: Option<Collector>,
     /// Batches that are left of the turn.
     left: u32,
 }
@@ -122,6 +127,11 @@ impl Stream for Turns {
         }
         self.left -= 1;
         let next = std::task::ready!(self.inner.as_mut().poll_next(cx));
+        match (&next, self.keys.take()) {
+            (Some(Ok(batch)), Some(mut keys)) => self.keys = keys.add(batch).ok().map(|()| keys),
+            (None, Some(keys)) => keys.finish(),
+            (Some(Err(_)), _) | (_, None) => {}
+        }
         Poll::Ready(next.map(|batch| match (batch, &self.measure) {
             (Ok(batch), Some(measure)) => measure.check(&batch).map(|()| batch),
             (batch, _) => batch,

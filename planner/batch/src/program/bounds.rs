@@ -11,6 +11,8 @@ use datafusion::logical_expr::{Accumulator, Operator};
 use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 
+use super::KeyFilter;
+
 /// The least and the greatest value of a column, in the order of Arrow's comparisons.
 #[derive(Debug)]
 pub(super) struct Bounds([ScalarValue; 2]);
@@ -28,6 +30,15 @@ impl Bounds {
         let least = best(&mut MinAccumulator::try_new(ty).ok()?)?;
         Some(Self([least, best(&mut MaxAccumulator::try_new(ty).ok()?)?]))
     }
+
+    /// Whether all keys of a filter lie outside.
+    pub fn exclude(&self, keys: &KeyFilter) -> bool {
+        let integer =
+            |value: &ScalarValue| i64::try_from(value.cast_to(&DataType::Int64).ok()?).ok();
+        let [least, greatest] = self.0.each_ref().map(integer);
+        least.is_some_and(|least| least > keys.greatest)
+            || greatest.is_some_and(|greatest| greatest < keys.least)
+    }
 }
 
 /// A comparison of a column with a constant, which every row that a filter keeps meets.
@@ -39,11 +50,12 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    /// The comparisons that a filter makes before it does anything that could fail.
-    pub fn all_in(filter: &'a Arc<dyn PhysicalExpr>) -> Vec<Self> {
+    /// The comparisons that a filter makes before it does anything that could fail, and whether it
+    /// does no such thing.
+    pub fn all_in(filter: &'a Arc<dyn PhysicalExpr>) -> (Vec<Self>, bool) {
         let mut all = Vec::new();
-        collect(filter, &mut all);
-        all
+        let is_safe = collect(filter, &mut all);
+        (all, is_safe)
     }
 
     fn of(binary: &'a BinaryExpr) -> Option<Self> {

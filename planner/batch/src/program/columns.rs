@@ -11,8 +11,8 @@ use quorate_catalog::row::{Decoding, TableDecoder};
 use quorate_proto::programs::{ColumnDecoder, ColumnReader, Columns, Piece};
 use quorate_types::error::{SqlError, SqlResult};
 
-use super::QueryRun;
 use super::bounds::{Bounds, Comparison};
+use super::{KeyFilter, QueryRun};
 use crate::values;
 
 /// The memory of a column besides its array: its layout and its bounds.
@@ -113,11 +113,17 @@ impl QueryRun {
     fn read_arrays(&mut self, columns: &dyn Columns, rows: Range<usize>) -> SqlResult<bool> {
         let (cached, places) =
             self.find(columns).ok_or_else(|| SqlError::internal("a column is not cached"))?;
+        let bounds = |column: usize| places.get(column).and_then(|place| cached.bounds(*place));
         let rules_out = |comparison: &Comparison<'_>| {
-            let bounds = places.get(comparison.column).and_then(|place| cached.bounds(*place));
-            bounds.is_some_and(|bounds| comparison.rules_out(bounds))
+            bounds(comparison.column).is_some_and(|bounds| comparison.rules_out(bounds))
         };
-        if Comparison::all_in(&self.filter).iter().any(rules_out) {
+        let joins_nothing = |(column, keys): &(usize, KeyFilter)| {
+            bounds(*column).is_some_and(|bounds| bounds.exclude(keys))
+        };
+        let (comparisons, is_safe) = Comparison::all_in(&self.filter);
+        if comparisons.iter().any(rules_out)
+            || is_safe && self.key_filters.iter().any(joins_nothing)
+        {
             return Ok(true);
         }
         self.flush()?;

@@ -8,11 +8,12 @@ use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use quorate_bind::tree::Function;
+use quorate_bind::tree::{Col, Expr, Function, Kind};
 use quorate_functions::registry::REGISTRY;
 use quorate_rows::eval::apply;
 use quorate_types::column::ColumnBuilder;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::owned;
 use quorate_types::{FormatSettings, PgType, style, watchdog};
 
 use super::membership;
@@ -79,14 +80,21 @@ fn evaluate(
     rows: usize,
 ) -> SqlResult<ArrayRef> {
     watchdog::progress(rows);
-    if let Some(done) = kernels::vectorized(name, arrays, ret, rows)
-        .map_or_else(|| membership::of_rows(name, types, arrays), |members| Ok(Some(members)))?
-    {
+    if let Some(done) = membership::of_rows(name, types, arrays)? {
         return Ok(done);
     }
     let function = REGISTRY
         .find(name, types)
         .ok_or_else(|| SqlError::corrupt(format!("a scan program calls {name}")))?;
+    let argument = |((place, ty), array): ((u32, &PgType), &ArrayRef)| match array.len() {
+        1 => values::cell(array, 0).map(|value| Expr::constant(owned(value), *ty)),
+        _ => Ok(Expr::column(Col(place), *ty)),
+    };
+    let args = (0..).zip(types).zip(arrays).map(argument).collect::<SqlResult<_>>()?;
+    let call = Expr::new(Kind::Call(Function(function)), ret, args);
+    if let Some(done) = kernels::evaluate(&call, arrays, rows, ret) {
+        return Ok(done);
+    }
     let (mut builder, mut cells) =
         (ColumnBuilder::new(ret, rows)?, Vec::with_capacity(arrays.len()));
     for row in 0..rows {

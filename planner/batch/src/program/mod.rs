@@ -6,14 +6,15 @@
 //! parameters replaced by their values; functions travel by name and must be ones every node has.
 //! The output is an Arrow IPC stream.
 //!
-//! A node of an older release ignores aggregates or a sample and puts out the rows. So the
-//! output is tagged with its kind, and the gateway does what was left undone.
+//! A node of an older release ignores aggregates, a sample or the keys of a join, and puts out the
+//! rows. So the output is tagged with its kind, and the gateway does what was left undone.
 
 mod bounds;
 mod codec;
 mod columns;
 mod filter;
 mod functions;
+mod key_filter;
 mod membership;
 pub mod narrowing;
 mod reader;
@@ -26,13 +27,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::compute::{and, filter_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::common::ScalarValue;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
+pub(crate) use key_filter::KeyFilter;
 use narrowing::Narrowing;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
@@ -59,7 +61,7 @@ const VERSION: u8 = 1;
 const PROGRAM_BYTES_MAX: usize = 1 << 20;
 
 /// What a program's bytes hold, after the version.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct Parts {
     layout: RowLayout,
     filter: Vec<u8>,
@@ -69,6 +71,9 @@ struct Parts {
     aggregates: Option<Aggregates>,
     #[serde(default)]
     halvings: u32,
+    /// Each with the place of its column in the layout.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    key_filters: Vec<(usize, KeyFilter)>,
 }
 
 impl Parts {
@@ -105,8 +110,9 @@ impl ProgramEngine {
         };
         let parts: Parts = serde_json::from_slice(body).map_err(|error| bad(error.to_string()))?;
         let schema = parts.layout.schema();
-        if parts.projection.iter().any(|i| *i >= schema.fields().len()) {
-            return Err(bad("it puts out a column it does not read".into()));
+        let keys = parts.key_filters.iter().map(|(place, _)| place);
+        if parts.projection.iter().chain(keys).any(|i| *i >= schema.fields().len()) {
+            return Err(bad("it uses a column that it does not read".into()));
         }
         let filter = guarded(|| codec::decode(&parts.filter, &schema))?;
         let projected = Arc::new(schema.project(&parts.projection)?);
@@ -117,6 +123,7 @@ impl ProgramEngine {
             halvings: parts.halvings,
             decoder: TableDecoder::new(Arc::new(Decoding::new(parts.layout)), 0)?,
             filter,
+            key_filters: parts.key_filters,
             projection: parts.projection,
             left: parts.limit,
             schema: projected,
@@ -181,6 +188,7 @@ pub enum ProgramRun {
 pub struct QueryRun {
     decoder: TableDecoder,
     filter: Arc<dyn PhysicalExpr>,
+    key_filters: Vec<(usize, KeyFilter)>,
     projection: Vec<usize>,
     /// Rows that may still be put out.
     left: Option<u64>,
@@ -245,12 +253,19 @@ impl QueryRun {
 
     fn keep_matching(&mut self, batch: &RecordBatch) -> SqlResult<()> {
         let mut kept = batch.project(&self.projection)?;
-        match guarded(|| self.filter.evaluate(batch).or_sql())? {
-            ColumnarValue::Scalar(ScalarValue::Boolean(Some(true))) => {}
+        let mut mask = match guarded(|| self.filter.evaluate(batch).or_sql())? {
+            ColumnarValue::Scalar(ScalarValue::Boolean(Some(true))) => None,
             mask => {
                 let mask = mask.into_array(batch.num_rows()).or_sql()?;
-                kept = filter_record_batch(&kept, as_boolean_array(&mask).or_sql()?)?;
+                Some(as_boolean_array(&mask).or_sql()?.clone())
             }
+        };
+        for (place, filter) in &self.key_filters {
+            let joins = filter.test(batch.column(*place))?;
+            mask = Some(mask.map_or_else(|| Ok(joins.clone()), |mask| and(&mask, &joins))?);
+        }
+        if let Some(mask) = mask {
+            kept = filter_record_batch(&kept, &mask)?;
         }
         if let Some(left) = &mut self.left {
             let rows = kept.num_rows().min(usize::try_from(*left).unwrap_or(usize::MAX));

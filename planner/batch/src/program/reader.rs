@@ -13,8 +13,13 @@ use quorate_rows::{Pushed, RowBuffer};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::owned;
 
-use super::{Aggregates, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary, codec, filter};
+use super::{
+    Aggregates, KeyFilter, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary, codec, filter,
+};
 use crate::values;
+
+/// The most filters of joins that one program carries.
+const KEY_FILTERS_MAX: usize = 3;
 
 /// A scan program with the columns that it returns.
 #[derive(Debug)]
@@ -54,8 +59,15 @@ impl Reader {
             .filter_map(|(_, col)| table_columns.iter().position(|other| other == col))
             .collect();
         let rows = Arc::new(schema.project(&projection)?);
-        let parts =
-            Parts { layout, filter, projection, limit: None, aggregates: None, halvings: 0 };
+        let parts = Parts {
+            layout,
+            filter,
+            projection,
+            limit: None,
+            aggregates: None,
+            halvings: 0,
+            key_filters: Vec::new(),
+        };
         Ok((Self { program: parts.program()?, parts, columns, rows, summary: None }, rest))
     }
 
@@ -75,6 +87,22 @@ impl Reader {
     /// The bytes to send.
     pub fn program(&self) -> Arc<ScanProgram> {
         Arc::clone(&self.program)
+    }
+
+    /// The bytes of a program that may also drop the rows which join with nothing. Each filter is
+    /// for a place in [`Self::columns`].
+    pub(crate) fn program_for_joins<'a>(
+        &self,
+        filters: impl Iterator<Item = (usize, &'a KeyFilter)>,
+    ) -> SqlResult<Arc<ScanProgram>> {
+        let located =
+            |(place, filter): (usize, &KeyFilter)| (self.parts.projection[place], filter.clone());
+        let key_filters = Vec::from_iter(filters.take(KEY_FILTERS_MAX).map(located));
+        if key_filters.is_empty() {
+            return Ok(self.program());
+        }
+        let program = Parts { key_filters, ..self.parts.clone() }.program()?;
+        Ok(if program.bytes().len() <= PROGRAM_BYTES_MAX { program } else { self.program() })
     }
 
     /// The columns of the rows, each with its place in the table.
