@@ -230,6 +230,11 @@ impl Executor {
         self.client.update_application(&self.settings);
     }
 
+    /// Plans all queries for the batch engine.
+    pub(crate) fn prefer_batches(&mut self) {
+        self.planner_settings.placement = quorate_planner::rows::Placement::Batches;
+    }
+
     /// The text format for rows with these columns.
     pub fn text_format(&self, columns: &[OutColumn]) -> TextFormat {
         let named = [PgType::RegClass, PgType::RegType, PgType::Simple(Simple::RegProc)];

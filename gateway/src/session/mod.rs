@@ -194,6 +194,11 @@ impl Session {
         self.executor.txn.in_block() || self.executor.txn.is_implicit()
     }
 
+    /// Runs queries of any size in the batch engine, such as those of a simulation.
+    pub fn prefer_batches(&mut self) {
+        self.executor.prefer_batches();
+    }
+
     /// Whether buffered answers may still be retracted.
     pub fn holds_back(&self, out: &impl Output) -> bool {
         self.held.is_some_and(|held| out.length_since(held).is_some())

@@ -14,7 +14,7 @@ pub(crate) struct Counts {
     pub rows: u64,
     /// The rows of a scan before its filter.
     pub examined: u64,
-    /// Those of them that a column cache had.
+    /// The examined rows that a column cache had.
     pub cached: u64,
     /// The microseconds until the first row, and until the last one.
     pub first_us: i64,

@@ -17,7 +17,7 @@ counters! {
         timestamps_closed,
         /// Rows looked at by scans.
         scan_rows,
-        /// Those of them that the column cache had.
+        /// Rows that scans took from the column cache.
         scan_rows_cached,
         /// Blocks of the column cache that were decoded from rows.
         column_blocks_filled,

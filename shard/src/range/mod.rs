@@ -10,7 +10,7 @@
 //! Row locks (`locks`) only queue: nothing is replicated.
 //!
 //! * [`meta`]: descriptors, addresses and ids, kept in the first range.
-//! * [`scan`]: the traits through which programs run beside the data.
+//! * `cached_pages`: programs that run beside the data, through the column cache.
 //! * [`config`]: the tunables.
 
 #![expect(

@@ -64,6 +64,13 @@ impl Client {
         Ok(Self { session, up: up.clone(), last_error: None })
     }
 
+    /// The client with its queries in the batch engine, and so with scan programs.
+    #[must_use]
+    pub fn preferring_batches(mut self) -> Self {
+        self.session.prefer_batches();
+        self
+    }
+
     /// Runs a text of one statement and takes all of its rows, as the simple protocol does.
     ///
     /// # Errors

@@ -87,7 +87,7 @@ impl Filler {
     ) -> Result<[Option<bool>; 2], Failed> {
         let mut one = self.connect()?;
         let mut other = self.connect()?;
-        let mut reader = self.connect()?;
+        let mut reader = self.connect()?.preferring_batches();
         let delay = Duration::from_millis(self.rng.random_range(0..DELAY_MAX_MS));
         let is_over = AtomicBool::new(self.rng.random());
         let delayed = async {
@@ -113,7 +113,8 @@ impl Filler {
 
     async fn check_an_earlier_table(&self) {
         let up = self.bank.up_from(self.finished.len() as u64);
-        let Some(Ok(mut client)) = up.as_ref().map(Client::connect) else { return };
+        let Some(Ok(client)) = up.as_ref().map(Client::connect) else { return };
+        let mut client = client.preferring_batches();
         // A late copy of a request comes within a few rounds.
         for (table, expected) in self.finished.iter().rev().take(3) {
             if let Ok(found) = summary(&mut client, table).await {

@@ -43,6 +43,7 @@ pub mod past;
 pub mod plants;
 pub mod process;
 mod references;
+mod reports;
 pub mod run;
 pub mod runtime;
 pub mod scenario;

@@ -14,7 +14,7 @@ use super::scenario::Fault::{
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
     Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, Fills, IndexLoads,
-    Lists, Migrations, Moves, PastReads, References, Tenants, Transfers,
+    Lists, Migrations, Moves, PastReads, References, Reports, Tenants, Transfers,
 };
 use super::scenario::{Scenario, Storage};
 use super::watch::COPIES;
@@ -260,6 +260,12 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "S9",
             &[Bug::CachedIngestionUnnoticed],
             Scenario::new(&[Fills], &[]).in_parts(),
+        ),
+        plant(
+            "cached-block-too-new",
+            "S9",
+            &[Bug::CachedBlockTooNew],
+            Scenario::new(&[Transfers, Reports], &[]).stressed(&[Splits, Merges]),
         ),
         plant(
             "aborted-rows-kept",

@@ -43,6 +43,8 @@ pub enum Workload {
     Counters,
     /// An operator compares the replicas.
     Comparisons,
+    /// Reports read the bank through the column cache.
+    Reports,
 }
 
 /// A fault that strikes once.
@@ -269,6 +271,7 @@ impl Scenario {
             (Workload::References, has_tenants),
             (Workload::Bookings, seed % 20 == 19),
             (Workload::Comparisons, seed % 4 == 1),
+            (Workload::Reports, seed % 4 == 3),
         ]);
         let stresses = chosen([
             (Stress::Splits, seed % 8 == 5 || seed % 4 == 2),

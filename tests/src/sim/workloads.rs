@@ -95,6 +95,7 @@ impl Load {
                 spawn(1, || bank.clone().load_indexes(3..u32::MAX, rng.random()))
             }
             Workload::Fills => spawn(1, || super::fills::work(bank.clone(), rng.random())),
+            Workload::Reports => spawn(2, || super::reports::work(bank.clone(), rng.random())),
             Workload::Drops => spawn(1, || bank.clone().drop_on(rng.random())),
             Workload::Migrations => {
                 migrations::open(&up)

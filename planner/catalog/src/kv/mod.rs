@@ -316,7 +316,7 @@ pub struct ScanPage {
     pub resume: Option<Span>,
     /// Stored rows that were examined.
     pub rows_read: u64,
-    /// Those of them that a column cache had.
+    /// The examined rows that a column cache had.
     pub rows_cached: u64,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The scan goes from block to block, each with a snapshot of its own. Masked keys are read as
 //! single keys, and merged into the block. Whatever else is unusual, such as a lock that blocks the
-//! reader, leaves that block's span to [`scan`].
+//! reader, leaves that block's span to [`scan()`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const RENEWING_SHARE_MIN: usize = 16;
 
 /// A read that has begun at a range.
 pub trait RangeRead {
-    /// Its timestamps and locks, for the snapshots that were taken before the call.
+    /// The read's timestamps and locks, for the snapshots that were taken before the call.
     fn at(&self) -> ReadAt;
 
     /// [`super::RecentDeletes::after`].
@@ -40,7 +40,7 @@ pub trait RangeRead {
 pub struct CachedCounts {
     /// The rows that the program has got.
     pub rows: u64,
-    /// Those of them that were in the cache.
+    /// The rows among them that were in the cache.
     pub rows_cached: u64,
     /// The blocks that were decoded from rows.
     pub blocks_filled: u64,
@@ -258,7 +258,8 @@ impl<'a> Scanner<'a> {
         mut decoder: Box<dyn ColumnDecoder>,
     ) -> Option<Decoded> {
         let config = self.cache.config();
-        let (mut keys, mut later) = (KeyList::default(), Vec::new());
+        let mut keys = KeyList::default();
+        let mut later = Vec::new();
         let mut newest = Timestamp::ZERO;
         let mut bytes = 0;
         let mut is_usable = true;
@@ -353,7 +354,8 @@ impl<'a> Scanner<'a> {
         }
         masked.sort_unstable();
         masked.dedup();
-        let (mut changes, mut outcomes) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut outcomes = Vec::new();
         let mut is_blocked = false;
         get_each(&**snapshot, &masked, at, |key, read| {
             let is_locked = decided.iter().any(|lock| lock.key == key);
@@ -389,7 +391,8 @@ impl<'a> Scanner<'a> {
         Moment { snapshot, at }: &Moment<'_>,
     ) -> Result<(), ViewError> {
         let request = self.request(span.clone(), at, ScanLimits::default());
-        let (mut keys, mut decoder) = (Vec::new(), block.columns.decoder());
+        let mut keys = Vec::new();
+        let mut decoder = block.columns.decoder();
         let ended = scan(&**snapshot, &request, &mut |key, value| {
             keys.push(Bytes::copy_from_slice(key));
             decoder.as_mut().and_then(|decoder| decoder.row(key, value)).is_some()

@@ -128,7 +128,8 @@ impl Store {
     }
 
     fn write(&self, key: u8, value: Option<u8>, is_ingested: bool) {
-        let (key, mut times) = (key_of(key), self.times.lock());
+        let key = key_of(key);
+        let mut times = self.times.lock();
         times.0 += 1;
         let now = Timestamp(times.0);
         let current = EngineView::new(&*self.engine.snapshot(), KeySpan::default()).latest(&key);
@@ -203,7 +204,8 @@ impl RangeRead for Reading<'_> {
 
 /// Scans in pages with the cache and at once without it, and compares.
 fn compare(store: &Store, look: &Look) -> CachedCounts {
-    let (mut span, now) = (span_of(look.span.0, look.span.1), store.times.lock().0);
+    let mut span = span_of(look.span.0, look.span.1);
+    let now = store.times.lock().0;
     let read_ts = Timestamp(now.saturating_sub(look.window.0).max(1));
     let upto = Timestamp(now.min(read_ts.0 + look.window.1));
     let mut decided = Vec::from_iter(look.decided.iter().flatten().map(|key| key_of(*key)));
@@ -220,13 +222,19 @@ fn compare(store: &Store, look: &Look) -> CachedCounts {
         } else {
             Locks::InSnapshot(None)
         },
-        bounds: if look.is_cut { span.clone() } else { span_of(0, KEYS) },
+        bounds: if look.is_cut { span.clone() } else { span_of(0, 250) },
         meanwhile: Mutex::default(),
     };
-    let (at, limits, after) = (reading.at(), ScanLimits::default(), Timestamp::ZERO);
-    let request =
-        ScanRequest { span: span.clone(), reverse: false, at, after, limits, deleted: None };
-    let (snapshot, mut expected) = (store.engine.snapshot(), Vec::new());
+    let request = ScanRequest {
+        span: span.clone(),
+        reverse: false,
+        at: reading.at(),
+        after: Timestamp::ZERO,
+        limits: ScanLimits::default(),
+        deleted: None,
+    };
+    let snapshot = store.engine.snapshot();
+    let mut expected = Vec::new();
     let expected_end = scan(&*snapshot, &request, &mut |key, value| {
         expected.push((key.to_vec(), value.to_vec()));
         true
@@ -291,7 +299,8 @@ fn run(ops: &[Op]) {
             Op::Write { key, value, is_ingested } => store.write(*key, *value, *is_ingested),
             Op::Lock(key, value) => store.lock(*key, *value),
             Op::Clear(from, upto) => {
-                let (KeySpan { start, end }, mut batch) = (span_of(*from, *upto), Batch::new());
+                let KeySpan { start, end } = span_of(*from, *upto);
+                let mut batch = Batch::new();
                 for cf in Cf::DATA {
                     batch.delete_range(cf, &cf.bound(&start), &cf.bound(&end));
                 }
@@ -337,7 +346,8 @@ fn whole(keys: Range<u8>) -> Look {
 
 #[test]
 fn changed_rows_are_merged_once_and_older_reads_keep_the_cache() {
-    let (store, all) = (Store::with_rows(KEYS), whole(0..KEYS));
+    let store = Store::with_rows(KEYS);
+    let all = whole(0..KEYS);
     let counts = |look: &Look| {
         let CachedCounts { rows_cached, blocks_filled, blocks_merged, .. } = compare(&store, look);
         [rows_cached, blocks_filled, blocks_merged]

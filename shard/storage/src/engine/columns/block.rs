@@ -81,7 +81,7 @@ impl KeyList {
 /// The rows of a span. A block never changes.
 #[derive(Debug)]
 pub struct Block {
-    /// It has an end.
+    /// The span, which has an end.
     pub span: KeySpan,
     /// The key of each row.
     pub keys: Arc<KeyList>,
@@ -99,7 +99,8 @@ impl Block {
     /// be decoded.
     pub fn merged(&self, changes: &[(&Bytes, Option<Bytes>)]) -> Option<Self> {
         let mut decoder = self.columns.decoder()?;
-        let (mut pieces, mut new_keys) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut new_keys = Vec::new();
         let mut unchanged_from = 0;
         let mut has_same_keys = true;
         for (key, value) in changes {

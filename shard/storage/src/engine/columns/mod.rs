@@ -8,8 +8,8 @@
 //! * In a snapshot that was taken after a block was found, a key of the block that is not
 //!   [masked](ColumnCache::masked) has the block's row or absence at the read timestamp, and no
 //!   later event.
-//! * A full cache admits a span only if its previous scan came after the last use of what it evicts.
-//!   So a single scan evicts nothing, and a repeated one does not evict its own beginning.
+//! * A full cache admits a span only if its previous scan came after the last use of what it
+//!   evicts. So a single scan evicts nothing, and a repeated one does not evict its own beginning.
 
 mod block;
 mod scanned;
@@ -228,7 +228,7 @@ impl ColumnCache {
     }
 
     /// Replaces a block by a merge of it with the rows that a read has found for its masked keys,
-    /// in a snapshot from after a quiet time. Each key comes with whether its row is the current one.
+    /// in a snapshot from after a quiet time. Each key comes with whether its row is current.
     pub fn replace(
         &self,
         old: &Arc<Block>,
