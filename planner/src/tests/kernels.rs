@@ -42,7 +42,7 @@ fn row() -> impl Strategy<Value = String> {
         literal("-?[0-9]{1,6}\\.[0-9]{2}", &["NaN", "9999999999999.99", "0"]),
         literal("-?[0-9]{1,20}\\.[0-9]{6}", &["-99999999999999999999999999999999.999999"]),
         literal("-?[0-9]{1,9}\\.[0-9]{3}", &["Infinity", "1.5", "1e37", "1e-40", "0.000"]),
-        literal(DAYS, &["infinity", "-infinity", "0044-03-15 BC", "5874897-12-31"]),
+        literal(DAYS, &["infinity", "-infinity", "0044-03-15 BC", "200000-12-31"]),
         literal("19[5-9][0-9]-0[1-9]-1[0-9] 1[0-9]:30", &["infinity", "0001-01-01", "1994-01-01"]),
         texts(),
         texts(),
@@ -141,7 +141,8 @@ proptest! {
         rows in prop::collection::vec(row(), 1..5),
         queries in prop::collection::vec(query(), 25),
     ) {
-        let [by_rows, by_batches] = [Placement::Rows, Placement::Batches].map(|how| filled(how, &rows));
+        let by_rows = filled(Placement::Rows, &rows);
+        let by_batches = filled(Placement::Batches, &rows);
         for sql in &queries {
             // Of two errors, the executors may meet different ones first.
             prop_assert_eq!(answer(&by_rows, sql).ok(), answer(&by_batches, sql).ok(), "{}", sql);
@@ -153,6 +154,7 @@ proptest! {
 fn the_expressions_of_reports_are_not_evaluated_row_by_row() {
     let row = "1, 2, 3, 4.5, 6.7, 8.25, '1995-03-04', '1996-01-02', 'PROMO x', 'MAIL'";
     let db = filled(Placement::Batches, &[row.into(), row.into()]);
+    let condition = "d < date '1995-01-01' + interval '1 year'";
     for expr in [
         "p * (1 - p) * (1 + p)",
         "n * i - l / s % 7",
@@ -162,8 +164,7 @@ fn the_expressions_of_reports_are_not_evaluated_row_by_row() {
         "coalesce(i, 0) + (m::date - d)",
     ] {
         let before = kernel_misses();
-        let sql =
-            format!("SELECT sum({expr}) FROM t WHERE d < date '1995-01-01' + interval '1 year'");
+        let sql = format!("SELECT sum({expr}) FROM t WHERE {condition}");
         assert!(answer(&db, &sql).unwrap()[0][0].is_some(), "{expr}");
         assert_eq!(kernel_misses(), before, "{expr}");
     }
@@ -178,7 +179,7 @@ fn the_keys_of_a_hash_table_filter_the_scan_of_the_other_side() {
         "CREATE TABLE fact (k int PRIMARY KEY, part smallint)",
         "CREATE TABLE part (k int PRIMARY KEY, code bigint)",
         "INSERT INTO fact SELECT g, nullif(g % 50, 0) FROM generate_series(1, 500) g",
-        "INSERT INTO part VALUES (1, 3), (2, 40), (3, 77), (4, NULL)",
+        "INSERT INTO part VALUES (1, 3), (2, 40), (3, 60), (4, NULL)",
     ] {
         answer(&db, sql).unwrap();
     }

@@ -468,10 +468,14 @@ impl Numeric {
         let negative = mantissa.sign() < 0;
         out.push(if negative { TAG_NEGATIVE } else { TAG_POSITIVE });
         let start = out.len();
-        let (mut buffer, long) = ([0; SMALL_DIGITS_MAX], std::cell::OnceCell::new());
+        let mut buffer = [0; SMALL_DIGITS_MAX];
+        let long;
         let digits = match mantissa.to_i128() {
             Some(small) => small_digits(small.unsigned_abs(), &mut buffer),
-            None => long.get_or_init(|| mantissa.digits()).as_bytes(),
+            None => {
+                long = mantissa.digits();
+                long.as_bytes()
+            }
         };
         let exponent = digits.len() as i32 - i32::from(scale);
         let short = u16::try_from(exponent + 0x8000).unwrap_or(LONG_EXPONENT);

@@ -27,8 +27,8 @@ fn add_value(accumulator: &mut impl Accumulator, array: &ArrayRef, row: usize) -
     }
 }
 
-/// Passes each integer or decimal of an array that is not NULL with its row. Passes none and returns
-/// false for other types, and if their sum might overflow or one is NaN.
+/// Passes each integer or decimal of an array that is not NULL with its row. Passes none and
+/// returns false for other types, and if their sum might overflow or one is NaN.
 #[inline]
 fn for_each_mantissa(array: &ArrayRef, mut take: impl FnMut(usize, i128)) -> bool {
     #[inline]

@@ -87,7 +87,7 @@ pub fn conditions(scan: &Scan, frame: &Frame) -> SqlResult<Vec<Expr>> {
 
 /// A subtree as DataFusion's plan.
 pub struct Lowered {
-    /// It has the live columns of the subtree.
+    /// The plan, with the live columns of the subtree.
     pub logical: LogicalPlan,
     pub feeds: Vec<Feed>,
     pub build_keys: BuildKeys,

@@ -1,8 +1,8 @@
 //! The rules for DataFusion's physical plans.
 //!
 //! A plan runs in the task of its statement, on one partition (`concat`), lets other tasks run
-//! (`yielding`), copes with long values (`wide_rows`), and passes the keys of its joins to its scans
-//! (`build_keys`).
+//! (`yielding`), copes with long values (`wide_rows`), and passes the keys of its joins to its
+//! scans (`build_keys`).
 
 mod build_keys;
 mod concat;
