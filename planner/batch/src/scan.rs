@@ -47,8 +47,10 @@ impl TableScan {
         let Progress { pages, program } = progress;
         // A join asks for the first rows when its hash table is complete.
         if program.is_none() {
-            let ready =
-                self.key_filters.iter().filter_map(|(place, filter)| Some((*place, filter.get()?)));
+            let ready = self
+                .key_filters
+                .iter()
+                .filter_map(|(place, filter)| Some((*place, filter.lock().clone()?)));
             *program = Some(self.reader.program_for_joins(ready)?);
         }
         let request = |span| ScanRequest { program: program.clone(), ..ScanRequest::all(span) };

@@ -173,6 +173,14 @@ fn the_expressions_of_reports_are_not_evaluated_row_by_row() {
 }
 
 #[test]
+fn the_value_under_a_null_does_not_overflow() {
+    let row = "1, NULL, 3, 4, 5, 9e36, '1995-03-04', NULL, '', ''";
+    let db = filled(Placement::Batches, &[row.into(), row.into()]);
+    let sql = "SELECT count((d + (n + i)::int)::timestamp) FROM t";
+    assert_eq!(answer(&db, sql).unwrap(), [[Some("0".into())]]);
+}
+
+#[test]
 fn the_keys_of_a_hash_table_filter_the_scan_of_the_other_side() {
     let db = MemDb::placing(Placement::Batches);
     for sql in [

@@ -97,7 +97,7 @@ impl Batch<'_> {
             (Kind::Cast { .. }, [value]) => match (value.ty, expr.ty) {
                 (from, to) if is_exact(from) && is_exact(to) => inner.numbers(value)?,
                 (PgType::Date, PgType::Timestamp) => {
-                    inner.numbers(value)?.map(|days| Some(days * i128::from(DAY)))?
+                    inner.numbers(value)?.map(|days| product(days, DAY.into()))?
                 }
                 (PgType::Timestamp, PgType::Date) => inner
                     .numbers(value)?

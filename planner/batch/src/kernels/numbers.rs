@@ -102,7 +102,7 @@ impl Numbers {
         for (row, value) in self.values.iter_mut().enumerate() {
             match change(*value, row) {
                 Some(changed) => *value = changed,
-                None if self.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) => {}
+                None if self.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) => *value = 0,
                 None => return None,
             }
         }

@@ -91,12 +91,11 @@ impl Reader {
 
     /// The bytes of a program that may also drop the rows which join with nothing. Each filter is
     /// for a place in [`Self::columns`].
-    pub(crate) fn program_for_joins<'a>(
+    pub(crate) fn program_for_joins(
         &self,
-        filters: impl Iterator<Item = (usize, &'a KeyFilter)>,
+        filters: impl Iterator<Item = (usize, KeyFilter)>,
     ) -> SqlResult<Arc<ScanProgram>> {
-        let located =
-            |(place, filter): (usize, &KeyFilter)| (self.parts.projection[place], filter.clone());
+        let located = |(place, filter): (usize, _)| (self.parts.projection[place], filter);
         let key_filters = Vec::from_iter(filters.take(KEY_FILTERS_MAX).map(located));
         if key_filters.is_empty() {
             return Ok(self.program());
