@@ -20,6 +20,10 @@ use crate::engine::{Cf, Engine, EngineSnapshot, KeySpan};
 
 /// The stored bytes at which a block gets no further row.
 const BLOCK_BYTES_MAX: usize = 4 << 20;
+/// The memory beyond which merges do not let a block grow: a page has all of it.
+const MERGED_BYTES_MAX: usize = 2 * BLOCK_BYTES_MAX;
+/// The masked keys that are read before their size is checked.
+const KEYS_AT_ONCE: usize = 32;
 /// A scan of less than one in so many rows of a block does not renew it.
 const RENEWING_SHARE_MIN: usize = 16;
 
@@ -357,20 +361,32 @@ impl<'a> Scanner<'a> {
         let mut changes = Vec::new();
         let mut outcomes = Vec::new();
         let mut is_blocked = false;
-        get_each(&**snapshot, &masked, at, |key, read| {
-            let is_locked = decided.iter().any(|lock| lock.key == key);
-            outcomes.push((key.clone(), matches!(read, Read::Value(_)) && !is_locked));
-            match read {
-                Read::Value(value) | Read::Older(value) => changes.push((key, value)),
-                Read::Blocked(_) => is_blocked = self.rest.contains(key),
+        let mut bytes = 0;
+        for keys in masked.chunks(KEYS_AT_ONCE) {
+            get_each(&**snapshot, keys, at, |key, read| {
+                let is_locked = decided.iter().any(|lock| lock.key == key);
+                outcomes.push((key.clone(), matches!(read, Read::Value(_)) && !is_locked));
+                match read {
+                    Read::Value(value) | Read::Older(value) => {
+                        bytes += value.as_ref().map_or(0, Bytes::len);
+                        changes.push((key, value));
+                    }
+                    Read::Blocked(_) => is_blocked = self.rest.contains(key),
+                }
+                !is_blocked
+            })?;
+            if is_blocked {
+                return Ok(None);
             }
-            !is_blocked
-        })?;
-        if is_blocked {
-            return Ok(None);
+            if bytes > BLOCK_BYTES_MAX {
+                break;
+            }
         }
-        // A column's type may have been widened, or a split may have cut the block.
-        let merged = block.merged(&changes).filter(|_| self.range.has(&block.span));
+        // The rows may have grown, a column's type may have been widened, or a split may have cut
+        // the block.
+        let merged = (bytes <= BLOCK_BYTES_MAX).then(|| block.merged(&changes)).flatten();
+        let merged =
+            merged.filter(|new| new.bytes() <= MERGED_BYTES_MAX && self.range.has(&new.span));
         let Some(merged) = merged.map(Arc::new) else {
             self.cache.remove(block);
             return Ok(None);

@@ -374,3 +374,16 @@ fn a_large_scan_evicts_nothing_until_it_comes_again_and_never_itself() {
     assert!(passes.is_sorted() && passes[0] > 100 && passes[3] < 230, "{passes:?}");
     assert_eq!(cached(0..20), 0, "what was not used between two passes has gone");
 }
+
+#[test]
+fn rows_that_have_grown_large_are_not_merged_into_one_block() {
+    let store = Store::with_rows(KEYS);
+    let all = whole(0..KEYS);
+    compare(&store, &all);
+    for key in [4, 5, 6] {
+        let value = vec![1; BLOCK_BYTES_MAX / 2].into();
+        let version = Version { commit_ts: Timestamp(1), local_ts: Timestamp(1), value };
+        store.apply(&[Mutation::PutLatest { key: key_of(key), version }], false);
+    }
+    assert_eq!(compare(&store, &all).blocks_merged, 0);
+}
