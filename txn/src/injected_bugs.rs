@@ -137,7 +137,7 @@ pub enum Bug {
     ReservationOverlooked,
     /// I6: an abort leaves the rows that were ingested under a reservation.
     AbortedRowsKept,
-    /// S9: the column cache is not told of ingested rows.
+    /// S9: an ingestion does not note its keys in the column cache.
     CachedIngestionUnnoticed,
     /// S9: a block of the column cache serves reads from before its rows.
     CachedBlockTooNew,

@@ -144,8 +144,15 @@ proptest! {
         let by_rows = filled(Placement::Rows, &rows);
         let by_batches = filled(Placement::Batches, &rows);
         for sql in &queries {
-            // Of two errors, the executors may meet different ones first.
-            prop_assert_eq!(answer(&by_rows, sql).ok(), answer(&by_batches, sql).ok(), "{}", sql);
+            // Only values may fail. Of two errors, the executors may meet different ones first.
+            let answers = [&by_rows, &by_batches].map(|db| answer(db, sql));
+            for state in answers.iter().filter_map(|answer| answer.as_ref().err()) {
+                // As in PostgreSQL, converting NaN or infinity to an integer is `0A000`.
+                let code = state.to_string();
+                prop_assert!(code.starts_with("22") || code == "0A000", "{} in {}", code, sql);
+            }
+            let [expected, found] = answers.map(Result::ok);
+            prop_assert_eq!(expected, found, "{}", sql);
         }
     }
 }
@@ -168,8 +175,9 @@ fn the_expressions_of_reports_are_not_evaluated_row_by_row() {
         assert!(answer(&db, &sql).unwrap()[0][0].is_some(), "{expr}");
         assert_eq!(kernel_misses(), before, "{expr}");
     }
+    let before = kernel_misses();
     answer(&db, "SELECT sum(length(md5(x))) FROM t").unwrap();
-    assert!(kernel_misses() > 0);
+    assert!(kernel_misses() > before);
 }
 
 #[test]

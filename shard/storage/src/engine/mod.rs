@@ -349,7 +349,7 @@ pub trait Engine: Send + Sync + fmt::Debug {
         Ok(0)
     }
 
-    /// The column cache, which the engine tells of every change before it is visible (rule S9).
+    /// The column cache. The engine notes every change there before it is visible (rule S9).
     fn columns(&self) -> &columns::ColumnCache;
 
     /// Where garbage collection reads the flushed safe points of ranges (rule S1).

@@ -93,7 +93,7 @@ impl ColumnCache {
         Self::borrowing(config, |_, _| ())
     }
 
-    /// An empty cache that tells a lender its earlier and its present size.
+    /// An empty cache that reports its earlier and its present size to a lender of memory.
     pub fn borrowing(
         config: ColumnConfig,
         lender: impl Fn(usize, usize) + Send + Sync + 'static,

@@ -51,7 +51,7 @@ pub(super) struct Table {
     by_use: BTreeMap<u64, Bytes>,
     pub scanned: Scanned,
     pub bytes: usize,
-    /// The size of which the lender was last told.
+    /// The size that the cache last reported to its lender.
     pub borrowed_bytes: usize,
     clock: u64,
 }
