@@ -3,6 +3,10 @@
 //! A [`SqlError`] travels through DataFusion as an external error and comes out whole. Neither type
 //! belongs to this crate, so `?` cannot convert them: use [`OrSql::or_sql`] and [`OrDf::or_df`].
 
+use std::error::Error;
+use std::io;
+use std::iter::successors;
+
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::{DataFusionError, Result as DfResult};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -39,6 +43,12 @@ pub fn to_datafusion(error: SqlError) -> DataFusionError {
 /// The error that a client receives for an error of DataFusion.
 fn from_datafusion(error: DataFusionError) -> SqlError {
     if let Some(carried) = SqlError::carried_by(&error) {
+        return carried.clone();
+    }
+    // The source of an I/O error skips the error that it wraps.
+    let causes = successors(Some::<&dyn Error>(&error), |cause| (*cause).source());
+    let mut wrapped = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref());
+    if let Some(carried) = wrapped.find_map(|cause| SqlError::carried_by(cause)) {
         return carried.clone();
     }
     match error.find_root() {

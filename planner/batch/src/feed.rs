@@ -4,15 +4,11 @@
 //! batch, and the operator that polls the plan produces it between two polls.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker, ready};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::streaming::PartitionStream;
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 use quorate_bind::tree::Col;
 use quorate_rows::ops::{Boxed, Reset};
@@ -22,6 +18,8 @@ use quorate_types::column::ColumnBuilder;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
+use crate::error::OrSql as _;
+use crate::physical::streams::{self, Physical};
 use crate::values;
 
 /// The most rows of a batch, and about the most bytes.
@@ -32,42 +30,18 @@ const BYTES_MAX: usize = 4 << 20;
 struct Exchange {
     /// Set while the stream waits for a batch.
     waker: Option<Waker>,
+    /// The task of the statement, if it waits. The stream may run on another thread.
+    producer: Option<Waker>,
+    /// The batch size of the execution.
+    batch_rows: usize,
     batch: Option<RecordBatch>,
     is_done: bool,
 }
 
-/// The stream's end of a feed.
-#[derive(Debug)]
-pub struct Outlet {
-    schema: SchemaRef,
-    exchange: Arc<Mutex<Exchange>>,
-    /// The batch size of the current execution.
-    batch_rows: AtomicUsize,
-}
-
-impl PartitionStream for Outlet {
-    fn schema(&self) -> &SchemaRef {
-        &self.schema
-    }
-
-    fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        self.batch_rows.store(context.session_config().batch_size().min(ROWS_MAX), Relaxed);
-        let exchange = Arc::clone(&self.exchange);
-        let batches = futures::stream::poll_fn(move |cx| {
-            let mut exchange = exchange.lock();
-            if exchange.batch.is_some() || exchange.is_done {
-                return Poll::Ready(exchange.batch.take().map(Ok));
-            }
-            exchange.waker = Some(cx.waker().clone());
-            Poll::Pending
-        });
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
-    }
-}
-
 /// The row executor's end of a feed.
 pub struct Feed {
-    pub outlet: Arc<Outlet>,
+    schema: SchemaRef,
+    exchange: Arc<Mutex<Exchange>>,
     source: Boxed,
     columns: Vec<(Slot, PgType)>,
     /// The batch that is being filled, with its rows and bytes.
@@ -78,16 +52,43 @@ pub struct Feed {
 }
 
 impl Feed {
-    pub fn new(source: Boxed, columns: &[(Col, PgType)], schema: SchemaRef) -> Self {
-        let outlet =
-            Arc::new(Outlet { schema, exchange: Arc::default(), batch_rows: ROWS_MAX.into() });
-        let columns = columns.iter().map(|(col, ty)| (Slot::from(*col), *ty)).collect();
-        Self { outlet, source, columns, builders: Vec::new(), size: (0, 0), last: Vec::new() }
+    pub fn new(source: Boxed, columns: &[(Col, PgType)]) -> Self {
+        Self {
+            schema: values::schema_of(columns),
+            exchange: Arc::default(),
+            source,
+            columns: columns.iter().map(|(col, ty)| (Slot::from(*col), *ty)).collect(),
+            builders: Vec::new(),
+            size: (0, 0),
+            last: Vec::new(),
+        }
     }
 
-    /// Whether the stream waits for a batch.
-    pub fn is_wanted(&self) -> bool {
-        self.outlet.exchange.lock().waker.is_some()
+    /// DataFusion's end, until the feed is rewound.
+    pub fn outlet(&self) -> SqlResult<Physical> {
+        let exchange = Arc::clone(&self.exchange);
+        streams::from_fn(Arc::clone(&self.schema), 1, move |_, context| {
+            exchange.lock().batch_rows = context.session_config().batch_size().min(ROWS_MAX);
+            let exchange = Arc::clone(&exchange);
+            let batches = futures::stream::poll_fn(move |cx| {
+                let mut exchange = exchange.lock();
+                if exchange.batch.is_some() || exchange.is_done {
+                    return Poll::Ready(exchange.batch.take().map(Ok));
+                }
+                exchange.waker = Some(cx.waker().clone());
+                exchange.producer.take().into_iter().for_each(Waker::wake);
+                Poll::Pending
+            });
+            batches.boxed()
+        })
+        .or_sql()
+    }
+
+    /// Whether the stream waits for a batch. If not, the caller is woken when it does.
+    pub fn is_wanted(&self, cx: &Context<'_>) -> bool {
+        let mut exchange = self.exchange.lock();
+        exchange.producer = exchange.waker.is_none().then(|| cx.waker().clone());
+        exchange.waker.is_some()
     }
 
     /// Produces the next batch.
@@ -100,7 +101,7 @@ impl Feed {
                 .map(|(_, ty)| ColumnBuilder::new(*ty, 0))
                 .collect::<SqlResult<_>>()?;
         }
-        let rows_max = self.outlet.batch_rows.load(Relaxed);
+        let rows_max = self.exchange.lock().batch_rows;
         let is_full = |(rows, bytes): (usize, usize)| rows >= rows_max || bytes >= BYTES_MAX;
         while !is_full(self.size) && ready!(self.source.next(frame, cx))? {
             for (builder, (slot, _)) in self.builders.iter_mut().zip(&self.columns) {
@@ -114,17 +115,17 @@ impl Feed {
             std::mem::take(&mut self.size),
             self.builders.drain(..).map(|mut builder| builder.finish()).collect(),
         );
-        let batch = values::batch(&self.outlet.schema, arrays, size.0)?;
-        let new =
-            Exchange { waker: None, batch: (size.0 > 0).then_some(batch), is_done: !is_full(size) };
-        let old = std::mem::replace(&mut *self.outlet.exchange.lock(), new);
-        old.waker.into_iter().for_each(Waker::wake);
+        let batch = values::batch(&self.schema, arrays, size.0)?;
+        let mut exchange = self.exchange.lock();
+        exchange.batch = (size.0 > 0).then_some(batch);
+        exchange.is_done = !is_full(size);
+        exchange.waker.take().into_iter().for_each(Waker::wake);
         Poll::Ready(Ok(()))
     }
 
     /// Goes back to before the first row.
     pub fn rewind(&mut self) {
-        *self.outlet.exchange.lock() = Exchange::default();
+        self.exchange = Arc::default();
         (self.builders, self.size, self.last) = Default::default();
         self.source.reset(Reset::Rescan);
     }

@@ -3,13 +3,15 @@
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::{
-    self as df, ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use parking_lot::Mutex;
 use quorate_bind::tree::Expr;
 use quorate_rows::Formula;
@@ -19,11 +21,12 @@ use quorate_types::keyenc::Datum;
 use quorate_types::order::append_key;
 use quorate_types::{PgType, watchdog};
 
+use crate::context::CONFIG;
 use crate::error::OrDf as _;
 use crate::{kernels, values};
 
 /// What a function returns for the value of its expression.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Yield {
     /// The value, in this type's representation.
     Value(PgType),
@@ -31,30 +34,41 @@ pub enum Yield {
     Key,
 }
 
+impl Yield {
+    pub fn ty(self) -> PgType {
+        if let Self::Value(ty) = self { ty } else { PgType::Bytea }
+    }
+}
+
 struct Function {
-    formula: Mutex<Formula>,
+    /// The compiled expression, once for each thread that has needed it at the same time.
+    idle: Mutex<Vec<Formula>>,
     expr: Expr,
     yields: Yield,
     signature: Signature,
 }
 
 /// A call of an expression over the columns `0..args.len()`.
-pub fn call(expr: &Expr, yields: Yield, args: Vec<df::Expr>) -> SqlResult<df::Expr> {
-    let (formula, signature) = (
-        Mutex::new(Formula::new(expr, args.len())?),
-        Signature::any(args.len(), Volatility::Immutable),
-    );
-    let signature =
-        if args.is_empty() { Signature::nullary(Volatility::Immutable) } else { signature };
-    Ok(ScalarUDF::new_from_impl(Function { formula, expr: expr.clone(), yields, signature })
-        .call(args))
+pub fn call(
+    expr: Expr,
+    yields: Yield,
+    args: Vec<Arc<dyn PhysicalExpr>>,
+) -> SqlResult<Arc<dyn PhysicalExpr>> {
+    let idle = Mutex::new(vec![Formula::new(&expr, args.len())?]);
+    let signature = Signature::any(args.len(), Volatility::Immutable);
+    let function = Function { idle, expr, yields, signature };
+    let field = Arc::new(Field::new("formula", yields.ty().arrow(), true));
+    let function = Arc::new(ScalarUDF::new_from_impl(function));
+    Ok(Arc::new(ScalarFunctionExpr::new(
+        "formula",
+        function,
+        args,
+        field,
+        CONFIG.options().clone(),
+    )))
 }
 
 impl Function {
-    fn ret(&self) -> PgType {
-        if let Yield::Value(ty) = self.yields { ty } else { PgType::Bytea }
-    }
-
     fn evaluate(&self, arrays: &[ArrayRef], rows: usize) -> SqlResult<ArrayRef> {
         watchdog::progress(rows);
         if let Yield::Value(ty) = self.yields
@@ -62,8 +76,10 @@ impl Function {
         {
             return Ok(done);
         }
-        let (mut formula, mut builder, mut key) =
-            (self.formula.lock(), ColumnBuilder::new(self.ret(), rows)?, Vec::new());
+        let idle = self.idle.lock().pop();
+        let mut formula = idle.map_or_else(|| Formula::new(&self.expr, arrays.len()), Ok)?;
+        let mut builder = ColumnBuilder::new(self.yields.ty(), rows)?;
+        let mut key = Vec::new();
         for row in 0..rows {
             for (column, array) in
                 (0..).zip(arrays).filter(|(_, array)| row == 0 || array.len() > 1)
@@ -80,6 +96,7 @@ impl Function {
             append_key(value, self.expr.ty, &mut key)?;
             builder.append(&Datum::Bytes(key[..].into()))?;
         }
+        self.idle.lock().push(formula);
         Ok(builder.finish())
     }
 }
@@ -94,7 +111,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
-        Ok(self.ret().arrow())
+        Ok(self.yields.ty().arrow())
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {

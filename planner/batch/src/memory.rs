@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use datafusion::common::{DataFusionError, Result as DfResult};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
-
 use quorate_types::memory::{Account, Exhausted, Ledger};
-
-use crate::engine::SPILL_BYTES_MAX;
 
 /// The memory pool of one query.
 #[derive(Debug)]
-pub struct QueryPool(Account);
+pub struct QueryPool {
+    account: Account,
+    partitions: usize,
+}
 
 /// DataFusion's operators spill when they get this error.
 fn exhausted(Exhausted(message): Exhausted) -> DataFusionError {
@@ -20,14 +20,24 @@ fn exhausted(Exhausted(message): Exhausted) -> DataFusionError {
 }
 
 impl QueryPool {
-    /// A pool with a new account in the ledger of the process.
-    pub fn shared() -> Arc<Self> {
-        Arc::new(Self(Ledger::shared().account()))
+    /// A pool with a new account in the ledger of the process, for so many partitions.
+    pub fn shared(partitions: usize) -> Arc<Self> {
+        Arc::new(Self { account: Ledger::shared().account(), partitions })
+    }
+
+    /// The memory that one partition can count on.
+    pub fn share(&self) -> usize {
+        self.account.limit() / self.partitions
+    }
+
+    /// Whether the query has had to make room for others.
+    pub fn is_canceled(&self) -> bool {
+        self.account.check().is_err()
     }
 
     /// [`Account::check`].
     pub fn check(&self) -> DfResult<()> {
-        self.0.check().map_err(exhausted)
+        self.account.check().map_err(exhausted)
     }
 }
 
@@ -43,34 +53,34 @@ impl MemoryPool for QueryPool {
     }
 
     fn grow(&self, _: &MemoryReservation, more: usize) {
-        self.0.grow(more);
+        self.account.grow(more);
     }
 
     fn shrink(&self, _: &MemoryReservation, less: usize) {
-        self.0.shrink(less);
+        self.account.shrink(less);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, more: usize) -> DfResult<()> {
         let spillable = if reservation.consumer().can_spill() { reservation.size() } else { 0 };
         // A sort merges the batches that it holds in order to spill them, which takes up to twice
-        // their memory again. With a very large budget the files would not hold them anyway.
-        let limit = self.0.limit();
-        if spillable > 0
-            && spillable + more > limit / 3
-            && limit as u64 <= 2 * SPILL_BYTES_MAX
-            && reservation.consumer().name().starts_with("ExternalSorter")
-        {
-            let message = format!("the query needs more than {} MiB", limit >> 20);
+        // their memory again. Other operators must leave room for those of other partitions.
+        let most = match reservation.consumer().name().starts_with("ExternalSorter") {
+            true => self.share() / 3,
+            false if self.partitions > 1 => self.share() / 2,
+            false => usize::MAX,
+        };
+        if spillable > 0 && spillable + more > most {
+            let message = format!("the query needs more than {} MiB", self.account.limit() >> 20);
             return Err(DataFusionError::ResourcesExhausted(message));
         }
-        self.0.try_grow(more, spillable).map_err(exhausted)
+        self.account.try_grow(more, spillable).map_err(exhausted)
     }
 
     fn reserved(&self) -> usize {
-        self.0.reserved()
+        self.account.reserved()
     }
 
     fn memory_limit(&self) -> MemoryLimit {
-        MemoryLimit::Finite(self.0.limit())
+        MemoryLimit::Finite(self.account.limit())
     }
 }

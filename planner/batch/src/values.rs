@@ -1,8 +1,11 @@
 //! Values between the row executor and Arrow.
 
+use std::sync::Arc;
+
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::ScalarValue;
+use quorate_bind::tree::Col;
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
@@ -34,6 +37,22 @@ pub fn scalar(value: &Datum<'_>, ty: PgType) -> SqlResult<ScalarValue> {
 pub fn batch(schema: &SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> SqlResult<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(SchemaRef::clone(schema), columns, &options)?)
+}
+
+/// A batch under the names of another schema.
+pub fn renamed(schema: &SchemaRef, rows: &RecordBatch) -> SqlResult<RecordBatch> {
+    batch(schema, rows.columns().to_vec(), rows.num_rows())
+}
+
+/// The name of a plan's column in DataFusion.
+pub fn name_of(col: Col) -> String {
+    format!("c{}", col.0)
+}
+
+/// The schema of a plan's columns.
+pub fn schema_of(columns: &[(Col, PgType)]) -> SchemaRef {
+    let field = |(col, ty): &(Col, PgType)| Field::new(name_of(*col), ty.arrow(), true);
+    Arc::new(Schema::new(Vec::from_iter(columns.iter().map(field))))
 }
 
 /// Whether Arrow compares, sorts and hashes the values of a type as PostgreSQL does.

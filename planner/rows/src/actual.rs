@@ -64,16 +64,22 @@ impl Meter {
 
     /// Counts rows that the operator has returned.
     pub fn returned(&self, rows: u64) {
+        let mut last = self.last.lock();
         let now = self.session.clock_us();
-        let (before, has_rows) = std::mem::replace(&mut *self.last.lock(), (now, true));
+        let (before, has_rows) = std::mem::replace(&mut *last, (now, true));
         self.actual.change(|counts| {
             (counts.rows, counts.total_us) = (counts.rows + rows, counts.total_us + now - before);
             counts.first_us += if has_rows { 0 } else { now - before };
         });
     }
 
-    /// Counts the rows that a scan has read for a page.
-    pub fn examined(&self, page: &ScanPage) {
-        self.actual.examined(page);
+    /// Counts rows that a scan has read.
+    pub fn examined(&self, rows: u64) {
+        self.actual.change(|counts| counts.examined += rows);
+    }
+
+    /// Counts rows among those that a column cache had.
+    pub fn cached(&self, rows: u64) {
+        self.actual.change(|counts| counts.cached += rows);
     }
 }

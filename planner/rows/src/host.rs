@@ -130,6 +130,9 @@ pub trait Session: Debug + Send + Sync {
     /// Whether `session_replication_role` is `replica`.
     fn is_replica(&self) -> bool;
 
+    /// What the session's settings allow for large queries.
+    fn parallelism(&self) -> Parallelism;
+
     /// The current rows of a system table that shows sessions or settings.
     fn rows_of(
         self: Arc<Self>,
@@ -181,6 +184,24 @@ pub enum Placement {
     Rows,
     /// Always the [`Engine`].
     Batches,
+    /// Always the [`Engine`], which works in parallel however few the rows are.
+    Parallel,
+}
+
+impl Placement {
+    /// Whether the [`Engine`] gets subtrees of any size.
+    pub fn forces_engine(self) -> bool {
+        matches!(self, Self::Batches | Self::Parallel)
+    }
+}
+
+/// Where the [`Engine`] may run a large query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Parallelism {
+    /// In the task of the statement.
+    Off,
+    /// On all cores of this node.
+    Cores,
 }
 
 /// An executor that works on batches of rows.

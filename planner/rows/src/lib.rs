@@ -37,5 +37,6 @@ pub use detached::{Detached, Formula, Scalar};
 pub use executable::{Encoded, Encoder, Executable, Execution, Rows, supervised};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};
 pub use host::{
-    Engine, Firing, Nesting, Placement, Pushed, Reply, Returned, Run, Session, Transition,
+    Engine, Firing, Nesting, Parallelism, Placement, Pushed, Reply, Returned, Run, Session,
+    Transition,
 };

@@ -32,7 +32,7 @@ pub(crate) struct Extent {
 impl Extent {
     /// Writes a block, unless the disk would fall below its reserve.
     pub fn write(file: &File, offset: u64, block: &[u8]) -> SqlResult<Self> {
-        crate::DISK_CHECK.get().map_or(Ok(()), |check| check(block.len() as u64))?;
+        crate::check_disk(block.len() as u64)?;
         file.write_all_at(block, offset).map_err(|error| failed(&error))?;
         Ok(Self { offset, len: block.len(), checksum: crc32fast::hash(block) })
     }

@@ -39,6 +39,14 @@ pub fn guard_disk(check: DiskCheck) {
     DISK_CHECK.get_or_init(|| check);
 }
 
+/// Fails if writing so many bytes would take the disk below its reserve.
+///
+/// # Errors
+/// `53100`.
+pub fn check_disk(bytes: u64) -> SqlResult<()> {
+    DISK_CHECK.get().map_or(Ok(()), |check| check(bytes))
+}
+
 /// A merge that is under way. Its inputs stay in use until it ends.
 #[derive(Debug)]
 struct Merge {

@@ -39,7 +39,7 @@ use quorate_functions::session::{self as names, SessionValue};
 use quorate_proto::Feature;
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
-use quorate_rows::{Demands, Firing, Reply, Returned, Run, Session};
+use quorate_rows::{Demands, Firing, Parallelism, Reply, Returned, Run, Session};
 use quorate_types::FormatSettings;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -133,6 +133,13 @@ impl SessionValues {
             interrupt: None,
             guest: None,
         }
+    }
+
+    /// The value of a setting, with what the enclosing routines have changed.
+    fn setting(&self, name: &str) -> Option<String> {
+        let overridden =
+            self.routines.as_ref().and_then(|routines| routines.overrides.setting(name));
+        overridden.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
     }
 
     fn names(&self) -> (&Arc<CatalogSnapshot>, &Path) {
@@ -297,6 +304,13 @@ impl Session for SessionValues {
             || self.settings.as_ref().is_some_and(|settings| settings.is_replica()),
             |role| role == "replica",
         )
+    }
+
+    fn parallelism(&self) -> Parallelism {
+        match self.setting(settings::PARALLEL_WORKERS).as_deref() {
+            Some("0") => Parallelism::Off,
+            _ => Parallelism::Cores,
+        }
     }
 
     fn rows_of(self: Arc<Self>, table: Arc<SystemTable>) -> BoxFuture<'static, SqlResult<Rows>> {

@@ -15,6 +15,9 @@ use super::{Rows, SessionValues, rows, text, text_of};
 /// The setting that lists the kinds of users' relations that a session refuses to use.
 pub const RESTRICTED_KINDS: &str = "restrict_nonsystem_relation_kind";
 
+/// The setting whose value 0 keeps large queries on one core.
+pub const PARALLEL_WORKERS: &str = "max_parallel_workers_per_gather";
+
 /// Whether a valid value of [`RESTRICTED_KINDS`] lists views.
 pub fn restricts_views(kinds: &str) -> bool {
     kinds.to_ascii_lowercase().contains("view")

@@ -27,6 +27,8 @@ pub struct CachedSettings {
     pub rehearses_restarts: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
+    /// `force_parallel_mode`
+    pub forces_parallel: bool,
     /// `row_security`
     pub row_security: bool,
     /// Whether `restrict_nonsystem_relation_kind` lists views.
@@ -60,6 +62,7 @@ impl CachedSettings {
         let limit = |name| span(&settings.builtin(name)).filter(|limit| !limit.is_zero());
         let role = settings.builtin(ROLE);
         Self {
+            forces_parallel: settings.builtin("force_parallel_mode") != "off",
             row_security: is_on("row_security"),
             restricts_views: restricts_views(&settings.builtin(RESTRICTED_KINDS)),
             checks_bodies: is_on("check_function_bodies"),

@@ -13,6 +13,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};
 use quorate_planner::plan::Prepared;
+use quorate_planner::rows::Placement;
 use quorate_planner::types::PgType;
 
 use super::prepared::{PreparedStatement, Settled};
@@ -209,6 +210,12 @@ impl Executor {
         self.planner_settings.past = self.txn.reads_history(statement);
         self.planner_settings.cursor = statement.of_cursor;
         self.planner_settings.checks_bodies = self.settings.cached().checks_bodies;
+        let placement = &mut self.planner_settings.placement;
+        if self.settings.cached().forces_parallel {
+            *placement = Placement::Parallel;
+        } else if *placement == Placement::Parallel {
+            *placement = Placement::BySize;
+        }
     }
 
     /// Prepares the body of a `PREPARE` and returns it with its name; `None` for other statements.

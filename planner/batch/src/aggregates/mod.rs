@@ -106,6 +106,12 @@ impl Call {
         AggregateUDF::new_from_impl(self)
     }
 
+    /// The call that merges the states of this one, if they are small.
+    pub fn merging(&self) -> Option<Self> {
+        let is_mergeable = matches!(self.input, Input::Values | Input::States);
+        is_mergeable.then(|| Self { input: Input::States, ..self.clone() })
+    }
+
     /// Whether the aggregate of a name with this result can take [`Input::Values`].
     pub fn is_mergeable(name: &str, ret: PgType) -> bool {
         matches!(name, "count" | "min" | "max" | "bool_and" | "bool_or" | "every")

@@ -6,22 +6,19 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Field, Schema};
-use datafusion::logical_expr::{self as df, LogicalPlanBuilder, lit};
 use quorate_bind::tree::{AggregateCall, Col, Expr, Kind};
 use quorate_rows::plan::{Node, Plan};
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 
-use super::expr::{column, name_of};
-use super::{Lowerer, conditions, unqualified};
+use super::{Computed, Lowerer, as_key, conditions};
 use crate::aggregates::{Call, Input};
-use crate::error::OrSql as _;
+use crate::counters::Counter;
+use crate::formula::Yield;
 use crate::program::{Aggregates, Reader};
+use crate::scan::TableScan;
+use crate::steps::{Aggregation, Columns, FEW_GROUPS, Phase, Step, Work, place_of};
 use crate::values::is_ordinary;
-
-/// Groups that are few for a page.
-const GROUPS_MAX: f64 = 2_000.0;
 
 /// Whether an aggregate has a small state that can be merged with another.
 fn is_mergeable(call: &AggregateCall) -> bool {
@@ -67,38 +64,54 @@ fn guarded(arg: &Expr, filter: Option<&Expr>) -> Expr {
     )
 }
 
+/// The step for some groups and calls. Each call has its result and its arguments.
+fn aggregated(
+    input: Step,
+    mut groups: Vec<Col>,
+    calls: Vec<((Col, PgType), Call, Vec<Col>)>,
+) -> Step {
+    groups.sort_unstable();
+    groups.dedup();
+    let args = calls.iter().flat_map(|(.., args)| args);
+    let mut needed = input.columns.clone();
+    needed.retain(|(col, _)| groups.contains(col) || args.clone().any(|arg| arg == col));
+    let typed = |col: &Col| place_of(&needed, *col).map(|place| needed[place]);
+    let results = calls.iter().map(|(result, ..)| *result);
+    let columns: Columns = groups.iter().filter_map(typed).chain(results).collect();
+    let calls = calls.into_iter().map(|(_, call, args)| (call, args)).collect();
+    let work = Work::Aggregate(Aggregation { groups, calls, phase: Phase::Whole });
+    Step { columns, ..input.keeping(needed).then(work) }
+}
+
+fn plain_types(call: &AggregateCall) -> Vec<PgType> {
+    call.args.iter().map(|arg| arg.ty.plain()).collect()
+}
+
 impl Lowerer<'_, '_> {
-    fn call(&self, call: &AggregateCall) -> SqlResult<df::Expr> {
-        let value = |expr: &Expr| {
-            self.exprs().value(&self.bound(&guarded(expr, call.filter.as_ref()))?, expr.ty)
+    fn call(&mut self, rows: &mut Computed, call: &AggregateCall) -> SqlResult<(Call, Vec<Col>)> {
+        let always = Expr::boolean(true);
+        let guarded = |arg| guarded(arg, call.filter.as_ref());
+        let (input, args) = if is_mergeable(call) {
+            (Input::Values, vec![guarded(call.args.first().unwrap_or(&always))])
+        } else {
+            self.needs_order |= call.order.is_empty() && !call.is_distinct;
+            let keeps = call.filter.clone().unwrap_or(always);
+            let args = call.args.iter().chain(call.order.iter().map(|key| &key.expr)).map(guarded);
+            let order = call.order.iter().map(|key| (key.expr.ty, key.direction)).collect();
+            let input = Input::Rows { is_distinct: call.is_distinct, order };
+            (input, [keeps].into_iter().chain(args).collect())
         };
-        let types = call.args.iter().map(|arg| arg.ty.plain()).collect();
-        if is_mergeable(call) {
-            let arg = value(call.args.first().unwrap_or(&Expr::boolean(true)))?;
-            return Ok(Call::new(call.name, types, call.ty, Input::Values).udaf().call(vec![arg]));
-        }
-        let keeps = call
-            .filter
-            .as_ref()
-            .map_or(Ok(lit(true)), |expr| self.exprs().value(&self.bound(expr)?, PgType::Bool));
-        let args = call.args.iter().chain(call.order.iter().map(|key| &key.expr)).map(value);
-        let order = call.order.iter().map(|key| (key.expr.ty, key.direction)).collect();
-        let aggregate = Call::new(
-            call.name,
-            types,
-            call.ty,
-            Input::Rows { is_distinct: call.is_distinct, order },
-        );
-        Ok(aggregate.udaf().call([keeps].into_iter().chain(args).collect::<SqlResult<_>>()?))
+        let args = args.iter().map(|arg| self.column_for(rows, arg, Yield::Value(arg.ty)));
+        Ok((
+            Call::new(call.name, plain_types(call), call.ty, input),
+            args.collect::<SqlResult<_>>()?,
+        ))
     }
 
-    /// The value that a column has in the first row of each group.
-    fn first(&self, col: Col, value: &Expr) -> SqlResult<df::Expr> {
-        let (ty, value) = (self.type_of(col), self.bound(value)?);
-        Ok(Call::new("first", vec![ty], ty, Input::Values)
-            .udaf()
-            .call(vec![self.exprs().value(&value, ty)?])
-            .alias(name_of(col)))
+    /// The call for the value that a column has in the first row of each group.
+    fn first(&self, col: Col, arg: Col) -> ((Col, PgType), Call, Vec<Col>) {
+        let ty = self.type_of(col);
+        ((col, ty), Call::new("first", vec![ty], ty, Input::Values), vec![arg])
     }
 
     pub(super) fn aggregate(
@@ -106,47 +119,41 @@ impl Lowerer<'_, '_> {
         plan: &Plan,
         keys: &[(Col, Expr)],
         calls: &[(Col, AggregateCall)],
-    ) -> SqlResult<LogicalPlanBuilder> {
-        let (input, has_few_groups) =
-            (&plan.inputs[0], keys.is_empty() || plan.is_known && plan.rows <= GROUPS_MAX);
-        if has_few_groups
+    ) -> SqlResult<Step> {
+        let input = &plan.inputs[0];
+        if (keys.is_empty() || plan.is_known && plan.rows <= FEW_GROUPS)
             && super::takes(input, self.planned.placement)
             && let Some(merged) = self.beside_data(input, keys, calls)?
         {
             return Ok(merged);
         }
-        let (mut groups, mut aggregates) = (Vec::new(), Vec::new());
+        let mut rows = Computed::of(self.plan(input, None)?);
+        let mut groups = Vec::new();
+        let mut aggregates = Vec::new();
         for (col, key) in keys {
             if is_ordinary(key.ty) {
-                groups.push(self.assigned(*col, key)?);
+                self.assign(&mut rows, *col, key)?;
+                groups.push(*col);
             } else {
-                groups.push(self.exprs().key(&self.bound(key)?)?.alias(self.new_name()));
-                aggregates.push(self.first(*col, key)?);
+                groups.push(self.column_for(&mut rows, key, Yield::Key)?);
+                let arg = self.column_for(&mut rows, key, Yield::Value(self.type_of(*col)))?;
+                aggregates.push(self.first(*col, arg));
             }
         }
         for (col, call) in calls {
-            aggregates.push(self.call(call)?.alias(name_of(*col)));
+            let (lowered, args) = self.call(&mut rows, call)?;
+            aggregates.push(((*col, call.ty), lowered, args));
         }
-        self.plan(input, None)?.aggregate(groups, aggregates).or_sql()
+        Ok(aggregated(rows.finish(), groups, aggregates))
     }
 
-    pub(super) fn distinct(&mut self, plan: &Plan, keys: &[Expr]) -> SqlResult<LogicalPlanBuilder> {
-        let (mut groups, mut others) = (Vec::new(), plan.live.clone());
-        for key in keys {
-            groups.push(
-                match others
-                    .iter()
-                    .position(|col| key.as_column() == Some(*col) && is_ordinary(key.ty))
-                {
-                    Some(place) => column(others.remove(place)),
-                    None => self.exprs().key(&self.bound(key)?)?.alias(self.new_name()),
-                },
-            );
-        }
-        let firsts =
-            others.into_iter().map(|col| self.first(col, &Expr::column(col, self.type_of(col))));
-        let firsts = firsts.collect::<SqlResult<Vec<_>>>()?;
-        self.plan(&plan.inputs[0], None)?.aggregate(groups, firsts).or_sql()
+    pub(super) fn distinct(&mut self, plan: &Plan, keys: &[Expr]) -> SqlResult<Step> {
+        let mut rows = Computed::of(self.plan(&plan.inputs[0], None)?);
+        let groups = keys.iter().map(|key| self.column_for(&mut rows, key, as_key(key.ty)));
+        let groups = groups.collect::<SqlResult<Vec<_>>>()?;
+        let others = plan.live.iter().filter(|col| !groups.contains(col));
+        let firsts = others.map(|col| self.first(*col, *col)).collect();
+        Ok(aggregated(rows.finish(), groups, firsts))
     }
 
     /// Merges the states that a scan program returns for each page, if there can be such a program.
@@ -155,7 +162,7 @@ impl Lowerer<'_, '_> {
         input: &Plan,
         keys: &[(Col, Expr)],
         calls: &[(Col, AggregateCall)],
-    ) -> SqlResult<Option<LogicalPlanBuilder>> {
+    ) -> SqlResult<Option<Step>> {
         let Node::Scan(scan) = &input.node else { return Ok(None) };
         let mut columns = scan.table.columns.clone();
         columns.retain(|(_, col)| input.live.contains(col));
@@ -179,38 +186,26 @@ impl Lowerer<'_, '_> {
         if !rest.is_empty() {
             return Ok(None);
         }
-        let meter = self.builder.meter(input).map(|meter| (meter, true));
-        travelling.extend(meter.iter().map(|_| (String::from("count"), None)));
+        let counter = self.counters.len();
+        let meter = self.builder.meter(input);
+        let counts_groups = meter.is_some();
+        self.counters.push(Counter { meter, usage: None });
+        let mut columns = self.typed(keys.iter().map(|(col, _)| *col));
+        let mut merging = Vec::new();
+        for (col, call) in calls {
+            let merge = Call::new(call.name, plain_types(call), call.ty, Input::States);
+            let states = merge.state_types().into_iter().map(|ty| (self.new_column(), ty));
+            let states = Vec::from_iter(states);
+            merging.push(((*col, call.ty), merge, states.iter().map(|(col, _)| *col).collect()));
+            columns.extend(states);
+        }
+        if counts_groups {
+            travelling.push((String::from("count"), None));
+            columns.push((self.new_column(), PgType::Int8));
+        }
         let reader = reader.summarizing(Aggregates { groups, calls: travelling })?;
-        let names: Vec<String> = reader.schema().fields().iter().map(|_| self.new_name()).collect();
-        let fields = reader
-            .schema()
-            .fields()
-            .iter()
-            .zip(&names)
-            .map(|(field, name)| Field::new(name, field.data_type().clone(), true));
-        let (schema, mut states) = (
-            Arc::new(Schema::new(fields.collect::<Vec<_>>())),
-            names.iter().map(|name| unqualified(name)),
-        );
-        let groups: Vec<df::Expr> = keys
-            .iter()
-            .zip(states.by_ref())
-            .map(|((col, _), key)| key.alias(name_of(*col)))
-            .collect();
-        let merged = calls.iter().map(|(col, call)| {
-            let aggregate = Call::new(
-                call.name,
-                call.args.iter().map(|arg| arg.ty.plain()).collect(),
-                call.ty,
-                Input::States,
-            );
-            let states = states.by_ref().take(aggregate.state_types().len()).collect();
-            aggregate.udaf().call(states).alias(name_of(*col))
-        });
-        self.table(scan, (reader, schema), meter)?
-            .aggregate(groups, merged.collect::<Vec<_>>())
-            .or_sql()
-            .map(Some)
+        let table = TableScan { counts_groups, ..self.table((input, scan), reader, counter)? };
+        let states = Step::leaf(Work::Scan(Arc::new(table)), columns);
+        Ok(Some(aggregated(states, keys.iter().map(|(col, _)| *col).collect(), merging)))
     }
 }

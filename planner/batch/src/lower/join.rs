@@ -2,31 +2,15 @@
 
 use std::sync::Arc;
 
-use datafusion::common::{Column, JoinType};
-use datafusion::logical_expr::{self as df, LogicalPlanBuilder};
+use datafusion::common::JoinType;
 use quorate_bind::tree::{Col, Expr, JoinKind, Kind, Op};
 use quorate_rows::plan::{Node, Plan, Scan};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 
-use super::{Lowerer, extended};
-use crate::error::OrSql as _;
-use crate::physical::SharedFilter;
-
-/// One input of a join.
-struct Side<'p> {
-    plan: &'p Plan,
-    keys: Vec<&'p Expr>,
-    /// The keys as further columns, and the names of those.
-    values: Vec<df::Expr>,
-    names: Vec<Column>,
-}
-
-impl<'p> Side<'p> {
-    fn of(plan: &'p Plan) -> Self {
-        Self { plan, keys: Vec::new(), values: Vec::new(), names: Vec::new() }
-    }
-}
+use super::{Computed, Lowerer};
+use crate::formula::Yield;
+use crate::steps::{Join, Step, Work};
+use crate::values::common_type;
 
 /// The scan of a column, if dropping its rows by that column drops from a plan's result exactly the
 /// rows with those values.
@@ -60,25 +44,12 @@ fn integer_column(key: &Expr) -> Option<Col> {
 impl Lowerer<'_, '_> {
     /// DataFusion builds its hash table of the left input. So the sides change places, unless the
     /// left one is known to be much smaller.
-    pub(super) fn join(
-        &mut self,
-        plan: &Plan,
-        kind: JoinKind,
-        on: &[Expr],
-    ) -> SqlResult<LogicalPlanBuilder> {
+    pub(super) fn join(&mut self, plan: &Plan, kind: JoinKind, on: &[Expr]) -> SqlResult<Step> {
         let Some(Plan { node: Node::Hashed { keys, .. }, inputs, .. }) = plan.inputs.last() else {
             return Err(SqlError::internal("a join without a hash table"));
         };
-        let mut sides = [Side::of(&inputs[0]), Side::of(&plan.inputs[0])];
-        for pair @ [inner, outer] in keys {
-            let values = self.exprs().keys(&self.bound(inner)?, &self.bound(outer)?)?;
-            for ((side, key), value) in sides.iter_mut().zip(pair).zip(values) {
-                let name = self.new_name();
-                side.keys.push(key);
-                side.names.push(Column::new_unqualified(&name));
-                side.values.push(value.alias(name));
-            }
-        }
+        let mut sides = [&inputs[0], &plan.inputs[0]];
+        let mut pairs = Vec::from_iter(keys.iter().map(<[Expr; 2]>::each_ref));
         let mut kind = match kind {
             JoinKind::Inner => JoinType::Inner,
             JoinKind::Left => JoinType::Right,
@@ -86,35 +57,45 @@ impl Lowerer<'_, '_> {
             JoinKind::Semi => JoinType::RightSemi,
             JoinKind::Anti => JoinType::RightAnti,
         };
-        let [right, left] = sides.each_ref().map(|side| side.plan);
+        let [right, left] = sides;
         if left.is_known && right.is_known && left.rows * 2.0 < right.rows {
             sides.reverse();
+            pairs.iter_mut().for_each(|pair| pair.reverse());
             kind = kind.swap();
         }
-        let [built, probing] = sides;
-        let left = extended(self.plan(built.plan, None)?, built.values.clone())?;
+        let mut built = Computed::of(self.plan(sides[0], None)?);
         let outer_filters = self.key_filters.len();
-        if !matches!(kind, JoinType::Right | JoinType::RightAnti | JoinType::Full) {
-            self.add_key_filters(&built, &probing);
-        }
-        let right = extended(self.plan(probing.plan, None)?, probing.values)?.build().or_sql()?;
+        let drops_unmatched =
+            !matches!(kind, JoinType::Right | JoinType::RightAnti | JoinType::Full);
+        let filters = pairs
+            .iter()
+            .map(|pair| drops_unmatched.then(|| self.add_key_filter(*pair, sides[1])).flatten());
+        let filters = Vec::from_iter(filters);
+        let mut probing = Computed::of(self.plan(sides[1], None)?);
         self.key_filters.truncate(outer_filters);
-        let filter = (!on.is_empty())
-            .then(|| self.exprs().value(&self.bound(&Expr::all(on.to_vec()))?, PgType::Bool));
-        left.join(right, kind, (built.names, probing.names), filter.transpose()?).or_sql()
+        let condition =
+            (!on.is_empty()).then(|| self.bound(&Expr::all(on.to_vec()))).transpose()?;
+        let mut join = Join { kind, keys: Vec::new(), condition, key_filters: Vec::new() };
+        for ([key, probe], filter) in pairs.into_iter().zip(filters) {
+            let yields = common_type(key.ty, probe.ty).map_or(Yield::Key, Yield::Value);
+            let key = self.column_for(&mut built, key, yields)?;
+            join.keys.push([key, self.column_for(&mut probing, probe, yields)?]);
+            join.key_filters.extend(filter.map(|number| (key, number)));
+        }
+        let columns = self.typed(plan.live.iter().copied());
+        Ok(Step {
+            inputs: vec![built.finish(), probing.finish()],
+            ..Step::leaf(Work::Join(join), columns)
+        })
     }
 
-    /// For a join that returns no probing row without a partner.
-    fn add_key_filters(&mut self, built: &Side<'_>, probing: &Side<'_>) {
-        for ((key, name), probe) in built.keys.iter().zip(&built.names).zip(&probing.keys) {
-            if let Some(col) = integer_column(probe)
-                && key.ty.is_integer()
-                && let Some(scan) = source_of(probing.plan, col)
-            {
-                let filter = SharedFilter::default();
-                self.build_keys.0.insert(name.name.clone(), Arc::clone(&filter));
-                self.key_filters.push((Arc::clone(scan), col, filter));
-            }
-        }
+    /// Lets the keys of a hash table filter a scan of the probing side. Returns the filter's
+    /// number.
+    fn add_key_filter(&mut self, [key, probe]: [&Expr; 2], probing: &Plan) -> Option<usize> {
+        let col = integer_column(probe).filter(|_| key.ty.is_integer())?;
+        let scan = Arc::clone(source_of(probing, col)?);
+        let number = self.new_number();
+        self.key_filters.push((scan, col, number));
+        Some(number)
     }
 }

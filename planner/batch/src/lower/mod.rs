@@ -1,26 +1,17 @@
-//! From a subtree of a plan to DataFusion's logical plan.
+//! From a subtree of a plan to [steps](crate::steps).
 //!
 //! The subtree is already optimized and typed, and is lowered for one execution: parameters and
-//! outer columns become constants. Columns are named by their numbers. An input that DataFusion
-//! cannot run becomes a [`Feed`].
+//! outer columns become constants. An input that DataFusion cannot run becomes a [`Feed`].
 
 mod aggregate;
-pub mod expr;
 mod join;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use datafusion::catalog::streaming::StreamingTable;
-use datafusion::common::Column;
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder};
-use datafusion::physical_plan::streaming::PartitionStream;
 use quorate_bind::tree::{Col, Cols, Expr, Op, SetOperator, SortKey};
 use quorate_catalog::kv::Span;
-use quorate_rows::actual::Meter;
 use quorate_rows::ops::Builder;
 use quorate_rows::ops::keys::{KeySet, ScanKeys};
 use quorate_rows::plan::{Node, Plan, Planned, Scan};
@@ -28,13 +19,14 @@ use quorate_rows::{Frame, Placement};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 
-use self::expr::{Lowering, column, is_detached, name_of, with_constants};
-use crate::error::OrSql as _;
+use crate::constants::{is_detached, with_constants};
+use crate::counters::Counter;
 use crate::feed::Feed;
-use crate::metering::counting;
-use crate::physical::{BuildKeys, SharedFilter};
+use crate::formula::Yield;
 use crate::program::Reader;
 use crate::scan::TableScan;
+use crate::steps::{Columns, Order, Step, Work};
+use crate::values::is_ordinary;
 
 /// Whether DataFusion can run the top operator of a plan.
 pub fn runs(plan: &Plan) -> bool {
@@ -64,7 +56,7 @@ pub fn takes(plan: &Plan, placement: Placement) -> bool {
     runs(plan)
         && match &plan.node {
             Node::Lookup(lookup) => {
-                placement == Placement::Batches || lookup.has_fallen_back.load(Ordering::Relaxed)
+                placement.forces_engine() || lookup.has_fallen_back.load(Ordering::Relaxed)
             }
             Node::Hashed { .. } => false,
             _ => true,
@@ -85,35 +77,35 @@ pub fn conditions(scan: &Scan, frame: &Frame) -> SqlResult<Vec<Expr>> {
     scan.filter.iter().map(|condition| with_constants(condition, &defined, frame)).collect()
 }
 
-/// A subtree as DataFusion's plan.
+/// A subtree as steps.
 pub struct Lowered {
-    /// The plan, with the live columns of the subtree.
-    pub logical: LogicalPlan,
+    /// The last step, with the live columns of the subtree.
+    pub root: Step,
     pub feeds: Vec<Feed>,
-    pub build_keys: BuildKeys,
+    pub counters: Vec<Counter>,
+    /// The estimated rows that the scans read; infinite for a table without statistics.
+    pub rows_to_read: f64,
+    /// Whether the result depends on the order in which the rows are read.
+    pub needs_order: bool,
 }
 
-/// `None` if the row executor is better for this execution. At most `limit` rows will be read.
-pub fn lower(
-    plan: &Plan,
-    builder: &mut Builder<'_>,
-    limit: Option<usize>,
-) -> SqlResult<Option<Lowered>> {
+/// Lowers a plan that the engine [`takes`]. At most `limit` rows will be read.
+pub fn lower(plan: &Plan, builder: &mut Builder<'_>, limit: Option<usize>) -> SqlResult<Lowered> {
     let planned = Arc::clone(builder.planned);
     let mut lowerer = Lowerer {
         builder,
         planned: &planned,
         defined: plan.defined(),
         feeds: Vec::new(),
-        build_keys: BuildKeys::default(),
+        counters: Vec::new(),
+        rows_to_read: 0.0,
+        needs_order: false,
         key_filters: Vec::new(),
-        names: 0,
+        last_number: planned.columns.len(),
     };
-    if !takes(plan, planned.placement) {
-        return Ok(None);
-    }
-    let logical = lowerer.plan(plan, limit)?.build().or_sql()?;
-    Ok(Some(Lowered { logical, feeds: lowerer.feeds, build_keys: lowerer.build_keys }))
+    let root = lowerer.plan(plan, limit)?;
+    let Lowerer { feeds, counters, rows_to_read, needs_order, .. } = lowerer;
+    Ok(Lowered { root, feeds, counters, rows_to_read, needs_order })
 }
 
 struct Lowerer<'a, 'b> {
@@ -122,64 +114,97 @@ struct Lowerer<'a, 'b> {
     /// The columns that the subtree defines.
     defined: Cols,
     feeds: Vec<Feed>,
-    build_keys: BuildKeys,
-    /// The filters of the joins above, each with the scan and the column that it is for.
-    key_filters: Vec<(Arc<Scan>, Col, SharedFilter)>,
-    /// The helper columns so far.
-    names: usize,
+    counters: Vec<Counter>,
+    rows_to_read: f64,
+    needs_order: bool,
+    /// The filters of the joins above: the scan and the column that each is for, and its number.
+    key_filters: Vec<(Arc<Scan>, Col, usize)>,
+    /// The last number of a further column or a filter.
+    last_number: usize,
 }
 
-fn unqualified(name: &str) -> df::Expr {
-    df::Expr::Column(Column::new_unqualified(name))
+/// Columns that are to be computed for the rows of a step.
+struct Computed {
+    input: Step,
+    values: Vec<(Col, Expr, Yield)>,
 }
 
-fn leaf(source: Arc<dyn PartitionStream>) -> SqlResult<LogicalPlanBuilder> {
-    let table = StreamingTable::try_new(Arc::clone(source.schema()), vec![source]).or_sql()?;
-    LogicalPlanBuilder::scan("leaf", provider_as_source(Arc::new(table)), None).or_sql()
+impl Computed {
+    fn of(input: Step) -> Self {
+        Self { input, values: Vec::new() }
+    }
+
+    /// The rows with all their columns.
+    fn finish(self) -> Step {
+        let Self { input, values } = self;
+        if values.is_empty() {
+            return input;
+        }
+        let mut columns = input.columns.clone();
+        columns.extend(values.iter().map(|(col, _, yields)| (*col, yields.ty())));
+        Step { columns, ..input.then(Work::Compute(values)) }
+    }
 }
 
-/// The rows with further columns.
-fn extended(input: LogicalPlanBuilder, more: Vec<df::Expr>) -> SqlResult<LogicalPlanBuilder> {
-    let all =
-        input.schema().columns().into_iter().map(df::Expr::Column).chain(more).collect::<Vec<_>>();
-    input.project(all).or_sql()
+/// How a value of a type becomes one that Arrow sorts and groups as PostgreSQL does.
+fn as_key(ty: PgType) -> Yield {
+    if is_ordinary(ty) { Yield::Value(ty) } else { Yield::Key }
 }
 
 impl Lowerer<'_, '_> {
-    fn exprs(&self) -> Lowering<'_> {
-        Lowering(&self.planned.columns)
-    }
-
     fn type_of(&self, col: Col) -> PgType {
         self.planned.columns[col.index()].ty
+    }
+
+    fn typed(&self, columns: impl IntoIterator<Item = Col>) -> Columns {
+        columns.into_iter().map(|col| (col, self.type_of(col))).collect()
     }
 
     fn bound(&self, expr: &Expr) -> SqlResult<Expr> {
         with_constants(expr, &self.defined, self.builder.frame)
     }
 
-    /// An expression as the value of a column.
-    fn assigned(&self, col: Col, value: &Expr) -> SqlResult<df::Expr> {
-        Ok(self.exprs().value(&self.bound(value)?, self.type_of(col))?.alias(name_of(col)))
+    fn new_number(&mut self) -> usize {
+        self.last_number += 1;
+        self.last_number
     }
 
-    fn new_name(&mut self) -> String {
-        self.names += 1;
-        format!("t{}", self.names)
+    fn new_column(&mut self) -> Col {
+        Col(self.new_number() as u32)
     }
 
-    fn schema(&self, columns: impl IntoIterator<Item = Col>) -> SchemaRef {
-        let field = |col| Field::new(name_of(col), self.type_of(col).arrow(), true);
-        Arc::new(Schema::new(columns.into_iter().map(field).collect::<Vec<_>>()))
+    /// Computes an expression as a column of the plan.
+    fn assign(&self, rows: &mut Computed, col: Col, value: &Expr) -> SqlResult<()> {
+        rows.values.push((col, self.bound(value)?, Yield::Value(self.type_of(col))));
+        Ok(())
+    }
+
+    /// A column with the values of an expression, which is computed unless there is one.
+    fn column_for(&mut self, rows: &mut Computed, value: &Expr, yields: Yield) -> SqlResult<Col> {
+        let value = self.bound(value)?;
+        if let (Some(col), Yield::Value(ty)) = (value.as_column(), yields)
+            && self.type_of(col).arrow() == ty.arrow()
+        {
+            return Ok(col);
+        }
+        let is_equal = |(_, known, form): &&(Col, Expr, Yield)| *known == value && *form == yields;
+        if let Some((col, ..)) = rows.values.iter().find(is_equal) {
+            return Ok(*col);
+        }
+        let col = self.new_column();
+        rows.values.push((col, value, yields));
+        Ok(col)
     }
 
     #[recursive::recursive]
-    fn plan(&mut self, plan: &Plan, limit: Option<usize>) -> SqlResult<LogicalPlanBuilder> {
+    fn plan(&mut self, plan: &Plan, limit: Option<usize>) -> SqlResult<Step> {
         let is_taken = takes(plan, self.planned.placement);
+        let counter = self.counters.len();
         let meter = is_taken.then(|| self.builder.meter(plan)).flatten();
-        let mut lowered = match &plan.node {
+        self.counters.push(Counter { meter, usage: None });
+        let step = match &plan.node {
             _ if !is_taken => self.feed(plan)?,
-            Node::Scan(scan) => self.scan(scan, &plan.live, meter.clone())?,
+            Node::Scan(scan) => self.scan(plan, scan, counter)?,
             Node::Op(Op::Filter(conditions)) => {
                 let input = self.plan(&plan.inputs[0], None)?;
                 self.filter(input, conditions)?
@@ -195,24 +220,19 @@ impl Lowerer<'_, '_> {
             }
             _ => return Err(SqlError::internal("an operator that the batch engine lacks")),
         };
-        if let Some(meter) = meter {
-            lowered = lowered.filter(counting(meter)).or_sql()?;
-        }
-        // The alias drops the name of a leaf's table, which all leaves share.
-        lowered.project(plan.live.iter().map(|col| column(*col).alias(name_of(*col)))).or_sql()
+        let step = Step { rows: plan.is_known.then_some(plan.rows), ..step };
+        let step = step.keeping(self.typed(plan.live.iter().copied()));
+        Ok(if self.counters[counter].meter.is_some() {
+            step.then(Work::Count(counter))
+        } else {
+            step
+        })
     }
 
-    fn feed(&mut self, plan: &Plan) -> SqlResult<LogicalPlanBuilder> {
-        let columns: Vec<(Col, PgType)> =
-            plan.live.iter().map(|col| (*col, self.type_of(*col))).collect();
-        let feed = Feed::new(
-            self.builder.operator(plan)?,
-            &columns,
-            self.schema(plan.live.iter().copied()),
-        );
-        let outlet = Arc::clone(&feed.outlet);
-        self.feeds.push(feed);
-        leaf(outlet)
+    fn feed(&mut self, plan: &Plan) -> SqlResult<Step> {
+        let columns = self.typed(plan.live.iter().copied());
+        self.feeds.push(Feed::new(self.builder.operator(plan)?, &columns));
+        Ok(Step::leaf(Work::Feed(self.feeds.len() - 1), columns))
     }
 
     fn spans(&mut self, scan: &Arc<Scan>) -> SqlResult<Vec<Span>> {
@@ -223,104 +243,88 @@ impl Lowerer<'_, '_> {
         }
     }
 
+    /// The scan of a plan with this program.
     fn table(
         &mut self,
-        scan: &Arc<Scan>,
-        (reader, schema): (Reader, SchemaRef),
-        meter: Option<(Arc<Meter>, bool)>,
-    ) -> SqlResult<LogicalPlanBuilder> {
-        let (txn, spans) = (Arc::clone(&self.builder.frame.run()?.txn), self.spans(scan)?);
-        let (reader, usage) = (Arc::new(reader), self.builder.usage(scan));
-        let located = |(source, col, filter): &(Arc<Scan>, Col, SharedFilter)| {
+        (plan, scan): (&Plan, &Arc<Scan>),
+        reader: Reader,
+        counter: usize,
+    ) -> SqlResult<TableScan> {
+        let usage = self.builder.usage(scan);
+        usage.began();
+        self.counters[counter].usage = Some(usage);
+        self.rows_to_read += if plan.is_known { plan.cost.total } else { f64::INFINITY };
+        self.needs_order |= plan.is_sorted;
+        let located = |(source, col, number): &(Arc<Scan>, Col, usize)| {
             let place = reader.columns().iter().position(|(_, known)| known == col)?;
-            Arc::ptr_eq(source, scan).then(|| (place, Arc::clone(filter)))
+            Arc::ptr_eq(source, scan).then_some((place, *number))
         };
         let key_filters = self.key_filters.iter().filter_map(located).collect();
-        leaf(Arc::new(TableScan { txn, spans, reader, schema, meter, usage, key_filters }))
-    }
-
-    fn scan(
-        &mut self,
-        scan: &Arc<Scan>,
-        live: &[Col],
-        meter: Option<Arc<Meter>>,
-    ) -> SqlResult<LogicalPlanBuilder> {
-        let columns: Vec<_> =
-            scan.table.columns.iter().copied().filter(|(_, col)| live.contains(col)).collect();
-        let (reader, rest) =
-            Reader::new(&scan.table, &conditions(scan, self.builder.frame)?, &columns)?;
-        let schema = self.schema(reader.columns().iter().map(|(_, col)| *col));
-        let table = self.table(scan, (reader, schema), meter.map(|meter| (meter, false)))?;
-        self.filter(table, &rest)
-    }
-
-    /// Each condition sees only the rows that those before it have kept.
-    fn filter(
-        &self,
-        input: LogicalPlanBuilder,
-        conditions: &[Expr],
-    ) -> SqlResult<LogicalPlanBuilder> {
-        if conditions.len() > 8 {
-            return self.filter(input, &[Expr::all(conditions.to_vec())]);
-        }
-        conditions.iter().try_fold(input, |input, expr| {
-            input.filter(self.exprs().value(&self.bound(expr)?, PgType::Bool)?).or_sql()
+        let spans = self.spans(scan)?;
+        Ok(TableScan {
+            spans,
+            reader: Arc::new(reader),
+            counter,
+            counts_groups: false,
+            key_filters,
         })
     }
 
-    fn compute(&mut self, plan: &Plan, values: &[(Col, Expr)]) -> SqlResult<LogicalPlanBuilder> {
-        let (mut input, mut step, mut new) =
-            (self.plan(&plan.inputs[0], None)?, Vec::new(), Cols::new());
+    fn scan(&mut self, plan: &Plan, scan: &Arc<Scan>, counter: usize) -> SqlResult<Step> {
+        let mut wanted = scan.table.columns.clone();
+        wanted.retain(|(_, col)| plan.live.contains(col));
+        let (reader, rest) =
+            Reader::new(&scan.table, &conditions(scan, self.builder.frame)?, &wanted)?;
+        let columns = self.typed(reader.columns().iter().map(|(_, col)| *col));
+        let table = self.table((plan, scan), reader, counter)?;
+        self.filter(Step::leaf(Work::Scan(Arc::new(table)), columns), &rest)
+    }
+
+    /// Each condition sees only the rows that those before it have kept.
+    fn filter(&self, input: Step, conditions: &[Expr]) -> SqlResult<Step> {
+        if conditions.len() > 8 {
+            return self.filter(input, &[Expr::all(conditions.to_vec())]);
+        }
+        let filtered =
+            |input: Step, condition| Ok(input.then(Work::Filter(self.bound(condition)?)));
+        conditions.iter().try_fold(input, filtered)
+    }
+
+    fn compute(&mut self, plan: &Plan, values: &[(Col, Expr)]) -> SqlResult<Step> {
+        let mut rows = Computed::of(self.plan(&plan.inputs[0], None)?);
+        let mut new = Cols::new();
         for (col, value) in values {
             if !value.columns().is_disjoint(&new) {
-                (input, new) = (extended(input, std::mem::take(&mut step))?, Cols::new());
+                rows = Computed::of(rows.finish());
+                new.clear();
             }
-            step.push(self.assigned(*col, value)?);
+            self.assign(&mut rows, *col, value)?;
             new.insert(*col);
         }
-        extended(input, step)
+        Ok(rows.finish())
     }
 
-    fn sort(
-        &mut self,
-        plan: &Plan,
-        keys: &[SortKey],
-        limit: Option<usize>,
-    ) -> SqlResult<LogicalPlanBuilder> {
-        let (input, mut more, mut order) =
-            (self.plan(&plan.inputs[0], None)?, Vec::new(), Vec::new());
-        for SortKey { expr, direction } in keys {
-            let mut key = self.exprs().key(&self.bound(expr)?)?;
-            if !matches!(key, df::Expr::Column(_)) {
-                let name = self.new_name();
-                more.push(std::mem::replace(&mut key, unqualified(&name)).alias(name));
-            }
-            order.push(key.sort(!direction.descending, direction.nulls_first));
+    fn sort(&mut self, plan: &Plan, order: &[SortKey], limit: Option<usize>) -> SqlResult<Step> {
+        let mut rows = Computed::of(self.plan(&plan.inputs[0], None)?);
+        let mut keys = Vec::new();
+        for SortKey { expr, direction } in order {
+            keys.push((self.column_for(&mut rows, expr, as_key(expr.ty))?, *direction));
         }
-        extended(input, more)?
-            .sort_with_limit(order, limit.filter(|rows| (1..=100_000).contains(rows)))
-            .or_sql()
+        let limit = limit.filter(|rows| (1..=100_000).contains(rows));
+        Ok(rows.finish().then(Work::Sort(Order { keys, limit })))
     }
 
-    fn append(
-        &mut self,
-        plan: &Plan,
-        columns: &[Col],
-        lists: &[Vec<Expr>],
-    ) -> SqlResult<LogicalPlanBuilder> {
+    fn append(&mut self, plan: &Plan, cols: &[Col], lists: &[Vec<Expr>]) -> SqlResult<Step> {
+        self.needs_order |= plan.is_sorted;
+        let columns = self.typed(cols.iter().copied());
         let mut inputs = Vec::new();
         for (input, list) in plan.inputs.iter().zip(lists) {
-            let values = columns
-                .iter()
+            let mut rows = Computed::of(self.plan(input, None)?);
+            cols.iter()
                 .zip(list)
-                .map(|(col, value)| self.assigned(*col, value))
-                .collect::<SqlResult<Vec<_>>>()?;
-            inputs.push(Arc::new(
-                self.plan(input, None)?.project(values).or_sql()?.build().or_sql()?,
-            ));
+                .try_for_each(|(col, value)| self.assign(&mut rows, *col, value))?;
+            inputs.push(rows.finish().keeping(columns.clone()));
         }
-        Ok(LogicalPlanBuilder::from(LogicalPlan::Union(
-            df::Union::try_new_with_loose_types(inputs).or_sql()?,
-        )))
+        Ok(Step { inputs, ..Step::leaf(Work::Append, columns) })
     }
 }

@@ -18,7 +18,7 @@ use quorate_rows::eval::cast;
 use quorate_types::{FormatSettings, PgType, style};
 
 use super::codec::FUNCTIONS;
-use crate::lower::expr::{can_fail, is_detached, operator};
+use crate::constants::{can_fail, is_detached, operator};
 use crate::values::{common_type, is_ordinary, scalar};
 
 type Physical = Arc<dyn PhysicalExpr>;

@@ -4,6 +4,8 @@
 //! * A filter keeps every row whose key is in the hash table. It may keep others, so a node of an
 //!   older release can ignore it.
 
+use std::sync::{Arc, OnceLock};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, BooleanArray, Int64Array};
@@ -17,6 +19,9 @@ use serde::{Deserialize, Serialize};
 const BYTES_MAX: usize = 128 << 10;
 /// Fewer bits suffice if they are so many for each key.
 const BITS_PER_KEY: u64 = 16;
+
+/// A filter that is set when the hash table is complete.
+pub type SharedFilter = Arc<OnceLock<KeyFilter>>;
 
 /// The least and the greatest key, and a bit for the low bits of each.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -101,8 +106,6 @@ impl KeyFilter {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use proptest::collection::vec;
     use proptest::prelude::*;
 

@@ -34,7 +34,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
-pub(crate) use key_filter::KeyFilter;
+pub(crate) use key_filter::{KeyFilter, SharedFilter};
 use narrowing::Narrowing;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};

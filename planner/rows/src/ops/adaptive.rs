@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use quorate_types::error::{SqlResult, SqlState};
 
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted};
+use crate::Frame;
 use crate::plan::{Plan, Planned};
-use crate::{Frame, Placement};
 
 /// Rows from which on a subtree is large.
 const LARGE: u64 = 8_000;
@@ -56,7 +56,7 @@ impl Operator for Adaptive {
     fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
         let Plan { is_known, cost, .. } = &*self.plan;
         let is_costly = *is_known && cost.once + cost.startup >= COSTLY && self.start.is_none();
-        if !self.is_settled && (is_costly || self.planned.placement == Placement::Batches) {
+        if !self.is_settled && (is_costly || self.planned.placement.forces_engine()) {
             self.switch(frame)?;
         }
         if let Some(batches) = &mut self.batches {

@@ -11,6 +11,7 @@ mod adaptive;
 mod aggregate;
 mod ahead;
 mod basic;
+pub mod distance;
 mod distinct;
 mod fold;
 mod join;

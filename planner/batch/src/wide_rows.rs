@@ -8,15 +8,12 @@
 //! A sort that has spilled holds a batch of each file while it merges them, so its batches must be
 //! a small part of the query's memory.
 
-use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, OffsetSizeTrait, RecordBatch};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result as DfResult};
-use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::MemoryLimit;
 
 /// Bytes that the copies of the widest row may have in one batch.
 const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -24,25 +21,15 @@ const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The batches of a sort that must fit into the query's memory.
 const SORT_BATCHES: usize = 16;
 
-/// The batch size that the operators of one plan instance need. It is part of the task context.
-#[derive(Debug, Default)]
+/// [`BatchRows::wanted`] after the execution has returned rows.
+const SETTLED: usize = usize::MAX;
+
+/// The batch size of one execution, and the smaller one that its operators need.
+#[derive(Debug)]
 pub struct BatchRows {
-    /// Whether the execution has returned rows, and so cannot begin again.
-    is_final: AtomicBool,
-    /// The smaller size that a join has asked for; 0 if none has.
+    current: usize,
+    /// 0 until an operator has asked for a size.
     wanted: AtomicUsize,
-}
-
-impl BatchRows {
-    /// Records that the execution cannot begin again.
-    pub fn forbid_restart(&self) {
-        self.is_final.store(true, Relaxed);
-    }
-
-    /// The batch size with which a failed execution must begin again, if that is why it failed.
-    pub fn take_wanted(&self) -> Option<usize> {
-        Some(self.wanted.swap(0, Relaxed)).filter(|rows| *rows > 0)
-    }
 }
 
 /// An operator whose memory depends on the width of its rows.
@@ -54,50 +41,53 @@ pub enum Consumer {
     Sort,
 }
 
-/// Measures the batches that go into an operator.
-pub struct Measure {
-    consumer: Consumer,
-    bytes_max: usize,
-    shared: Option<Arc<BatchRows>>,
-    /// The batch size of this execution.
-    rows: usize,
-}
-
-impl Measure {
-    /// For an execution with this context.
-    pub fn new(context: &TaskContext, consumer: Consumer) -> Self {
-        let config = context.session_config();
-        let bytes_max = match (consumer, context.memory_pool().memory_limit()) {
-            (Consumer::Sort, MemoryLimit::Finite(bytes)) => {
-                BATCH_BYTES_MAX.min(bytes / SORT_BATCHES)
-            }
-            _ => BATCH_BYTES_MAX,
-        };
-        Self { consumer, bytes_max, shared: config.get_extension(), rows: config.batch_size() }
+impl BatchRows {
+    pub fn new(current: usize) -> Self {
+        Self { current, wanted: AtomicUsize::new(0) }
     }
 
+    pub fn current(&self) -> usize {
+        self.current
+    }
+
+    /// The batch size with which the execution must begin again. After `None` it never has to.
+    pub fn settle(&self) -> Option<usize> {
+        let asked = self.wanted.compare_exchange(0, SETTLED, Relaxed, Relaxed).err();
+        asked.filter(|rows| *rows != SETTLED)
+    }
+
+    /// Measures a batch that goes into an operator with so many bytes of memory.
+    ///
     /// # Errors
     /// The execution must begin again with smaller batches.
-    pub fn check(&self, batch: &RecordBatch) -> DfResult<()> {
-        let restarts = |shared: &&Arc<BatchRows>| self.rows > 1 && !shared.is_final.load(Relaxed);
-        let Some(shared) = self.shared.as_ref().filter(restarts) else { return Ok(()) };
+    pub fn check(&self, batch: &RecordBatch, consumer: Consumer, memory: usize) -> DfResult<()> {
+        if self.current == 1 || self.wanted.load(Relaxed) == SETTLED {
+            return Ok(());
+        }
+        let bytes_max = match consumer {
+            Consumer::Sort => BATCH_BYTES_MAX.min(memory / SORT_BATCHES),
+            Consumer::Join => BATCH_BYTES_MAX,
+        };
         let width_of = |column: &ArrayRef| {
             let lengths = (0..column.len()).map(lengths(column)?);
-            match self.consumer {
+            match consumer {
                 Consumer::Join => lengths.max(),
                 // A short batch says little about those that the sort will make.
                 Consumer::Sort => {
-                    Some(lengths.sum::<usize>() / column.len().max(self.rows.min(64)))
+                    Some(lengths.sum::<usize>() / column.len().max(self.current.min(64)))
                 }
             }
         };
         let width: usize = batch.columns().iter().filter_map(width_of).sum();
-        if width.saturating_mul(self.rows) <= self.bytes_max {
+        if width.saturating_mul(self.current) <= bytes_max {
             return Ok(());
         }
         // A quarter of what fits, so that slightly wider rows cause no further restart.
-        shared.wanted.store((self.bytes_max / width / 4).max(1), Relaxed);
-        Err(DataFusionError::ResourcesExhausted(String::from("the rows are too wide")))
+        let rows = (bytes_max / width / 4).max(1);
+        match self.wanted.compare_exchange(0, rows, Relaxed, Relaxed) {
+            Err(SETTLED) => Ok(()),
+            _ => Err(DataFusionError::ResourcesExhausted(String::from("the rows are too wide"))),
+        }
     }
 }
 

@@ -1,8 +1,7 @@
-//! Expressions for DataFusion. DataFusion compares ordinary types itself; anything else becomes a
-//! [formula].
+//! Prepares expressions for one execution: parameters and outer columns become constants.
 
-use datafusion::logical_expr::{self as df, Operator, binary_expr, lit};
-use quorate_bind::tree::{Col, Cols, ColumnInfo, CompareOp, Expr, Kind};
+use datafusion::logical_expr::Operator;
+use quorate_bind::tree::{Cols, CompareOp, Expr, Kind};
 use quorate_functions::arrays::elements;
 use quorate_rows::{Formula, Frame, Slot};
 use quorate_types::PgType;
@@ -13,21 +12,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::order::nearest;
 use quorate_types::value::exact;
 
-use crate::formula::{self, Yield};
-use crate::values::{common_type, is_ordinary, scalar};
-
-/// Bytes from which on a constant is not a literal, which DataFusion would copy for a whole batch
-/// without asking for the memory.
-const LITERAL_BYTES_MAX: usize = 1024;
-
-/// The column of a plan that has this number.
-pub fn column(col: Col) -> df::Expr {
-    df::Expr::Column(datafusion::common::Column::new_unqualified(name_of(col)))
-}
-
-pub fn name_of(col: Col) -> String {
-    format!("c{}", col.0)
-}
+use crate::values::is_ordinary;
 
 pub fn operator(op: CompareOp) -> Operator {
     [Operator::Eq, Operator::NotEq, Operator::Lt, Operator::LtEq, Operator::Gt, Operator::GtEq]
@@ -47,7 +32,7 @@ pub fn can_fail(expr: &Expr) -> bool {
     })
 }
 
-/// An expression over the columns `own`, with constants for all else that it reads.
+/// An expression over the `defined` columns, with constants for all else that it reads.
 pub fn with_constants(expr: &Expr, defined: &Cols, frame: &Frame) -> SqlResult<Expr> {
     let (mut expr, session) = (expr.clone(), &frame.run()?.session);
     expr.replace(&mut |part| {
@@ -115,84 +100,5 @@ fn retype(number: &mut Expr, ty: PgType) {
         number.as_const().filter(|_| is_exact(ty) && is_exact(number.ty)).and_then(converted)
     {
         *number = Expr::constant(value, ty);
-    }
-}
-
-/// Lowers expressions that have their constants.
-pub struct Lowering<'a>(pub &'a [ColumnInfo]);
-
-impl Lowering<'_> {
-    /// An expression whose arrays are those of a type with the same representation of values.
-    #[recursive::recursive]
-    pub fn value(&self, expr: &Expr, ty: PgType) -> SqlResult<df::Expr> {
-        let (lowered, lowered_type) = match &expr.kind {
-            Kind::Const(value) if value.length() < LITERAL_BYTES_MAX => {
-                (lit(scalar(value, ty)?), ty)
-            }
-            Kind::Column(col) => (column(*col), self.0[col.index()].ty),
-            _ if let Some(test) = self.test(expr)? => (test, PgType::Bool),
-            _ => (self.by_rows(expr, Yield::Value(ty))?, ty),
-        };
-        match lowered_type.arrow() == ty.arrow() {
-            true => Ok(lowered),
-            false if lowered_type.is_integer() && ty.is_integer() => {
-                Ok(df::cast(lowered, ty.arrow()))
-            }
-            false => {
-                formula::call(&Expr::column(Col(0), lowered_type), Yield::Value(ty), vec![lowered])
-            }
-        }
-    }
-
-    /// A condition that DataFusion evaluates as PostgreSQL does.
-    fn test(&self, expr: &Expr) -> SqlResult<Option<df::Expr>> {
-        let truth = |arg| self.value(arg, PgType::Bool);
-        Ok(match (&expr.kind, expr.args.as_slice()) {
-            (Kind::Compare(op), [a, b]) if let Some(ty) = common_type(a.ty, b.ty) => {
-                Some(binary_expr(self.value(a, ty)?, operator(*op), self.value(b, ty)?))
-            }
-            (Kind::IsNull, [value]) if is_ordinary(value.ty) => {
-                Some(self.value(value, value.ty)?.is_null())
-            }
-            (Kind::Not, [value]) => Some(!truth(value)?),
-            (Kind::And | Kind::Or, [_, rest @ ..])
-                if rest.len() < 16 && !rest.iter().any(can_fail) =>
-            {
-                let connect = if expr.kind == Kind::And { df::and } else { df::or };
-                expr.args
-                    .iter()
-                    .map(truth)
-                    .collect::<SqlResult<Vec<_>>>()?
-                    .into_iter()
-                    .reduce(connect)
-            }
-            _ => None,
-        })
-    }
-
-    fn by_rows(&self, expr: &Expr, yields: Yield) -> SqlResult<df::Expr> {
-        let (inputs, mut expr) = (Vec::from_iter(expr.columns()), expr.clone());
-        expr.replace(&mut |part| {
-            let place = inputs.binary_search(&part.as_column()?).ok()?;
-            Some(Expr::column(Col(u32::try_from(place).ok()?), part.ty))
-        });
-        formula::call(&expr, yields, inputs.into_iter().map(column).collect())
-    }
-
-    /// A value that Arrow sorts and groups as PostgreSQL does the expression.
-    pub fn key(&self, expr: &Expr) -> SqlResult<df::Expr> {
-        if is_ordinary(expr.ty) {
-            self.value(expr, expr.ty)
-        } else {
-            self.by_rows(expr, Yield::Key)
-        }
-    }
-
-    /// The same for the two sides of an equality.
-    pub fn keys(&self, a: &Expr, b: &Expr) -> SqlResult<[df::Expr; 2]> {
-        Ok(match common_type(a.ty, b.ty) {
-            Some(ty) => [self.value(a, ty)?, self.value(b, ty)?],
-            None => [self.by_rows(a, Yield::Key)?, self.by_rows(b, Yield::Key)?],
-        })
     }
 }
