@@ -79,6 +79,7 @@ impl Cluster {
         quorate_planner::memory::limit_memory(crate::config::sql_memory_bytes(None), None);
         let is_new = !folder.join("node1").exists();
         let network = LocalNetwork::new();
+        quorate_planner::rows::plan::expect_column_cache(CACHE_BYTES / 2);
         let cache = BlockCache::new(CACHE_BYTES);
         let (mut nodes, mut http, mut console) = (Vec::new(), None, None);
         if has_console {

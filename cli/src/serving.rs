@@ -224,12 +224,13 @@ impl Serving {
             let (stop, stopped) = oneshot::channel::<()>();
             let node = node.clone();
             let guests = Guests::NodesAnd(FIRST_NAME.to_owned());
+            let stages = gateway.stage_service(crate::release::VERSION);
             let task = process::spawn(async move {
                 let stopped = async {
                     // Also when the sender is gone.
                     let _ = stopped.await;
                 };
-                if let Err(e) = server::serve(listener, node, guests, stopped).await {
+                if let Err(e) = server::serve(listener, node, guests, stages, stopped).await {
                     tracing::error!(error = %e, "the RPC server ended");
                 }
             });

@@ -102,6 +102,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     node.locality = config.locality;
     node.replace_after = config.replace_after;
     quorate_planner::memory::limit_memory(config.sql_memory_bytes, config.query_memory_bytes);
+    quorate_planner::rows::plan::expect_column_cache(config.cache_bytes / 2);
     node.cache = Some(BlockCache::new(config.cache_bytes));
     node.gc_window = config.gc_window;
     node.range_bytes_max = config.range_bytes_max;

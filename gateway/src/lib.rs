@@ -52,7 +52,7 @@ pub use monitor::{audit, http};
 use notifications::Notifications;
 pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
-use quorate_kvclient::{KvClient, runtime};
+use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_maintenance::backup::{
     Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules,
 };
@@ -61,6 +61,7 @@ use quorate_maintenance::consistency::{self, Checker};
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::{Planner, PlannerConfig};
+use quorate_planner::stages;
 use quorate_proto::{Connector, Timestamp, tls};
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
@@ -259,6 +260,15 @@ impl Gateway {
     /// The key-value client.
     pub fn kv(&self) -> &Arc<KvClient> {
         &self.kv
+    }
+
+    /// The gRPC service that runs stages of large queries, for gateways of the same release.
+    pub fn stage_service(&self, release: &str) -> stages::Routes {
+        let kv = self.kv.clone();
+        stages::service(
+            release,
+            Box::new(move |copy| Ok(Arc::new(Txn::of_copy(kv.clone(), copy)?))),
+        )
     }
 
     /// The oldest read timestamp of a running transaction.

@@ -35,7 +35,7 @@ pub mod session;
 pub mod stored_rows;
 pub mod testing;
 
-pub use quorate_batch::program;
+pub use quorate_batch::{program, stages};
 pub use quorate_catalog::{self as catalog, kv, row};
 pub use quorate_ddl as ddl;
 pub use quorate_functions as functions;

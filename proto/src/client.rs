@@ -26,6 +26,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// connection by itself.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same on a connection where the answer to a ping waits behind rows.
+const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The unread bytes of one stream of rows.
+const BULK_STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// Added to a call's own timeout for the way there and back.
 const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
 /// For calls that name no timeout.
@@ -121,6 +125,24 @@ impl RemoteNode {
     /// [`CallError::Unreachable`].
     pub async fn connect(addr: &str) -> Result<Channel, CallError> {
         Self::connect_in(addr, OneTask::start()).await
+    }
+
+    /// A channel for long streams of rows, which connects when it is used, and again after a break.
+    /// A stream that nobody reads does not hold up the others.
+    ///
+    /// # Errors
+    /// [`CallError::Unreachable`] for a malformed address.
+    pub fn bulk_channel(addr: &str) -> Result<Channel, CallError> {
+        let to = addr.to_owned();
+        let endpoint = Endpoint::from_shared(format!("http://{addr}"))
+            .map_err(|e| CallError::Unreachable { node: to.clone(), why: e.to_string() })?;
+        Ok(endpoint
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(BULK_KEEP_ALIVE_TIMEOUT)
+            .initial_stream_window_size(BULK_STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(i32::MAX.unsigned_abs())
+            .connect_with_connector_lazy(tower::service_fn(move |_| link_to(to.clone()))))
     }
 
     async fn connect_in(addr: &str, task: OneTask) -> Result<Channel, CallError> {

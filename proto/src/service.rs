@@ -158,6 +158,11 @@ pub trait Connector: Send + Sync + 'static {
         None
     }
 
+    /// The address at which a node serves gRPC, if it is known and reached over the network.
+    fn address(&self, _node: crate::NodeId) -> Option<String> {
+        None
+    }
+
     /// Adopts addresses from a reply.
     fn learn(&self, nodes: &[pb::NodeInfo]);
 }

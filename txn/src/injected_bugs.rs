@@ -195,6 +195,10 @@ pub enum Bug {
     CatalogUnchecked,
     /// R7: the grant of a lock does not raise the uncertainty limit.
     GrantsUnheeded,
+    /// R8: a transaction does not record the spans that other nodes have read for it.
+    SharedReadsDropped,
+    /// R8: the copy of a snapshot has no uncertainty window.
+    CopyWithoutUncertainty,
     /// Q1: each gateway takes its own blocks of a sequence with `CACHE 1`.
     SequenceBlocksKept,
     /// A block that is run again is not compared with what its client was given.

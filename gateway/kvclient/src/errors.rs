@@ -30,6 +30,8 @@ pub enum Stuck {
     Changed(Change),
     /// The timestamp has been advanced too often.
     TooOften,
+    /// Several nodes read at the timestamp.
+    Shared,
 }
 
 /// Describes the reason for an error's detail.
@@ -53,6 +55,7 @@ fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
                 describe_change(kv, change)
             )
         }
+        Stuck::Shared => String::from("several nodes read at its timestamp"),
         Stuck::TooOften => String::from("its read timestamp was moved too often"),
     }
 }

@@ -117,6 +117,9 @@ impl Txn {
         if self.locks.is_borrowed() && !self.takes_snapshot() {
             return Err(self.locks.refusal());
         }
+        if self.snapshot.is_copy {
+            return Ok(Some(Stuck::Shared));
+        }
         if self.current.moves.fetch_add(1, Ordering::Relaxed) >= MOVES_MAX as u64 {
             return Ok(Some(Stuck::TooOften));
         }

@@ -42,6 +42,8 @@ pub struct Snapshot {
     pub observed: Observed,
     /// Set if the snapshot is historical.
     pub past: Option<Past>,
+    /// The snapshot is the copy of another node's, and never moves (rule R8).
+    pub is_copy: bool,
     /// The right to read the snapshot with a catalog; not needed for keys outside tables.
     right: Option<Arc<dyn ReadRight>>,
     /// That right was valid at the first read.
@@ -117,6 +119,7 @@ impl Snapshot {
             }),
             observed: Observed::default(),
             past: Some(Past { timestamp, begun: clock.last() }),
+            is_copy: false,
             right: None,
             stood: AtomicBool::new(false),
         }
@@ -194,6 +197,7 @@ impl Snapshot {
             }),
             observed: Observed::since(this_node, read_ts),
             past: None,
+            is_copy: false,
             right: None,
             stood: AtomicBool::new(false),
         }

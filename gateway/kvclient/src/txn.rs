@@ -9,6 +9,7 @@ mod assumed;
 mod behind;
 mod lending;
 mod reuse;
+mod sharing;
 mod together;
 mod unique_keys;
 

@@ -139,6 +139,12 @@ impl Scrape {
         let resident = process::resident_bytes() as f64;
         scrape.gauge("process_resident_bytes", "Memory of the process.", resident);
         scrape.gauge("sessions", "Clients that are connected.", gateway.cancels.len() as f64);
+        let help = "Large queries of any gateway for which this node runs stages.";
+        scrape.gauge(
+            "distributed_queries",
+            help,
+            quorate_planner::stages::running_queries() as f64,
+        );
         scrape.add(Ok(gateway.metrics.statements.clone()));
         scrape.add(Ok(gateway.metrics.commits.clone()));
         scrape.add(Ok(gateway.metrics.errors.clone()));

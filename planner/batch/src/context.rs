@@ -26,7 +26,7 @@ pub static CONFIG: LazyLock<SessionConfig> = LazyLock::new(|| {
 });
 
 /// The surroundings of one execution.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Context {
     pub txn: Arc<dyn KvTxn>,
     pub counters: Arc<dyn Counters>,
@@ -36,6 +36,8 @@ pub struct Context {
     pub supervisor: Option<Arc<Supervisor>>,
     /// The partitions of a scan. Several need a supervisor.
     pub partitions: usize,
+    /// The place of this node among those that run the stage.
+    pub task: usize,
 }
 
 impl Context {

@@ -7,7 +7,9 @@ use quorate_rows::actual::Meter;
 use quorate_rows::statistics::usage::ScanUsage;
 
 /// What a counter counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub enum Figure {
     /// The rows that a step has returned.
     Returned,
@@ -15,6 +17,10 @@ pub enum Figure {
     Examined,
     /// The examined rows that a column cache had.
     Cached,
+    /// The rows that a stage has sent. The counter is the stage's number.
+    RowsSent,
+    /// The bytes of those that have gone over the network.
+    BytesSent,
 }
 
 /// The numbered counters of an execution.
@@ -39,6 +45,7 @@ impl Counters for Vec<Counter> {
             Figure::Returned => meter.returned(count),
             Figure::Examined => meter.examined(count),
             Figure::Cached => meter.cached(count),
+            Figure::RowsSent | Figure::BytesSent => {}
         });
     }
 }

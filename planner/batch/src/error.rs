@@ -41,7 +41,7 @@ pub fn to_datafusion(error: SqlError) -> DataFusionError {
 }
 
 /// The error that a client receives for an error of DataFusion.
-fn from_datafusion(error: DataFusionError) -> SqlError {
+pub fn from_datafusion(error: DataFusionError) -> SqlError {
     if let Some(carried) = SqlError::carried_by(&error) {
         return carried.clone();
     }

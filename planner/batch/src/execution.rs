@@ -23,6 +23,7 @@ use crate::feed::Feed;
 use crate::lower::Lowered;
 use crate::memory::QueryPool;
 use crate::physical::{Builder, streams};
+use crate::stages::{Distribution, can_distribute, is_final};
 use crate::steps::Step;
 use crate::threads::{self, Supervisor};
 use crate::values;
@@ -30,6 +31,8 @@ use crate::wide_rows::BatchRows;
 
 /// The rows to read from which on a query is worth other threads.
 const PARALLEL_ROWS_MIN: f64 = 50_000.0;
+/// The rows to read from which on a query is worth sending to other nodes.
+const DISTRIBUTED_ROWS_MIN: f64 = 200_000.0;
 /// The memory that each partition must be able to get.
 const PARTITION_BYTES_MIN: usize = 32 << 20;
 
@@ -40,6 +43,8 @@ enum Place {
     Task,
     /// On the threads of large queries, in so many partitions.
     Threads(&'static Runtime, usize),
+    /// On the threads of the nodes that lead the query's ranges, in so many partitions on each.
+    Nodes(&'static Runtime, usize),
 }
 
 impl Place {
@@ -48,13 +53,22 @@ impl Place {
         let is_large = placement == Placement::BySize
             && lowered.rows_to_read >= PARALLEL_ROWS_MIN
             && threads::are_available();
-        if !is_forced && !is_large || run.session.parallelism() == Parallelism::Off {
-            return Self::Task;
-        }
-        let Some(runtime) = threads::runtime() else { return Self::Task };
+        let runtime = (is_forced || is_large).then(threads::runtime).flatten();
+        let Some(runtime) = runtime else { return Self::Task };
         let cores = runtime.metrics().num_workers().max(if is_forced { 2 } else { 1 });
         let affordable = Ledger::shared().account().limit() / PARTITION_BYTES_MIN;
-        Self::Threads(runtime, if lowered.needs_order { 1 } else { cores.min(affordable).max(1) })
+        let partitions = cores.min(affordable).max(1);
+        // Without statistics, a query that has read some thousand rows may be nearly done.
+        let is_huge =
+            lowered.rows_to_read.is_finite() && lowered.rows_to_read >= DISTRIBUTED_ROWS_MIN;
+        match run.session.parallelism() {
+            Parallelism::Off => Self::Task,
+            _ if lowered.needs_order => Self::Threads(runtime, 1),
+            Parallelism::Nodes if (is_forced || is_huge) && can_distribute(&lowered.root) => {
+                Self::Nodes(runtime, partitions)
+            }
+            Parallelism::Cores | Parallelism::Nodes => Self::Threads(runtime, partitions),
+        }
     }
 }
 
@@ -76,32 +90,46 @@ struct Query {
 
 impl Query {
     fn attempt(&self, place: Place, batch_rows: usize) -> SqlResult<Attempt> {
-        let (threads, partitions) = match place {
-            Place::Task => (None, 1),
-            Place::Threads(runtime, partitions) => {
-                let supervisor =
-                    Supervisor::new(style::current(), style::now().unwrap_or_default());
-                (Some((runtime, supervisor)), partitions)
-            }
+        let partitions = match place {
+            Place::Task => 1,
+            Place::Threads(_, partitions) | Place::Nodes(_, partitions) => partitions,
         };
         let memory = QueryPool::shared(partitions);
         let batch_rows = Arc::new(BatchRows::new(batch_rows));
-        let context = Arc::new(Context {
+        let context = Context {
             txn: Arc::clone(&self.txn),
             counters: Arc::<Vec<_>>::clone(&self.counters),
             memory: Arc::clone(&memory),
             batch_rows: Arc::clone(&batch_rows),
-            supervisor: threads.as_ref().map(|(_, supervisor)| Arc::clone(supervisor)),
+            supervisor: None,
             partitions,
-        });
-        let feeds = self.feeds.iter().map(Feed::outlet).collect::<SqlResult<Vec<_>>>()?;
-        let plan = Builder::new(&context, &feeds).result(&self.root)?;
-        let output = streams::lazily(&plan, 0, context.task_context()).map(|batch| batch.or_sql());
-        let batches = match threads {
-            Some((runtime, supervisor)) => threads::run(runtime, &supervisor, output),
-            None => output.boxed(),
+            task: 0,
+        };
+        let style = style::current();
+        let now = style::now().unwrap_or_default();
+        let batches = match place {
+            Place::Task => self.rows(context)?,
+            Place::Threads(runtime, _) => {
+                let supervisor = Supervisor::new(style, now);
+                let rows =
+                    self.rows(Context { supervisor: Some(Arc::clone(&supervisor)), ..context })?;
+                threads::run(runtime, &supervisor, rows)
+            }
+            Place::Nodes(runtime, _) => {
+                let root = self.root.clone();
+                let counters = Arc::clone(&self.counters);
+                Distribution { root, context, counters, runtime, style, now }.rows()
+            }
         };
         Ok(Attempt { place, memory, batch_rows, batches })
+    }
+
+    /// The rows of the steps on this node.
+    fn rows(&self, context: Context) -> SqlResult<BoxStream<'static, SqlResult<RecordBatch>>> {
+        let context = Arc::new(context);
+        let feeds = self.feeds.iter().map(Feed::outlet).collect::<SqlResult<Vec<_>>>()?;
+        let plan = Builder::new(&context, &feeds).output(&self.root, 1)?;
+        Ok(streams::lazily(&plan, 0, context.task_context()).map(|batch| batch.or_sql()).boxed())
     }
 }
 
@@ -111,6 +139,11 @@ impl Attempt {
         let lacks_memory = error.is_some_and(|error| error.sqlstate == SqlState::OUT_OF_MEMORY);
         match (self.batch_rows.settle(), self.place) {
             _ if self.memory.is_canceled() => None,
+            (rows, Place::Nodes(runtime, partitions))
+                if rows.is_some() || error.is_some_and(|error| !is_final(error)) =>
+            {
+                Some((Place::Threads(runtime, partitions), BATCH_ROWS))
+            }
             (Some(rows), place) => Some((place, rows)),
             (None, Place::Threads(runtime, 2..)) if lacks_memory => {
                 Some((Place::Threads(runtime, 1), self.batch_rows.current()))

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use parking_lot::Mutex;
 use quorate_bind::tree::Expr;
+use quorate_functions::cast::number;
 use quorate_rows::Formula;
 use quorate_types::column::ColumnBuilder;
 use quorate_types::error::SqlResult;
@@ -21,17 +22,20 @@ use quorate_types::keyenc::Datum;
 use quorate_types::order::append_key;
 use quorate_types::{PgType, watchdog};
 
+use crate::aggregates::addends;
 use crate::context::CONFIG;
 use crate::error::OrDf as _;
 use crate::{kernels, values};
 
 /// What a function returns for the value of its expression.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Yield {
     /// The value, in this type's representation.
     Value(PgType),
     /// Bytes that compare as the value does, or NULL.
     Key,
+    /// A `numeric` without limits as one of the [`addends`] of a sum.
+    Addend,
 }
 
 impl Yield {
@@ -71,9 +75,12 @@ pub fn call(
 impl Function {
     fn evaluate(&self, arrays: &[ArrayRef], rows: usize) -> SqlResult<ArrayRef> {
         watchdog::progress(rows);
-        if let Yield::Value(ty) = self.yields
-            && let Some(done) = kernels::evaluate(&self.expr, arrays, rows, ty)
-        {
+        let done = match self.yields {
+            Yield::Value(ty) => kernels::evaluate(&self.expr, arrays, rows, ty),
+            Yield::Addend => kernels::addends(&self.expr, arrays, rows),
+            Yield::Key => None,
+        };
+        if let Some(done) = done {
             return Ok(done);
         }
         let idle = self.idle.lock().pop();
@@ -93,7 +100,12 @@ impl Function {
                 continue;
             }
             key.clear();
-            append_key(value, self.expr.ty, &mut key)?;
+            if self.yields == Yield::Addend {
+                key.push(addends::GENERAL);
+                number(value, self.expr.ty)?.write_bytes(&mut key);
+            } else {
+                append_key(value, self.expr.ty, &mut key)?;
+            }
             builder.append(&Datum::Bytes(key[..].into()))?;
         }
         self.idle.lock().push(formula);

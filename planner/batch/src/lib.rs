@@ -4,6 +4,7 @@
 //!   `steps`, whose leaves are a `scan` of a table or a `feed` of rows from the row executor.
 //! * An `execution` has `physical` make DataFusion's operators for them. These run in the task of
 //!   the statement, or in several partitions on the `threads` of large queries.
+//! * [`stages`] runs the steps of a query on the nodes that have its data.
 //! * `formula` and `aggregates` run the row executor's functions on arrays; `kernels` is faster for
 //!   common expressions.
 //! * [`program`] is the part of a scan that runs beside the data; [`sample`] gathers statistics.
@@ -31,6 +32,7 @@ pub mod program;
 pub mod sample;
 mod scan;
 mod spill;
+pub mod stages;
 mod steps;
 pub mod testing;
 mod threads;

@@ -1,12 +1,11 @@
 //! A subtree of a plan as the batch engine runs it: with constants instead of parameters, and with
 //! plain columns as the keys and arguments of joins, sorts and aggregates.
 
-use std::sync::Arc;
-
 use datafusion::common::JoinType;
 use quorate_bind::tree::{Col, Expr};
 use quorate_types::PgType;
 use quorate_types::order::Direction;
+use serde::{Deserialize, Serialize};
 
 use crate::aggregates::Call;
 use crate::formula::Yield;
@@ -21,7 +20,7 @@ const ROWS_PER_GROUP_MIN: f64 = 16.0;
 pub type Columns = Vec<(Col, PgType)>;
 
 /// An operator with its inputs.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Step {
     pub work: Work,
     pub inputs: Vec<Step>,
@@ -32,9 +31,9 @@ pub struct Step {
 }
 
 /// An operator.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Work {
-    Scan(Arc<TableScan>),
+    Scan(Box<TableScan>),
     /// The rows of the feed with this number.
     Feed(usize),
     Filter(Expr),
@@ -49,10 +48,25 @@ pub enum Work {
     Join(Join),
     /// Adds the rows to the counter with this number.
     Count(usize),
+    /// One sorted partition of several.
+    Merge(Order),
+    /// The rows of another stage, which has so many tasks.
+    Exchange(Exchange, usize),
+}
+
+/// Which tasks get the rows of a stage.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Exchange {
+    /// One task gets all, in a partition for each sender.
+    Gather,
+    /// Each task gets all.
+    Broadcast,
+    /// Rows with equal keys go to one partition of one task.
+    Shuffle(Vec<Col>),
 }
 
 /// The order of a sort.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Order {
     pub keys: Vec<(Col, Direction)>,
     /// Only so many rows are read.
@@ -60,7 +74,7 @@ pub struct Order {
 }
 
 /// Groups and their aggregates.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Aggregation {
     pub groups: Vec<Col>,
     /// Each call with its arguments.
@@ -69,23 +83,39 @@ pub struct Aggregation {
 }
 
 /// Which rows an aggregation has, and what it returns for them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// The results, for rows in any partitions.
     Whole,
     /// The states, for the rows of each partition.
     Partial,
+    /// The results, for groups that each lie in one partition.
+    Partitioned,
 }
 
 /// A hash join.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Join {
+    #[serde(with = "join_type")]
     pub kind: JoinType,
     /// Each key of the hash table, with the column that must equal it.
     pub keys: Vec<[Col; 2]>,
     pub condition: Option<Expr>,
     /// The keys of the hash table that filter scans, each with the number of its filter.
     pub key_filters: Vec<(Col, usize)>,
+}
+
+mod join_type {
+    use datafusion::common::JoinType;
+    use serde::{Deserialize as _, Deserializer, Serializer, de};
+
+    pub fn serialize<S: Serializer>(kind: &JoinType, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(kind)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<JoinType, D::Error> {
+        String::deserialize(from)?.parse().map_err(de::Error::custom)
+    }
 }
 
 impl Step {
@@ -97,6 +127,23 @@ impl Step {
     /// A step above this one, with the same columns.
     pub fn then(self, work: Work) -> Self {
         Self { work, columns: self.columns.clone(), rows: self.rows, inputs: vec![self] }
+    }
+
+    /// The same step above other inputs.
+    pub fn with_inputs(&self, inputs: Vec<Self>) -> Self {
+        Self { work: self.work.clone(), inputs, columns: self.columns.clone(), rows: self.rows }
+    }
+
+    /// This step and all below it.
+    pub fn all(&self) -> impl Iterator<Item = &Self> {
+        let mut pending = vec![self];
+        std::iter::from_fn(move || pending.pop().inspect(|step| pending.extend(&step.inputs)))
+    }
+
+    /// The scans among those.
+    pub fn scans(&self) -> impl Iterator<Item = &TableScan> {
+        self.all()
+            .filter_map(|step| if let Work::Scan(scan) = &step.work { Some(&**scan) } else { None })
     }
 
     /// The rows with only these columns.

@@ -9,7 +9,7 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::RecordBatch;
@@ -19,7 +19,7 @@ use quorate_rows::guard::guarded;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::watchdog::{self, Interrupt};
 use quorate_types::{FormatSettings, style};
-use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+use tokio::runtime::{Builder, EnterGuard, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
@@ -29,6 +29,10 @@ const NICENESS: i32 = 10;
 /// The threads evaluate expressions and poll deep plans, like those of the main runtime.
 const STACK_BYTES: usize = 16 << 20;
 
+const THREAD_NAME: &str = "report";
+
+static PANICS: AtomicU64 = AtomicU64::new(0);
+
 static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
     let priority = rustix::process::getpriority_process(None)? + NICENESS;
     let lower_priority = move || {
@@ -37,8 +41,14 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
             let _ = rustix::process::setpriority_process(None, priority);
         }
     };
+    let report_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let is_here = std::thread::current().name() == Some(THREAD_NAME);
+        PANICS.fetch_add(u64::from(is_here), Ordering::SeqCst);
+        report_panic(panic);
+    }));
     Builder::new_multi_thread()
-        .thread_name("report")
+        .thread_name(THREAD_NAME)
         .thread_stack_size(STACK_BYTES)
         .on_thread_start(lower_priority)
         .enable_all()
@@ -48,6 +58,11 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 /// The threads, which start at the first call. `None` if the system refuses them.
 pub fn runtime() -> Option<&'static Runtime> {
     RUNTIME.as_ref().ok()
+}
+
+/// The number of panics on the threads. It grows before the task that panics drops anything.
+pub fn panics() -> u64 {
+    PANICS.load(Ordering::SeqCst)
 }
 
 /// Whether the caller may use other threads. The simulator has one, and must own all tasks.
@@ -119,6 +134,11 @@ impl Supervisor {
         watchdog::watched(Some(&stop), work).flatten()
     }
 
+    /// Until the guard is dropped, new tasks, timers and sockets belong to the main runtime.
+    pub fn enter_main(&self) -> Option<EnterGuard<'_>> {
+        self.main_runtime.as_ref().map(Handle::enter)
+    }
+
     /// Reads through the transaction, at a time when the statement waits for rows.
     pub async fn read<T>(&self, reading: impl Future<Output = T>) -> T {
         // A page of a local range never waits, and other queries need their turn.
@@ -126,7 +146,7 @@ impl Supervisor {
         let _shared = self.transaction.read().await;
         let mut reading = pin!(reading);
         poll_fn(|cx| {
-            let _entered = self.main_runtime.as_ref().map(Handle::enter);
+            let _main = self.enter_main();
             reading.as_mut().poll(cx)
         })
         .await

@@ -23,13 +23,30 @@ pub(crate) struct Counts {
     pub is_batched: bool,
 }
 
-/// The shared counts of one operator.
+/// What a stage of a query on several nodes has passed to the stage above it.
+#[derive(Debug, Clone, Copy)]
+pub struct StageCounts {
+    /// The kind of exchange.
+    pub output: &'static str,
+    /// The number of nodes that have run the stage.
+    pub tasks: usize,
+    /// The rows that the tasks above have received.
+    pub rows: u64,
+    /// The bytes that have gone over the network.
+    pub bytes: u64,
+}
+
+/// The shared counts of one operator, and the stages that its last run has had below it.
 #[derive(Debug, Default)]
-pub struct Actual(Mutex<Counts>);
+pub struct Actual(Mutex<Counts>, Mutex<Vec<StageCounts>>);
 
 impl Actual {
     pub(crate) fn counts(&self) -> Counts {
         *self.0.lock()
+    }
+
+    pub(crate) fn stages(&self) -> Vec<StageCounts> {
+        self.1.lock().clone()
     }
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut Counts)) {
@@ -71,6 +88,11 @@ impl Meter {
             (counts.rows, counts.total_us) = (counts.rows + rows, counts.total_us + now - before);
             counts.first_us += if has_rows { 0 } else { now - before };
         });
+    }
+
+    /// Records that the operator's input has come from these stages.
+    pub fn ran_stages(&self, stages: Vec<StageCounts>) {
+        *self.actual.1.lock() = stages;
     }
 
     /// Counts rows that a scan has read.

@@ -202,6 +202,8 @@ pub enum Parallelism {
     Off,
     /// On all cores of this node.
     Cores,
+    /// On all cores of the nodes that have its data.
+    Nodes,
 }
 
 /// An executor that works on batches of rows.

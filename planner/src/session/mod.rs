@@ -309,7 +309,10 @@ impl Session for SessionValues {
     fn parallelism(&self) -> Parallelism {
         match self.setting(settings::PARALLEL_WORKERS).as_deref() {
             Some("0") => Parallelism::Off,
-            _ => Parallelism::Cores,
+            _ if self.setting(settings::DISTRIBUTE_QUERIES).as_deref() == Some("off") => {
+                Parallelism::Cores
+            }
+            _ => Parallelism::Nodes,
         }
     }
 

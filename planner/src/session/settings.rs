@@ -18,6 +18,9 @@ pub const RESTRICTED_KINDS: &str = "restrict_nonsystem_relation_kind";
 /// The setting whose value 0 keeps large queries on one core.
 pub const PARALLEL_WORKERS: &str = "max_parallel_workers_per_gather";
 
+/// The setting that lets large queries run on other nodes.
+pub const DISTRIBUTE_QUERIES: &str = "quorate.distribute_queries";
+
 /// Whether a valid value of [`RESTRICTED_KINDS`] lists views.
 pub fn restricts_views(kinds: &str) -> bool {
     kinds.to_ascii_lowercase().contains("view")

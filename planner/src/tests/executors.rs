@@ -46,7 +46,7 @@ fn condition() -> impl Strategy<Value = String> {
 
 fn statement() -> impl Strategy<Value = String> {
     let join = prop::sample::select(&["JOIN", "LEFT JOIN", "FULL JOIN"][..]);
-    (0..7, number(), number(), condition(), join).prop_map(|(kind, value, key, condition, join)| {
+    (0..9, number(), number(), condition(), join).prop_map(|(kind, value, key, condition, join)| {
         match kind {
             0 => format!("SELECT {value}, s FROM t WHERE {condition} ORDER BY 1 DESC, k"),
             1 => format!(
@@ -65,6 +65,10 @@ fn statement() -> impl Strategy<Value = String> {
             5 => format!(
                 "SELECT count(b), avg({value}) FILTER (WHERE {condition}), max({key}) FROM t"
             ),
+            6 => format!("SELECT count(DISTINCT {value}), sum(DISTINCT {value}) FROM t"),
+            7 => format!(
+                "SELECT ({key})::float8, avg(DISTINCT {value}) FROM t GROUP BY 1 ORDER BY 1"
+            ),
             _ => format!(
                 "UPDATE t SET a = u.v FROM (SELECT k j, max({value}) v FROM t GROUP BY k) u \
             WHERE j = k AND {condition}"
@@ -73,15 +77,36 @@ fn statement() -> impl Strategy<Value = String> {
     })
 }
 
+#[test]
+fn partitions_share_the_pages_of_a_scan_and_give_one_answer() {
+    let [rows, parallel] = [Placement::Rows, Placement::Parallel].map(filled);
+    for sql in [
+        "INSERT INTO t SELECT i, nullif(i % 700, 3), i % 11, 'x' || i % 5000 \
+         FROM generate_series(25, 12000) i",
+        "SELECT b, count(*), sum(k::numeric / 3), min(s) FROM t GROUP BY 1 ORDER BY 1",
+        "ANALYZE t",
+        "SELECT s, avg(a), count(DISTINCT b) FROM t GROUP BY 1 ORDER BY 1",
+        "SELECT k, s FROM t ORDER BY s DESC, k LIMIT 30",
+        "SELECT t.k, u.k FROM t FULL JOIN t u ON u.a = t.k + 600 AND u.b > 8 ORDER BY 1, 2",
+        "SELECT count(*) FROM t JOIN generate_series(1, 9000) g ON g = a",
+        "SELECT b, string_agg(s, ',') FROM t GROUP BY 1 ORDER BY 1",
+        "SELECT sum(x) FROM (SELECT k x FROM t UNION ALL SELECT 1 UNION ALL SELECT a FROM t) u",
+        "SELECT sum(k / (k - 11000)) FROM t",
+    ] {
+        assert_eq!(answer(&rows, sql), answer(&parallel, sql), "{sql}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn both_executors_give_one_answer(statements in prop::collection::vec(statement(), 6)) {
-        let (rows, batches) = (filled(Placement::Rows), filled(Placement::Batches));
-        for sql in &statements {
-            prop_assert_eq!(answer(&rows, sql), answer(&batches, sql), "{}", sql);
+        let [rows, batches, parallel] = [Placement::Rows, Placement::Batches, Placement::Parallel].map(filled);
+        for sql in statements.iter().map(String::as_str).chain(["TABLE t"]) {
+            let expected = answer(&rows, sql);
+            prop_assert_eq!(&expected, &answer(&batches, sql), "{}", sql);
+            prop_assert_eq!(&expected, &answer(&parallel, sql), "in parallel: {}", sql);
         }
-        prop_assert_eq!(answer(&rows, "TABLE t"), answer(&batches, "TABLE t"));
     }
 }

@@ -23,6 +23,11 @@ fn the_files_of_postgres_agree_in_the_batch_engine() {
     files_agree(Placement::Batches);
 }
 
+#[test]
+fn the_files_of_postgres_agree_in_parallel() {
+    files_agree(Placement::Parallel);
+}
+
 fn files_agree(placement: Placement) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/slt");
     let mut files: Vec<_> = std::fs::read_dir(folder)

@@ -46,7 +46,7 @@ pub fn month_name(month: i64) -> &'static str {
 }
 
 /// An interval as PostgreSQL keeps it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Interval {
     /// Months; years are twelve of them.
     pub months: i32,

@@ -153,7 +153,7 @@ pub fn append_sort_key(
 }
 
 /// The direction of one sort key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Direction {
     /// `DESC`
     pub descending: bool,

@@ -12,7 +12,7 @@ use crate::fulltext::config::Config;
 use crate::zone::Zone;
 
 /// How a session reads and writes values as text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct FormatSettings {
     /// `TimeZone`
     pub zone: Zone,
@@ -53,7 +53,9 @@ impl FormatSettings {
 }
 
 /// How dates are written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub enum DateOutput {
     /// `2024-02-01`
     #[default]
@@ -67,7 +69,9 @@ pub enum DateOutput {
 }
 
 /// What the first of three numbers is, and those after it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub enum DateOrder {
     /// Month, day, year.
     #[default]
@@ -79,7 +83,9 @@ pub enum DateOrder {
 }
 
 /// The setting `DateStyle`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub struct DateStyle {
     /// How dates are written.
     pub output: DateOutput,
@@ -155,7 +161,9 @@ impl DateStyle {
 }
 
 /// The setting `IntervalStyle`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub enum IntervalStyle {
     /// `1 year 2 mons 3 days 04:05:06`
     #[default]

@@ -25,6 +25,23 @@ const OFFSET_END_SECS: i64 = 16 * 3600;
 #[derive(Clone, Copy)]
 pub struct Zone(&'static Known);
 
+/// A session's zone travels as its name.
+impl serde::Serialize for Zone {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match Self::of_setting(self.name()) == Some(*self) {
+            true => to.serialize_str(self.name()),
+            false => Err(serde::ser::Error::custom("a time zone that no setting names")),
+        }
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Zone {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Self::of_setting(&String::deserialize(from)?)
+            .ok_or_else(|| serde::de::Error::custom("an unknown time zone"))
+    }
+}
+
 struct Known {
     name: String,
     kind: Kind,

@@ -185,6 +185,10 @@ impl Connector for NodeConnector {
         nodes
     }
 
+    fn address(&self, node: NodeId) -> Option<String> {
+        self.rpc_addr(node).filter(|_| self.local.is_none())
+    }
+
     fn learn(&self, nodes: &[pb::NodeInfo]) {
         self.adopt(nodes);
     }

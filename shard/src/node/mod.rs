@@ -3,7 +3,7 @@
 //! ```text
 //! let node = Node::open(NodeConfig::new(storage, start, rpc_addr, clock, programs)).await?;
 //! node.set_gateway(hook);                         // optional: handles barriers
-//! node::server::serve(listener, node.clone(), guests, shutdown).await?; // not in one process
+//! node::server::serve(listener, node.clone(), guests, routes, shutdown).await?; // over a network
 //! node.connector();                               // for the gateway: this node first
 //! node.shutdown().await;
 //! ```
@@ -58,6 +58,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use clock::SystemClock;
+pub use config::{MemoryDisk, Network, OpenDisk, Start, Storage};
+pub use connector::{Fabric, LocalNetwork};
 use parking_lot::Mutex;
 use quorate_proto::{Connector, Locality, NodeId, RangeId, Timestamp, pb};
 use quorate_txn::clock::NodeClock;
@@ -73,10 +76,6 @@ use crate::incarnations::Incarnations;
 use crate::log::{LogError, LogStore};
 use crate::raft::{RaftHandle, Running};
 use crate::range::{RangeEvents, Ranges};
-
-pub use clock::SystemClock;
-pub use config::{MemoryDisk, Network, OpenDisk, Start, Storage};
-pub use connector::{Fabric, LocalNetwork};
 
 /// Why a node could not be opened. The text says what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -12,6 +12,7 @@ use quorate_proto::{CallServer, pb, tls};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Routes;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -64,7 +65,7 @@ type Served = Pin<Box<dyn Future<Output = Result<(), tonic::transport::Error>> +
 
 /// Serves a node on a listener until `stop` is ready; streams that are open then are cut after a
 /// short grace (they never end by themselves). If the process has certificates, only `guests` are
-/// served.
+/// served. `others` are further services on the same port.
 ///
 /// # Errors
 /// The listener failed.
@@ -72,6 +73,7 @@ pub async fn serve(
     listener: TcpListener,
     node: Arc<Node>,
     guests: Guests,
+    others: Routes,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), tonic::transport::Error> {
     let service = NodeServer::new(Server { node })
@@ -82,7 +84,7 @@ pub async fn serve(
         stop.await;
         drop(stopping);
     };
-    let server = tonic::transport::Server::builder().add_service(service);
+    let server = tonic::transport::Server::builder().add_routes(others.add_service(service));
     let server: Served = match tls::node_certs() {
         Some(certs) => match Incoming::new(listener, certs.clone(), guests) {
             Ok(incoming) => Box::pin(server.serve_with_incoming_shutdown(incoming, signal)),

@@ -685,6 +685,7 @@ async fn nodes_over_tcp_on_rocksdb_and_raft_engine() {
             listener,
             node.clone(),
             quorate_proto::tls::incoming::Guests::All,
+            Default::default(),
             std::future::pending(),
         );
         servers.push(tokio::spawn(server));

@@ -268,6 +268,18 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Transfers, Reports], &[]).stressed(&[Splits, Merges]),
         ),
         plant(
+            "shared-reads-dropped",
+            "R8",
+            &[Bug::SharedReadsDropped],
+            Scenario::new(&[Transfers, Reports], &[]),
+        ),
+        plant(
+            "copy-without-uncertainty",
+            "R8",
+            &[Bug::CopyWithoutUncertainty],
+            Scenario::new(&[Transfers, Reports], &[]),
+        ),
+        plant(
             "aborted-rows-kept",
             "I6",
             &[Bug::AbortedRowsKept],

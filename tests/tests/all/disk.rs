@@ -78,7 +78,8 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let _permit = permit::light().await;
     let Some(disk) = Disk::mount() else { return };
     let reserve = RESERVE_BYTES.to_string();
-    let args = ["--replicas", "1", "--disk-reserve", &reserve].map(str::to_owned).to_vec();
+    let args = ["--replicas", "1", "--disk-reserve", &reserve, "--query-memory-bytes", "33554432"];
+    let args = args.map(str::to_owned).to_vec();
     let base = Some(disk.path.clone());
     let mut cluster = Cluster::start(Options { nodes: 1, args, base, ..Options::default() }).await;
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
@@ -98,6 +99,9 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     assert_eq!(last, "53100");
     let row = client.query_one("SELECT t FROM full WHERE id = 1", &[]).await.expect("reads go on");
     assert_eq!(row.get::<_, String>(0), "before");
+    let sort = "SELECT count(v) FROM (SELECT repeat('x', 2000) || g v FROM generate_series(1, 40000) g \
+                ORDER BY g DESC OFFSET 1) s";
+    assert_eq!(sqlstate(&client.batch_execute(sort).await.expect_err("it cannot spill")), "53100");
     client.batch_execute("DELETE FROM full WHERE id = 1").await.expect("a delete makes room");
     assert!(disk.free() > 0, "the reserve is gone");
 

@@ -22,6 +22,7 @@ mod crash;
 mod damage;
 mod definitions;
 mod disk;
+mod distributed;
 mod drain;
 mod dumps;
 mod exclusions;

@@ -243,6 +243,13 @@ async fn an_open_cluster_is_closed_node_by_node() {
         let url = url.replace("quorate@", "quorate:from%20now%20on@");
         assert_eq!(sql(&url, count).as_deref(), Ok("2"));
     }
+    // One node at most leads the table. The others send it stages, over encrypted connections.
+    let distributes = |node: &usize| {
+        let url = plain(&cluster, *node).replace("quorate@", "quorate:from%20now%20on@");
+        let plan = sql(&url, &format!("SET force_parallel_mode = on; EXPLAIN ANALYZE {count}"));
+        plan.expect("it runs").contains("Stages: gather")
+    };
+    assert!((0..3).filter(distributes).count() >= 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

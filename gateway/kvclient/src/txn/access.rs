@@ -9,7 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_catalog::kv::{
-    Addition, KvStats, KvTxn, LockStrength, Mark, RowLock, ScanPage, ScanRequest, Span, WriteOp,
+    Addition, KvStats, KvTxn, LockStrength, Mark, RowLock, ScanPage, ScanRequest, SharedSnapshot,
+    Span, WriteOp,
 };
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_error::Kind;
@@ -323,6 +324,22 @@ impl KvTxn for Txn {
         most: usize,
     ) -> SqlResult<(Vec<Span>, Option<Span>)> {
         self.kv.shares_of(span, reverse, most).await
+    }
+
+    async fn share(&self, spans: &[Span]) -> SqlResult<Option<SharedSnapshot>> {
+        self.share_spans(spans).await
+    }
+
+    fn accept_shared(&self, spans: &[Span], read_ts: Timestamp) -> SqlResult<bool> {
+        self.accept_spans(spans, read_ts)
+    }
+
+    async fn pass_uncertainty(&self) -> SqlResult<bool> {
+        Ok(self.snapshot.past.is_none() && self.move_to_now().await?)
+    }
+
+    fn count_shared_rows(&self, rows: u64) {
+        self.counters.rows_read.fetch_add(rows, Ordering::Relaxed);
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {

@@ -1,10 +1,11 @@
 //! The registry's aggregates for DataFusion, which needs states that it can spill and merge.
 
+pub mod addends;
 mod states;
 
 use std::fmt::Debug;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::{Array as _, ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
@@ -19,15 +20,18 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Direction;
 use quorate_types::{PgType, watchdog};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use self::states::{Collected, Count, First};
 use crate::error::OrDf as _;
 
 /// What the arguments of an aggregate are.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Input {
     /// The one value that a mergeable aggregate takes.
     Values,
+    /// The same for a sum or an average, as [`addends`].
+    Addends,
     /// The states that such an aggregate has had elsewhere.
     States,
     /// For any aggregate: whether the row counts, the arguments, and the keys of their order.
@@ -35,13 +39,27 @@ pub enum Input {
 }
 
 /// An aggregate with its types.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Call {
-    name: &'static str,
+    #[serde(deserialize_with = "known_name")]
+    name: Name,
     types: Vec<PgType>,
     ret: PgType,
     input: Input,
-    signature: Signature,
+}
+
+/// The name of an aggregate. Under this alias, serde does not try to borrow it.
+type Name = &'static str;
+
+const FIRST: Name = "first";
+
+static SIGNATURE: LazyLock<Signature> =
+    LazyLock::new(|| Signature::variadic_any(Volatility::Immutable));
+
+fn known_name<'de, D: Deserializer<'de>>(from: D) -> Result<Name, D::Error> {
+    let name = String::deserialize(from)?;
+    let known = quorate_functions::aggregates::named(&name).or((name == FIRST).then_some(FIRST));
+    known.ok_or_else(|| serde::de::Error::custom(format!("the unknown aggregate {name}")))
 }
 
 impl Eq for Call {}
@@ -65,7 +83,12 @@ trait State: Debug + Sized + Send + Sync + 'static {
     }
 
     /// Adds each row to the state of its group, and returns whether that was possible.
-    fn add_each(_states: &mut [Self], _args: &ArrayRef, _groups: &[usize]) -> SqlResult<bool> {
+    fn add_each(
+        _states: &mut [Self],
+        _call: &Call,
+        _args: &ArrayRef,
+        _groups: &[usize],
+    ) -> SqlResult<bool> {
         Ok(false)
     }
 
@@ -90,7 +113,7 @@ macro_rules! with_groups {
             (_, Input::Rows { .. }) => Box::new(Groups::<Collected>::new($call)),
             ("count", _) => Box::new(Groups::<Count>::new($call)),
             ("sum" | "avg", _) => Box::new(Groups::<Sum>::new($call)),
-            ("first", _) => Box::new(Groups::<First>::new($call)),
+            (FIRST, _) => Box::new(Groups::<First>::new($call)),
             _ => Box::new(Groups::<Extreme>::new($call)),
         }
     };
@@ -99,7 +122,7 @@ macro_rules! with_groups {
 impl Call {
     /// `first` is the value of a group's first row, even if that is NULL.
     pub fn new(name: &'static str, types: Vec<PgType>, ret: PgType, input: Input) -> Self {
-        Self { name, types, ret, input, signature: Signature::variadic_any(Volatility::Immutable) }
+        Self { name, types, ret, input }
     }
 
     pub fn udaf(self) -> AggregateUDF {
@@ -108,7 +131,7 @@ impl Call {
 
     /// The call that merges the states of this one, if they are small.
     pub fn merging(&self) -> Option<Self> {
-        let is_mergeable = matches!(self.input, Input::Values | Input::States);
+        let is_mergeable = !matches!(self.input, Input::Rows { .. });
         is_mergeable.then(|| Self { input: Input::States, ..self.clone() })
     }
 
@@ -137,7 +160,7 @@ impl AggregateUDFImpl for Call {
     }
 
     fn signature(&self) -> &Signature {
-        &self.signature
+        &SIGNATURE
     }
 
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
@@ -248,8 +271,8 @@ impl<S: State> GroupsAccumulator for Groups<S> {
     ) -> DfResult<()> {
         debug_assert!(filter.is_none(), "a FILTER is part of the arguments");
         self.states.resize_with(total.max(self.states.len()), || S::new(&self.call));
-        if self.call.input == Input::Values
-            && S::add_each(&mut self.states, &values[0], groups).or_df()?
+        if self.call.input != Input::States
+            && S::add_each(&mut self.states, &self.call, &values[0], groups).or_df()?
         {
             watchdog::progress(groups.len());
             return Ok(());
@@ -292,7 +315,7 @@ impl<S: State> GroupsAccumulator for Groups<S> {
 impl<S: State> Accumulator for Groups<S> {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.states.resize_with(1, || S::new(&self.call));
-        if self.call.input == Input::Values
+        if self.call.input != Input::States
             && self.states[0].add_all(&values[0], &self.call).or_df()?
         {
             return Ok(());

@@ -16,7 +16,7 @@ use quorate_types::numeric::Numeric;
 use quorate_types::order::{Direction, append_key, append_sort_key};
 use quorate_types::value::{value_bytes, value_from};
 
-use super::{Call, Input, State};
+use super::{Call, Input, State, addends};
 use crate::values::cell;
 
 /// Adds the value at a row unless it is NULL.
@@ -72,7 +72,12 @@ impl State for Count {
         Ok(true)
     }
 
-    fn add_each(states: &mut [Self], values: &ArrayRef, groups: &[usize]) -> SqlResult<bool> {
+    fn add_each(
+        states: &mut [Self],
+        _: &Call,
+        values: &ArrayRef,
+        groups: &[usize],
+    ) -> SqlResult<bool> {
         match values.logical_nulls() {
             None => groups.iter().for_each(|group| states[*group].0 += 1),
             Some(nulls) => nulls.valid_indices().for_each(|row| states[groups[row]].0 += 1),
@@ -98,11 +103,17 @@ impl State for Sum {
         Self::new(call.types[0], call.ret, call.name == "avg")
     }
 
-    fn add(&mut self, _: &Call, args: &[ArrayRef], row: usize, _: u64) -> SqlResult<()> {
-        add_value(self, &args[0], row)
+    fn add(&mut self, call: &Call, args: &[ArrayRef], row: usize, _: u64) -> SqlResult<()> {
+        match call.input {
+            Input::Addends => addends::add(self, &args[0], row),
+            _ => add_value(self, &args[0], row),
+        }
     }
 
-    fn add_all(&mut self, values: &ArrayRef, _: &Call) -> SqlResult<bool> {
+    fn add_all(&mut self, values: &ArrayRef, call: &Call) -> SqlResult<bool> {
+        if call.input == Input::Addends {
+            return addends::add_each(std::slice::from_mut(self), values, |_| 0);
+        }
         let mut total = 0;
         let count = (values.len() - values.null_count()) as i64;
         if count == 0 || !for_each_mantissa(values, |_, value| total += value) {
@@ -111,7 +122,15 @@ impl State for Sum {
         self.add_total(total, count).map(|()| true)
     }
 
-    fn add_each(states: &mut [Self], values: &ArrayRef, groups: &[usize]) -> SqlResult<bool> {
+    fn add_each(
+        states: &mut [Self],
+        call: &Call,
+        values: &ArrayRef,
+        groups: &[usize],
+    ) -> SqlResult<bool> {
+        if call.input == Input::Addends {
+            return addends::add_each(states, values, |row| groups[row]);
+        }
         if states.len() > groups.len() {
             let mut added = Ok(());
             let is_possible = for_each_mantissa(values, |row, value| {

@@ -35,8 +35,16 @@ thread_local! {
 /// The values of an expression over the columns `0..inputs.len()`, in the representation of a type.
 /// An input of one row stands for a constant.
 pub fn evaluate(expr: &Expr, inputs: &[ArrayRef], rows: usize, ty: PgType) -> Option<ArrayRef> {
-    let batch = Batch { inputs, rows, depth: 0 };
-    let array = (rows > 0).then(|| batch.array(expr, ty)).flatten();
+    counted(rows, || Batch { inputs, rows, depth: 0 }.array(expr, ty))
+}
+
+/// As [`evaluate`], for the [addends](crate::aggregates::addends) of a sum.
+pub fn addends(expr: &Expr, inputs: &[ArrayRef], rows: usize) -> Option<ArrayRef> {
+    counted(rows, || Batch { inputs, rows, depth: 0 }.numbers(expr)?.into_addends())
+}
+
+fn counted(rows: usize, compute: impl FnOnce() -> Option<ArrayRef>) -> Option<ArrayRef> {
+    let array = (rows > 0).then(compute).flatten();
     MISSES.set(MISSES.get() + u64::from(array.is_none() && rows > 0));
     array
 }

@@ -221,6 +221,11 @@ impl Numbers {
         })
     }
 
+    /// The values as [addends](crate::aggregates::addends).
+    pub fn into_addends(self) -> Option<ArrayRef> {
+        crate::aggregates::addends::array(&self.values, self.scale.try_into().ok()?, self.nulls)
+    }
+
     fn into_unlimited(self) -> Option<ArrayRef> {
         let (scale, mut bytes) = (i8::try_from(self.scale).ok()?, Vec::new());
         let mut builder = LargeBinaryBuilder::with_capacity(self.values.len(), 0);

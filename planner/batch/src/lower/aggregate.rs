@@ -4,8 +4,6 @@
 //! how rows fall into pages: counts, exact sums and averages, and extremes, of plain columns. With
 //! `GROUP BY` that is done only where statistics expect few groups.
 
-use std::sync::Arc;
-
 use quorate_bind::tree::{AggregateCall, Col, Expr, Kind};
 use quorate_rows::plan::{Node, Plan};
 use quorate_types::PgType;
@@ -26,12 +24,24 @@ fn is_mergeable(call: &AggregateCall) -> bool {
 }
 
 /// Other aggregates keep their rows. That pays if they need to in any case, and groups can spill.
-pub(super) fn runs(call: &AggregateCall, has_groups: bool) -> bool {
-    if call.fold.is_some() {
-        return false;
-    }
-    is_mergeable(call)
-        || has_groups && (call.is_distinct || !call.order.is_empty() || call.name.ends_with("_agg"))
+pub(super) fn runs(calls: &[(Col, AggregateCall)], has_groups: bool) -> bool {
+    let keeps_rows = |call: &AggregateCall| {
+        call.is_distinct || !call.order.is_empty() || call.name.ends_with("_agg")
+    };
+    let runs = |call: &AggregateCall| {
+        call.fold.is_none() && (is_mergeable(call) || has_groups && keeps_rows(call))
+    };
+    calls.iter().all(|(_, call)| runs(call)) || distinct_argument(calls).is_some()
+}
+
+/// The argument of aggregates that all take its distinct values, and are mergeable then.
+fn distinct_argument(calls: &[(Col, AggregateCall)]) -> Option<&Expr> {
+    let args @ [arg] = &calls.first()?.1.args[..] else { return None };
+    let takes_it = |(_, call): &(Col, AggregateCall)| {
+        let is_plain = call.fold.is_none() && call.filter.is_none() && call.order.is_empty();
+        is_plain && call.is_distinct && call.args == args && Call::is_mergeable(call.name, call.ty)
+    };
+    (is_ordinary(arg.ty) && calls.iter().all(takes_it)).then_some(arg)
 }
 
 /// Whether the nodes of every release aggregate the values of a type.
@@ -64,12 +74,11 @@ fn guarded(arg: &Expr, filter: Option<&Expr>) -> Expr {
     )
 }
 
-/// The step for some groups and calls. Each call has its result and its arguments.
-fn aggregated(
-    input: Step,
-    mut groups: Vec<Col>,
-    calls: Vec<((Col, PgType), Call, Vec<Col>)>,
-) -> Step {
+/// A call with its result and its arguments.
+type LoweredCall = ((Col, PgType), Call, Vec<Col>);
+
+/// The step for some groups and calls.
+fn aggregated(input: Step, mut groups: Vec<Col>, calls: Vec<LoweredCall>) -> Step {
     groups.sort_unstable();
     groups.dedup();
     let args = calls.iter().flat_map(|(.., args)| args);
@@ -92,7 +101,10 @@ impl Lowerer<'_, '_> {
         let always = Expr::boolean(true);
         let guarded = |arg| guarded(arg, call.filter.as_ref());
         let (input, args) = if is_mergeable(call) {
-            (Input::Values, vec![guarded(call.args.first().unwrap_or(&always))])
+            let arg = guarded(call.args.first().unwrap_or(&always));
+            let is_computed = arg.ty == PgType::Numeric(None) && arg.as_column().is_none();
+            let adds = is_computed && matches!(call.name, "sum" | "avg");
+            (if adds { Input::Addends } else { Input::Values }, vec![arg])
         } else {
             self.needs_order |= call.order.is_empty() && !call.is_distinct;
             let keeps = call.filter.clone().unwrap_or(always);
@@ -101,15 +113,15 @@ impl Lowerer<'_, '_> {
             let input = Input::Rows { is_distinct: call.is_distinct, order };
             (input, [keeps].into_iter().chain(args).collect())
         };
-        let args = args.iter().map(|arg| self.column_for(rows, arg, Yield::Value(arg.ty)));
-        Ok((
-            Call::new(call.name, plain_types(call), call.ty, input),
-            args.collect::<SqlResult<_>>()?,
-        ))
+        let yields =
+            |arg: &Expr| if input == Input::Addends { Yield::Addend } else { Yield::Value(arg.ty) };
+        let args = args.iter().map(|arg| self.column_for(rows, arg, yields(arg)));
+        let args = args.collect::<SqlResult<_>>()?;
+        Ok((Call::new(call.name, plain_types(call), call.ty, input), args))
     }
 
     /// The call for the value that a column has in the first row of each group.
-    fn first(&self, col: Col, arg: Col) -> ((Col, PgType), Call, Vec<Col>) {
+    fn first(&self, col: Col, arg: Col) -> LoweredCall {
         let ty = self.type_of(col);
         ((col, ty), Call::new("first", vec![ty], ty, Input::Values), vec![arg])
     }
@@ -140,11 +152,36 @@ impl Lowerer<'_, '_> {
                 aggregates.push(self.first(*col, arg));
             }
         }
+        if let Some(arg) = distinct_argument(calls) {
+            return self.over_distinct(rows, (groups, aggregates), arg, calls);
+        }
         for (col, call) in calls {
             let (lowered, args) = self.call(&mut rows, call)?;
             aggregates.push(((*col, call.ty), lowered, args));
         }
         Ok(aggregated(rows.finish(), groups, aggregates))
+    }
+
+    /// Aggregates of the distinct values of one argument, as groups of groups. `firsts` are the
+    /// calls for the keys that Arrow cannot compare.
+    fn over_distinct(
+        &mut self,
+        mut rows: Computed,
+        (groups, firsts): (Vec<Col>, Vec<LoweredCall>),
+        arg: &Expr,
+        calls: &[(Col, AggregateCall)],
+    ) -> SqlResult<Step> {
+        let value = self.column_for(&mut rows, arg, Yield::Value(arg.ty))?;
+        let mut last = Vec::from_iter(firsts.iter().map(|((col, _), ..)| self.first(*col, *col)));
+        last.extend(calls.iter().map(|(col, call)| {
+            (
+                (*col, call.ty),
+                Call::new(call.name, plain_types(call), call.ty, Input::Values),
+                vec![value],
+            )
+        }));
+        let values = aggregated(rows.finish(), [&groups[..], &[value]].concat(), firsts);
+        Ok(aggregated(Step { rows: None, ..values }, groups, last))
     }
 
     pub(super) fn distinct(&mut self, plan: &Plan, keys: &[Expr]) -> SqlResult<Step> {
@@ -205,7 +242,7 @@ impl Lowerer<'_, '_> {
         }
         let reader = reader.summarizing(Aggregates { groups, calls: travelling })?;
         let table = TableScan { counts_groups, ..self.table((input, scan), reader, counter)? };
-        let states = Step::leaf(Work::Scan(Arc::new(table)), columns);
+        let states = Step::leaf(Work::Scan(Box::new(table)), columns);
         Ok(Some(aggregated(states, keys.iter().map(|(col, _)| *col).collect(), merging)))
     }
 }

@@ -33,7 +33,7 @@ fn source_of(plan: &Plan, col: Col) -> Option<&Arc<Scan>> {
 }
 
 /// The integer column that a key is, perhaps as an integer of another size.
-fn integer_column(key: &Expr) -> Option<Col> {
+pub fn integer_column(key: &Expr) -> Option<Col> {
     match (&key.kind, key.args.as_slice()) {
         _ if !key.ty.is_integer() => None,
         (Kind::Cast { .. }, [value]) => integer_column(value),

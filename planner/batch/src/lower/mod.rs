@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
-use quorate_bind::tree::{Col, Cols, Expr, Op, SetOperator, SortKey};
+use quorate_bind::tree::{Col, Cols, Expr, Op, SetOperator, SortKey, Table};
 use quorate_catalog::kv::Span;
 use quorate_rows::ops::Builder;
 use quorate_rows::ops::keys::{KeySet, ScanKeys};
@@ -19,6 +19,7 @@ use quorate_rows::{Frame, Placement};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 
+pub use self::join::integer_column;
 use crate::constants::{is_detached, with_constants};
 use crate::counters::Counter;
 use crate::feed::Feed;
@@ -41,8 +42,7 @@ pub fn runs(plan: &Plan) -> bool {
                 && plan.inputs.last().is_some_and(|right| is_hashed(&plan.inputs[0], right))
         }
         Node::Op(Op::Aggregate { keys, calls, sets: None }) => {
-            calls.iter().all(|(_, call)| aggregate::runs(call, !keys.is_empty()))
-                && calls.len() + keys.len() > 0
+            aggregate::runs(calls, !keys.is_empty()) && calls.len() + keys.len() > 0
         }
         Node::Hashed { .. } => true,
         _ => false,
@@ -260,10 +260,16 @@ impl Lowerer<'_, '_> {
             Arc::ptr_eq(source, scan).then_some((place, *number))
         };
         let key_filters = self.key_filters.iter().filter_map(located).collect();
-        let spans = self.spans(scan)?;
+        let Table { def, columns, .. } = &scan.table;
+        let shard_key = def.sharding.as_ref().and_then(|sharding| {
+            let (_, col) = columns.iter().find(|(at, _)| def.columns[*at].id == sharding.key)?;
+            is_ordinary(self.type_of(*col)).then_some((*col, sharding.group.id))
+        });
         Ok(TableScan {
-            spans,
-            reader: Arc::new(reader),
+            shares: vec![self.spans(scan)?],
+            reader,
+            shard_key,
+            is_reference: def.reference.is_some_and(|reference| reference.is_wanted),
             counter,
             counts_groups: false,
             key_filters,
@@ -277,7 +283,7 @@ impl Lowerer<'_, '_> {
             Reader::new(&scan.table, &conditions(scan, self.builder.frame)?, &wanted)?;
         let columns = self.typed(reader.columns().iter().map(|(_, col)| *col));
         let table = self.table((plan, scan), reader, counter)?;
-        self.filter(Step::leaf(Work::Scan(Arc::new(table)), columns), &rest)
+        self.filter(Step::leaf(Work::Scan(Box::new(table)), columns), &rest)
     }
 
     /// Each condition sees only the rows that those before it have kept.

@@ -36,7 +36,7 @@ fn in_each_partition(
     let mode = match aggregation.phase {
         Phase::Partial => AggregateMode::Partial,
         _ if partitions_of(&input) == 1 => AggregateMode::Single,
-        Phase::Whole => AggregateMode::SinglePartitioned,
+        Phase::Whole | Phase::Partitioned => AggregateMode::SinglePartitioned,
     };
     let groups = PhysicalGroupBy::new_single(groups);
     let filters = vec![None; aggregation.calls.len()];

@@ -43,7 +43,7 @@ impl Compiler<'_> {
     pub fn yielding(self, expr: &Expr, yields: Yield) -> SqlResult<Compiled> {
         match yields {
             Yield::Value(ty) => self.value(expr, ty),
-            Yield::Key => self.by_rows(expr, yields),
+            Yield::Key | Yield::Addend => self.by_rows(expr, yields),
         }
     }
 

@@ -8,7 +8,7 @@
 //! * Each task that DataFusion starts polls a [`Turns`].
 
 mod aggregate;
-mod expr;
+pub mod expr;
 mod join;
 pub mod streams;
 mod turns;
@@ -65,16 +65,17 @@ impl<'a> Builder<'a> {
         Self { context, feeds, key_filters: BTreeMap::new() }
     }
 
-    /// The rows of a step in one partition.
-    pub fn result(&mut self, step: &Step) -> SqlResult<Physical> {
+    /// The rows of a step in at most so many partitions.
+    pub fn output(&mut self, step: &Step, partitions: usize) -> SqlResult<Physical> {
         let rows = self.build(step)?;
-        self.in_turns(self.gathered(rows)?, None)
+        let rows = if partitions_of(&rows) > partitions { self.gathered(rows)? } else { rows };
+        self.in_turns(rows, None)
     }
 
     #[recursive::recursive]
     fn build(&mut self, step: &Step) -> SqlResult<Physical> {
         match &step.work {
-            Work::Scan(scan) => self.scan(step, Arc::clone(scan)),
+            Work::Scan(scan) => self.scan(step, scan),
             Work::Feed(number) => {
                 self.feeds.get(*number).cloned().ok_or_else(|| SqlError::internal("no such feed"))
             }
@@ -89,6 +90,11 @@ impl<'a> Builder<'a> {
             Work::Aggregate(aggregation) => self.aggregate(step, aggregation),
             Work::Join(join) => self.join(step, join),
             Work::Count(counter) => self.count(step, *counter),
+            Work::Merge(order) => {
+                let sorted = self.build(&step.inputs[0])?;
+                self.merged(step, sorted, order)
+            }
+            Work::Exchange(..) => Err(SqlError::internal("an exchange within a stage")),
         }
     }
 
@@ -134,13 +140,14 @@ impl<'a> Builder<'a> {
         streams::concatenated(union, self.context.partitions).or_sql()
     }
 
-    fn scan(&self, step: &Step, scan: Arc<TableScan>) -> SqlResult<Physical> {
+    fn scan(&self, step: &Step, scan: &TableScan) -> SqlResult<Physical> {
         let shared = |(place, number): &(usize, usize)| {
             Some((*place, Arc::clone(self.key_filters.get(number)?)))
         };
         let key_filters = scan.key_filters.iter().filter_map(shared).collect();
         let schema = schema_of(&step.columns);
-        let scanning = Scanning::new(scan, Arc::clone(self.context), schema.clone(), key_filters);
+        let scanning =
+            Scanning::new(scan.clone(), Arc::clone(self.context), schema.clone(), key_filters);
         streams::from_fn(schema, self.context.partitions, move |_, _| {
             Arc::clone(&scanning).partition().map_err(to_datafusion).boxed()
         })

@@ -12,6 +12,7 @@ use quorate_catalog::row::RowLayout;
 use quorate_rows::{Pushed, RowBuffer};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::owned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
     Aggregates, KeyFilter, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary, codec, filter,
@@ -22,7 +23,7 @@ use crate::values;
 const KEY_FILTERS_MAX: usize = 3;
 
 /// A scan program with the columns that it returns.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Reader {
     parts: Parts,
     program: Arc<ScanProgram>,
@@ -31,7 +32,27 @@ pub struct Reader {
     summary: Option<Summary>,
 }
 
+impl Serialize for Reader {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        (&self.parts, &self.columns).serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for Reader {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let (parts, columns) = Deserialize::deserialize(from)?;
+        Self::of(parts, columns).map_err(serde::de::Error::custom)
+    }
+}
+
 impl Reader {
+    fn of(parts: Parts, columns: Vec<(usize, Col)>) -> SqlResult<Self> {
+        let rows = Arc::new(parts.layout.schema().project(&parts.projection)?);
+        let summary =
+            parts.aggregates.clone().map(|calls| Summary::new(calls, &rows)).transpose()?;
+        Ok(Self { program: parts.program()?, parts, columns, rows, summary })
+    }
+
     /// A program that returns at least the `wanted` columns of the rows that meet some conditions.
     /// If not all of these can travel, the rest is returned, and the program returns all columns.
     pub fn new(
@@ -58,7 +79,6 @@ impl Reader {
             .iter()
             .filter_map(|(_, col)| table_columns.iter().position(|other| other == col))
             .collect();
-        let rows = Arc::new(schema.project(&projection)?);
         let parts = Parts {
             layout,
             filter,
@@ -68,14 +88,12 @@ impl Reader {
             halvings: 0,
             key_filters: Vec::new(),
         };
-        Ok((Self { program: parts.program()?, parts, columns, rows, summary: None }, rest))
+        Ok((Self::of(parts, columns)?, rest))
     }
 
     /// The program returns the states of aggregates instead of rows.
-    pub fn summarizing(mut self, aggregates: Aggregates) -> SqlResult<Self> {
-        self.summary = Some(Summary::new(aggregates.clone(), &self.rows)?);
-        self.parts.aggregates = Some(aggregates);
-        Ok(Self { program: self.parts.program()?, ..self })
+    pub fn summarizing(self, aggregates: Aggregates) -> SqlResult<Self> {
+        Self::of(Parts { aggregates: Some(aggregates), ..self.parts }, self.columns)
     }
 
     /// The program keeps one row in 2^`halvings`.

@@ -35,7 +35,7 @@ pub struct Aggregates {
 }
 
 /// [`Aggregates`] ready for rows.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Summary {
     /// The aggregation, over an empty input.
     plan: AggregateExec,

@@ -8,9 +8,11 @@ use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use quorate_bind::tree::Col;
 use quorate_catalog::kv::{ScanPage, ScanProgram, ScanRequest, Span};
 use quorate_rows::ops::pages::Pages;
 use quorate_types::error::SqlResult;
+use serde::{Deserialize, Serialize};
 
 use self::morsels::Morsels;
 use crate::context::{BATCH_ROWS, Context};
@@ -19,10 +21,16 @@ use crate::program::{Reader, SharedFilter};
 use crate::values;
 
 /// The rows of some spans, or the states of aggregates over them.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct TableScan {
-    pub spans: Vec<Span>,
-    pub reader: Arc<Reader>,
+    /// The spans of each task, or one list that every task reads.
+    #[serde(with = "shares")]
+    pub shares: Vec<Vec<Span>>,
+    pub reader: Reader,
+    /// The column of the shard key, and the id of the table's group.
+    pub shard_key: Option<(Col, u32)>,
+    /// Whether the table is a reference table.
+    pub is_reference: bool,
     /// The number of the scan's counter.
     pub counter: usize,
     /// Whether the last column has the number of rows in each group, for the counter.
@@ -31,9 +39,31 @@ pub struct TableScan {
     pub key_filters: Vec<(usize, usize)>,
 }
 
+mod shares {
+    use quorate_catalog::kv::Span;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(shares: &[Vec<Span>], to: S) -> Result<S::Ok, S::Error> {
+        let keys = |span: &Span| [span.start.to_vec(), span.end.to_vec()];
+        to.collect_seq(shares.iter().map(|spans| Vec::from_iter(spans.iter().map(keys))))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<Span>>, D::Error> {
+        let span = |[start, end]: [Vec<u8>; 2]| Span::new(start, end);
+        let shares = Vec::<Vec<_>>::deserialize(from)?;
+        Ok(shares.into_iter().map(|spans| spans.into_iter().map(span).collect()).collect())
+    }
+}
+
+impl TableScan {
+    fn spans_of(&self, task: usize) -> Vec<Span> {
+        self.shares[if self.shares.len() == 1 { 0 } else { task }].clone()
+    }
+}
+
 /// One execution of a scan.
 pub struct Scanning {
-    scan: Arc<TableScan>,
+    scan: TableScan,
     context: Arc<Context>,
     /// The reader's columns under the plan's names.
     schema: SchemaRef,
@@ -51,13 +81,13 @@ struct Progress {
 
 impl Scanning {
     pub fn new(
-        scan: Arc<TableScan>,
+        scan: TableScan,
         context: Arc<Context>,
         schema: SchemaRef,
         key_filters: Vec<(usize, SharedFilter)>,
     ) -> Arc<Self> {
-        let morsels =
-            (context.partitions > 1).then(|| Morsels::new(scan.spans.clone(), context.partitions));
+        let morsels = (context.partitions > 1)
+            .then(|| Morsels::new(scan.spans_of(context.task), context.partitions));
         Arc::new(Self { scan, context, schema, key_filters, morsels })
     }
 
@@ -70,7 +100,8 @@ impl Scanning {
             let starts = (0..page.num_rows()).step_by(rows);
             stream::iter(starts.map(move |at| Ok(page.slice(at, rows.min(page.num_rows() - at)))))
         };
-        let spans = if self.morsels.is_some() { Vec::new() } else { self.scan.spans.clone() };
+        let spans =
+            if self.morsels.is_some() { Vec::new() } else { self.scan.spans_of(self.context.task) };
         let start = Progress { scanning: self, pages: Pages::new(spans), program: None };
         stream::try_unfold(start, Progress::next).map_ok(parts).try_flatten().boxed()
     }

@@ -11,11 +11,13 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::pseudo::Pseudo;
 use quorate_types::{FormatSettings, PgType, RowType};
+use serde::{Deserialize, Serialize};
 
 use super::{Col, Cols, Rel};
 
-/// An expression. Its [`Kind`] says what its arguments mean.
-#[derive(Debug, Clone)]
+/// An expression. Its [`Kind`] says what its arguments mean. One that needs neither the session
+/// nor a plan can be serialized, for a node of the same release.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Expr {
     /// The operation.
     pub kind: Kind,
@@ -39,15 +41,17 @@ impl PartialEq for Expr {
 }
 
 /// The operation of an expression.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Kind {
     /// A constant. One of type `unknown` is a literal that its context has not typed yet.
-    Const(Datum<'static>),
+    Const(#[serde(with = "super::serialized")] Datum<'static>),
     /// A column.
     Column(Col),
     /// `$n`, counted from 0.
+    #[serde(skip)]
     Param(usize),
     /// A value that is fixed for the statement.
+    #[serde(skip)]
     Session(SessionValue),
     /// A call of a scalar function or operator.
     Call(Function),
@@ -55,6 +59,7 @@ pub enum Kind {
     Variadic(Function),
     /// A call of a user's routine with its inputs. One that returns a set is the only argument of
     /// a [`SetCall`](super::SetCall) without a function.
+    #[serde(skip)]
     Routine(Arc<RoutineCall>),
     /// A conversion of the argument to the expression's type.
     Cast {
@@ -97,11 +102,14 @@ pub enum Kind {
     /// The argument, evaluated with these settings instead of the session's.
     Settings(Box<FormatSettings>),
     /// A subquery.
+    #[serde(skip)]
     Subquery(Box<Subquery>),
     /// The place of a literal in its text. It is the argument of a constant that has no type yet,
     /// and only while a definition is resolved.
+    #[serde(skip)]
     Written(Offset),
     /// A subquery after planning: its place among the plans, and the outer columns that it reads.
+    #[serde(skip)]
     Planned(usize, Vec<Col>),
 }
 
@@ -116,7 +124,7 @@ impl PartialEq for Offset {
 }
 
 /// The author of the body of a [`Kind::Let`]. Scopes keep operands from capturing each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {
     /// The binder, for a construct that reads an operand twice.
     Construct,
@@ -221,7 +229,7 @@ pub enum SubqueryKind {
 }
 
 /// A comparison operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompareOp {
     /// `=`
     Eq,

@@ -7,6 +7,7 @@
 
 mod expr;
 mod rel;
+mod serialized;
 mod statement;
 mod triggers;
 
@@ -24,11 +25,12 @@ pub use statement::{
     Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,
     Guard, Guarded, Input, Modify, OutColumn, Procedure, Query, RowShape, Rule,
 };
-
 pub use triggers::{BoundTrigger, TransitionTable, Trigger, Triggers};
 
 /// A column of a statement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub struct Col(pub u32);
 
 impl Col {

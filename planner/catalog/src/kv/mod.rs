@@ -5,7 +5,7 @@
 
 pub mod conformance;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -60,6 +60,30 @@ pub trait KvTxn: Send + Sync + Debug {
     ) -> SqlResult<(Vec<Span>, Option<Span>)> {
         Ok((vec![span], None))
     }
+
+    /// Prepares the leaders of some spans to read them at this snapshot (rule R8). `None` if this
+    /// node leads them all, or must read them itself.
+    async fn share(&self, _spans: &[Span]) -> SqlResult<Option<SharedSnapshot>> {
+        Ok(None)
+    }
+
+    /// Records that other nodes read these spans at a shared timestamp. Returns `false` if the
+    /// snapshot has moved since: their rows must not be used then.
+    ///
+    /// # Errors
+    /// `40001` if the node's clock was off.
+    fn accept_shared(&self, _spans: &[Span], _read_ts: Timestamp) -> SqlResult<bool> {
+        Ok(false)
+    }
+
+    /// Moves the snapshot past an uncertain event that another node has met. Returns whether the
+    /// earlier reads have allowed that.
+    async fn pass_uncertainty(&self) -> SqlResult<bool> {
+        Ok(false)
+    }
+
+    /// Adds rows that other nodes have read to the [`KvStats`].
+    fn count_shared_rows(&self, _rows: u64) {}
 
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
@@ -183,6 +207,34 @@ pub trait KvTxn: Send + Sync + Debug {
     /// Counters since the transaction began, for `EXPLAIN ANALYZE`.
     fn stats(&self) -> KvStats {
         KvStats::default()
+    }
+}
+
+/// A snapshot with the nodes that read some spans of it.
+#[derive(Debug, Clone)]
+pub struct SharedSnapshot {
+    /// The addresses of at least two nodes, of which the transaction's own is the first.
+    pub addresses: Vec<String>,
+    /// The place of the node that leads the keys from each of these on.
+    pub readers: BTreeMap<Bytes, usize>,
+    /// What a node needs in order to read.
+    pub copy: Vec<u8>,
+    /// The timestamp of the copy.
+    pub read_ts: Timestamp,
+}
+
+impl SharedSnapshot {
+    /// The parts of a span that is not empty, each with the place of its node.
+    pub fn parts_of(&self, span: &Span) -> Vec<(usize, Span)> {
+        let first = self.readers.range(..=span.start.clone()).next_back();
+        let mut parts = vec![(first.map_or(0, |(_, node)| *node), span.clone())];
+        for (start, node) in self.readers.range(span.start.clone()..span.end.clone()) {
+            if let Some((_, last)) = parts.last_mut().filter(|(reader, _)| reader != node) {
+                last.end = start.clone();
+                parts.push((*node, Span::new(start.clone(), span.end.clone())));
+            }
+        }
+        parts
     }
 }
 

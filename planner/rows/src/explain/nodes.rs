@@ -9,7 +9,7 @@ use quorate_types::names::identifier_sql;
 use super::Options;
 use super::exprs::{Names, subplan_name};
 use super::formats::{Item, Value};
-use crate::actual::Counts;
+use crate::actual::{Counts, StageCounts};
 use crate::ops::keys::is_always_pruned;
 use crate::plan::{Change, Lookup, Main, Node, Plan, Planned, Scan, Selection};
 
@@ -82,6 +82,17 @@ fn grouping(kind: &'static str, title: &str, strategy: &str) -> Item {
 
 fn listed(mut item: Item, name: &'static str, values: Vec<String>) -> Item {
     item.details.extend((!values.is_empty()).then_some((name, Value::List(values))));
+    item
+}
+
+/// Adds the stages of a query that has run on several nodes.
+fn with_stages(item: Item, stages: &[StageCounts]) -> Item {
+    let line = |StageCounts { output, tasks, rows, bytes }: &StageCounts| {
+        format!("{output} (nodes={tasks} rows={rows} bytes={bytes})")
+    };
+    let mut item = listed(item, "Stages", stages.iter().map(line).collect());
+    let bytes = Value::count(stages.iter().map(|stage| stage.bytes).sum());
+    item.details.extend((!stages.is_empty()).then_some(("Bytes Sent", bytes)));
     item
 }
 
@@ -176,6 +187,7 @@ impl Printer<'_> {
         item.width = plan.live.iter().map(width).sum();
         item.details.retain(|detail| !matches!(detail.0, "Output" | "Executor"));
         item.details.extend(item.counts.is_batched.then(|| ("Executor", "batch".into())));
+        item = with_stages(item, &plan.actual.stages());
         if self.options.verbose && !plan.live.is_empty() {
             let columns = plan.live.iter().map(|col| self.names.column(*col));
             item.details.insert(0, ("Output", Value::List(columns.collect())));

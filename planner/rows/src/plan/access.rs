@@ -9,6 +9,7 @@ use super::cost::{BATCH, CALL, Cost, ENTRY, GET, SEEK, WORK, Want};
 use super::estimate::{Estimator, UNKNOWN_ROWS};
 use super::ordering::Reading;
 use super::paths::{Finder, Path};
+use super::reports::{LONG_SCAN_ROWS, LOOKUP_WEIGHT};
 use super::{Access, Equal, Keys, Node, Plan, Scan};
 
 /// The rows that reading a whole table is taken to cost at least. A table may have grown, and a
@@ -200,7 +201,14 @@ impl<'e> Chooser<'_, 'e> {
         let cost = self.calls(&scan, rounds)
             + Cost::first(seeks)
             + Cost::spread(read * each + CALL * self.size.1 * share);
+        let is_long = !scan.access.is_selective() || read >= LONG_SCAN_ROWS;
+        let cost = if is_long && scan.reads_rows() { cost } else { self.of_lookups(cost) };
         Plan { ordered, cost, ..Plan::new(Node::Scan(Arc::new(scan)), Vec::new(), rows, 0.0) }
+    }
+
+    /// The cost of reading rows in another way than by a long scan.
+    fn of_lookups(&self, cost: Cost) -> Cost {
+        if self.setting.estimator.is_report { cost.times(LOOKUP_WEIGHT) } else { cost }
     }
 
     /// The cost of so many rounds of calls. Runs for many outer rows share them.
@@ -226,6 +234,7 @@ impl<'e> Chooser<'_, 'e> {
             finder.reading(def.primary(), &scan.access, order, false);
         let read = found.rows.max(rows);
         let cost = Cost::first(2.0 * CALL + found.cost) + Cost::spread(read * (GET + WORK));
+        let cost = self.of_lookups(cost);
         (scan.search, scan.reverse) = (Some(found), reverse);
         Some(Plan { ordered, cost, ..Plan::new(Node::Scan(Arc::new(scan)), Vec::new(), rows, 0.0) })
     }

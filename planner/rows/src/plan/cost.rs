@@ -51,6 +51,15 @@ impl Cost {
         Self { startup: self.total.min(self.startup + work), ..self }
     }
 
+    /// So many times the work.
+    pub(super) fn times(self, factor: f64) -> Self {
+        Self {
+            once: self.once * factor,
+            startup: self.startup * factor,
+            total: self.total * factor,
+        }
+    }
+
     /// What a run pays for a fraction of its rows.
     pub(super) fn of(self, fraction: f64) -> f64 {
         self.startup + (self.total - self.startup) * fraction.min(1.0)

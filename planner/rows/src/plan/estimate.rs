@@ -44,6 +44,8 @@ pub(super) struct Estimator<'a> {
     pub asker: Asker<'a>,
     /// How often the relation that is being planned is expected to run.
     pub loops: f64,
+    /// Whether the relation is being planned as a [report](super::reports).
+    pub is_report: bool,
     pub bases: Vec<Basis>,
     statistics: Option<&'a Statistics>,
     tables: BTreeMap<ObjectId, Option<Arc<TableStatistics>>>,
@@ -55,7 +57,16 @@ pub(super) struct Estimator<'a> {
 impl<'a> Estimator<'a> {
     pub fn new(statistics: Option<&'a Statistics>, values: Values<'a>) -> Self {
         let (bases, tables, columns, parts) = Default::default();
-        Self { asker: Asker::new(values), loops: 1.0, bases, statistics, tables, columns, parts }
+        Self {
+            asker: Asker::new(values),
+            loops: 1.0,
+            is_report: false,
+            bases,
+            statistics,
+            tables,
+            columns,
+            parts,
+        }
     }
 
     /// Looks up the statistics of the tables in a relation.

@@ -201,7 +201,7 @@ impl Planner<'_> {
     }
 
     /// Whether running a plan again from its start has no effect and gives the same rows.
-    fn is_pure(&self, plan: &Plan) -> bool {
+    pub(super) fn is_pure(&self, plan: &Plan) -> bool {
         let mut is_pure = true;
         plan.visit(&mut |node| {
             is_pure &= !matches!(node, Node::Op(Op::Lock(_) | Op::Input(..)));

@@ -5,7 +5,7 @@
 
 use quorate_bind::tree::{Cols, CompareOp, Expr, JoinKind, Kind, Op, Rel};
 
-use super::pushdown::reads_any;
+use super::pushdown::{push, reads_any};
 
 /// A set of relations, by their places.
 pub(super) type Set = u64;
@@ -33,6 +33,8 @@ pub(super) struct Condition {
     pub sides: Set,
     /// The relations for whose hash table it gives a key.
     pub keyed: Set,
+    /// What the relations test by themselves because of this condition.
+    pub implied: Vec<Expr>,
     pub has_subquery: bool,
 }
 
@@ -54,6 +56,7 @@ impl Graph {
         }
         for place in 0..graph.conditions.len() {
             graph.complete(place);
+            graph.restrict_sides(place);
         }
         graph
     }
@@ -94,6 +97,27 @@ impl Graph {
         (self.conditions[place].sides, self.conditions[place].keyed) = (sides, keyed);
     }
 
+    /// Gives each relation what an `OR` over several of them implies for it alone.
+    fn restrict_sides(&mut self, place: usize) {
+        let Condition { expr, owner, sides, implied, .. } = &mut self.conditions[place];
+        if expr.kind != Kind::Or || sides.count_ones() < 2 {
+            return;
+        }
+        for (at, side) in self.sides.iter_mut().enumerate() {
+            let is_filtered = owner.map_or(side.kind == JoinKind::Inner, |owner| owner == at);
+            let of_side = |branch: &Expr| {
+                let mut tests = branch.clone().conjuncts();
+                tests.retain(|test| is_plain_test(test, &side.columns));
+                (!tests.is_empty()).then(|| Expr::all(tests))
+            };
+            if is_filtered && let Some(branches) = expr.args.iter().map(of_side).collect() {
+                let test = Expr::any(branches);
+                side.rel = push(std::mem::take(&mut side.rel), vec![test.clone()]);
+                implied.push(test);
+            }
+        }
+    }
+
     fn add_conditions(&mut self, all: Vec<Expr>, owner: Option<usize>) {
         let condition = |expr: Expr| Condition {
             has_subquery: expr.has_subquery(),
@@ -101,6 +125,7 @@ impl Graph {
             owner,
             sides: 0,
             keyed: 0,
+            implied: Vec::new(),
         };
         self.conditions.extend(all.into_iter().map(condition));
     }
@@ -145,6 +170,17 @@ impl Graph {
             _ => self.add_side(rel, JoinKind::Inner),
         }
     }
+}
+
+/// Whether a condition compares only some columns with fixed values, and so cannot fail.
+fn is_plain_test(test: &Expr, columns: &Cols) -> bool {
+    let is_plain = |arg: &Expr| match arg.kind {
+        Kind::Column(col) => columns.contains(&col),
+        _ => matches!(arg.kind, Kind::Const(_) | Kind::Param(_)),
+    };
+    matches!(test.kind, Kind::Compare(_) | Kind::In | Kind::IsNull)
+        && test.args.iter().all(is_plain)
+        && reads_any(test, columns)
 }
 
 /// A condition that reads none of a relation's columns gates it, and stays.

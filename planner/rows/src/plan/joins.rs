@@ -22,6 +22,9 @@ const KEPT_MAX: (usize, usize, usize) = (12, 48, 3);
 /// The runs for which a lateral relation is planned, before the rows on its left are known.
 const LATERAL_LOOPS: f64 = 16.0;
 
+/// The likelihood that a report which expects to stop early reads all its rows.
+const RISK: f64 = 0.05;
+
 /// Left rows after which look-ups in a table without statistics give way to hashing it: for single
 /// keys, and for spans.
 const LOOKUPS_MAX: [u64; 2] = [1024, 128];
@@ -201,7 +204,9 @@ impl<'p, 'a> Search<'p, 'a> {
         let all: Cols = graph.sides.iter().flat_map(|side| side.columns.iter().copied()).collect();
         let share = |(place, condition): (usize, &Condition)| {
             if condition.keyed == 0 || condition.sides.count_ones() != 2 {
-                return planner.estimator.share([&condition.expr], &all);
+                let implied = planner.estimator.share(&condition.implied, &all);
+                return (planner.estimator.share([&condition.expr], &all) / implied.max(1e-9))
+                    .min(1.0);
             }
             // The first equality between two relations stands for all of them.
             let is_alike = |other: &&Condition| {
@@ -285,9 +290,9 @@ impl<'p, 'a> Search<'p, 'a> {
         for size in 1..=count {
             let price = |partial: &Partial| {
                 let rest = if size < count { partial.rows * WORK } else { 0.0 };
-                self.planner
-                    .estimator
-                    .price((partial.cost + Cost::spread(rest), rows, partial.ordered), want)
+                let cost = partial.cost + Cost::spread(rest);
+                self.planner.estimator.price((cost, rows, partial.ordered), want)
+                    + self.risk(partial)
             };
             let mut priced: Vec<(f64, Partial)> =
                 partials.drain(..).map(|partial| (price(&partial), partial)).collect();
@@ -307,6 +312,18 @@ impl<'p, 'a> Search<'p, 'a> {
         unreachable!("a join has relations")
     }
 
+    /// The price of a report's hope to stop early: its semi joins may keep far fewer rows than
+    /// expected.
+    fn risk(&self, partial: &Partial) -> f64 {
+        let filters = |step: &Step| {
+            matches!(self.graph.sides[step.side].kind, JoinKind::Semi | JoinKind::Anti)
+        };
+        let is_risky = self.planner.estimator.is_report
+            && partial.ordered > 0
+            && partial.steps.iter().any(filters);
+        if is_risky { partial.cost.total * RISK } else { 0.0 }
+    }
+
     /// The relations that can be added next. A product is formed only if it is small or
     /// unavoidable.
     fn next_sides(&self, partial: &Partial) -> Vec<usize> {
@@ -324,7 +341,9 @@ impl<'p, 'a> Search<'p, 'a> {
         };
         let mut ready: Vec<usize> = (0..sides.len()).filter(is_ready).collect();
         if ready.iter().any(is_connected) {
-            ready.retain(|side| is_connected(side) || self.wholes[*side].rows <= 1.0);
+            // The batch engine cannot run a product.
+            let is_report = self.planner.estimator.is_report;
+            ready.retain(|side| is_connected(side) || !is_report && self.wholes[*side].rows <= 1.0);
         }
         ready
     }
@@ -406,7 +425,15 @@ impl<'p, 'a> Search<'p, 'a> {
         let plain = if joined.lateral == 0 {
             let found = whole.rows
                 * share(&mut on.iter().filter(|place| conditions[**place].keyed >> side & 1 == 1));
-            building(whole, joined.outer.is_empty()) + Cost::spread(count * WORK * (1.0 + found))
+            let mut cost = building(whole, joined.outer.is_empty());
+            if self.planner.estimator.is_report
+                && joined.outer.is_empty()
+                && count * 2.0 < whole.rows
+            {
+                // The batch engine hashes the smaller side.
+                cost.once -= (whole.rows - count) * (BUILD - WORK);
+            }
+            cost + Cost::spread(count * WORK * (1.0 + found))
         } else {
             running(whole)
         };

@@ -4,7 +4,8 @@
 //! 2. `pushdown` moves conditions towards the tables, and turns `EXISTS` and `IN` into joins.
 //!    `barriers` keeps them from the rows that a policy hides.
 //! 3. `physical` chooses operators by their `cost`, for the rows that `estimate` expects. `access`
-//!    picks the indexes of each table, and `joins` the order and method of joins.
+//!    picks the indexes of each table, and `joins` the order and method of joins. `reports`
+//!    plans costly joins again, for the batch engine.
 //! 4. `finish` plans the subqueries, batches their reads, and marks the subtrees that may go to the
 //!    batch engine.
 //!
@@ -26,6 +27,7 @@ mod physical;
 mod prune;
 mod pushdown;
 mod questions;
+mod reports;
 mod restrictions;
 mod scan;
 mod searches;
@@ -38,6 +40,7 @@ mod variants;
 pub use cost::Cost;
 pub use outline::Outline;
 pub use questions::Values;
+pub use reports::expect_column_cache;
 pub use scan::{Access, By, Equal, Holds, Keys, Mixed, Pruning, Scan, Search, Terms};
 pub use short_write::ShortWrite;
 pub use simplify::simplify;

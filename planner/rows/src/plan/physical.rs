@@ -39,7 +39,7 @@ pub(super) struct Planner<'a> {
     pub is_probing: bool,
     /// The columns that anything reads but the filters of their own tables.
     read: Cols,
-    effort: usize,
+    pub effort: usize,
 }
 
 impl Plan {
@@ -152,7 +152,7 @@ impl<'a> Planner<'a> {
         self.estimator.learn(&rel);
         self.read.extend(read);
         note_read(&rel, &mut self.read);
-        self.plan(rel, want)
+        self.plan_or_report(rel, want)
     }
 
     #[recursive::recursive]

@@ -6,7 +6,9 @@ use super::words::{Kind, tokens};
 use super::{LEXEME_BYTES_MAX, POSITION_MAX};
 
 /// A text search configuration.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub enum Config {
     /// `english`: stems words and drops stop words.
     #[default]
