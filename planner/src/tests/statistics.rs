@@ -157,3 +157,50 @@ fn a_cached_statement_has_a_plan_for_rare_values_and_one_for_frequent_ones() {
     assert_eq!([5, 0, 6, 0].map(rows_read), [(20, 10), (3000, 0), (20, 10), (3000, 0)]);
     assert_eq!(prepared.variants(), 3, "one for unknown values, and one for each kind");
 }
+
+#[test]
+fn an_or_over_two_tables_filters_each_of_them() {
+    let either = "(kind = 3 AND shop = 3 OR kind = 4 AND amount IN (1, 2))";
+    let [_, plan] =
+        plans(&format!("SELECT sale.id FROM sale JOIN item ON item.id = item WHERE {either}"));
+    assert!(plan.contains("Filter: ((kind = 3) OR (kind = 4))"), "{plan}");
+    let db = shop();
+    for join in ["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"] {
+        for rest in [
+            format!("AND {either}"),
+            String::from("WHERE kind IS NULL AND shop = 1 OR kind = 4 AND paid"),
+        ] {
+            let sql = format!(
+                "SELECT count(*), count(kind), count(shop) FROM sale {join} item ON item.id = item + 5 {rest}"
+            );
+            assert_eq!(
+                lines(&db, &sql),
+                lines(&db, &sql.replace("kind ", "kind + 0 ").replace("shop =", "shop + 0 =")),
+                "{sql}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_report_hashes_a_table_that_the_column_cache_can_hold() {
+    quorate_rows::plan::expect_column_cache(1 << 30);
+    let plan = |scale: f64| {
+        let db = shop();
+        lines(&db, "ANALYZE");
+        for table in db.catalog().unwrap().tables() {
+            let mut larger = db.planner.statistics().of(table).unwrap().as_ref().clone();
+            let keys = larger.columns.values_mut().filter(|column| column.distinct > 200.0);
+            keys.for_each(|column| column.distinct *= scale);
+            larger.rows *= scale;
+            db.planner.statistics().put(table.storage_id, larger.into());
+        }
+        let join = "SELECT sum(amount) FROM item JOIN sale ON item = item.id WHERE kind < 3";
+        lines(&db, &format!("EXPLAIN {join}")).join("\n")
+    };
+    for (scale, join) in
+        [(100.0, "Nested Loop"), (2_000.0, "Hash Join"), (100_000.0, "Nested Loop")]
+    {
+        assert!(plan(scale).contains(join), "{scale}: {}", plan(scale));
+    }
+}
