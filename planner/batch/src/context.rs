@@ -41,14 +41,9 @@ pub struct Context {
 }
 
 impl Context {
-    /// DataFusion's memory and disk.
-    pub fn resources(&self) -> Arc<RuntimeEnv> {
-        let memory_pool = Arc::<QueryPool>::clone(&self.memory);
-        Arc::new(RuntimeEnv { memory_pool, ..RESOURCES.as_ref().clone() })
-    }
-
     /// DataFusion's context.
     pub fn task_context(&self) -> Arc<TaskContext> {
+        let memory_pool = Arc::<QueryPool>::clone(&self.memory);
         Arc::new(TaskContext::new(
             None,
             String::new(),
@@ -57,7 +52,7 @@ impl Context {
             HashMap::new(),
             HashMap::new(),
             HashMap::new(),
-            self.resources(),
+            Arc::new(RuntimeEnv { memory_pool, ..RESOURCES.as_ref().clone() }),
         ))
     }
 }

@@ -41,6 +41,16 @@ impl QueryPool {
     }
 }
 
+impl Drop for QueryPool {
+    /// The reservations of a stage's exchanges may outlive the query.
+    fn drop(&mut self) {
+        let left = self.account.reserved();
+        if left > 0 {
+            self.account.shrink(left);
+        }
+    }
+}
+
 impl fmt::Display for QueryPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.reserved())

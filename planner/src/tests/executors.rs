@@ -102,7 +102,8 @@ proptest! {
 
     #[test]
     fn both_executors_give_one_answer(statements in prop::collection::vec(statement(), 6)) {
-        let [rows, batches, parallel] = [Placement::Rows, Placement::Batches, Placement::Parallel].map(filled);
+        let placements = [Placement::Rows, Placement::Batches, Placement::Parallel];
+        let [rows, batches, parallel] = placements.map(filled);
         for sql in statements.iter().map(String::as_str).chain(["TABLE t"]) {
             let expected = answer(&rows, sql);
             prop_assert_eq!(&expected, &answer(&batches, sql), "{}", sql);

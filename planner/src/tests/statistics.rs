@@ -171,7 +171,8 @@ fn an_or_over_two_tables_filters_each_of_them() {
             String::from("WHERE kind IS NULL AND shop = 1 OR kind = 4 AND paid"),
         ] {
             let sql = format!(
-                "SELECT count(*), count(kind), count(shop) FROM sale {join} item ON item.id = item + 5 {rest}"
+                "SELECT count(*), count(kind), count(shop) FROM sale
+                 {join} item ON item.id = item + 5 {rest}"
             );
             assert_eq!(
                 lines(&db, &sql),

@@ -99,8 +99,8 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     assert_eq!(last, "53100");
     let row = client.query_one("SELECT t FROM full WHERE id = 1", &[]).await.expect("reads go on");
     assert_eq!(row.get::<_, String>(0), "before");
-    let sort = "SELECT count(v) FROM (SELECT repeat('x', 2000) || g v FROM generate_series(1, 40000) g \
-                ORDER BY g DESC OFFSET 1) s";
+    let sort = "SELECT count(v) FROM (SELECT repeat('x', 2000) || g v \
+                FROM generate_series(1, 40000) g ORDER BY g DESC OFFSET 1) s";
     assert_eq!(sqlstate(&client.batch_execute(sort).await.expect_err("it cannot spill")), "53100");
     client.batch_execute("DELETE FROM full WHERE id = 1").await.expect("a delete makes room");
     assert!(disk.free() > 0, "the reserve is gone");

@@ -130,6 +130,11 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
         assert!(plan.contains(part) && !plan.contains("Bytes Sent: 0"), "{plan}");
     }
     assert_eq!(refusal(&client, "SELECT sum(1 / (id - 2500)) FROM fact").await, "22012");
+    // Two tasks have their groups long before the third finds a row that needs smaller batches.
+    text(&client, "INSERT INTO orders SELECT 8, g, 0 FROM generate_series(1000, 30000) g").await;
+    let late = "SELECT o.tenant, count(*) FROM orders o JOIN line l ON o.tenant = l.tenant
+                AND o.id || repeat('y', o.id / 30000 * 10000) = l.id::text GROUP BY 1";
+    assert_eq!(text(&client, late).await.lines().count(), 30);
     let ordered = "SELECT kind, array_agg(id) FROM fact GROUP BY 1 ORDER BY 1";
     assert_eq!(compare(&client, ordered).await, "");
     text(&client, "SET quorate.distribute_queries = off").await;

@@ -61,8 +61,9 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow {
         crate_folder: "planner/batch",
-        may_use: &["rows", "bind", "catalog", "functions", "types", "txn", "proto"],
-        knows_nothing_of: WITHOUT_IO,
+        may_use: &["rows", "bind", "catalog", "functions", "spill", "types", "txn", "proto"],
+        // The stages of a query exchange their rows over gRPC.
+        knows_nothing_of: &["rocksdb", "raft", "raft-engine", "pgwire"],
     },
     Arrow {
         crate_folder: "planner/ddl",

@@ -10,6 +10,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _};
+use futures::future::try_join_all;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 
@@ -74,6 +75,21 @@ pub fn mapped(
 ) -> DfResult<Physical> {
     from_fn(input.schema(), partitions_of(&input), move |partition, context| {
         map(lazily(&input, partition, context))
+    })
+}
+
+/// One partition with all rows of the input, which begins when each of the input's has begun.
+pub fn started_together(input: Physical) -> DfResult<Physical> {
+    from_fn(input.schema(), 1, move |_, context| {
+        let started = |partition| {
+            let mut batches = lazily(&input, partition, Arc::clone(&context)).fuse();
+            async move {
+                let first = batches.try_next().await?;
+                DfResult::<_>::Ok(stream::iter(first).map(Ok).chain(batches))
+            }
+        };
+        let all = try_join_all((0..partitions_of(&input)).map(started));
+        stream::once(all).map_ok(stream::select_all).try_flatten().boxed()
     })
 }
 

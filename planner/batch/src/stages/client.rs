@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{self, Poll, ready};
 
 use async_trait::async_trait;
@@ -28,8 +28,8 @@ use tonic::transport::Channel;
 use tower::ServiceExt as _;
 use url::Url;
 
+use super::host::{Host, alive};
 use super::report::Tally;
-use super::stage::Host;
 use crate::error::OrDf as _;
 use crate::physical::streams::Batches;
 
@@ -74,12 +74,13 @@ fn confirmed(response: Response<Body>) -> Response<Body> {
 }
 
 /// The connections of one query.
-pub struct Channels(pub Arc<Host>);
+pub struct Channels(pub Weak<Host>);
 
 #[async_trait]
 impl ChannelResolver for Channels {
     async fn get_worker_client_for_url(&self, url: &Url) -> DfResult<Box<dyn WorkerChannel>> {
-        let Host { context, gateway_tally, .. } = &*self.0;
+        let query = alive(&self.0).or_df()?;
+        let Host { context, gateway_tally, .. } = &*query;
         let host = url.host_str().unwrap_or_default();
         let address = format!("{host}:{}", url.port_or_known_default().unwrap_or_default());
         let mut connections = CONNECTIONS.lock();

@@ -23,7 +23,7 @@ use crate::values::is_ordinary;
 const EXPR_DEPTH_MAX: usize = 24;
 
 /// Whether all steps can be sent, and the last one reads all its input before its first row. Until
-/// then the query can run again.
+/// each task has done so, the query can run again.
 pub fn can_distribute(root: &Step) -> bool {
     let mut top = root;
     while let Work::Compute(_) | Work::Count(_) = top.work {

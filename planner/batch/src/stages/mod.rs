@@ -2,7 +2,8 @@
 //!
 //! `exchanges` divides the steps into *stages*. A stage has one *task* on each node that leads a
 //! range of the query, or a single task on the gateway. `stage` is its operator, `client` and
-//! `server` carry plans and rows between nodes, and `report` collects what the tasks have counted.
+//! `server` carry plans and rows between nodes, `host` owns what a node holds for a query, and
+//! `report` collects what the tasks have counted.
 //!
 //! # Invariants
 //! * Tasks read through a copy of the statement's snapshot, and no row is returned before the
@@ -13,6 +14,7 @@
 mod client;
 mod exchanges;
 mod failure;
+mod host;
 mod report;
 mod server;
 mod stage;
@@ -44,9 +46,10 @@ use url::Url;
 
 pub(crate) use self::exchanges::can_distribute;
 pub(crate) use self::failure::is_final;
+use self::host::Host;
 use self::report::{Report, Tally};
 pub use self::server::{OpenSnapshot, running_queries, service};
-use self::stage::{Codec, Host};
+use self::stage::Codec;
 use crate::context::{CONFIG, Context};
 use crate::counters::Counter;
 use crate::error::OrSql as _;
@@ -117,15 +120,15 @@ pub(crate) struct Distribution {
 /// The builder of a task's session, with all that its exchanges need.
 fn with_exchanges(
     builder: SessionStateBuilder,
-    host: Arc<Host>,
+    host: &Arc<Host>,
     headers: HeaderMap,
 ) -> DfResult<SessionStateBuilder> {
     let mut builder = builder
-        .with_runtime_env(host.context.resources())
+        .with_runtime_env(host.resources())
         .with_distributed_user_codec(Codec)
-        .with_distributed_channel_resolver(client::Channels(Arc::clone(&host)))
+        .with_distributed_channel_resolver(client::Channels(Arc::downgrade(host)))
         .with_distributed_passthrough_headers(headers)?;
-    builder.config().get_or_insert_default().set_extension(host);
+    builder.config().get_or_insert_default().set_extension(Arc::new(Arc::downgrade(host)));
     Ok(builder)
 }
 
@@ -190,8 +193,7 @@ impl Distribution {
         let tally = Arc::new(Tally::default());
         let supervisor = Supervisor::new(self.style, self.now);
         let context = Context { supervisor: Some(Arc::clone(&supervisor)), ..self.context.clone() };
-        let host =
-            Arc::new(Host { context, gateway_tally: Some(Arc::clone(&tally)), _running: None });
+        let host = Host::new(context, Some(Arc::clone(&tally)));
         let route = move |stage: RouteTasksEvent<'_>| {
             Some(Ok(RouteTasksEventResponse::new(urls.get(..stage.task_count)?.to_vec())))
         };
@@ -200,14 +202,17 @@ impl Distribution {
             .with_query_planner(Arc::new(Finished(plan)))
             .with_distributed_planner()
             .with_distributed_route_tasks_handler(route);
-        let builder = with_exchanges(builder, host, headers).or_sql()?;
+        let builder = with_exchanges(builder, &host, headers).or_sql()?;
         let output = stream::once(async move {
             let state: SessionState = builder.build();
             let unused = LogicalPlan::default();
             let plan = state.query_planner().create_physical_plan(&unused, &state).await?;
             DfResult::<_>::Ok(streams::lazily(&plan, 0, state.task_ctx()))
         });
-        let output = output.try_flatten().map_err(failure::received);
+        let output = output.try_flatten().map_err(move |error| {
+            let _lives_as_long = &host;
+            failure::received(error)
+        });
         Ok(Some((threads::run(self.runtime, &supervisor, output), Report::new(tally, stages))))
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{self, Poll, ready};
 
@@ -24,8 +23,8 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tower::{Service, ServiceExt as _};
 
+use super::host::Host;
 use super::report::Tally;
-use super::stage::Host;
 use super::{QUERY_HEADER, RELEASE, RELEASE_HEADER, Surroundings, with_exchanges};
 use crate::context::{BATCH_ROWS, Context};
 use crate::error::OrDf as _;
@@ -39,29 +38,12 @@ const PLAN_METHOD: &str = "/CoordinatorChannel";
 /// Opens the copy of a snapshot that a gateway has shared.
 pub type OpenSnapshot = dyn Fn(&[u8]) -> SqlResult<Arc<dyn KvTxn>> + Send + Sync;
 
-/// The queries for which this process holds tasks.
-static RUNNING: AtomicUsize = AtomicUsize::new(0);
+/// The memory of each query that has had tasks in this process. Their operators keep it alive.
+static POOLS: Mutex<Vec<Weak<QueryPool>>> = Mutex::new(Vec::new());
 
 /// The number of queries for which this process holds tasks.
 pub fn running_queries() -> usize {
-    RUNNING.load(Ordering::Relaxed)
-}
-
-/// Counts a query among the [`RUNNING`] until it is dropped.
-#[derive(Debug)]
-pub struct Running(());
-
-impl Running {
-    fn enter() -> Self {
-        RUNNING.fetch_add(1, Ordering::Relaxed);
-        Self(())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        RUNNING.fetch_sub(1, Ordering::Relaxed);
-    }
+    POOLS.lock().iter().filter(|pool| pool.strong_count() > 0).count()
 }
 
 /// The queries of one node. The tasks of a query share its snapshot and its limit of memory.
@@ -88,8 +70,10 @@ impl Hosts {
             partitions,
             task: 0,
         };
-        let host =
-            Arc::new(Host { context, gateway_tally: None, _running: Some(Running::enter()) });
+        let mut pools = POOLS.lock();
+        pools.retain(|pool| pool.strong_count() > 0);
+        pools.push(Arc::downgrade(&context.memory));
+        let host = Host::new(context, None);
         known.insert(query.id, Arc::downgrade(&host));
         Ok(host)
     }
@@ -111,7 +95,7 @@ pub fn service(release: &str, open: Box<OpenSnapshot>) -> Routes {
             let passed =
                 headers.iter().filter(|(name, _)| *name == RELEASE_HEADER || *name == QUERY_HEADER);
             let passed = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
-            with_exchanges(builder, host, passed)
+            with_exchanges(builder, &host, passed)
         });
         std::future::ready(state.map(|builder| builder.build()))
     };

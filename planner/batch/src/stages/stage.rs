@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -24,8 +24,8 @@ use quorate_types::error::{SqlError, SqlResult};
 use serde::{Deserialize, Serialize};
 
 use super::failure;
+use super::host::{Host, alive};
 use super::report::Tally;
-use super::server::Running;
 use crate::context::Context;
 use crate::counters::{Counters as _, Figure};
 use crate::error::{OrDf as _, OrSql as _, to_datafusion};
@@ -34,15 +34,6 @@ use crate::physical::expr::Compiler;
 use crate::physical::streams::{self, Physical, partitions_of};
 use crate::steps::{Exchange, Step, Work};
 use crate::values::{self, schema_of};
-
-/// What the tasks of one query share on a node. It is part of DataFusion's context.
-#[derive(Debug)]
-pub struct Host {
-    pub context: Context,
-    /// On the gateway: the counts of all tasks.
-    pub gateway_tally: Option<Arc<Tally>>,
-    pub _running: Option<Running>,
-}
 
 /// A stage as it is sent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -110,7 +101,7 @@ struct StageExec {
     inputs: Vec<Physical>,
     properties: Arc<PlanProperties>,
     /// The operators of this task, once it runs.
-    operators: OnceLock<SqlResult<Physical>>,
+    operators: OnceLock<SqlResult<Weak<Physical>>>,
     tally: Arc<Tally>,
 }
 
@@ -154,9 +145,7 @@ impl StageExec {
         })
     }
 
-    fn build(&self, task: &Arc<TaskContext>) -> SqlResult<Physical> {
-        let host = task.session_config().get_extension::<Host>();
-        let host = host.ok_or_else(|| SqlError::internal("a stage without its query"))?;
+    fn build(&self, host: &Host, task: &Arc<TaskContext>) -> SqlResult<Physical> {
         let tally = host.gateway_tally.as_ref().unwrap_or(&self.tally);
         let context = Arc::new(Context {
             counters: Arc::<Tally>::clone(tally),
@@ -166,7 +155,24 @@ impl StageExec {
         let Fragment { root, sources, partitions } = &*self.fragment;
         let feeds =
             self.inputs.iter().zip(sources).map(|(input, stage)| counted(input, *stage, tally));
-        Builder::new(&context, &feeds.collect::<SqlResult<Vec<_>>>()?).output(root, *partitions)
+        let mut feeds = feeds.collect::<SqlResult<Vec<_>>>()?;
+        if host.gateway_tally.is_some() && matches!(root.work, Work::Feed(_)) {
+            // A query can run again only before its first row, so all tasks must have read by then.
+            feeds = vec![streams::started_together(feeds.swap_remove(0)).or_sql()?];
+        }
+        Builder::new(&context, &feeds).output(root, *partitions)
+    }
+
+    fn open(&self, partition: usize, task: Arc<TaskContext>) -> SqlResult<streams::Batches> {
+        let host = task.session_config().get_extension::<Weak<Host>>();
+        let host = host.ok_or_else(|| SqlError::internal("a stage without its query"))?;
+        let host = alive(&host)?;
+        let operators = self.operators.get_or_init(|| Ok(host.keep(self.build(&host, &task)?)));
+        let plan = alive(&operators.clone()?)?;
+        Ok(match partition < partitions_of(&plan) {
+            true => host.until_end(streams::lazily(&plan, partition, task)),
+            false => stream::empty().boxed(),
+        })
     }
 }
 
@@ -205,11 +211,8 @@ impl ExecutionPlan for StageExec {
         partition: usize,
         task: Arc<TaskContext>,
     ) -> DfResult<SendableRecordBatchStream> {
-        let batches = match self.operators.get_or_init(|| self.build(&task)) {
-            Ok(plan) if partition < partitions_of(plan) => streams::lazily(plan, partition, task),
-            Ok(_) => stream::empty().boxed(),
-            Err(error) => stream::iter([Err(to_datafusion(error.clone()))]).boxed(),
-        };
+        let failed = |error| stream::iter([Err(to_datafusion(error))]).boxed();
+        let batches = self.open(partition, task).unwrap_or_else(failed);
         let schema = self.schema();
         let batches = batches.map(move |batch| values::renamed(&schema, &batch?).or_df());
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches.map_err(failure::sent))))
