@@ -55,7 +55,7 @@ async fn read_through_copy(bank: &Bank, rng: &mut StdRng) -> Option<()> {
     let gateway = bank.up_from(rng.random())?;
     let worker = bank.up_from(rng.random())?;
     let catalog = gateway.gateway.catalog().current();
-    let spans = catalog.tables_naming("ledger").first()?.row_spans();
+    let spans = catalog.tables().find(|table| table.name.local() == "ledger")?.row_spans();
     let acknowledged = bank.outcomes_before(Duration::MAX).acknowledged.len();
     let txn = Txn::begin(gateway.gateway.kv().clone(), true).statement(StatementInfo::default());
     let (copy, read_ts) = txn.snapshot_copy(&spans, &[gateway.node.id()]).await.ok()?;

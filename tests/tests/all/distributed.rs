@@ -42,6 +42,7 @@ async fn open(cluster: &Cluster) -> Client {
     client
 }
 
+/// The balancer may move these leaders again, but not those that `ISOLATE` has placed.
 async fn spread(client: &Client) {
     for (key, node) in [(1, 1), (1000, 2), (2000, 3)] {
         wait_until_async("a node leads its range", PATIENCE, async || {
@@ -67,6 +68,7 @@ async fn compare(client: &Client, query: &str) -> String {
     let serial = "SET max_parallel_workers_per_gather = 0";
     let expected =
         text(client, &format!("{serial}; {query}; RESET max_parallel_workers_per_gather")).await;
+    spread(client).await;
     assert_eq!(text(client, query).await, expected, "{query}");
     exchanges(client, query).await
 }
@@ -124,9 +126,8 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
         let found = compare(&client, query).await;
         assert!(found == expected || expected.is_empty() && !found.is_empty(), "{query}: {found}");
     }
-    spread(&client).await;
-    let plan = text(&client, "EXPLAIN ANALYZE SELECT sum(price) FROM fact WHERE kind = 1").await;
-    for part in ["gather (nodes=3 rows=", "Bytes Sent: ", "Rows Removed by Filter: 2750"] {
+    let plan = text(&client, "EXPLAIN ANALYZE SELECT sum(total) FROM line WHERE n = 1").await;
+    for part in ["gather (nodes=3 rows=", "Bytes Sent: ", "Rows Removed by Filter: 1000"] {
         assert!(plan.contains(part) && !plan.contains("Bytes Sent: 0"), "{plan}");
     }
     assert_eq!(refusal(&client, "SELECT sum(1 / (id - 2500)) FROM fact").await, "22012");
@@ -202,7 +203,7 @@ async fn stages_stop_on_cancel_and_a_query_survives_the_loss_of_a_node() {
     let _permit = permit::busy().await;
     let mut cluster = three_with_metrics().await;
     let client = open(&cluster).await;
-    let endless = "SELECT sum(length(md5(repeat(note, 5000000)))) FROM fact";
+    let endless = "SELECT sum(length(md5(repeat(n::text, 20000000)))) FROM line";
     let cancel = async {
         wait_for_queries(&cluster, 2, 1).await;
         client.cancel_token().cancel_query(tokio_postgres::NoTls).await.expect("it is sent");
@@ -214,15 +215,14 @@ async fn stages_stop_on_cancel_and_a_query_survives_the_loss_of_a_node() {
     }
 
     // Node 3 has the costly rows.
-    spread(&client).await;
-    let long =
-        "SELECT count(*), count(DISTINCT id), sum(length(md5(repeat(note, id / 2000 * 5000))))
-                FROM fact GROUP BY id % 1";
+    let long = "SELECT count(*), count(DISTINCT id),
+                sum(length(md5(repeat('x', CASE tenant WHEN 8 THEN 8000000 ELSE 1 END))))
+                FROM orders GROUP BY id % 1";
     let kill = async {
         wait_for_queries(&cluster, 2, 1).await;
         cluster.kill(2);
     };
     let (answer, ()) = tokio::join!(text(&client, long), kill);
-    assert_eq!(answer, "3000|3000|96000");
+    assert_eq!(answer, "600|600|19200");
     assert!(cluster.said(0).contains("runs again on its gateway"), "{}", cluster.said(0));
 }
