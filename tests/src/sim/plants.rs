@@ -277,7 +277,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             "copy-without-uncertainty",
             "R8",
             &[Bug::CopyWithoutUncertainty],
-            Scenario::new(&[Transfers, Reports], &[]),
+            Scenario::new(&[Transfers, Reports], &[CutOff, JumpClock, Weather]),
         ),
         plant(
             "aborted-rows-kept",
