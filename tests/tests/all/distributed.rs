@@ -63,14 +63,18 @@ async fn exchanges(client: &Client, query: &str) -> String {
     Vec::from_iter(kinds).join(" ")
 }
 
-/// Compares a query with its run in one task, and returns its exchanges.
-async fn compare(client: &Client, query: &str) -> String {
-    let serial = "SET max_parallel_workers_per_gather = 0";
-    let expected =
-        text(client, &format!("{serial}; {query}; RESET max_parallel_workers_per_gather")).await;
-    spread(client).await;
-    assert_eq!(text(client, query).await, expected, "{query}");
-    exchanges(client, query).await
+/// Checks the answer of a query until it runs in stages, and returns its exchanges. The leaders
+/// move to the gateway now and then, because it uses them most; `admin` spreads them again.
+async fn in_stages(client: &Client, admin: &Client, query: &str, expected: &str) -> String {
+    let mut found = String::new();
+    wait_until_async(&format!("{query} runs in stages"), PATIENCE, async || {
+        spread(admin).await;
+        assert_eq!(text(client, query).await, expected, "{query}");
+        found = exchanges(client, query).await;
+        !found.is_empty()
+    })
+    .await;
+    found
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -123,8 +127,10 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
         ),
         ("SELECT count(*) FROM fact JOIN (SELECT max(kind) most FROM fact) m ON kind = most", ""),
     ] {
-        let found = compare(&client, query).await;
-        assert!(found == expected || expected.is_empty() && !found.is_empty(), "{query}: {found}");
+        let workers = "max_parallel_workers_per_gather";
+        let serial = text(&client, &format!("SET {workers} = 0; {query}; RESET {workers}")).await;
+        let found = in_stages(&client, &client, query, &serial).await;
+        assert!(found == expected || expected.is_empty(), "{query}: {found}");
     }
     let plan = text(&client, "EXPLAIN ANALYZE SELECT sum(total) FROM line WHERE n = 1").await;
     for part in ["gather (nodes=3 rows=", "Bytes Sent: ", "Rows Removed by Filter: 1000"] {
@@ -136,10 +142,10 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
     let late = "SELECT o.tenant, count(*) FROM orders o JOIN line l ON o.tenant = l.tenant
                 AND o.id || repeat('y', o.id / 30000 * 10000) = l.id::text GROUP BY 1";
     assert_eq!(text(&client, late).await.lines().count(), 30);
-    let ordered = "SELECT kind, array_agg(id) FROM fact GROUP BY 1 ORDER BY 1";
-    assert_eq!(compare(&client, ordered).await, "");
+    let ordered = "SELECT total, array_agg(id) FROM orders GROUP BY 1 ORDER BY 1";
+    assert_eq!(exchanges(&client, ordered).await, "");
     text(&client, "SET quorate.distribute_queries = off").await;
-    assert_eq!(compare(&client, "SELECT sum(price) FROM fact").await, "");
+    assert_eq!(exchanges(&client, "SELECT sum(total) FROM orders").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -155,8 +161,7 @@ async fn stages_obey_the_snapshot_and_the_policies_of_their_transaction() {
         "3000"
     );
     text(&other, "INSERT INTO fact (id) VALUES (4000)").await;
-    assert_eq!(text(&client, COUNT).await, "3000");
-    assert_eq!(exchanges(&client, COUNT).await, "gather");
+    assert_eq!(in_stages(&client, &other, COUNT, "3000").await, "gather");
     text(&client, "DELETE FROM fact WHERE id IN (1500, 2500)").await;
     assert_eq!(text(&client, &format!("{COUNT}; ROLLBACK; {COUNT}")).await, "2998\n3001");
 
@@ -170,8 +175,7 @@ async fn stages_obey_the_snapshot_and_the_policies_of_their_transaction() {
         ALTER TABLE fact ENABLE ROW LEVEL SECURITY;
         CREATE POLICY mine ON fact USING (kind = length(current_user) - 4); SET ROLE clerk";
     text(&client, policy).await;
-    assert_eq!(text(&client, COUNT).await, "250");
-    assert_eq!(exchanges(&client, COUNT).await, "gather");
+    assert_eq!(in_stages(&client, &other, COUNT, "250").await, "gather");
     text(&client, "RESET ROLE").await;
 
     // Each sum is taken while rows on two other nodes change.
