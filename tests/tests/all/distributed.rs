@@ -15,7 +15,8 @@ const TABLES: &str = "
         at timestamptz, mood mood, tags jsonb);
     INSERT INTO fact SELECT g, nullif(g % 12, 5), g % 40, g % 997 / 7.0, 'n' || g % 300,
         timestamptz '2024-01-01 00:00+00' + g * interval '1 minute',
-        (enum_range(NULL::mood))[g % 3 + 1], jsonb_build_array(g % 4) FROM generate_series(1, 3000) g;
+        (enum_range(NULL::mood))[g % 3 + 1], jsonb_build_array(g % 4)
+        FROM generate_series(1, 3000) g;
     ALTER TABLE fact SPLIT AT VALUES (1000), (2000);
     CREATE TABLE kind (id int PRIMARY KEY, name text) WITH (reference = true);
     INSERT INTO kind SELECT g, 'k' || g % 4 FROM generate_series(2, 14) g;
@@ -87,18 +88,21 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
         ("SELECT count(*), sum(price), min(note), avg(id * price) FROM fact", "gather"),
         ("SELECT mood, at::date::text, max(tags::text) FROM fact GROUP BY 1, 2 ORDER BY 1, 2", ""),
         (
-            "SELECT tags, count(*) FILTER (WHERE price < 'NaN'::float8) FROM fact GROUP BY 1 ORDER BY 1",
+            "SELECT tags, count(*) FILTER (WHERE price < 'NaN'::float8) FROM fact
+             GROUP BY 1 ORDER BY 1",
             "",
         ),
         ("SELECT id, note FROM fact ORDER BY price DESC, id LIMIT 7 OFFSET 2", "gather"),
         ("SELECT id + 1, sum(price) FROM fact GROUP BY 1 ORDER BY 2, 1", "shuffle gather"),
         (
-            "SELECT kind, count(DISTINCT note), array_agg(id ORDER BY id) FROM fact GROUP BY 1 ORDER BY 1",
+            "SELECT kind, count(DISTINCT note), array_agg(id ORDER BY id) FROM fact
+             GROUP BY 1 ORDER BY 1",
             "shuffle gather",
         ),
         ("SELECT DISTINCT note, kind FROM fact ORDER BY 1, 2", ""),
         (
-            "SELECT name, sum(price) FROM fact LEFT JOIN kind k ON k.id = kind GROUP BY 1 ORDER BY 1",
+            "SELECT name, sum(price) FROM fact LEFT JOIN kind k ON k.id = kind
+             GROUP BY 1 ORDER BY 1",
             "gather",
         ),
         ("SELECT sum(weight * price) FROM fact JOIN small s ON s.id = kind", "broadcast gather"),
@@ -109,20 +113,24 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
         ("SELECT count(*) FROM small s WHERE NOT EXISTS (SELECT FROM fact WHERE kind = s.id)", ""),
         ("SELECT count(*), count(k.id) FROM kind k LEFT JOIN fact ON k.id = kind", ""),
         (
-            "SELECT count(*), sum(o.total), sum(n) FROM orders o FULL JOIN line l USING (tenant, total)",
+            "SELECT count(*), sum(o.total), sum(n) FROM orders o
+             FULL JOIN line l USING (tenant, total)",
             "gather",
         ),
         (
-            "SELECT l.tenant, count(*) FROM orders o LEFT JOIN line l ON (o.tenant, o.total) = (l.tenant, n + 1) GROUP BY 1 ORDER BY 1",
+            "SELECT l.tenant, count(*) FROM orders o LEFT JOIN line l
+             ON (o.tenant, o.total) = (l.tenant, n + 1) GROUP BY 1 ORDER BY 1",
             "",
         ),
         ("SELECT tenant, count(DISTINCT total) FROM orders GROUP BY 1 ORDER BY 1", "gather"),
         (
-            "SELECT count(*), sum(total) FROM fact f JOIN orders o ON o.id = f.id % 700 AND total < kind",
+            "SELECT count(*), sum(total) FROM fact f JOIN orders o
+             ON o.id = f.id % 700 AND total < kind",
             "",
         ),
         (
-            "SELECT sum(x) FROM (SELECT id x FROM fact UNION ALL SELECT max(n) FROM line UNION ALL SELECT total FROM orders) u",
+            "SELECT sum(x) FROM (SELECT id x FROM fact UNION ALL SELECT max(n) FROM line
+             UNION ALL SELECT total FROM orders) u",
             "",
         ),
         ("SELECT count(*) FROM fact JOIN (SELECT max(kind) most FROM fact) m ON kind = most", ""),
