@@ -49,7 +49,7 @@ enum Morsel {
     Run(Vec<Span>),
     /// A span of which one page is read, and whether the stride has given it its end.
     Piece(Span, bool),
-    /// Nothing for now: a piece that is being read may leave a rest.
+    /// The partition must wait: another one reads a piece, and may leave a rest of it.
     Later,
     End,
 }
