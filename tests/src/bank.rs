@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Error, NoTls};
 
 /// The initial balance of every account.
-const BALANCE_INITIAL: i64 = 1_000;
+pub const BALANCE_INITIAL: i64 = 1_000;
 
 /// Transfers of one seed have numbers of their own.
 const TRANSFERS_PER_SEED_MAX: i64 = 1_000_000;

@@ -179,13 +179,24 @@ async fn without_a_majority_nothing_is_answered_wrongly_and_it_heals() {
     // Commits in flight may still be acknowledged, but no later ones.
     let lone = cluster::status(cluster.rpc_addr(0)).await;
     assert!(lone.is_ok(), "a node without a majority still says how it is");
-    // A client receives this error long before the usual timeout.
-    let told = match bank::connect(&cluster.url(0)).await {
-        Ok(client) => client.batch_execute("SELECT * FROM account").await,
-        Err(error) => Err(error),
+    // The node may answer reads until its leases end. Then a client receives this error, long
+    // before the usual timeout.
+    let read = async || {
+        let client = bank::connect(&cluster.url(0)).await?;
+        client.query_one("SELECT sum(balance)::int8 FROM account", &[]).await
     };
-    let told = told.expect_err("nobody leads");
-    let told = told.as_db_error().map(ToString::to_string).unwrap_or_default();
+    let mut told = String::new();
+    wait_until_async("the lone node refuses to read", PATIENCE, async || match read().await {
+        Ok(row) => {
+            assert_eq!(row.get::<_, i64>(0), ACCOUNTS * bank::BALANCE_INITIAL);
+            false
+        }
+        Err(error) => {
+            told = error.as_db_error().map(ToString::to_string).unwrap_or_default();
+            true
+        }
+    })
+    .await;
     assert!(told.contains("has lost its majority"), "{told}");
     cluster.restart_together(&[1, 2]);
     bank.wait_for_commits(30, PATIENCE).await;
