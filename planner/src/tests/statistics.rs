@@ -183,25 +183,37 @@ fn an_or_over_two_tables_filters_each_of_them() {
     }
 }
 
+/// The plan of a query if the tables had so many times their rows.
+fn plan_at(scale: f64, sql: &str) -> String {
+    quorate_rows::plan::expect_column_cache(1 << 30);
+    let db = shop();
+    lines(&db, "ANALYZE");
+    for table in db.catalog().unwrap().tables() {
+        let mut larger = db.planner.statistics().of(table).unwrap().as_ref().clone();
+        let keys = larger.columns.values_mut().filter(|column| column.distinct > 200.0);
+        keys.for_each(|column| column.distinct *= scale);
+        larger.rows *= scale;
+        db.planner.statistics().put(table.storage_id, larger.into());
+    }
+    lines(&db, &format!("EXPLAIN {sql}")).join("\n")
+}
+
 #[test]
 fn a_report_hashes_a_table_that_the_column_cache_can_hold() {
-    quorate_rows::plan::expect_column_cache(1 << 30);
-    let plan = |scale: f64| {
-        let db = shop();
-        lines(&db, "ANALYZE");
-        for table in db.catalog().unwrap().tables() {
-            let mut larger = db.planner.statistics().of(table).unwrap().as_ref().clone();
-            let keys = larger.columns.values_mut().filter(|column| column.distinct > 200.0);
-            keys.for_each(|column| column.distinct *= scale);
-            larger.rows *= scale;
-            db.planner.statistics().put(table.storage_id, larger.into());
-        }
-        let join = "SELECT sum(amount) FROM item JOIN sale ON item = item.id WHERE kind < 3";
-        lines(&db, &format!("EXPLAIN {join}")).join("\n")
-    };
+    let sql = "SELECT sum(amount) FROM item JOIN sale ON item = item.id WHERE kind < 3";
     for (scale, join) in
         [(100.0, "Nested Loop"), (2_000.0, "Hash Join"), (100_000.0, "Nested Loop")]
     {
-        assert!(plan(scale).contains(join), "{scale}: {}", plan(scale));
+        let plan = plan_at(scale, sql);
+        assert!(plan.contains(join), "{scale}: {plan}");
     }
+}
+
+#[test]
+fn a_report_does_not_count_on_reaching_its_limit_early() {
+    let sql = "SELECT item.id, kind, sum(amount) FROM item JOIN sale ON item = item.id
+        WHERE item.id IN (SELECT item FROM sale GROUP BY item HAVING sum(amount) > 300)
+        GROUP BY item.id, kind ORDER BY kind DESC LIMIT 100";
+    let plan = plan_at(500.0, sql);
+    assert!(!plan.contains("Nested Loop"), "{plan}");
 }

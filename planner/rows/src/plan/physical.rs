@@ -14,6 +14,7 @@ use super::cost::{BUILD, Cost, WORK, Want, sorting};
 use super::estimate::{Estimator, UNKNOWN_ROWS};
 use super::pushdown::{push, reads_any, substituted};
 use super::questions::Values;
+use super::reports::LOOKUP_WEIGHT;
 use super::restrictions::varies;
 use super::simplify::specialize;
 use super::{Node, Plan, Planning, Subplan, system};
@@ -315,7 +316,9 @@ impl<'a> Planner<'a> {
             rows: hashed.rows,
             ..input.in_groups(&order).then(Node::Op(op), share)
         };
-        if ordered > 0 && self.price(&grouped, want) < self.price(&hashed, want) {
+        // Groups come one by one on one core, and the estimate of when they suffice is weak.
+        let weight = if self.estimator.is_report { LOOKUP_WEIGHT } else { 1.0 };
+        if ordered > 0 && self.price(&grouped, want) * weight < self.price(&hashed, want) {
             grouped
         } else {
             hashed

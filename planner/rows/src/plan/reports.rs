@@ -50,7 +50,18 @@ fn cached_bytes(plan: &Plan, engine: &dyn Engine) -> Option<f64> {
     inputs.iter().map(|input| cached_bytes(input, engine)).sum()
 }
 
+/// The cost of a plan if none of its limits stops it early.
+#[recursive::recursive]
+fn worst_cost(plan: &Plan) -> f64 {
+    plan.inputs.iter().map(worst_cost).fold(plan.cost.once + plan.cost.total, f64::max)
+}
+
 impl Planner<'_> {
+    /// Whether a plan is costly, or is long already and becomes costly if its limit is not reached.
+    fn is_costly(&self, plan: &Plan, want: &Want) -> bool {
+        self.price(plan, want) >= LONG_SCAN_ROWS && worst_cost(plan) >= REPORT_COST_MIN
+    }
+
     /// The plan of a relation whose conditions have been pushed down.
     pub(super) fn plan_or_report(&mut self, rel: Rel, want: &Want) -> Plan {
         let engine = self.planning.engine.filter(|_| {
@@ -61,7 +72,7 @@ impl Planner<'_> {
         let Some(engine) = engine else { return self.plan(rel, want) };
         let effort = self.effort;
         let plan = self.plan(rel.clone(), want);
-        if !plan.is_known || self.price(&plan, want) < REPORT_COST_MIN || !self.is_pure(&plan) {
+        if !plan.is_known || !self.is_costly(&plan, want) || !self.is_pure(&plan) {
             return plan;
         }
         self.effort = effort;
