@@ -90,6 +90,7 @@ features! {
     Ingestion = 25, "log entries whose rows are ingested as sorted files";
     Narrowing = 26, "scans that drop the columns which an index build does not need";
     LargeCommits = 26, "commits that ingest their rows, and check their parents before the seal";
+    CatalogTypes = 27, "aclitem, xid, pg_lsn, regproc and its kin, and their functions";
 }
 
 /// The format of the first release.

@@ -60,7 +60,7 @@ use quorate_planner::plan::Settings;
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
 pub use quorate_planner::types::notice::Notice;
-use quorate_planner::types::{PgType, Simple};
+use quorate_planner::types::relations::Named;
 use quorate_planner::watchdog::Interrupt;
 use quorate_services::schema::holds::Releases;
 use quorate_services::sequences::SessionSequences;
@@ -237,8 +237,7 @@ impl Executor {
 
     /// The text format for rows with these columns.
     pub fn text_format(&self, columns: &[OutColumn]) -> TextFormat {
-        let named = [PgType::RegClass, PgType::RegType, PgType::Simple(Simple::RegProc)];
-        let named = columns.iter().any(|column| named.contains(&column.ty));
+        let named = columns.iter().any(|column| Named::of(column.ty).is_some());
         let names = named.then(|| names_of(&self.txn.catalog(), &self.planner_settings.path));
         TextFormat { style: self.settings.style(), names }
     }

@@ -49,6 +49,11 @@ pub fn missing(name: &QualifiedName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, message).about(Mention::Name, name.local())
 }
 
+/// The name of a collation that orders by bytes, unless it is the default.
+pub fn bytewise(name: &QualifiedName) -> Option<String> {
+    Some(name.local().to_owned()).filter(|name| name != "default" && BYTEWISE.contains(&&**name))
+}
+
 /// A type with a collation; `None` is the order of bytes.
 pub fn collated(ty: PgType, collation: Option<&Collation>) -> SqlResult<PgType> {
     match (ty.uncollated(), collation) {
@@ -98,7 +103,11 @@ impl CatalogSnapshot {
     ///
     /// # Errors
     /// There is no such collation.
-    pub fn idly_collated<'t>(&self, table: &'t TableDef, sql: &str) -> SqlResult<Option<&'t str>> {
+    pub fn idly_collated<'t>(
+        &self,
+        table: &'t TableDef,
+        sql: &str,
+    ) -> SqlResult<Option<(&'t str, QualifiedName)>> {
         let expr = expressions::parse(sql)?;
         if let Expr::Collate { expr, collation } = unnested(&expr)
             && let Expr::Identifier(name) = unnested(expr)
@@ -107,9 +116,20 @@ impl CatalogSnapshot {
             && let named = Names::UNKNOWN.existing(&Vec::from_iter(parts))?
             && collated(column.ty, self.collation(&named)?.as_ref())? == column.ty
         {
-            return Ok(Some(&column.name));
+            return Ok(Some((&column.name, named)));
         }
         Ok(None)
+    }
+
+    /// The built-in collations of ICU that the system tables list: the root, and those in use.
+    pub fn collations_of_icu(&self) -> Vec<Collation> {
+        let of_tables = self.tables().flat_map(|table| table.columns.iter().chain(&table.computed));
+        let columns = of_tables.chain(self.views().flat_map(|view| &view.columns));
+        let types = columns.map(|column| column.ty).chain(self.types().map(|def| def.ty()));
+        let used = types.filter_map(|ty| Collated::in_type(element_of(ty).unwrap_or(ty)));
+        let names: std::collections::BTreeSet<&str> =
+            used.map(|collated| &*collated.collation().name).chain(["und-x-icu"]).collect();
+        names.into_iter().filter_map(Collation::of_icu).collect()
     }
 
     /// The collation of a name; `None` for those that order by bytes.

@@ -5,6 +5,7 @@
 //! [`sequences`], [`types`], [`collations`], [`routines`], [`triggers`], [`policies`],
 //! [`schemas`], [`databases`] and [`roles`]. The other modules serve all kinds:
 //!
+//! * [`built_in`]: the types, functions and other objects that every database has.
 //! * [`store`]: the rows of the catalog, its snapshots and its changes.
 //! * [`names`]: name resolution along the search path, and generated names.
 //! * [`expressions`]: the SQL texts that definitions contain.
@@ -12,6 +13,7 @@
 //! * [`features`]: what a change or a value needs of the cluster's format.
 //! * [`row`]: rows as keys and values; [`sharding`]: their buckets; [`kv`]: transactions.
 
+pub mod built_in;
 pub mod collations;
 pub mod databases;
 pub mod expressions;

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_catalog::names::objects::Objects;
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, names};
 use quorate_functions::REGISTRY;
@@ -35,7 +36,12 @@ pub(crate) fn columns(table: &TableDef, ids: impl IntoIterator<Item = ColumnId>)
     names.collect::<Vec<_>>().join(", ")
 }
 
-impl Shown<'_> {
+impl<'a> Shown<'a> {
+    /// The names of objects as the session sees them.
+    pub fn objects(&self) -> Objects<'a> {
+        Objects { catalog: self.catalog, path: self.path }
+    }
+
     pub(crate) fn has_public(&self) -> bool {
         self.path.iter().any(|schema| schema == PUBLIC)
     }

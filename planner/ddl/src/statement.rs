@@ -131,7 +131,14 @@ impl DdlOp {
     /// Whether transactions that use an older catalog would misbehave, and so must be fenced off.
     /// Storage parameters are read when they are needed.
     pub fn changes_meaning(&self) -> bool {
-        !matches!(self, DdlOp::Table(TableOp::SetOptions { .. }) | DdlOp::Comment { .. })
+        match self {
+            DdlOp::Table(TableOp::SetOptions { options, .. }) => !options.recordings.is_empty(),
+            DdlOp::Comment { on, .. } => matches!(
+                on,
+                Commented::Owned(..) | Commented::Role(_) | Commented::DomainConstraint(..)
+            ),
+            _ => true,
+        }
     }
 
     /// Replaces `CURRENT_USER` and `SESSION_USER` wherever the statement names a role.

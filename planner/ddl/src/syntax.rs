@@ -12,6 +12,7 @@ use sqlparser::tokenizer::TokenWithSpan;
 use crate::constraints::exclusion_syntax;
 use crate::indexes::IndexOp;
 use crate::statement::{DdlOp, Parsed};
+use crate::tables::recording::Recording;
 use crate::tables::syntax::{create_table, truncate};
 use crate::tables::{TableOp, like};
 use crate::types::syntax::create_domain;
@@ -69,6 +70,7 @@ pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan
 
 /// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
 pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
+    let is_unlogged = tokens.get(1).and_then(word).as_deref() == Some("unlogged");
     let (mut tokens, parse) = (tokens.to_vec(), |tokens: &[TokenWithSpan]| parsed(tokens, whole));
     let excluding = exclusion_syntax::take(&mut tokens, whole, &parse)?;
     let mut tokens = ddl_spelling::known(&tokens, whole)?;
@@ -84,7 +86,8 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
     }
     let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
     op.identity_options().into_iter().zip(identities).for_each(|(options, given)| *options = given);
-    if let DdlOp::Table(TableOp::Create { likes: taken, exclusions, .. }) = &mut op {
+    if let DdlOp::Table(TableOp::Create { likes: taken, exclusions, options, .. }) = &mut op {
+        options.recordings.extend(is_unlogged.then_some(Recording::Unlogged(true)));
         taken.extend(likes);
         *exclusions = excluding;
     }

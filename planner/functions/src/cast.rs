@@ -10,8 +10,8 @@ use quorate_types::datetime::{self, DAY};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::numeric::{Numeric, out_of_range};
-use quorate_types::simple::{money, network, procedure, zoned_time};
-use quorate_types::{Element, PgType, RowType, Simple, text, zone};
+use quorate_types::simple::{money, network, object_ids, zoned_time};
+use quorate_types::{Element, PgType, Reg, RowType, Simple, text, zone};
 
 pub use crate::call::{of_string, string};
 use crate::extensions::{hstore, vector};
@@ -57,6 +57,10 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
             (Simple::Bit(_), Simple::VarBit(_)) | (Simple::VarBit(_), Simple::Bit(_)) => Implicit,
             (Simple::Range(a), Simple::Multirange(b)) if a == b => Explicit,
             (Simple::Row(a), Simple::Row(b)) => return allowed_for_rows(a, b),
+            (Simple::Reg(Reg::Proc | Reg::Procedure), Simple::Reg(Reg::Proc | Reg::Procedure))
+            | (Simple::Reg(Reg::Oper | Reg::Operator), Simple::Reg(Reg::Oper | Reg::Operator)) => {
+                Implicit
+            }
             (Simple::Citext, _) | (_, Simple::Citext) => Explicit,
             _ => return None,
         },
@@ -75,9 +79,9 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (Int8, Numeric(_) | Float4 | Float8 | Oid | RegType | RegClass) => Implicit,
         (Oid, RegType | RegClass) | (RegType | RegClass, Oid) => Implicit,
         (Text | Varchar(_), RegClass) => Implicit,
-        (Int2 | Int4 | Int8 | Oid, PgType::Simple(Simple::RegProc)) => Implicit,
-        (PgType::Simple(Simple::RegProc), Oid) => Implicit,
-        (PgType::Simple(Simple::RegProc), Int4 | Int8) => Assignment,
+        (Int2 | Int4 | Int8 | Oid, PgType::Simple(Simple::Reg(_))) => Implicit,
+        (PgType::Simple(Simple::Reg(_)), Oid) => Implicit,
+        (PgType::Simple(Simple::Reg(_) | Simple::Xid), Int4 | Int8) => Assignment,
         (Numeric(_), Float4 | Float8) | (Float4, Float8) => Implicit,
         (Int4, Int2) | (Int8, Int2 | Int4) => Assignment,
         (Numeric(_), Int2 | Int4 | Int8) => Assignment,
@@ -271,9 +275,9 @@ pub fn convert(
         (_, PgType::Simple(Simple::Bit(_) | Simple::VarBit(_)))
         | (PgType::Simple(Simple::Bit(_)), Int4 | PgType::Int8) => cast_bits(value, to, explicit)?,
         (_, PgType::Simple(Simple::Money)) if from.is_number() => cast_money(number(value, from)?)?,
-        (_, PgType::Simple(Simple::RegProc)) if whole(from) => to_procedure(value)?,
-        (PgType::Simple(Simple::RegProc), _) if whole(to) => {
-            fit_int(procedure::oid_of(value.bytes()?)?.into(), to)?
+        (_, PgType::Simple(Simple::Reg(_))) if whole(from) => to_object_id(value)?,
+        (PgType::Simple(Simple::Reg(_) | Simple::Xid), _) if whole(to) => {
+            fit_int(object_ids::oid_of(value.bytes()?)?.into(), to)?
         }
         (PgType::Simple(Simple::Row(from)), PgType::Simple(Simple::Row(to))) => {
             convert_row(value.bytes()?, from, to, explicit)?.into()
@@ -328,9 +332,9 @@ fn of_extension(
     }
 }
 
-fn to_procedure(oid: &Datum<'_>) -> SqlResult<Datum<'static>> {
+fn to_object_id(oid: &Datum<'_>) -> SqlResult<Datum<'static>> {
     let oid = u32::try_from(oid.int()?).map_err(|_| out_of_range("OID"))?;
-    Ok(procedure::bytes_of(oid).into())
+    Ok(object_ids::bytes_of(oid).into())
 }
 
 fn to_byte(value: &Datum<'_>) -> SqlResult<Datum<'static>> {
@@ -380,7 +384,9 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
         (Simple::Vector(_), Simple::Vector(dimensions)) => {
             quorate_types::simple::vector::fit(bytes.to_vec(), dimensions)?.into()
         }
-        (Simple::Range(_), Simple::Multirange(_)) => owned(value.clone()),
+        (Simple::Range(_), Simple::Multirange(_)) | (Simple::Reg(_), Simple::Reg(_)) => {
+            owned(value.clone())
+        }
         (Simple::MacAddr, Simple::MacAddr8) => Datum::Bytes(Cow::Owned(network::longer_mac(bytes))),
         (Simple::MacAddr8, Simple::MacAddr) => match bytes.as_ref() {
             [a, b, c, 0xFF, 0xFE, d, e, f] => {

@@ -75,13 +75,15 @@ pub(crate) fn define(all: &mut Registry) {
             "recovery is not in progress",
         ))
     });
+    // No transaction id grows old, so nothing has to be frozen.
+    all.add("age|mxid_age(xid) int4 stable", |_, _| Ok(Datum::Int(0)));
     all.constant("pg_jit_available(...) bool", Datum::Bool(false));
     all.constant(
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",
             "pg_get_ruledef(...) text",
             "pg_get_statisticsobjdef_expressions(...) text",
-            "pg_get_statisticsobjdef|shobj_description(...) text",
+            "pg_get_statisticsobjdef(...) text",
             "pg_get_statisticsobjdef_columns(...) text",
         ],
         Datum::Null,

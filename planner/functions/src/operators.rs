@@ -437,7 +437,7 @@ pub fn operator_of_function(name: &str) -> Option<OperatorFunction> {
         let (_, symbol) = symbols.find(|(suffix, _)| *suffix == rest)?;
         // `interval_mul` takes a number.
         let is_uniform = prefix != "interval_" || !matches!(symbol, "*" | "/");
-        let exists = quorate_types::simple::procedure::find(name).is_some();
+        let exists = quorate_types::simple::procedure::only_oid(name).is_ok();
         (exists && is_uniform).then_some(OperatorFunction { operands, symbol })
     })
 }

@@ -1,7 +1,9 @@
 //! Functions that read or change the session. They are evaluated where the plan is executed
 //! (`quorate_planner::session`).
 
-use quorate_types::PgType;
+use quorate_types::array::element_of;
+use quorate_types::relations::Named;
+use quorate_types::{Element, PgType, Reg, Simple};
 
 use crate::advisory::Function;
 use crate::call::{Arg, Resolved};
@@ -42,17 +44,15 @@ pub const SETVAL: &str = "setval";
 /// Returns a sequence's `last_value` or `is_called`, for a query of its relation.
 pub const SEQUENCE_PLACE: &str = "pg_sequence_place";
 
-/// Returns the name of a relation.
-pub const RELATION_NAME: &str = "pg_relation_name";
+/// Returns the name that a `regclass` or one of its kin stands for, or an array of such names.
+pub const OBJECT_NAME: &str = "pg_object_name";
 /// Returns the oid of a relation, given its name.
 pub const RELATION_OID: &str = "pg_relation_oid";
-/// Returns the name of an object other than a relation, given its oid and its `reg…` type.
-pub const OBJECT_NAME: &str = "pg_object_name";
 /// Returns the oid of an object other than a relation, given its name.
 pub const OBJECT_OID: &str = "pg_object_oid";
 /// A stored expression as the session sees it.
 pub const EXPRESSION: &str = "pg_get_expr";
-/// `format_type` with schema-qualified names.
+/// `format_type` with the schemas that the search path does not supply.
 pub const QUALIFIED_TYPE: &str = "pg_qualified_type";
 /// Returns the oid of a relation, or NULL if there is none of that name.
 pub const TO_REGCLASS: &str = "to_regclass";
@@ -76,6 +76,8 @@ pub const CHANNELS: &str = "pg_rows_of_pg_listening_channels";
 pub const SERIAL: &str = "pg_get_serial_sequence";
 /// Returns the comment on an object.
 pub const COMMENT: &str = "obj_description";
+/// Returns the comment on a role or a database.
+pub const SHARED_COMMENT: &str = "shobj_description";
 /// Returns the comment on a column.
 pub const COLUMN_COMMENT: &str = "col_description";
 
@@ -132,8 +134,11 @@ pub const ROUTINE_RESULT: &str = "pg_get_function_result";
 pub const ROUTINE_BODY: &str = "pg_get_function_sqlbody";
 /// Returns the default of an argument.
 pub const ARGUMENT_DEFAULT: &str = "pg_get_function_arg_default";
-/// Functions that return the routine of a name, or NULL.
-pub const TO_REGPROC: [&str; 2] = ["to_regproc", "to_regprocedure"];
+
+/// The kind of object that a function such as `to_regproc` finds by its name.
+pub fn found_by(function: &str) -> Option<Reg> {
+    Reg::of(PgType::by_name(function.strip_prefix("to_")?)?)
+}
 
 /// Returns the definition of a trigger.
 pub const TRIGGER: &str = "pg_get_triggerdef";
@@ -148,8 +153,6 @@ pub const OF_ROUTINES: &[&str] = &[
     ROUTINE_RESULT,
     ROUTINE_BODY,
     ARGUMENT_DEFAULT,
-    TO_REGPROC[0],
-    TO_REGPROC[1],
     "pg_get_functiondef",
     TRIGGER,
 ];
@@ -185,7 +188,6 @@ pub const OF_RELATIONS: &[&str] = &[
     EXPRESSION,
     QUALIFIED_TYPE,
     OBJECT_NAME,
-    RELATION_NAME,
     RELATION_OID,
     TO_REGCLASS,
     IS_VISIBLE,
@@ -196,11 +198,10 @@ pub const OF_RELATIONS: &[&str] = &[
     PARTITION,
     SERIAL,
     COMMENT,
+    SHARED_COMMENT,
     COLUMN_COMMENT,
     ANCESTORS,
 ];
-
-const REGPROC: PgType = PgType::Simple(quorate_types::Simple::RegProc);
 
 /// The types of a call; `None` if there is no such function with these arguments.
 fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
@@ -208,11 +209,11 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
     // A sequence by its name, or by the oid that the name was found to have.
     let of = if args.first().is_some_and(|arg| arg.ty.is_oid()) { Oid } else { Text };
     let advisory = Function::named(name);
-    let relations = PgType::Array(quorate_types::Element::RegClass);
     let wanted: Vec<PgType> = match (name, args.len()) {
-        (RELATION_NAME, 1) if args[0].ty == relations => {
-            let ret = PgType::Array(quorate_types::Element::Text);
-            return Some(Resolved { args: vec![relations], ret });
+        (OBJECT_NAME, 1) => {
+            let ty = args[0].ty;
+            let ret = element_of(ty).map_or(Text, |_| PgType::Array(Element::Text));
+            return Named::of(ty).map(|_| Resolved { args: vec![ty], ret });
         }
         ("pg_sleep", 1) => vec![PgType::Float8],
         ("pg_sleep_for", 1) => vec![PgType::Interval],
@@ -227,8 +228,8 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (SET_CONFIG, 3) => vec![Text, Text, Bool],
         (RELATION_OID | TO_REGCLASS, 1) => vec![Text],
         (SERIAL | OBJECT_OID, 2) => vec![Text, Text],
-        (OBJECT_NAME, 2) if args[0].ty.is_string() => vec![Text, Text],
-        (COMMENT | OBJECT_NAME, 2) => vec![Oid, Text],
+        (SHARED_COMMENT, 1) => return None,
+        (COMMENT | SHARED_COMMENT, 2) => vec![Oid, Text],
         (TYPE_OID, 1) if args[0].ty.is_oid() || args[0].ty.is_integer() => vec![Oid],
         (TYPE_OID, 1) => vec![Text],
         (EXPRESSION, 2) => vec![Text, Oid],
@@ -238,8 +239,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (COLUMN_COMMENT | ARGUMENT_DEFAULT, 2) => vec![Oid, Int4],
         (INDEX, 3) => vec![Oid, Int4, Bool],
         (CONSTRAINT | VIEW | PARTITION | TRIGGER, 2) => vec![Oid, Bool],
-        (name, 1) if TO_REGPROC.contains(&name) => vec![Text],
-        // A `regprocedure` of a built-in function is its name.
+        (name, 1) if found_by(name).is_some() => vec![Text],
         (name, 1) if OF_ROUTINES.contains(&name) && args[0].ty == Text => vec![Text],
         (name, 1) if OF_RELATIONS.contains(&name) || OF_ROUTINES.contains(&name) => vec![Oid],
         (CANCEL | TERMINATE | BLOCKING_PIDS, 1) => vec![Int4],
@@ -250,7 +250,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (ROW_SECURITY, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
         (name, 2 | 3) | (name @ "has_column_privilege", 4) if OF_RIGHTS.contains(&name) => {
             let named = |arg: &Arg| match arg.ty {
-                ty if ty.is_oid() || ty.is_integer() || ty == REGPROC => Oid,
+                ty if ty.is_oid() || ty.is_integer() || Reg::of(ty).is_some() => Oid,
                 _ => Text,
             };
             args.iter().map(named).collect()
@@ -280,7 +280,8 @@ fn fits((arg, wanted): (&Arg, &PgType)) -> bool {
         || (matches!(*wanted, Text | PgType::Byte) && arg.ty.is_string())
         || (*wanted == Int8 && arg.ty.is_integer())
         || (*wanted == Int4 && arg.ty == PgType::Int2)
-        || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid() || arg.ty == REGPROC))
+        || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid()))
+        || (*wanted == Oid && Reg::of(arg.ty).is_some())
         || (*wanted == PgType::Float8 && arg.ty.is_number())
 }
 
@@ -297,17 +298,18 @@ fn result_type(name: &str) -> PgType {
         name if RELATION_SIZES.contains(&name) => Int8,
         CLOCK => PgType::TimestampTz,
         ESTIMATED_ROWS => Int8,
-        BLOCKING_PIDS => PgType::Array(quorate_types::Element::Int4),
-        ANCESTORS => PgType::Array(quorate_types::Element::RegClass),
-        "inet_client_addr" | "inet_server_addr" => PgType::Simple(quorate_types::Simple::Inet),
+        BLOCKING_PIDS => PgType::Array(Element::Int4),
+        ANCESTORS => PgType::Array(Element::RegClass),
+        "inet_client_addr" | "inet_server_addr" => PgType::Simple(Simple::Inet),
         "inet_client_port" | "inet_server_port" => PgType::Int4,
-        DEFAULT_RIGHTS | CHANNELS => PgType::Array(quorate_types::Element::Text),
+        DEFAULT_RIGHTS => PgType::Array(Element::Simple(Simple::AclItem)),
+        CHANNELS => PgType::Array(Element::Text),
         TEMPORARY_SCHEMA => Oid,
         TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY | IS_ACCESSIBLE => Bool,
         RELATION_OID | TO_REGCLASS => PgType::RegClass,
         OBJECT_OID | TYPE_OID => Oid,
         IS_VISIBLE | ROUTINE_IS_VISIBLE | CANCEL | TERMINATE => Bool,
-        name if TO_REGPROC.contains(&name) => REGPROC,
+        name if let Some(kind) = found_by(name) => kind.ty(),
         TRIGGER_DEPTH => PgType::Int4,
         USER_BY_ID | CLIENT_ENCODING => PgType::Name,
         CHANGED_USER | CHANGED_SESSION_USER | CHANGED_SCHEMA => PgType::Name,
@@ -375,7 +377,7 @@ pub(crate) fn define(all: &mut Registry) {
             "has_function_privilege|has_language_privilege|has_parameter_privilege stable",
             "has_tablespace_privilege|has_server_privilege|row_security_active stable",
             "has_foreign_data_wrapper_privilege|pg_relation_is_publishable stable",
-            "pg_get_expr|pg_object_name|pg_relation_name stable",
+            "pg_get_expr|pg_object_name|shobj_description stable",
             "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",
             "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",

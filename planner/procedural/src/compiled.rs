@@ -67,7 +67,7 @@ fn type_of(
             {
                 Some(ty) => ty.into(),
                 // A system table has no row type, so its variable is a record.
-                None if context.system.oid(name.local()).is_some() => PgType::Unknown.into(),
+                None if catalog.oid_of_relation(&name).is_some() => PgType::Unknown.into(),
                 None => {
                     return Err(SqlError::undefined_relation(&name));
                 }

@@ -7,8 +7,9 @@ use std::task::{Context, Poll, Waker};
 use quorate_bind::Declared;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::relations::Named;
 use quorate_types::text::to_text;
-use quorate_types::{PgType, RowType, Simple};
+use quorate_types::{PgType, RowType};
 
 use crate::Request;
 use crate::activation::Activation;
@@ -170,7 +171,7 @@ impl Activation {
         let (value, ty) = self.evaluate(query, None).await?;
         match ty {
             // Their names are in the catalog.
-            PgType::RegClass | PgType::Simple(Simple::RegProc) => {
+            _ if Named::of(ty).is_some() => {
                 to_text(&self.converted((value, ty), &PgType::Text.into()).await?, PgType::Text)
             }
             _ => to_text(&value, ty),

@@ -1,211 +1,229 @@
-//! Constraints in `information_schema`.
+//! `pg_constraint`, and the definitions of constraints by their oids.
 
+use std::sync::Arc;
+
+use quorate_catalog::built_in;
 use quorate_catalog::expressions::columns_of;
-use quorate_catalog::tables::Action;
+use quorate_catalog::partitions::lookup::acts_alike;
 use quorate_catalog::tables::foreign_keys::key_index;
-use quorate_catalog::{ColumnId, TableDef};
-use quorate_types::PgType::{Int4, Text};
-use quorate_types::keyenc::Datum;
+use quorate_catalog::tables::{Action, ForeignKeyDef};
+use quorate_catalog::triggers::Deferral;
+use quorate_catalog::{CheckDef, ColumnId, IndexDef, ObjectId, TableDef};
+use quorate_ddl::indexes::shape::Shape;
+use quorate_ddl::print::Shown;
 use quorate_types::names::QualifiedName;
 
-use super::{About, Relation, int, text, yes};
+use super::about::About;
+use super::indexes::{numbers, parent_index};
+use super::relation::{Relation, row, unless_empty};
+use super::types::base_of;
 
-pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
-    Some(match name {
-        "check_constraints" => checks(about),
-        "table_constraints" => all(about),
-        "key_column_usage" => key_columns(about),
-        "referential_constraints" => references(about),
-        "constraint_column_usage" => used_columns(about),
-        _ => return None,
-    })
+/// Where the oids of keys begin: half way between those of the checks of two tables.
+const KEY_BIT: u32 = 32;
+
+pub(super) fn key_oid(table: &TableDef, index: &IndexDef) -> u32 {
+    table.index_oid(index) | KEY_BIT
 }
 
-/// A constraint as these tables show it.
-struct Constraint<'a> {
-    table: &'a TableDef,
-    /// The constraint's name, in the schema of its table.
-    name: QualifiedName,
-    kind: &'static str,
-    /// The constrained columns.
-    columns: Vec<&'a str>,
-    /// The referenced table and the names of its columns.
-    refers: Option<(&'a TableDef, Vec<&'a str>)>,
+/// The oid of a CHECK constraint, by its place among those of its table or domain.
+pub(super) fn check_oid(of: ObjectId, place: usize) -> u32 {
+    (1 << 30 | of.oid().wrapping_mul(64)).wrapping_add(place as u32)
 }
 
-fn names(table: &TableDef, columns: impl Iterator<Item = ColumnId>) -> Vec<&str> {
-    columns.map(|id| table.column(id).map_or("?", |column| column.name.as_str())).collect()
+/// The oid of a foreign key, by its place among those of its table.
+pub(super) fn foreign_oid(table: &TableDef, place: usize) -> u32 {
+    check_oid(table.id, place) | KEY_BIT
 }
 
-fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
-    let mut out = Vec::new();
-    for table in about.tables() {
-        for index in
-            table.indexes.iter().filter(|index| index.constraint && index.exclusion.is_none())
-        {
-            let kind = if table.is_primary_key(index) { "PRIMARY KEY" } else { "UNIQUE" };
-            let columns = names(table, index.columns.iter().map(|part| part.column));
-            out.push(Constraint { table, name: index.name.clone(), kind, columns, refers: None });
-        }
-        for key in &table.foreign_keys {
-            let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
-            let parents = names(parent, key.parent_columns.iter().copied());
-            out.push(Constraint {
-                table,
-                name: table.name.with_local(&key.name),
-                kind: "FOREIGN KEY",
-                columns: names(table, key.columns.iter().copied()),
-                refers: Some((parent, parents)),
-            });
-        }
-        for check in &table.checks {
-            let used = columns_of(&check.sql);
-            let columns = table.visible_columns().map(|column| column.name.as_str());
-            out.push(Constraint {
-                table,
-                name: table.name.with_local(&check.name),
-                kind: "CHECK",
-                columns: columns.filter(|name| used.iter().any(|used| used == name)).collect(),
-                refers: None,
-            });
-        }
-    }
-    out
+/// The oid of the constraint that a trigger is, by the trigger's place. These count down.
+pub(super) fn trigger_constraint_oid(table: &TableDef, place: usize) -> u32 {
+    check_oid(table.id, 63).wrapping_sub(place as u32)
 }
 
-fn all(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("constraint_catalog", Text),
-        ("constraint_schema", Text),
-        ("constraint_name", Text),
-        ("table_catalog", Text),
-        ("table_schema", Text),
-        ("table_name", Text),
-        ("constraint_type", Text),
-        ("is_deferrable", Text),
-        ("initially_deferred", Text),
-        ("enforced", Text),
-    ]);
-    for constraint in constraints(about) {
-        let mut row = about.named(&constraint.name).to_vec();
-        row.extend(about.named(&constraint.table.name));
-        let key =
-            constraint.table.foreign_keys.iter().find(|key| key.name == constraint.name.local());
-        let key = key.filter(|_| constraint.kind == "FOREIGN KEY");
-        let (deferrable, deferred) = key.map_or((false, false), |k| (k.deferrable, k.deferred));
-        row.extend([text(constraint.kind), yes(deferrable), yes(deferred), yes(true)]);
-        out.push(row);
-    }
-    out
+/// The numbers of the columns that an expression names, in the order of their first use.
+pub(super) fn numbers_in(table: &TableDef, sql: &str) -> Vec<i16> {
+    let columns = columns_of(sql).into_iter().filter_map(|name| table.column_named(&name));
+    numbers(table, columns.map(|column| column.id))
 }
 
-fn checks(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("constraint_catalog", Text),
-        ("constraint_schema", Text),
-        ("constraint_name", Text),
-        ("check_clause", Text),
-    ]);
-    for table in about.tables() {
-        for check in &table.checks {
-            let mut row = about.named(&table.name.with_local(&check.name)).to_vec();
-            row.push(text(format!("({})", about.shown().expression(&check.sql))));
-            out.push(row);
-        }
-    }
-    out
+/// The oid of the foreign key of a partitioned table that one of a partition belongs to.
+pub(super) fn parent_key(about: &About<'_>, table: &TableDef, key: &ForeignKeyDef) -> Option<u32> {
+    let parent = about.parent(table)?;
+    let keys = about.catalog.foreign_keys_like(&parent.name, table);
+    Some(foreign_oid(parent, keys.iter().position(|other| acts_alike(key, other))?))
 }
 
-fn place(i: usize) -> Datum<'static> {
-    int(i32::try_from(i + 1).unwrap_or(i32::MAX))
+fn add(about: &About<'_>, out: &mut Relation, (oid, kind): (u32, char), name: &QualifiedName) {
+    out.add(row! {
+        oid: oid,
+        conname: name.local(),
+        connamespace: about.namespace(name),
+        contype: kind,
+        convalidated: true,
+        confupdtype: ' ',
+        confdeltype: ' ',
+        confmatchtype: ' ',
+        conislocal: true,
+    });
 }
 
-fn key_columns(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("constraint_catalog", Text),
-        ("constraint_schema", Text),
-        ("constraint_name", Text),
-        ("table_catalog", Text),
-        ("table_schema", Text),
-        ("table_name", Text),
-        ("column_name", Text),
-        ("ordinal_position", Int4),
-        ("position_in_unique_constraint", Int4),
-    ]);
-    for constraint in constraints(about).into_iter().filter(|constraint| constraint.kind != "CHECK")
-    {
-        for (i, column) in constraint.columns.iter().enumerate() {
-            let in_key = constraint.refers.as_ref().and_then(|(parent, columns)| {
-                let id = parent.column_named(columns.get(i)?)?.id;
-                let ids = columns.iter().filter_map(|name| Some(parent.column_named(name)?.id));
-                let index = key_index(parent, &ids.collect::<Vec<_>>())?;
-                index.columns.iter().position(|part| part.column == id)
-            });
-            let mut row = about.named(&constraint.name).to_vec();
-            row.extend(about.named(&constraint.table.name));
-            row.extend([text(*column), place(i), in_key.map_or(Datum::Null, place)]);
-            out.push(row);
-        }
-    }
-    out
+/// Sets the table of the last constraint, and whether the table has inherited it.
+fn amend_table(out: &mut Relation, table: &TableDef, is_inherited: bool) {
+    out.amend(row! {
+        conrelid: table.id.oid(),
+        conislocal: !is_inherited,
+        coninhcount: i32::from(is_inherited),
+    });
 }
 
-fn references(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("constraint_catalog", Text),
-        ("constraint_schema", Text),
-        ("constraint_name", Text),
-        ("unique_constraint_catalog", Text),
-        ("unique_constraint_schema", Text),
-        ("unique_constraint_name", Text),
-        ("match_option", Text),
-        ("update_rule", Text),
-        ("delete_rule", Text),
-    ]);
-    let rule = |action: Action| {
-        text(match action {
-            Action::NoAction => "NO ACTION",
-            Action::Restrict => "RESTRICT",
-            Action::Cascade => "CASCADE",
-            Action::SetNull => "SET NULL",
-            Action::SetDefault => "SET DEFAULT",
-        })
+fn add_key(about: &About<'_>, out: &mut Relation, table: &TableDef, index: &IndexDef) {
+    let kind = match &index.exclusion {
+        Some(_) => 'x',
+        None if table.is_primary_key(index) => 'p',
+        None => 'u',
     };
-    for table in about.tables() {
-        for key in &table.foreign_keys {
-            let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
-            let mut row = about.named(&table.name.with_local(&key.name)).to_vec();
-            match key_index(parent, &key.parent_columns) {
-                Some(index) => row.extend(about.named(&index.name)),
-                None => row.extend([Datum::Null, Datum::Null, Datum::Null]),
-            }
-            let full = text(if key.full { "FULL" } else { "NONE" });
-            row.extend([full, rule(key.on_update), rule(key.on_delete)]);
-            out.push(row);
-        }
-    }
-    out
+    add(about, out, (key_oid(table, index), kind), &index.name);
+    let inherited = parent_index(about, table, index).map(|(of, key)| key_oid(of, key));
+    amend_table(out, table, inherited.is_some());
+    let keys = Shape::of(table, index).keys;
+    let operators = index.exclusion.as_ref().map(|exclusion| {
+        let operator = |(key, place): (&quorate_ddl::indexes::shape::Key, usize)| {
+            let ty = key.class(&exclusion.method).map_or(0, |class| class.number("opcintype"));
+            built_in::operator(exclusion.parts[place].0.sign(), [ty; 2]).unwrap_or(0)
+        };
+        Vec::from_iter(keys.iter().zip(index.written_order()).map(operator))
+    });
+    out.amend(row! {
+        condeferrable: index.deferred.is_some(),
+        condeferred: index.deferred == Some(true),
+        conindid: table.index_oid(index),
+        conparentid: inherited.unwrap_or(0),
+        connoinherit: inherited.is_none(),
+        conkey: numbers(table, keys.iter().map(|key| key.column.id)),
+        conexclop: operators,
+    });
 }
 
-/// The columns that constraints are about: those of keys and conditions, and those referred to.
-fn used_columns(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("table_catalog", Text),
-        ("table_schema", Text),
-        ("table_name", Text),
-        ("column_name", Text),
-        ("constraint_catalog", Text),
-        ("constraint_schema", Text),
-        ("constraint_name", Text),
-    ]);
-    for constraint in constraints(about) {
-        let (table, columns) = constraint.refers.unwrap_or((constraint.table, constraint.columns));
-        for column in columns {
-            let mut row = about.named(&table.name).to_vec();
-            row.push(text(column));
-            row.extend(about.named(&constraint.name));
-            out.push(row);
+/// The operators that compare a parent's column with a child's, with itself, and a child's with
+/// itself. If no operator takes both types, the child's values are converted.
+fn equalities(
+    (parent, of_parent): (&TableDef, ColumnId),
+    (child, of_child): (&TableDef, ColumnId),
+) -> [u32; 3] {
+    let class = |table: &TableDef, id| built_in::default_class("btree", table.column(id)?.ty);
+    let [Some(left), right] = [class(parent, of_parent), class(child, of_child)] else {
+        return [0; 3];
+    };
+    let right = right.filter(|right| right.text("opcfamily") == left.text("opcfamily"));
+    let [left, right] = [left, right.unwrap_or(left)].map(|class| class.number("opcintype"));
+    [[left, right], [left; 2], [right; 2]].map(|types| built_in::operator("=", types).unwrap_or(0))
+}
+
+fn add_foreign_key(about: &About<'_>, out: &mut Relation, table: &TableDef, place: usize) {
+    let key = &table.foreign_keys[place];
+    let Some(parent) = about.catalog.table_by_id(key.parent) else { return };
+    add(about, out, (foreign_oid(table, place), 'f'), &table.name.with_local(&key.name));
+    let inherited = parent_key(about, table, key);
+    amend_table(out, table, inherited.is_some());
+    let action = |action| match action {
+        Action::NoAction => 'a',
+        Action::Restrict => 'r',
+        Action::Cascade => 'c',
+        Action::SetNull => 'n',
+        Action::SetDefault => 'd',
+    };
+    let pairs = key.parent_columns.iter().zip(&key.columns);
+    let operators =
+        Vec::from_iter(pairs.map(|(left, right)| equalities((parent, *left), (table, *right))));
+    let each = |which: usize| Vec::from_iter(operators.iter().map(|three| three[which]));
+    out.amend(row! {
+        condeferrable: key.deferrable,
+        condeferred: key.deferred,
+        convalidated: key.valid,
+        conindid: key_index(parent, &key.parent_columns).map_or(0, |index| parent.index_oid(index)),
+        conparentid: inherited.unwrap_or(0),
+        confrelid: parent.id.oid(),
+        confupdtype: action(key.on_update),
+        confdeltype: action(key.on_delete),
+        confmatchtype: if key.full { 'f' } else { 's' },
+        connoinherit: inherited.is_none() && table.partitioning.is_none(),
+        conkey: numbers(table, key.columns.iter().copied()),
+        confkey: numbers(parent, key.parent_columns.iter().copied()),
+        conpfeqop: each(0),
+        conppeqop: each(1),
+        conffeqop: each(2),
+    });
+}
+
+fn add_check(
+    about: &About<'_>,
+    out: &mut Relation,
+    of: (ObjectId, &QualifiedName),
+    (place, check): (usize, &CheckDef),
+) {
+    add(about, out, (check_oid(of.0, place), 'c'), &of.1.with_local(&check.name));
+    out.amend(row! { convalidated: check.valid, conbin: &check.sql });
+}
+
+pub(super) fn pg_constraint(about: &About<'_>, out: &mut Relation) {
+    for table in about.tables() {
+        let keys = table.shown_indexes().filter(|index| index.constraint);
+        keys.for_each(|index| add_key(about, out, table, index));
+        for (place, check) in table.checks.iter().enumerate() {
+            add_check(about, out, (table.id, &table.name), (place, check));
+            let mut of_parent = about.parent(table).into_iter().flat_map(|of| &of.checks);
+            amend_table(out, table, of_parent.any(|other| other.name == check.name));
+            out.amend(row! { conkey: unless_empty(numbers_in(table, &check.sql)) });
+        }
+        (0..table.foreign_keys.len()).for_each(|place| add_foreign_key(about, out, table, place));
+        for (place, trigger) in table.rules.triggers.iter().enumerate() {
+            let Some(deferral) = trigger.constraint else { continue };
+            let oid = trigger_constraint_oid(table, place);
+            add(about, out, (oid, 't'), &table.name.with_local(&trigger.name));
+            out.amend(row! {
+                condeferrable: deferral != Deferral::NotDeferrable,
+                condeferred: deferral == Deferral::InitiallyDeferred,
+                conrelid: table.id.oid(),
+                connoinherit: true,
+            });
         }
     }
-    out
+    for def in about.types() {
+        for numbered in base_of(def).iter().flat_map(|domain| &domain.checks).enumerate() {
+            add_check(about, out, (def.id, &def.name), numbered);
+            out.amend(row! { contypid: def.id.oid() });
+        }
+    }
+}
+
+/// The definition of a constraint.
+pub(crate) fn definition(shown: Shown<'_>, oid: u32) -> Option<String> {
+    let check_of = |of: ObjectId, checks: &[CheckDef]| {
+        let place = (0..checks.len()).find(|place| check_oid(of, *place) == oid)?;
+        Some(shown.check(&checks[place]))
+    };
+    let of_table = |table: &Arc<TableDef>| {
+        let mut keys = table.shown_indexes().filter(|index| index.constraint);
+        if let Some(index) = keys.find(|index| key_oid(table, index) == oid) {
+            return Some(shown.unique(table, index));
+        }
+        let mut places = 0..table.foreign_keys.len();
+        if let Some(place) = places.find(|place| foreign_oid(table, *place) == oid) {
+            return shown.foreign_key(table, &table.foreign_keys[place]);
+        }
+        let mut triggers = table.rules.triggers.iter().enumerate();
+        let trigger = triggers.find(|(place, _)| trigger_constraint_oid(table, *place) == oid);
+        match trigger.and_then(|(_, trigger)| trigger.constraint) {
+            Some(Deferral::NotDeferrable) => Some("TRIGGER".into()),
+            Some(Deferral::InitiallyImmediate) => Some("TRIGGER DEFERRABLE".into()),
+            Some(Deferral::InitiallyDeferred) => {
+                Some("TRIGGER DEFERRABLE INITIALLY DEFERRED".into())
+            }
+            None => check_of(table.id, &table.checks),
+        }
+    };
+    let catalog = shown.catalog;
+    let of_domain = |id| check_of(id, &base_of(catalog.type_by_id(id)?)?.checks);
+    let found = catalog.owners_of(oid).into_iter().find_map(of_domain);
+    found.or_else(|| catalog.tables_of_part(oid).find_map(of_table))
 }

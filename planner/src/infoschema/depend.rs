@@ -1,141 +1,109 @@
-//! Dependencies between objects, from which pg_dump derives the order in which to create them.
+//! `pg_depend`: the dependencies between objects, from which pg_dump derives the order in which to
+//! create them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use quorate_catalog::expressions::{columns_of, may_contain, mentions};
+use quorate_catalog::built_in::Row;
+use quorate_catalog::expressions::{may_contain, mentions};
 use quorate_catalog::names::public_alone;
 use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::schemas::PUBLIC_OID;
 use quorate_catalog::tables::foreign_keys::key_index;
-use quorate_catalog::{CatalogSnapshot, IndexDef, ObjectId, TableDef};
+use quorate_catalog::{ColumnDef, IndexDef, ObjectId, TableDef, TypeDef};
 use quorate_ddl::bind::Build;
-use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text};
+use quorate_ddl::indexes::shape::Shape;
+use quorate_types::names::QualifiedName;
 
-use super::layout::oid_of;
-use super::parts::{check_oid, constraint_oid, default_oid, foreign_oid};
-use super::pg::shown_indexes;
-use super::{About, Relation, boolean, int, oid, text};
-use crate::infoschema::System;
+use super::about::About;
+use super::attributes::{collation_of, default_oid, expression_of};
+use super::constraints::{
+    check_oid, foreign_oid, key_oid, numbers_in, parent_key, trigger_constraint_oid,
+};
+use super::indexes::{key_collation, numbers, parent_index};
+use super::layout::catalog_oid;
+use super::relation::{Relation, row};
+use super::types::{Traits, base_of, base_type, composites, type_oid};
+use super::views::rule_oid;
+use super::{System, policies, roles, routines, triggers, views};
 
-pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
-    match name {
-        "pg_depend" => Some(dependencies(about)),
-        "pg_rewrite" => Some(rules(about)),
-        _ => None,
-    }
+/// No dependency is recorded on the objects below this oid, which cannot be dropped.
+const FIRST_UNPINNED_OID: u32 = 12_000;
+
+/// An object: the name of its catalog, its oid, and the number of a column or 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Object(&'static str, u32, i16);
+
+fn relation(id: ObjectId) -> Object {
+    Object("pg_class", id.oid(), 0)
 }
 
-/// The views, plain and materialized ones.
-fn views(about: &About<'_>) -> impl Iterator<Item = ObjectId> {
-    let stored = about.tables().filter(|table| table.materialized.is_some());
-    about.views().map(|view| view.id).chain(stored.map(|table| table.id))
+fn constraint(oid: u32) -> Object {
+    Object("pg_constraint", oid, 0)
 }
 
-/// The oid of the rule that a view is.
-fn rule_oid(view: ObjectId) -> u32 {
-    view.oid() | 1 << 29
+fn ty(oid: u32) -> Object {
+    Object("pg_type", oid, 0)
 }
 
-fn rules(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("oid", Oid),
-        ("rulename", Name),
-        ("ev_class", Oid),
-        ("ev_type", Byte),
-        ("ev_enabled", Byte),
-        ("is_instead", Bool),
-        ("ev_qual", Text),
-        ("ev_action", Text),
-    ]);
-    for view in views(about) {
-        out.push(vec![
-            oid(rule_oid(view)),
-            text("_RETURN"),
-            oid(view.oid()),
-            text("1"),
-            text("O"),
-            boolean(true),
-            text("<>"),
-            text("<>"),
-        ]);
-    }
-    out
-}
+/// How one object depends on another, by the letters of `deptype`.
+const NORMAL: char = 'n';
+const AUTOMATIC: char = 'a';
+const INTERNAL: char = 'i';
 
-/// An object: the oid of its catalog, and its own.
-type Object = (u32, u32);
-
-/// The rows of `pg_depend`.
 struct Dependencies<'a> {
-    catalog: &'a Arc<CatalogSnapshot>,
-    out: Relation,
-}
-
-fn object(class: &str, oid: u32) -> Object {
-    (oid_of(class).unwrap_or_default(), oid)
-}
-
-/// The object that an index is part of: its constraint, or itself.
-fn index_object(table: &TableDef, index: &IndexDef) -> Object {
-    match index.constraint {
-        true => object("pg_constraint", constraint_oid(table, index)),
-        false => object("pg_class", table.index_oid(index)),
-    }
+    about: &'a About<'a>,
+    all: BTreeSet<(Object, Object, char)>,
 }
 
 /// The objects that stand for a part of a table, or of a view in the form of a table.
-fn objects_of_part(table: &TableDef, part: Part) -> Vec<Object> {
+fn objects_of_part(about: &About<'_>, table: &TableDef, part: Part) -> Vec<Object> {
     let (class, oid) = match part {
-        Part::Column(_) if !table.is_view() => ("pg_class", table.id.oid()),
         Part::Default(place) | Part::Generated(place)
-            if table.columns[place].identity.is_none() =>
+            if expression_of(about, &table.columns[place]).is_some() =>
         {
             ("pg_attrdef", default_oid(table, place))
         }
-        Part::Check(place) => ("pg_constraint", check_oid(table, place)),
-        Part::Trigger(place) => ("pg_trigger", super::triggers::trigger_oid(table, place)),
+        Part::Check(place) => ("pg_constraint", check_oid(table.id, place)),
+        Part::Trigger(place) => ("pg_trigger", triggers::trigger_oid(table, place)),
         Part::Policy(place) => ("pg_policy", table.rules.policies[place].id.oid()),
+        Part::PartitionKey => ("pg_class", table.id.oid()),
         Part::Query | Part::QueryColumn(_) | Part::QueryKey => ("pg_rewrite", rule_oid(table.id)),
         Part::IndexExpression(id) => {
-            let indexes = shown_indexes(table).filter(|index| index.uses_part(id));
-            return indexes.map(|index| index_object(table, index)).collect();
+            let indexes = table.shown_indexes().filter(|index| index.uses_part(id));
+            return indexes.map(|index| Object("pg_class", table.index_oid(index), 0)).collect();
         }
         _ => return Vec::new(),
     };
-    vec![object(class, oid)]
+    vec![Object(class, oid, 0)]
 }
 
 impl Dependencies<'_> {
-    /// Adds a dependency on an object, or on its column with this number.
-    fn add(&mut self, (class, id): Object, (on, other): Object, column: i16, how: &str) {
-        let column = int(column.into());
-        self.out.push(vec![oid(class), oid(id), int(0), oid(on), oid(other), column, text(how)]);
-    }
-
-    fn add_on(&mut self, dependent: Object, ids: impl IntoIterator<Item = ObjectId>) {
-        for id in ids {
-            let on = match self.catalog.collation_by_id(id) {
-                Some(def) => object("pg_collation", def.collation().oid()),
-                None if self.catalog.type_by_id(id).is_some() => object("pg_type", id.oid()),
-                None if self.catalog.routine_by_id(id).is_some() => object("pg_proc", id.oid()),
-                None => object("pg_class", id.oid()),
-            };
-            self.add(dependent, on, 0, "n");
+    fn add(&mut self, dependent: Object, on: Object, how: char) {
+        if on.1 >= FIRST_UNPINNED_OID || on == Object("pg_namespace", PUBLIC_OID, 0) {
+            self.all.insert((dependent, on, how));
         }
     }
 
-    /// Adds the dependencies of a part of a table on the columns that it is made of.
-    fn add_columns(&mut self, dependent: Object, table: &TableDef, names: &[String]) {
-        for column in names.iter().filter_map(|name| table.column_named(name)) {
-            let of = object("pg_class", table.id.oid());
-            self.add(dependent, of, table.column_number(column), "a");
+    fn add_schema(&mut self, dependent: Object, name: &QualifiedName) {
+        self.add(dependent, Object("pg_namespace", self.about.namespace(name), 0), NORMAL);
+    }
+
+    fn add_columns(&mut self, dependent: Object, table: ObjectId, numbers: Vec<i16>, how: char) {
+        for number in numbers.into_iter().filter(|number| *number != 0) {
+            self.add(dependent, Object("pg_class", table.oid(), number), how);
         }
+    }
+
+    /// Adds the dependencies of a partition's object on that of its parent, and on the partition.
+    fn add_inherited(&mut self, dependent: Object, parent: u32, table: &TableDef) {
+        self.add(dependent, Object(dependent.0, parent, 0), 'P');
+        self.add(dependent, relation(table.id), 'S');
     }
 
     /// Adds the references of a definition. `dependents` gives the objects that stand for a part.
     fn add_references(&mut self, def: &impl Referrer, dependents: impl Fn(Part) -> Vec<Object>) {
-        let catalog = self.catalog;
+        let catalog = self.about.catalog;
         let mut whole = BTreeSet::new();
         let mut by_column = BTreeSet::new();
         def.inspect(|part, target| {
@@ -143,82 +111,202 @@ impl Dependencies<'_> {
                 match (part, target) {
                     (Part::QueryColumn(column), Target::Object(id)) => {
                         let mut columns = (1..).zip(catalog.columns_by_id(**id));
-                        let number = columns
-                            .find(|(_, def)| def.id == column)
-                            .map_or(0, |(number, _)| number);
-                        self.add(dependent, object("pg_class", id.oid()), number, "n");
+                        let found = columns.find(|(_, def)| def.id == column);
+                        self.add_columns(
+                            dependent,
+                            **id,
+                            Vec::from_iter(found.map(|of| of.0)),
+                            NORMAL,
+                        );
                         by_column.insert((dependent, **id));
                     }
                     (Part::QueryKey, Target::Object(id)) => self.add_primary_key(dependent, **id),
-                    // An index depends on what its expressions name, not on their results.
-                    (Part::IndexExpression(_), Target::Type(..)) => {}
+                    // The callers know the oids of these types, which may be arrays.
+                    (_, Target::Type(..)) => {}
                     _ => whole
                         .extend(catalog.objects_of(target).into_iter().map(|id| (dependent, id))),
                 }
             }
         });
         for (dependent, id) in whole.difference(&by_column) {
-            // A routine may call itself.
-            self.add_on(
-                *dependent,
-                Some(*id).filter(|id| object("pg_proc", id.oid()) != *dependent),
-            );
+            let on = match catalog.collation_by_id(*id) {
+                Some(def) => Object("pg_collation", def.collation().oid(), 0),
+                None if catalog.type_by_id(*id).is_some() => ty(id.oid()),
+                None if catalog.routine_by_id(*id).is_some() => Object("pg_proc", id.oid(), 0),
+                None => relation(*id),
+            };
+            // A routine may call itself, and its signature has been seen to.
+            let is_known = self.all.contains(&(*dependent, ty(id.oid() + 1), NORMAL))
+                || self.all.contains(&(*dependent, ty(id.oid()), NORMAL));
+            if on != *dependent && !(is_known && dependent.0 == "pg_proc" && on.0 != "pg_proc") {
+                self.add(*dependent, on, NORMAL);
+            }
         }
     }
 
     fn add_primary_key(&mut self, dependent: Object, table: ObjectId) {
-        let Some(table) = self.catalog.table_by_id(table) else { return };
+        let Some(table) = self.about.catalog.table_by_id(table) else { return };
         for key in table.indexes.iter().filter(|index| table.is_primary_key(index)) {
-            self.add(dependent, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+            self.add(dependent, constraint(key_oid(table, key)), NORMAL);
         }
     }
 
-    /// Adds the dependencies of the parts of a table on the table and its columns.
-    fn table(&mut self, table: &TableDef) {
-        let relation = object("pg_class", table.id.oid());
-        for (place, column) in table.visible_columns().enumerate() {
-            if (column.default.is_some() || column.generated.is_some()) && column.identity.is_none()
-            {
-                let default = object("pg_attrdef", default_oid(table, place));
-                self.add(default, relation, table.column_number(column), "a");
-            }
+    fn column_types<'c>(&mut self, id: ObjectId, columns: impl IntoIterator<Item = &'c ColumnDef>) {
+        for (number, column) in (1..).zip(columns) {
+            let dependent = Object("pg_class", id.oid(), number);
+            self.add(dependent, ty(type_oid(column)), NORMAL);
+            self.add(dependent, Object("pg_collation", collation_of(column), 0), NORMAL);
         }
-        for (place, check) in table.checks.iter().enumerate() {
-            let constraint = object("pg_constraint", check_oid(table, place));
-            self.add_columns(constraint, table, &columns_of(&check.sql));
+    }
+
+    fn index(&mut self, table: &TableDef, index: &IndexDef) {
+        let Shape { keys, include, predicate } = Shape::of(table, index);
+        let dependent = Object("pg_class", table.index_oid(index), 0);
+        let plain = numbers(table, keys.iter().map(|key| key.column.id).chain(include));
+        let owner = if index.constraint { constraint(key_oid(table, index)) } else { dependent };
+        if plain.iter().all(|number| *number == 0) {
+            self.add(owner, relation(table.id), AUTOMATIC);
         }
-        for index in shown_indexes(table) {
-            let dependent = index_object(table, index);
+        self.add_columns(owner, table.id, plain, AUTOMATIC);
+        if index.constraint {
+            self.add(dependent, owner, INTERNAL);
+        }
+        let expressions = keys.iter().filter(|key| key.column.hidden).map(|key| &key.column.name);
+        for sql in expressions.chain(&predicate) {
+            self.add_columns(dependent, table.id, numbers_in(table, sql), AUTOMATIC);
+        }
+        for key in &keys {
+            let class = key.class(index.method()).filter(|class| class.extension().is_some());
+            self.add(dependent, Object("pg_opclass", class.map_or(0, Row::oid), 0), NORMAL);
+            self.add(dependent, Object("pg_collation", key_collation(key), 0), NORMAL);
+        }
+        if let Some((parent, original)) = parent_index(self.about, table, index) {
+            self.add_inherited(dependent, parent.index_oid(original), table);
             if index.constraint {
-                self.add(object("pg_class", table.index_oid(index)), dependent, 0, "i");
+                self.add_inherited(owner, key_oid(parent, original), table);
             }
-            let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
-            let mut names = BTreeSet::new();
-            for part in parts.chain(index.include.iter().copied()).filter_map(|id| table.part(id)) {
-                names.extend(if part.hidden {
-                    columns_of(&part.name)
-                } else {
-                    vec![part.name.clone()]
-                });
+        }
+    }
+
+    fn constraints(&mut self, table: &TableDef) {
+        for (place, check) in table.checks.iter().enumerate() {
+            let (dependent, columns) =
+                (constraint(check_oid(table.id, place)), numbers_in(table, &check.sql));
+            if columns.is_empty() {
+                self.add(dependent, relation(table.id), AUTOMATIC);
             }
-            self.add_columns(dependent, table, &Vec::from_iter(names));
+            self.add_columns(dependent, table.id, columns.clone(), AUTOMATIC);
+            self.add_columns(dependent, table.id, columns, NORMAL);
         }
         for (place, key) in table.foreign_keys.iter().enumerate() {
-            let Some(parent) = self.catalog.table_by_id(key.parent) else { continue };
-            let constraint = object("pg_constraint", foreign_oid(table, place));
-            self.add(constraint, relation, 0, "a");
+            let Some(parent) = self.about.catalog.table_by_id(key.parent) else { continue };
+            let dependent = constraint(foreign_oid(table, place));
+            self.add_columns(dependent, table.id, numbers(table, key.columns.clone()), AUTOMATIC);
+            self.add_columns(
+                dependent,
+                parent.id,
+                numbers(parent, key.parent_columns.clone()),
+                NORMAL,
+            );
             if let Some(index) = key_index(parent, &key.parent_columns) {
-                self.add(constraint, object("pg_class", parent.index_oid(index)), 0, "n");
+                self.add(dependent, Object("pg_class", parent.index_oid(index), 0), NORMAL);
             }
+            if let Some(original) = parent_key(self.about, table, key) {
+                self.add_inherited(dependent, original, table);
+            }
+        }
+    }
+
+    fn triggers(&mut self, table: &TableDef) {
+        for (place, trigger) in triggers::of_table(self.about.catalog, table).iter().enumerate() {
+            let dependent = Object("pg_trigger", trigger.oid, 0);
+            self.add(dependent, relation(table.id), AUTOMATIC);
+            self.add(dependent, Object("pg_proc", trigger.function_oid(), 0), NORMAL);
+            self.add_columns(dependent, table.id, trigger.columns(table), NORMAL);
+            let reads = |column: &&ColumnDef| {
+                quorate_ddl::triggers::trigger_reads(trigger.origin, trigger.def, &column.name)
+            };
+            let read = table.visible_columns().filter(reads).map(|column| column.id);
+            self.add_columns(dependent, table.id, numbers(table, read), NORMAL);
+            if trigger.parent != 0 {
+                self.add_inherited(dependent, trigger.parent, table);
+            } else if trigger.def.constraint.is_some() {
+                let made = constraint(trigger_constraint_oid(table, place));
+                self.add(made, dependent, INTERNAL);
+                self.add(made, relation(table.id), AUTOMATIC);
+            }
+        }
+    }
+
+    /// Adds what tables and views have in common.
+    fn relation(&mut self, table: &TableDef) {
+        let (row_type, array) = table.id.row_type_oids();
+        self.add_schema(relation(table.id), &table.name);
+        self.add(ty(row_type), relation(table.id), INTERNAL);
+        self.add(ty(array), ty(row_type), INTERNAL);
+        self.column_types(table.id, table.visible_columns());
+        self.triggers(table);
+    }
+
+    fn table(&mut self, table: &TableDef) {
+        self.relation(table);
+        for (place, column) in table.visible_columns().enumerate() {
+            let Some(sql) = expression_of(self.about, column) else { continue };
+            let default = Object("pg_attrdef", default_oid(table, place), 0);
+            let how = if column.generated.is_some() { INTERNAL } else { AUTOMATIC };
+            self.add_columns(default, table.id, vec![table.column_number(column)], how);
+            self.add_columns(default, table.id, numbers_in(table, sql), NORMAL);
+        }
+        table.shown_indexes().for_each(|index| self.index(table, index));
+        self.constraints(table);
+        if let Some(of) = &table.partition_of {
+            self.add(relation(table.id), relation(of.parent), AUTOMATIC);
+        }
+        let keys = table.partitioning.iter().flat_map(|by| &by.keys);
+        for number in keys.flat_map(|key| numbers_in(table, key)) {
+            self.add(Object("pg_class", table.id.oid(), number), relation(table.id), INTERNAL);
+        }
+        let about = self.about;
+        self.add_references(table, |part| objects_of_part(about, table, part));
+    }
+
+    fn user_type(&mut self, def: &TypeDef) {
+        let dependent = ty(def.id.oid());
+        self.add_schema(dependent, &def.name);
+        self.add(ty(def.id.oid() + 1), dependent, INTERNAL);
+        let Some(domain) = base_of(def) else { return };
+        self.add(dependent, ty(base_type(domain).0), NORMAL);
+        for oid in [def.id.oid(), def.id.oid() + 1] {
+            self.add(ty(oid), Object("pg_collation", Traits::of(domain.ty).collation, 0), NORMAL);
+        }
+        for place in 0..domain.checks.len() {
+            self.add(constraint(check_oid(def.id, place)), dependent, AUTOMATIC);
+        }
+        self.add_references(def, |part| match part {
+            Part::Check(place) => vec![constraint(check_oid(def.id, place))],
+            Part::Default(_) => vec![dependent],
+            _ => Vec::new(),
+        });
+    }
+
+    fn routine(&mut self, def: &RoutineDef) {
+        let dependent = Object("pg_proc", def.id.oid(), 0);
+        self.add_schema(dependent, &def.name);
+        self.add(dependent, Object("pg_language", routines::language_oid(def), 0), NORMAL);
+        for declared in def.arguments.iter().map(|argument| argument.ty).chain([def.result]) {
+            self.add(dependent, ty(declared.oid(self.about.catalog)), NORMAL);
+        }
+        self.add_references(def, |_| vec![dependent]);
+        if def.has_standard_body() {
+            self.keys_of_body(def);
         }
     }
 
     /// Adds the keys without which a standard body cannot be stored: those that it groups by, and
     /// those that it names after `ON CONFLICT`.
     fn keys_of_body(&mut self, def: &RoutineDef) {
-        let catalog = self.catalog;
+        let catalog = self.about.catalog;
         let path = public_alone();
-        let routine = object("pg_proc", def.id.oid());
         let grouped = match may_contain(&def.body, "group") {
             true => Build::stored(catalog, &path, &System).resolver().grouping_keys(def),
             false => Vec::new(),
@@ -229,59 +317,66 @@ impl Dependencies<'_> {
             for key in &table.indexes {
                 let is_grouped = table.is_primary_key(key) && grouped.contains(&table.id);
                 if is_grouped || names_key && key.constraint && mentions(&def.body, &key.name) {
-                    self.add(routine, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+                    self.add(
+                        Object("pg_proc", def.id.oid(), 0),
+                        constraint(key_oid(table, key)),
+                        NORMAL,
+                    );
                 }
             }
         }
     }
 }
 
-fn dependencies(about: &About<'_>) -> Relation {
-    let out = Relation::new(&[
-        ("classid", Oid),
-        ("objid", Oid),
-        ("objsubid", Int4),
-        ("refclassid", Oid),
-        ("refobjid", Oid),
-        ("refobjsubid", Int4),
-        ("deptype", Byte),
-    ]);
-    let (catalog, mut all) = (about.catalog, Dependencies { catalog: about.catalog, out });
+pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
+    let (catalog, mut all) = (about.catalog, Dependencies { about, all: BTreeSet::new() });
     for def in catalog.sequences() {
+        all.add_schema(relation(def.id), &def.name);
         let Some((table, column)) = def.owner else { continue };
         let Some(table) = catalog.table_by_id(table) else { continue };
         let Some(column) = table.column(column) else { continue };
-        let [sequence, owner] = [def.id, table.id].map(|id| object("pg_class", id.oid()));
-        let how = if column.identity.is_some() { "i" } else { "a" };
-        all.add(sequence, owner, table.column_number(column), how);
+        let how = if column.identity.is_some() { INTERNAL } else { AUTOMATIC };
+        all.add_columns(relation(def.id), table.id, vec![table.column_number(column)], how);
     }
-    for view in views(about) {
-        all.add(object("pg_rewrite", rule_oid(view)), object("pg_class", view.oid()), 0, "i");
-    }
-    for view in about.views() {
-        let as_table = view.as_table();
-        all.add_references(&**view, |part| objects_of_part(&as_table, part));
-    }
-    for table in catalog.tables() {
-        all.table(table);
-        all.add_references(&**table, |part| objects_of_part(table, part));
-    }
-    for def in catalog.types() {
-        let ty = object("pg_type", def.id.oid());
-        all.add_references(&**def, |part| Vec::from_iter((part != Part::DomainCopy).then_some(ty)));
-    }
-    let views = catalog.views_with_triggers();
-    for (id, table, _) in super::triggers::all(catalog.tables().chain(&views)) {
-        all.add(object("pg_trigger", id), object("pg_class", table.id.oid()), 0, "a");
-    }
-    for (id, table, _) in super::policies::all(catalog.tables()) {
-        all.add(object("pg_policy", id), object("pg_class", table.id.oid()), 0, "a");
-    }
-    for def in catalog.routines() {
-        all.add_references(&**def, |_| vec![object("pg_proc", def.id.oid())]);
-        if def.has_standard_body() {
-            all.keys_of_body(def);
+    for view in views::all(about) {
+        for how in [INTERNAL, NORMAL] {
+            all.add(Object("pg_rewrite", rule_oid(view), 0), relation(view), how);
         }
     }
-    all.out
+    for view in catalog.views() {
+        let as_table = view.as_table();
+        all.relation(&as_table);
+        all.add_references(&**view, |part| objects_of_part(about, &as_table, part));
+    }
+    catalog.tables().for_each(|table| all.table(table));
+    catalog.types().for_each(|def| all.user_type(def));
+    for (def, fields) in composites(about) {
+        all.add(relation(def.id), ty(def.id.oid()), INTERNAL);
+        all.column_types(def.id, &fields);
+    }
+    for def in catalog.collations() {
+        all.add_schema(Object("pg_collation", def.collation().oid(), 0), &def.name);
+    }
+    for (table, def) in policies::all(about) {
+        let dependent = Object("pg_policy", def.id.oid(), 0);
+        all.add(dependent, relation(table.id), AUTOMATIC);
+        for sql in def.using.iter().chain(&def.check) {
+            all.add_columns(dependent, table.id, numbers_in(table, sql), NORMAL);
+        }
+    }
+    catalog.routines().for_each(|def| all.routine(def));
+    for (oid, schema, _) in roles::default_privileges(about) {
+        all.add(Object("pg_default_acl", oid, 0), Object("pg_namespace", schema, 0), AUTOMATIC);
+    }
+    for (dependent, on, how) in all.all {
+        out.add(row! {
+            classid: catalog_oid(dependent.0),
+            objid: dependent.1,
+            objsubid: dependent.2,
+            refclassid: catalog_oid(on.0),
+            refobjid: on.1,
+            refobjsubid: on.2,
+            deptype: how,
+        });
+    }
 }

@@ -1,65 +1,33 @@
-//! The system tables that have rows for every relation. They build their rows when a query reads
-//! them, and only those of a few objects if the query gives the value of a key.
+//! Makes the rows of a system table. A large one makes them when a query reads them, and only those
+//! of a few objects if the query gives the value of a key.
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_bind::Context;
 use quorate_bind::tree::{KeyedRows, Rows, SystemRows, SystemTable};
+use quorate_catalog::schemas::INFORMATION_SCHEMA;
 use quorate_catalog::{CatalogSnapshot, Link, ObjectId};
 use quorate_functions::cast::string;
+use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
 use quorate_types::names::{PUBLIC, QualifiedName};
 
-use super::layout::INFORMATION_SCHEMA;
-use super::{About, built};
+use super::about::About;
+use super::layout::Layout;
+use super::relation::Relation;
+use super::{Fill, Source, built_in};
 
 /// How the value of a column leads to the objects whose rows may have it.
 #[derive(Debug, Clone, Copy)]
-enum Key {
+pub(super) enum Key {
     /// The oid of the object, or of one of its parts.
     Oid,
-    /// The name of the object or of one of its indexes, in any schema.
+    /// The oid of the object's type, or of the arrays of that.
+    Type,
+    /// The name of the object, of one of its indexes or of its arrays, in any schema.
     Name,
     /// The oid of a table that the object refers to or is a partition of, or of its index.
     Parent,
-}
-
-/// A table with keys: its schema, its name, its usual rows for each relation, and its keys.
-type Layout = (&'static str, &'static str, f64, &'static [(&'static str, Key)]);
-
-const PG: &str = "pg_catalog";
-const LAYOUTS: &[Layout] = &[
-    (PG, "pg_class", 2.0, &[("oid", Key::Oid), ("relname", Key::Name)]),
-    (PG, "pg_attribute", 6.0, &[("attrelid", Key::Oid)]),
-    (PG, "pg_attrdef", 1.0, &[("adrelid", Key::Oid)]),
-    (PG, "pg_index", 1.5, &[("indrelid", Key::Oid), ("indexrelid", Key::Oid)]),
-    (
-        PG,
-        "pg_constraint",
-        1.5,
-        &[("conrelid", Key::Oid), ("oid", Key::Oid), ("confrelid", Key::Parent)],
-    ),
-    (PG, "pg_trigger", 0.5, &[("tgrelid", Key::Oid), ("oid", Key::Oid)]),
-    (PG, "pg_description", 0.5, &[("objoid", Key::Oid)]),
-    (PG, "pg_inherits", 0.5, &[("inhrelid", Key::Oid), ("inhparent", Key::Parent)]),
-    (PG, "pg_partitioned_table", 0.1, &[("partrelid", Key::Oid)]),
-    (PG, "pg_sequence", 0.5, &[("seqrelid", Key::Oid)]),
-    (PG, "pg_tables", 1.0, &[("tablename", Key::Name)]),
-    (PG, "pg_indexes", 1.5, &[("tablename", Key::Name), ("indexname", Key::Name)]),
-    (INFORMATION_SCHEMA, "tables", 1.0, &[("table_name", Key::Name)]),
-    (INFORMATION_SCHEMA, "columns", 6.0, &[("table_name", Key::Name)]),
-    (INFORMATION_SCHEMA, "table_constraints", 1.5, &[("table_name", Key::Name)]),
-    (INFORMATION_SCHEMA, "key_column_usage", 1.5, &[("table_name", Key::Name)]),
-];
-
-/// The objects that an oid may belong to, by id. The oids of an object's indexes, constraints and
-/// triggers count up from 64 times its id or its oid, with a high bit set.
-pub(crate) fn owners(catalog: &CatalogSnapshot, oid: u32) -> Vec<ObjectId> {
-    let of_index = oid.checked_sub(1 << 31).map(|rest| ObjectId(u64::from(rest / 64)));
-    let of_others = [oid, oid & !(1 << 30)].map(|number| ObjectId::of_oid(number / 64));
-    let bases = of_others.into_iter().filter(|_| oid >= 1 << 30).chain([of_index]).flatten();
-    // More than 64 parts reach into the oids of the next ids.
-    let near = bases.flat_map(|id| catalog.tables_up_to(id).take(2).chain([id]));
-    sorted(near.chain(ObjectId::of_oid(oid)).collect())
 }
 
 fn sorted(mut ids: Vec<ObjectId>) -> Vec<ObjectId> {
@@ -70,38 +38,79 @@ fn sorted(mut ids: Vec<ObjectId>) -> Vec<ObjectId> {
 
 fn named(catalog: &CatalogSnapshot, name: &str) -> Vec<ObjectId> {
     let schemas = catalog.schemas().map(|def| def.name.local.as_str()).chain([PUBLIC]);
-    let found = schemas.map(|schema| QualifiedName::new(schema, name)).flat_map(|name| {
-        let of_index = catalog.index(&name).map(|(table, _)| table.id);
-        [catalog.id_of_relation(&name), of_index, catalog.user_type(&name).map(|def| def.id)]
+    let names = schemas.flat_map(|schema| {
+        [name]
+            .into_iter()
+            .chain(name.strip_prefix('_'))
+            .map(move |name| QualifiedName::new(schema, name))
     });
-    sorted(found.flatten().collect())
+    let found = names.flat_map(|name| {
+        let of_index = catalog.index(&name).map(|(table, _)| table.id);
+        let of_type = catalog.user_type(&name).map(|def| def.id);
+        let routines = catalog.routines_named(&name).map(|def| def.id);
+        [catalog.id_of_relation(&name), of_index, of_type].into_iter().flatten().chain(routines)
+    });
+    sorted(found.collect())
 }
 
 fn children(catalog: &CatalogSnapshot, oid: u32) -> Vec<ObjectId> {
-    let links =
-        owners(catalog, oid).into_iter().flat_map(|id| [Link::RefersTo(id), Link::PartitionOf(id)]);
+    let owners = catalog.owners_of(oid).into_iter();
+    let links = owners.flat_map(|id| [Link::RefersTo(id), Link::PartitionOf(id)]);
     sorted(links.flat_map(|link| catalog.linked(link)).collect())
 }
 
+fn of_type(oid: u32) -> Vec<ObjectId> {
+    let of_relation = ObjectId::of_row_type_oid(oid).map(|(id, _)| id);
+    sorted(of_relation.into_iter().chain(ObjectId::of_oid(oid.saturating_sub(1))).collect())
+}
+
+/// The column of a view of the standard that names the object which a role must have access to.
+/// The column of its schema precedes it.
+fn guarded_column(layout: &Layout) -> Option<usize> {
+    let is_name =
+        |(column, _): &(&str, _)| ["table_name", "sequence_name", "specific_name"].contains(column);
+    layout.columns.iter().position(is_name).filter(|_| layout.schema == INFORMATION_SCHEMA)
+}
+
 #[derive(Debug)]
-struct Keyed {
+struct Maker {
     layout: &'static Layout,
+    fill: Option<Fill>,
     /// The keys by the places of their columns.
     keys: Vec<(usize, Key)>,
+    rows_each: f64,
     catalog: Arc<CatalogSnapshot>,
     database: String,
     path: Vec<String>,
     all: OnceLock<Rows>,
 }
 
-impl Keyed {
-    fn rows_of(&self, only: Option<&[ObjectId]>) -> Rows {
-        let about =
-            About { catalog: &self.catalog, database: &self.database, path: &self.path, only };
-        match built(self.layout.0, self.layout.1, &about).map(|table| table.rows) {
-            Some(SystemRows::Fixed(rows)) => rows,
-            _ => Rows::default(),
+impl Maker {
+    /// The rows of some objects, after the built-in rows that have a value in a column.
+    fn rows_of(&self, only: Option<&[ObjectId]>, key: Option<(usize, &Datum<'_>)>) -> Rows {
+        let (catalog, layout) = (&self.catalog, self.layout);
+        let name = key.and_then(|(_, value)| string(value).ok());
+        let about = About { catalog, database: &self.database, path: &self.path, only, name };
+        let is_of_user = key.is_some_and(|(_, value)| {
+            value.int().is_ok_and(|oid| ObjectId::of_oid(oid as u32).is_some())
+        });
+        let rows = if is_of_user { &[] } else { layout.built_in_rows() };
+        let rows =
+            rows.iter().filter(|row| key.is_none_or(|(place, value)| row.values[place] == *value));
+        let mut out = Relation { layout, rows: built_in::placed(&about, layout, rows) };
+        self.fill.iter().for_each(|fill| fill(&about, &mut out));
+        if let Some(place) = guarded_column(layout) {
+            let oid_of =
+                |row: &[Datum<'_>]| match (layout.columns[place].0, string(&row[place]).ok()?) {
+                    ("specific_name", name) => name.rsplit('_').next()?.parse().ok(),
+                    (_, name) => catalog
+                        .oid_of_relation(&QualifiedName::new(string(&row[place - 1]).ok()?, name)),
+                };
+            for row in &mut out.rows {
+                row.push(Datum::Int(oid_of(row).unwrap_or(0).into()));
+            }
         }
+        Arc::new(out.rows)
     }
 
     fn key(&self, place: usize) -> Option<Key> {
@@ -109,23 +118,31 @@ impl Keyed {
     }
 }
 
-impl KeyedRows for Keyed {
+impl KeyedRows for Maker {
     fn all(&self) -> Rows {
-        self.all.get_or_init(|| self.rows_of(None)).clone()
+        self.all.get_or_init(|| self.rows_of(None, None)).clone()
     }
 
     fn with_key(&self, place: usize, value: &Datum<'_>) -> Rows {
+        /// A name of this length may have been cut.
+        const NAME_BYTES: usize = 60;
+        let catalog = &self.catalog;
         let only = match (self.key(place), value) {
             (_, Datum::Null) => return Rows::default(),
-            (Some(Key::Name), _) if let Ok(name) = string(value) => named(&self.catalog, name),
-            // Rows of many objects have the oid 0, which stands for none.
-            (Some(Key::Oid), Datum::Int(oid)) if *oid != 0 => owners(&self.catalog, *oid as u32),
-            (Some(Key::Parent), Datum::Int(oid)) if *oid != 0 => {
-                children(&self.catalog, *oid as u32)
+            (Some(Key::Name), _)
+                if let Ok(name) = string(value)
+                    && (name.len() < NAME_BYTES || !name.starts_with('_')) =>
+            {
+                named(catalog, name)
             }
+            // Rows of many objects have the oid 0, which stands for none.
+            (_, Datum::Int(0)) => return self.all(),
+            (Some(Key::Oid), Datum::Int(oid)) => catalog.owners_of(*oid as u32),
+            (Some(Key::Type), Datum::Int(oid)) => of_type(*oid as u32),
+            (Some(Key::Parent), Datum::Int(oid)) => children(catalog, *oid as u32),
             _ => return self.all(),
         };
-        self.rows_of(Some(&only))
+        self.rows_of(Some(&only), Some((place, value)))
     }
 
     fn is_key(&self, place: usize) -> bool {
@@ -133,23 +150,39 @@ impl KeyedRows for Keyed {
     }
 
     fn estimates(&self) -> (f64, f64) {
-        let each = self.layout.2;
-        (each * self.catalog.relation_count() as f64, each)
+        let of_system = match self.layout.name {
+            "tables" => Layout::of("pg_catalog", "pg_class"),
+            "columns" => Layout::of("pg_catalog", "pg_attribute"),
+            _ => Some(self.layout),
+        };
+        let built_in = of_system.map_or(0, |layout| layout.built_in_rows().len());
+        let made = self.rows_each * self.catalog.relation_count() as f64;
+        (built_in as f64 + made, self.rows_each)
     }
 }
 
-/// A table that has keys, without building its rows.
-pub(super) fn keyed(schema: &str, name: &str, about: &About<'_>) -> Option<SystemTable> {
-    let layout = LAYOUTS.iter().find(|layout| (layout.0, layout.1) == (schema, name))?;
-    let table = built(schema, name, &About { only: Some(&[]), ..*about })?;
-    let place = |column: &str| table.columns.iter().position(|(name, _)| name == column);
-    let rows = Keyed {
+/// A table whose rows follow from the catalog.
+pub(super) fn table(
+    layout: &'static Layout,
+    source: Option<&Source>,
+    context: &Context<'_>,
+) -> SystemTable {
+    let keys = source.iter().flat_map(|source| source.keys);
+    let maker = Maker {
         layout,
-        keys: layout.3.iter().filter_map(|(column, key)| Some((place(column)?, *key))).collect(),
-        catalog: about.catalog.clone(),
-        database: about.database.to_owned(),
-        path: about.path.to_vec(),
+        fill: source.map(|source| source.fill),
+        keys: keys.filter_map(|(column, key)| Some((layout.place(column)?, *key))).collect(),
+        rows_each: source.map_or(0.0, |source| source.rows_each),
+        catalog: Arc::clone(context.catalog),
+        database: context.database.to_owned(),
+        path: context.path.to_vec(),
         all: OnceLock::new(),
     };
-    Some(SystemTable { rows: SystemRows::Keyed(Arc::new(rows)), ..table })
+    let guard = guarded_column(layout).map(|_| &(SystemTable::GUARD, PgType::Oid));
+    let columns = layout.columns.iter().chain(guard).map(|(name, ty)| ((*name).to_owned(), *ty));
+    let rows = match maker.keys.is_empty() {
+        true => SystemRows::Fixed(maker.all()),
+        false => SystemRows::Keyed(Arc::new(maker)),
+    };
+    SystemTable { name: layout.name.to_owned(), columns: columns.collect(), rows }
 }

@@ -1,105 +1,142 @@
-//! How PostgreSQL's own catalog is laid out. `layout.txt` has its tables, each with its oid and its
-//! columns; what Quorate does not know of a column, or has no rows for, gets an empty default
-//! value. `information.txt` has the views of `information_schema`, whose unknown columns are NULL.
+//! The columns of the system tables: those of PostgreSQL's, and those of a few of our own.
 
+use std::sync::OnceLock;
+
+use quorate_catalog::built_in::{self, PG_ATTRIBUTE, PG_CLASS, PG_TYPE, Row};
+use quorate_catalog::schemas::{INFORMATION_SCHEMA, PG_CATALOG, PG_CATALOG_OID};
+use quorate_types::PgType::{self, Bool, Byte, Int4, Int8, Name, Oid, RegClass, Text};
 use quorate_types::keyenc::Datum;
-use std::collections::HashMap;
-use std::sync::LazyLock;
+use quorate_types::{Element, Simple};
 
-use quorate_types::{Element, PgType};
+use super::built_in::BuiltInRow;
+use super::relation::Value;
 
-/// The schema of the SQL standard's views.
-pub const INFORMATION_SCHEMA: &str = "information_schema";
+/// The tables of `pg_catalog` that PostgreSQL lacks.
+const OURS: [(&str, &[(&str, PgType)]); 4] = [
+    (
+        "pg_get_keywords",
+        &[
+            ("word", Text),
+            ("catcode", Byte),
+            ("barelabel", Bool),
+            ("catdesc", Text),
+            ("baredesc", Text),
+        ],
+    ),
+    (
+        "pg_shard_advice",
+        &[
+            ("datname", Name),
+            ("usename", Name),
+            ("query", Text),
+            ("calls", Int8),
+            ("commits_in_ranges", Int8),
+            ("tables", Text),
+            ("advice", Text),
+            ("remark", Text),
+        ],
+    ),
+    (
+        "quorate_partitions",
+        &[
+            ("quorate_root", Oid),
+            ("relid", RegClass),
+            ("parentrelid", RegClass),
+            ("isleaf", Bool),
+            ("level", Int4),
+        ],
+    ),
+    (
+        "quorate_privileges",
+        &[
+            ("object", Oid),
+            ("column_name", Name),
+            ("grantor", Oid),
+            ("grantee", Oid),
+            ("privilege", Text),
+            ("is_grantable", Text),
+        ],
+    ),
+];
 
-/// The one role there is.
-pub const OWNER_OID: u32 = 10;
-
-/// A table of `pg_catalog`.
+/// A system table or view.
 #[derive(Debug)]
-pub struct Layout {
-    /// The table's oid.
-    pub oid: u32,
-    /// The table's columns.
+pub(super) struct Layout {
+    pub schema: &'static str,
+    pub name: &'static str,
     pub columns: Vec<(&'static str, PgType)>,
+    /// A row of which nothing is known: zero where NULL is not allowed.
+    pub blank: Vec<Datum<'static>>,
+    /// The built-in rows, once they have been read.
+    pub built_in: OnceLock<Vec<BuiltInRow>>,
 }
 
-static LAYOUTS: LazyLock<HashMap<&'static str, Layout>> = LazyLock::new(|| {
-    let layout = |line: &'static str| {
-        let mut words = line.split(' ');
-        let (name, oid) = (words.next()?, words.next()?.parse().ok()?);
-        let column =
-            |word: &'static str| word.split_once(':').map(|(name, ty)| (name, type_of(ty)));
-        Some((name, Layout { oid, columns: words.filter_map(column).collect() }))
+/// The type that a column has here. Trees of expressions are their SQL texts.
+fn type_of(oid: u32) -> PgType {
+    let row = PG_TYPE.get(oid);
+    match row.map(|row| (row.text("typname"), row.number("typbasetype"))) {
+        Some(("anyarray", _)) => PgType::Array(Element::Text),
+        Some((_, base @ 1..)) => type_of(base),
+        _ => PgType::by_oid(oid).unwrap_or(Text),
+    }
+}
+
+fn zero(ty: PgType) -> Datum<'static> {
+    let value = match ty {
+        Bool => Value::from(false),
+        Name | Byte | Text => Value::from(""),
+        PgType::Array(_) => Value::List(Vec::new()),
+        PgType::Simple(Simple::Reg(_) | Simple::Xid) => Value::from(0),
+        _ if ty.is_number() || ty.is_oid() => Value::from(0),
+        _ => return Datum::Null,
     };
-    include_str!("layout.txt").lines().filter_map(layout).collect()
-});
+    value.into_datum(ty)
+}
 
-/// The columns of the views of `information_schema`. A column without a type is a text.
-static INFORMATION: LazyLock<HashMap<&'static str, Vec<(&'static str, PgType)>>> =
-    LazyLock::new(|| {
-        let column = |word: &'static str| {
-            word.split_once(':').map_or((word, PgType::Text), |(name, ty)| (name, type_of(ty)))
+impl Layout {
+    fn new(
+        (schema, name): (&'static str, &'static str),
+        columns: impl Iterator<Item = (&'static str, PgType, bool)>,
+    ) -> Self {
+        let column = |(name, ty, is_required)| {
+            ((name, ty), if is_required { zero(ty) } else { Datum::Null })
         };
-        let view = |line: &'static str| {
-            let (name, columns) = line.split_once(' ')?;
-            Some((name, columns.split(' ').map(column).collect()))
+        let (columns, blank) = columns.map(column).unzip();
+        Self { schema, name, columns, blank, built_in: OnceLock::new() }
+    }
+
+    /// The layout of a table.
+    pub fn of(schema: &str, name: &str) -> Option<&'static Self> {
+        // A `LazyLock` would be poisoned if the watchdog stopped its first user.
+        static ALL: OnceLock<Vec<Layout>> = OnceLock::new();
+        let of_postgres = |class: Row| {
+            let is_standard =
+                class.extension().is_none() && class.namespace() != Some(PG_CATALOG_OID);
+            let schema = if is_standard { INFORMATION_SCHEMA } else { PG_CATALOG };
+            let column = |row: Row| {
+                (row.text("attname"), type_of(row.number("atttypid")), row.is("attnotnull"))
+            };
+            Self::new(
+                (schema, class.text("relname")),
+                PG_ATTRIBUTE.with_oid(class.oid()).map(column),
+            )
         };
-        include_str!("information.txt").lines().filter_map(view).collect()
-    });
+        let all = ALL.get_or_init(|| {
+            let ours = OURS.iter().map(|(name, columns)| {
+                Self::new((PG_CATALOG, name), columns.iter().map(|(name, ty)| (*name, *ty, false)))
+            });
+            PG_CLASS.rows().map(of_postgres).chain(ours).collect()
+        });
+        all.iter().find(|layout| layout.name == name && layout.schema == schema)
+    }
 
-/// The columns that PostgreSQL has in a relation of a system schema; none if it is not known.
-pub fn columns(schema: &str, name: &str) -> &'static [(&'static str, PgType)] {
-    match schema {
-        INFORMATION_SCHEMA => INFORMATION.get(name).map_or(&[], Vec::as_slice),
-        _ => of(name).map_or(&[], |layout| &layout.columns),
+    /// The place of a column.
+    pub fn place(&self, column: &str) -> Option<usize> {
+        self.columns.iter().position(|(name, _)| *name == column)
     }
 }
 
-/// The type that stands for one of PostgreSQL's: functions are represented by their oids.
-fn type_of(name: &str) -> PgType {
-    match name {
-        "char" => PgType::Byte,
-        "regproc" | "xid" => PgType::Oid,
-        "int2vector" => PgType::Array(Element::Int2Vector),
-        "oidvector" => PgType::Array(Element::OidVector),
-        "_oid" => PgType::Array(Element::Oid),
-        "_int2" => PgType::Array(Element::Int2),
-        "_text" | "_char" | "_aclitem" => PgType::Array(Element::Text),
-        name => PgType::by_name(name).unwrap_or(PgType::Text),
-    }
-}
-
-/// The layout of a table.
-pub fn of(table: &str) -> Option<&'static Layout> {
-    LAYOUTS.get(table)
-}
-
-/// All tables with their oids.
-pub fn all() -> impl Iterator<Item = (&'static str, u32)> {
-    LAYOUTS.iter().map(|(name, layout)| (*name, layout.oid))
-}
-
-/// The oid of a table.
-pub fn oid_of(table: &str) -> Option<u32> {
-    of(table).map(|layout| layout.oid)
-}
-
-fn text(value: &str) -> Datum<'static> {
-    value.to_owned().into()
-}
-
-/// What a column has in rows that were made without it.
-pub fn missing(column: &str, ty: PgType) -> Datum<'static> {
-    match (column, ty) {
-        ("typstorage" | "attstorage", _) => text("p"),
-        ("typalign" | "attalign", _) => text("i"),
-        (column, PgType::Oid) if column.ends_with("owner") => Datum::Int(i64::from(OWNER_OID)),
-        (_, PgType::Bool) => Datum::Bool(false),
-        (_, PgType::Int2) => Datum::Int(0),
-        (_, PgType::Int4) => Datum::Int(0),
-        (_, PgType::Int8) => Datum::Int(0),
-        (_, PgType::Oid) => Datum::Int(0),
-        (_, PgType::Name | PgType::Byte) => text(""),
-        _ => Datum::Null,
-    }
+/// The oid of a table of `pg_catalog`.
+pub(super) fn catalog_oid(name: &str) -> u32 {
+    built_in::relation_oid(PG_CATALOG, name).unwrap_or(0)
 }

@@ -1,321 +1,192 @@
-//! `information_schema` and `pg_catalog`: tables of rows made from the catalog, as far as clients
-//! and shells ask for them.
+//! `pg_catalog` and `information_schema`. A table has PostgreSQL's columns ([`layout`]). Its rows
+//! are the built-in ones ([`built_in`]), and those that a function of [`SOURCES`] makes of the
+//! definitions. Some views are queries ([`queries`]), and the session fills the [`LIVE`] ones.
 
-mod constraints;
-pub(crate) mod definitions;
+mod about;
+mod attributes;
+mod built_in;
+mod classes;
+pub(crate) mod comments;
+pub(crate) mod constraints;
+mod databases;
 mod depend;
-mod empty;
-mod information;
-mod io_functions;
-pub(crate) mod keys;
-mod keywords;
-pub mod layout;
-mod parts;
-mod pg;
+mod indexes;
+mod keys;
+mod layout;
+mod partitions;
 mod policies;
 mod privileges;
 mod queries;
+mod relation;
 mod roles;
 pub(crate) mod routines;
+mod shared_depend;
+mod standard;
 pub(crate) mod triggers;
-mod type_traits;
-mod user_types;
+mod types;
 mod views;
 
 use std::sync::Arc;
 
-pub use definitions::names as names_of;
-pub use empty::is_empty;
-use layout::INFORMATION_SCHEMA;
-pub use pg::{PG_CATALOG_OID, PUBLIC_OID};
 use quorate_bind::tree::{SystemRows, SystemTable};
 use quorate_bind::{Context, SystemTables};
-use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::names::Path;
+use quorate_catalog::names::objects::Objects;
+use quorate_catalog::schemas::{INFORMATION_SCHEMA, PG_CATALOG};
 use quorate_catalog::store::lookups;
-use quorate_catalog::views::ViewDef;
-use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_commands::reports;
-use quorate_ddl::print::Shown;
-use quorate_functions::cast::string;
-use quorate_syntax::deparse::Brackets;
-use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
-use quorate_types::keyenc::Datum;
-use quorate_types::names::QualifiedName;
+use quorate_types::relations::Names;
 use quorate_types::{Element, PgType};
-pub use roles::DATABASE_OWNER_OID;
 
-/// Arrays that the catalog has.
-pub(crate) const TEXTS: PgType = PgType::Array(Element::Text);
-pub(crate) const INT2S: PgType = PgType::Array(Element::Int2);
-pub(crate) const OIDS: PgType = PgType::Array(Element::Oid);
-pub(crate) const INT2_VECTOR: PgType = PgType::Array(Element::Int2Vector);
-pub(crate) const OID_VECTOR: PgType = PgType::Array(Element::OidVector);
+use self::about::About;
+use self::keys::Key;
+use self::layout::Layout;
+use self::relation::Relation;
 
-/// The source of the tables' rows.
-pub(crate) struct About<'a> {
-    /// The tables.
-    pub catalog: &'a Arc<CatalogSnapshot>,
-    /// The database's name.
-    pub database: &'a str,
-    /// The schemas whose objects are shown without their schema.
-    pub path: &'a [String],
-    /// The objects whose rows are wanted, by id; `None` for all.
-    pub only: Option<&'a [ObjectId]>,
+/// Adds the rows that a table has for the definitions.
+type Fill = fn(&About<'_>, &mut Relation);
+
+/// Where the rows of a table come from.
+struct Source {
+    name: &'static str,
+    fill: Fill,
+    /// The columns by which rows are found without making all.
+    keys: &'static [(&'static str, Key)],
+    /// The usual number of rows for each relation.
+    rows_each: f64,
 }
 
-impl<'a> About<'a> {
-    fn shown(&self) -> Shown<'a> {
-        Shown { catalog: self.catalog, path: self.path, brackets: Brackets::All }
-    }
-
-    /// `…_catalog`, `…_schema` and `…_name` of an object.
-    fn named(&self, name: &QualifiedName) -> [Datum<'static>; 3] {
-        [self.database, name.schema(), name.local()].map(text)
-    }
-
-    /// The oid of the schema of an object.
-    fn namespace(&self, name: &QualifiedName) -> Datum<'static> {
-        oid(self.catalog.schema(name.schema()).map_or(PUBLIC_OID, |def| def.id.oid()))
-    }
-
-    /// The wanted objects among all of one kind.
-    fn wanted<T, All: Iterator<Item = T>, Find: Fn(ObjectId) -> Option<T>>(
-        &self,
-        all: All,
-        find: Find,
-    ) -> impl Iterator<Item = T> + use<'a, T, All, Find> {
-        let listed = self.only.into_iter().flatten().filter_map(move |id| find(*id));
-        self.only.is_none().then_some(all).into_iter().flatten().chain(listed)
-    }
-
-    fn tables(&self) -> impl Iterator<Item = &'a Arc<TableDef>> + use<'a> {
-        let catalog = self.catalog;
-        self.wanted(catalog.tables(), |id| catalog.table_by_id(id))
-    }
-
-    fn views(&self) -> impl Iterator<Item = &'a Arc<ViewDef>> + use<'a> {
-        let catalog = self.catalog;
-        self.wanted(catalog.views(), |id| catalog.view_by_id(id))
-    }
-
-    fn sequences(&self) -> impl Iterator<Item = &'a SequenceDef> + use<'a> {
-        let catalog = self.catalog;
-        self.wanted(catalog.sequences(), |id| catalog.sequence_by_id(id))
-    }
-
-    fn types(&self) -> impl Iterator<Item = &'a Arc<TypeDef>> + use<'a> {
-        let catalog = self.catalog;
-        self.wanted(catalog.types(), |id| catalog.type_by_id(id))
-    }
-
-    fn routines(&self) -> impl Iterator<Item = &'a Arc<RoutineDef>> + use<'a> {
-        let catalog = self.catalog;
-        self.wanted(catalog.routines(), |id| catalog.routine_by_id(id))
-    }
-
-    /// The columns of tables and views that clients see.
-    fn columns(&self) -> impl Iterator<Item = (ObjectId, Vec<&'a ColumnDef>)> {
-        let tables = self.tables().map(|table| (table.id, table.visible_columns().collect()));
-        let views = self.views().map(|view| (view.id, view.columns.iter().collect()));
-        tables.chain(views)
-    }
+const fn whole(name: &'static str, fill: Fill) -> Source {
+    Source { name, fill, keys: &[], rows_each: 1.0 }
 }
 
-/// A system table that is being built.
-pub(crate) struct Relation {
-    columns: &'static [(&'static str, PgType)],
-    rows: Vec<Vec<Datum<'static>>>,
+const fn keyed(
+    name: &'static str,
+    fill: Fill,
+    rows_each: f64,
+    keys: &'static [(&'static str, Key)],
+) -> Source {
+    Source { name, fill, keys, rows_each }
 }
 
-impl Relation {
-    pub(crate) fn new(columns: &'static [(&'static str, PgType)]) -> Self {
-        Self { columns, rows: Vec::new() }
-    }
+const BY_OID: &[(&str, Key)] = &[("oid", Key::Oid)];
+const BY_TABLE_NAME: &[(&str, Key)] = &[("table_name", Key::Name)];
 
-    pub(crate) fn push(&mut self, row: Vec<Datum<'static>>) {
-        debug_assert_eq!(row.len(), self.columns.len(), "a row has a value for each column");
-        self.rows.push(row);
-    }
-
-    /// Like [`Self::finish`], with a last column for the relation that each row is about. The
-    /// column of its schema precedes that of its name.
-    fn guarded(self, name: &str, about: &About<'_>) -> SystemTable {
-        let Some(place) = self.columns.iter().position(|(column, _)| {
-            ["table_name", "sequence_name", "specific_name"].contains(column)
-        }) else {
-            return self.finish(INFORMATION_SCHEMA, name);
-        };
-        let known = definitions::Definitions(about.catalog);
-        let oid_of = |row: &Vec<Datum<'_>>| {
-            let name = string(&row[place]).ok()?;
-            match self.columns[place].0 {
-                "specific_name" => name.rsplit('_').next()?.parse().ok(),
-                _ => {
-                    known.oid_of_relation(&QualifiedName::new(string(&row[place - 1]).ok()?, name))
-                }
-            }
-        };
-        let oids: Vec<_> = self.rows.iter().map(oid_of).collect();
-        let mut table = self.finish(INFORMATION_SCHEMA, name);
-        table.columns.push((SystemTable::GUARD.to_owned(), PgType::Oid));
-        if let SystemRows::Fixed(rows) = &mut table.rows {
-            Arc::make_mut(rows)
-                .iter_mut()
-                .zip(oids)
-                .for_each(|(row, number)| row.push(oid(number.unwrap_or(0))));
-        }
-        table
-    }
-
-    fn finish(self, schema: &str, name: &str) -> SystemTable {
-        // In PostgreSQL's order, and with defaults for the columns that were not filled.
-        let layout = layout::columns(schema, name);
-        let missing = |name, ty| match schema {
-            INFORMATION_SCHEMA => Datum::Null,
-            _ => layout::missing(name, ty),
-        };
-        let place = |name: &str| self.columns.iter().position(|(known, _)| *known == name);
-        let others =
-            self.columns.iter().filter(|(name, _)| layout.iter().all(|(known, _)| known != name));
-        let sources: Vec<_> = layout
-            .iter()
-            .chain(others)
-            .map(|(name, ty)| (*name, place(name).ok_or_else(|| missing(name, *ty)), *ty))
-            .collect();
-        let arranged = |mut row: Vec<Datum<'static>>| {
-            sources
-                .iter()
-                .map(|(_, source, _)| {
-                    source.as_ref().map_or_else(Datum::clone, |at| {
-                        std::mem::replace(&mut row[*at], Datum::Null)
-                    })
-                })
-                .collect()
-        };
-        let columns = sources.iter().map(|(name, source, ty)| {
-            ((*name).to_owned(), source.as_ref().map_or(*ty, |at| self.columns[*at].1))
-        });
-        SystemTable {
-            name: name.to_owned(),
-            columns: columns.collect(),
-            rows: SystemRows::Fixed(Arc::new(self.rows.into_iter().map(arranged).collect())),
-        }
-    }
-}
-
-pub(crate) fn text(value: impl Into<String>) -> Datum<'static> {
-    value.into().into()
-}
-
-fn array(array: &PgArray, element: PgType) -> Datum<'static> {
-    // The elements have the array's type: they can be written.
-    array.to_bytes(element).map_or(Datum::Null, Datum::from)
-}
-
-/// An array of whole numbers that counts from 1.
-pub(crate) fn numbers(items: impl IntoIterator<Item = i64>) -> Datum<'static> {
-    array(&PgArray::of(items.into_iter().map(Datum::Int).collect()), PgType::Int2)
-}
-
-/// An `int2vector` or `oidvector` of whole numbers.
-pub(crate) fn vector(items: impl IntoIterator<Item = i64>, element: PgType) -> Datum<'static> {
-    array(&PgArray::vector(items.into_iter().map(Datum::Int).collect()), element)
-}
-
-/// An array of texts.
-pub(crate) fn texts(items: impl IntoIterator<Item = String>) -> Datum<'static> {
-    let item = |text: String| Datum::Bytes(std::borrow::Cow::Owned(text.into_bytes()));
-    array(&PgArray::of(items.into_iter().map(item).collect()), PgType::Text)
-}
-
-pub(crate) fn yes(value: bool) -> Datum<'static> {
-    text(if value { "YES" } else { "NO" })
-}
-
-pub(crate) fn int(value: i32) -> Datum<'static> {
-    Datum::Int(i64::from(value))
-}
-
-pub(crate) fn small(value: i16) -> Datum<'static> {
-    Datum::Int(i64::from(value))
-}
-
-pub(crate) fn boolean(value: bool) -> Datum<'static> {
-    Datum::Bool(value)
-}
-
-pub(crate) fn float(value: f32) -> Datum<'static> {
-    Datum::Float4(value)
-}
-
-pub(crate) fn oid(value: u32) -> Datum<'static> {
-    Datum::Int(i64::from(value))
-}
-
-/// The columns of `pg_cursors`, whose rows are the session's.
-const CURSORS: [(&str, PgType); 6] = [
-    ("name", PgType::Text),
-    ("statement", PgType::Text),
-    ("is_holdable", PgType::Bool),
-    ("is_binary", PgType::Bool),
-    ("is_scrollable", PgType::Bool),
-    ("creation_time", PgType::TimestampTz),
+/// No name occurs in both schemas. A table that is not listed has only its built-in rows, if any.
+const SOURCES: &[Source] = &[
+    keyed("pg_class", classes::pg_class, 2.0, &[("oid", Key::Oid), ("relname", Key::Name)]),
+    keyed("pg_attribute", attributes::pg_attribute, 9.0, &[("attrelid", Key::Oid)]),
+    keyed("pg_attrdef", attributes::pg_attrdef, 1.0, &[("adrelid", Key::Oid)]),
+    keyed("pg_index", indexes::pg_index, 1.5, &[("indrelid", Key::Oid), ("indexrelid", Key::Oid)]),
+    keyed(
+        "pg_constraint",
+        constraints::pg_constraint,
+        1.5,
+        &[("conrelid", Key::Oid), ("oid", Key::Oid), ("confrelid", Key::Parent)],
+    ),
+    keyed("pg_trigger", triggers::pg_trigger, 0.5, &[("tgrelid", Key::Oid), ("oid", Key::Oid)]),
+    keyed("pg_description", comments::pg_description, 0.5, &[("objoid", Key::Oid)]),
+    keyed(
+        "pg_inherits",
+        partitions::pg_inherits,
+        0.5,
+        &[("inhrelid", Key::Oid), ("inhparent", Key::Parent)],
+    ),
+    keyed(
+        "pg_partitioned_table",
+        partitions::pg_partitioned_table,
+        0.1,
+        &[("partrelid", Key::Oid)],
+    ),
+    keyed("pg_sequence", classes::pg_sequence, 0.5, &[("seqrelid", Key::Oid)]),
+    keyed("pg_tables", classes::pg_tables, 1.0, &[("tablename", Key::Name)]),
+    keyed(
+        "pg_indexes",
+        indexes::pg_indexes,
+        1.5,
+        &[("tablename", Key::Name), ("indexname", Key::Name)],
+    ),
+    keyed(
+        "pg_type",
+        types::pg_type,
+        2.0,
+        &[("oid", Key::Type), ("typname", Key::Name), ("typrelid", Key::Oid)],
+    ),
+    keyed("pg_proc", routines::pg_proc, 0.5, &[("oid", Key::Oid), ("proname", Key::Name)]),
+    keyed("pg_opclass", |_, _| {}, 0.0, BY_OID),
+    keyed("pg_operator", |_, _| {}, 0.0, BY_OID),
+    keyed("tables", standard::tables, 1.0, BY_TABLE_NAME),
+    keyed("columns", standard::columns, 6.0, BY_TABLE_NAME),
+    keyed("table_constraints", standard::table_constraints, 3.0, BY_TABLE_NAME),
+    keyed("key_column_usage", standard::key_column_usage, 1.5, BY_TABLE_NAME),
+    whole("pg_aggregate", routines::pg_aggregate),
+    whole("pg_auth_members", roles::pg_auth_members),
+    whole("pg_authid", roles::pg_roles),
+    whole("pg_available_extensions", databases::pg_available_extensions),
+    whole("pg_collation", databases::pg_collation),
+    whole("pg_database", databases::pg_database),
+    whole("pg_db_role_setting", roles::pg_db_role_setting),
+    whole("pg_default_acl", roles::pg_default_acl),
+    whole("pg_depend", depend::pg_depend),
+    whole("pg_enum", types::pg_enum),
+    whole("pg_get_keywords", databases::pg_get_keywords),
+    whole("pg_matviews", views::pg_matviews),
+    whole("pg_namespace", databases::pg_namespace),
+    whole("pg_policies", policies::pg_policies),
+    whole("pg_policy", policies::pg_policy),
+    whole("pg_rewrite", views::pg_rewrite),
+    whole("pg_roles", roles::pg_roles),
+    whole("pg_shadow", roles::pg_user),
+    whole("pg_shdepend", shared_depend::pg_shdepend),
+    whole("pg_shdescription", comments::pg_shdescription),
+    whole("pg_statio_all_tables", classes::uncounted),
+    whole("pg_statio_user_tables", classes::uncounted),
+    whole("pg_user", roles::pg_user),
+    whole("pg_views", views::pg_views),
+    whole("quorate_partitions", partitions::within),
+    whole("quorate_privileges", privileges::privileges),
+    whole("attributes", standard::attributes),
+    whole("check_constraints", standard::check_constraints),
+    whole("constraint_column_usage", standard::constraint_column_usage),
+    whole("domains", standard::domains),
+    whole("parameters", standard::parameters),
+    whole("referential_constraints", standard::referential_constraints),
+    whole("routines", standard::routines),
+    whole("sequences", standard::sequences),
+    whole("triggers", triggers::information),
+    whole("views", views::information),
 ];
 
-/// The columns of `pg_prepared_statements`.
-const PREPARED: [(&str, PgType); 7] = [
-    ("name", PgType::Text),
-    ("statement", PgType::Text),
-    ("prepare_time", PgType::TimestampTz),
-    ("parameter_types", PgType::Array(Element::RegType)),
-    ("from_sql", PgType::Bool),
-    ("generic_plans", PgType::Int8),
-    ("custom_plans", PgType::Int8),
+/// The tables whose rows the session supplies.
+const LIVE: [&str; 13] = [
+    "pg_cursors",
+    "pg_locks",
+    "pg_prepared_statements",
+    "pg_settings",
+    "pg_shard_advice",
+    "pg_stat_activity",
+    "pg_stat_all_tables",
+    "pg_stat_progress_copy",
+    "pg_stat_progress_create_index",
+    "pg_stat_statements",
+    "pg_stat_user_tables",
+    "pg_stats",
+    "pg_timezone_names",
 ];
 
-/// The columns of `pg_stats`. Values are shown as texts, where PostgreSQL has `anyarray`.
-const STATISTICS: [(&str, PgType); 14] = [
-    ("schemaname", PgType::Name),
-    ("tablename", PgType::Name),
-    ("attname", PgType::Name),
-    ("inherited", PgType::Bool),
-    ("null_frac", PgType::Float4),
-    ("avg_width", PgType::Int4),
-    ("n_distinct", PgType::Float4),
-    ("most_common_vals", TEXTS),
-    ("most_common_freqs", PgType::Array(Element::Float4)),
-    ("histogram_bounds", TEXTS),
-    ("correlation", PgType::Float4),
-    ("most_common_elems", TEXTS),
-    ("most_common_elem_freqs", PgType::Array(Element::Float4)),
-    ("elem_count_histogram", PgType::Array(Element::Float4)),
-];
-
-/// A table of `pg_catalog` that has rows.
-fn made(name: &str, about: &About<'_>) -> Option<Relation> {
-    pg::relation(name, about)
-        .or_else(|| roles::relation(name, about))
-        .or_else(|| privileges::relation(name, about))
-        .or_else(|| parts::relation(name, about))
-        .or_else(|| routines::relation(name, about))
-        .or_else(|| triggers::relation(name, about))
-        .or_else(|| policies::relation(name, about))
-        .or_else(|| user_types::relation(name, about))
-        .or_else(|| depend::relation(name, about))
-        .or_else(|| views::relation(name, about))
+/// An array of texts as a value.
+pub(crate) fn texts(
+    items: impl IntoIterator<Item = String>,
+) -> quorate_types::keyenc::Datum<'static> {
+    relation::Value::from(Vec::from_iter(items)).into_datum(PgType::Array(Element::Text))
 }
 
-/// A table whose rows follow from the catalog.
-fn built(schema: &str, name: &str, about: &About<'_>) -> Option<SystemTable> {
-    match schema {
-        "pg_catalog" => {
-            let relation = made(name, about).or_else(|| empty::relation(name))?;
-            Some(relation.finish(schema, name))
-        }
-        INFORMATION_SCHEMA => Some(information::relation(name, about)?.guarded(name, about)),
-        _ => None,
-    }
+/// What gives objects their names in a session.
+pub fn names_of(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
+    let (catalog, path) = (Arc::clone(catalog), Arc::clone(path));
+    Arc::new(move |kind, oid| Objects { catalog: &catalog, path: &path }.name(kind, oid))
 }
 
 /// The system tables, for the binder.
@@ -328,35 +199,23 @@ impl SystemTables for System {
         name: &str,
         context: &Context<'_>,
     ) -> SqlResult<Option<Arc<SystemTable>>> {
-        let about = About {
-            catalog: context.catalog,
-            database: context.database,
-            path: context.path,
-            only: None,
-        };
         let live = |columns: &[(&str, PgType)]| {
             let columns = columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect();
-            Some(SystemTable { name: name.to_owned(), columns, rows: SystemRows::Live })
+            SystemTable { name: name.to_owned(), columns, rows: SystemRows::Live }
         };
-        let table = match (schema, name) {
-            ("pg_catalog", "pg_settings") => live(pg::SETTINGS),
-            ("pg_catalog", "pg_cursors") => live(&CURSORS),
-            ("pg_catalog", "pg_timezone_names") => live(layout::columns(schema, name)),
-            ("pg_catalog", "pg_stats") => live(&STATISTICS),
-            ("pg_catalog", "pg_prepared_statements") => live(&PREPARED),
-            ("pg_catalog", "pg_locks") => live(views::LOCKS),
-            ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
-            ("pg_catalog", "pg_stat_progress_copy") => live(views::COPIES),
-            ("pg_catalog", "pg_stat_progress_create_index") => live(layout::columns(schema, name)),
-            ("pg_catalog", "pg_stat_all_tables" | "pg_stat_user_tables") => {
-                live(views::TABLE_COUNTS)
+        let table = match schema {
+            PG_CATALOG if let Some(columns) = reports::columns_of_table(name) => {
+                Some(live(columns))
             }
-            ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
-            ("pg_catalog", "pg_shard_advice") => live(views::ADVICE),
-            ("pg_catalog", _) if let Some(columns) = reports::columns_of_table(name) => {
-                live(columns)
+            PG_CATALOG | INFORMATION_SCHEMA => {
+                Layout::of(schema, name).map(|layout| match LIVE.contains(&name) {
+                    true => live(&layout.columns),
+                    false => {
+                        keys::table(layout, SOURCES.iter().find(|of| of.name == name), context)
+                    }
+                })
             }
-            _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
+            _ => None,
         };
         if table.is_some() {
             lookups::depend_on_all();
@@ -366,9 +225,5 @@ impl SystemTables for System {
 
     fn view(&self, schema: &str, name: &str) -> Option<String> {
         queries::query(schema, name)
-    }
-
-    fn oid(&self, name: &str) -> Option<u32> {
-        layout::oid_of(name)
     }
 }

@@ -65,17 +65,23 @@ WHERE CASE WHEN grantee = 0 THEN true
 CREATE VIEW information_schema.information_schema_catalog_name (catalog_name) AS
 SELECT current_database();
 
+CREATE VIEW information_schema.schemata (catalog_name, schema_name, schema_owner) AS
+SELECT current_database(), nspname, pg_get_userbyid(nspowner) FROM pg_namespace n
+WHERE has_schema_privilege(n.oid, 'CREATE, USAGE') OR pg_has_role(nspowner, 'USAGE');
+
 CREATE VIEW information_schema.character_sets (character_set_name, character_repertoire,
   form_of_use, default_collate_catalog) AS
 SELECT 'UTF8', 'UCS', 'UTF8', current_database();
 
 CREATE VIEW information_schema.collations (collation_catalog, collation_schema, collation_name,
   pad_attribute) AS
-SELECT current_database(), 'pg_catalog', collname, 'NO PAD' FROM pg_collation;
+SELECT current_database(), nspname, collname, 'NO PAD'
+FROM pg_collation JOIN pg_namespace n ON n.oid = collnamespace;
 
 CREATE VIEW information_schema.collation_character_set_applicability (collation_catalog,
   collation_schema, collation_name, character_set_name) AS
-SELECT current_database(), 'pg_catalog', collname, 'UTF8' FROM pg_collation;
+SELECT current_database(), nspname, collname, 'UTF8'
+FROM pg_collation JOIN pg_namespace n ON n.oid = collnamespace;
 
 CREATE VIEW information_schema.enabled_roles (role_name) AS
 SELECT rolname FROM pg_roles WHERE pg_has_role(oid, 'USAGE');
@@ -103,7 +109,8 @@ SELECT DISTINCT grantor, grantee, current_database(), nspname, relname, attname,
   is_grantable
 FROM pg_catalog.quorate_visible_privileges JOIN pg_class c ON c.oid = object
 JOIN pg_namespace n ON n.oid = relnamespace
-JOIN pg_attribute ON attrelid = object AND (column_name IS NULL OR column_name = attname)
+JOIN pg_attribute ON attrelid = object AND attnum > 0
+  AND (column_name IS NULL OR column_name = attname)
 WHERE privilege IN ('INSERT', 'SELECT', 'UPDATE', 'REFERENCES') AND relkind IN ('r', 'p', 'v');
 
 CREATE VIEW information_schema.routine_privileges (grantor, grantee, specific_catalog,
@@ -129,7 +136,13 @@ CREATE VIEW information_schema.udt_privileges (grantor, grantee, udt_catalog, ud
 SELECT grantor, grantee, current_database(), nspname, typname, 'TYPE USAGE', is_grantable
 FROM pg_catalog.quorate_visible_privileges JOIN pg_type t ON t.oid = object
 JOIN pg_namespace n ON n.oid = typnamespace
-WHERE typtype = 'c';
+WHERE typtype = 'c'
+UNION ALL
+SELECT pg_get_userbyid(relowner), grantee, current_database(), nspname, relname, 'TYPE USAGE',
+  CASE WHEN grantee = 'PUBLIC' THEN 'NO' ELSE 'YES' END
+FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace,
+  unnest(ARRAY['PUBLIC', pg_get_userbyid(relowner)::text]) AS grantee
+WHERE relkind IN ('r', 'p', 'v', 'm') AND (grantee = 'PUBLIC' OR pg_has_role(relowner, 'USAGE'));
 
 CREATE VIEW information_schema.role_table_grants (*) AS
 SELECT * FROM information_schema.table_privileges
@@ -217,3 +230,86 @@ FROM pg_catalog.quorate_view_dependencies
 JOIN pg_proc p ON p.oid = object AND class = 'pg_proc'::regclass
 JOIN pg_namespace n ON n.oid = pronamespace
 WHERE pg_has_role(proowner, 'USAGE');
+
+CREATE VIEW information_schema.column_column_usage (*) AS
+SELECT DISTINCT current_database(), nspname, relname, used.attname, made.attname
+FROM pg_attrdef d JOIN pg_attribute made ON made.attrelid = adrelid AND made.attnum = adnum
+JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND deptype = 'n'
+JOIN pg_attribute used ON used.attrelid = adrelid AND used.attnum = refobjsubid
+JOIN pg_class c ON c.oid = adrelid JOIN pg_namespace n ON n.oid = relnamespace
+WHERE refobjid = adrelid AND made.attgenerated <> '' AND pg_has_role(relowner, 'USAGE');
+
+CREATE VIEW information_schema.check_constraint_routine_usage (*) AS
+SELECT DISTINCT current_database(), cn.nspname, conname, current_database(), pn.nspname,
+  proname || '_' || p.oid::text
+FROM pg_constraint c JOIN pg_depend ON classid = 'pg_constraint'::regclass AND objid = c.oid
+JOIN pg_proc p ON refclassid = 'pg_proc'::regclass AND p.oid = refobjid
+JOIN pg_namespace cn ON cn.oid = connamespace JOIN pg_namespace pn ON pn.oid = pronamespace
+WHERE pg_has_role(proowner, 'USAGE');
+
+-- What each routine depends on.
+CREATE VIEW quorate_routine_dependencies (schema, name, specific, class, object) AS
+SELECT nspname, proname, proname || '_' || p.oid::text, refclassid, refobjid
+FROM pg_depend JOIN pg_proc p ON classid = 'pg_proc'::regclass AND p.oid = objid
+JOIN pg_namespace n ON n.oid = pronamespace
+WHERE prokind IN ('f', 'p');
+
+CREATE VIEW information_schema.routine_routine_usage (*) AS
+SELECT DISTINCT current_database(), schema, specific, current_database(), nspname,
+  proname || '_' || p.oid::text
+FROM pg_catalog.quorate_routine_dependencies
+JOIN pg_proc p ON p.oid = object AND class = 'pg_proc'::regclass
+JOIN pg_namespace n ON n.oid = pronamespace
+WHERE pg_has_role(proowner, 'USAGE');
+
+CREATE VIEW information_schema.routine_table_usage (*) AS
+SELECT DISTINCT current_database(), schema, specific, current_database(), schema, name,
+  current_database(), nspname, relname
+FROM pg_catalog.quorate_routine_dependencies
+JOIN pg_class t ON t.oid = object AND class = 'pg_class'::regclass
+JOIN pg_namespace n ON n.oid = relnamespace
+WHERE relkind IN ('r', 'p', 'v') AND pg_has_role(relowner, 'USAGE');
+
+CREATE VIEW information_schema.routine_sequence_usage (*) AS
+SELECT DISTINCT current_database(), schema, specific, current_database(), schema, name,
+  current_database(), nspname, relname
+FROM pg_catalog.quorate_routine_dependencies
+JOIN pg_class t ON t.oid = object AND class = 'pg_class'::regclass
+JOIN pg_namespace n ON n.oid = relnamespace
+WHERE relkind = 'S' AND pg_has_role(relowner, 'USAGE');
+
+-- Everything that has a type, with the type's name.
+CREATE VIEW quorate_typed (schema, name, kind, identifier, type_schema, type_name, collation_schema,
+  collation_name) AS
+SELECT table_schema, table_name, 'TABLE', dtd_identifier, coalesce(domain_schema, udt_schema),
+  coalesce(domain_name, udt_name), collation_schema, collation_name
+FROM information_schema.columns
+UNION ALL
+SELECT udt_schema, udt_name, 'USER-DEFINED TYPE', dtd_identifier, attribute_udt_schema,
+  attribute_udt_name, collation_schema, collation_name
+FROM information_schema.attributes
+UNION ALL
+SELECT domain_schema, domain_name, 'DOMAIN', dtd_identifier, udt_schema, udt_name, collation_schema,
+  collation_name
+FROM information_schema.domains
+UNION ALL
+SELECT specific_schema, specific_name, 'ROUTINE', dtd_identifier, udt_schema, udt_name, NULL, NULL
+FROM information_schema.parameters
+UNION ALL
+SELECT specific_schema, specific_name, 'ROUTINE', dtd_identifier, type_udt_schema, type_udt_name,
+  NULL, NULL
+FROM information_schema.routines;
+
+CREATE VIEW information_schema.data_type_privileges (*) AS
+SELECT current_database(), schema, name, kind, identifier FROM pg_catalog.quorate_typed;
+
+CREATE VIEW information_schema.element_types (object_catalog, object_schema, object_name,
+  object_type, collection_type_identifier, data_type, collation_catalog, collation_schema,
+  collation_name, udt_catalog, udt_schema, udt_name, dtd_identifier) AS
+SELECT current_database(), schema, name, kind, identifier,
+  CASE WHEN en.nspname = 'pg_catalog' THEN format_type(e.oid, NULL) ELSE 'USER-DEFINED' END,
+  CASE WHEN collation_name IS NOT NULL THEN current_database() END, collation_schema,
+  collation_name, current_database(), en.nspname, e.typname, 'a' || identifier
+FROM pg_catalog.quorate_typed JOIN pg_namespace n ON n.nspname = type_schema
+JOIN pg_type a ON a.typnamespace = n.oid AND a.typname = type_name AND a.typlen = -1
+JOIN pg_type e ON e.oid = a.typelem JOIN pg_namespace en ON en.oid = e.typnamespace;

@@ -193,10 +193,10 @@ pub(super) fn oid_of(
             Some(catalog.access().role_named(user).map_or(role_oid(FIRST), |role| role.oid()))
         }
         _ => catalog
-            .numbered_databases(&session.database)
+            .all_databases(&session.database)
             .into_iter()
             .find(|(_, name)| *name == database)
-            .map(|(oid, _)| oid),
+            .map(|(id, _)| id.oid()),
     })
 }
 

@@ -244,7 +244,10 @@ impl Session for SessionValues {
             RESET_STATEMENTS => activity::reset(self, call.name),
             names::CHANNELS => Ok(crate::infoschema::texts(self.channels.iter().cloned())),
             NOTIFY => notify::call(self, args),
-            name if names::OF_RELATIONS.contains(&name) => relations::call(self, name, args),
+            name if names::OF_RELATIONS.contains(&name) => relations::call(self, call, args),
+            name if let Some(kind) = names::found_by(name) => {
+                relations::find_object(self, kind, &args[0])
+            }
             name if names::OF_ROUTINES.contains(&name) => routines::call(self, name, args),
             name if names::OF_RIGHTS.contains(&name) => {
                 rights::call(self.after_set_config().as_ref().unwrap_or(self), name, args)

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
-use quorate_catalog::databases::DATABASE_OID;
 use quorate_catalog::kv::Span;
+use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
 use quorate_proto::Feature;
@@ -93,7 +93,9 @@ fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply>
     let spans = match (name, oid_of(of)) {
         // The session sees only its own database.
         (DATABASE_SIZE, oid)
-            if oid.map_or(text_of(of) != session.database, |number| number != DATABASE_OID) =>
+            if oid.map_or(text_of(of) != session.database, |number| {
+                number != id_of(catalog.database()).oid()
+            }) =>
         {
             None
         }
@@ -119,7 +121,7 @@ fn spans_of_relation(catalog: &CatalogSnapshot, name: &str, oid: u32) -> Option<
         "pg_indexes_size" => index != IndexId::PRIMARY,
         _ => index == IndexId::PRIMARY,
     };
-    let owners = crate::infoschema::keys::owners(catalog, oid);
+    let owners = catalog.owners_of(oid);
     let stored = owners.into_iter().filter_map(|id| catalog.table_by_id(id)).find_map(|table| {
         match table.indexes.iter().find(|index| table.index_oid(index) == oid) {
             Some(index) => Some(spans_of(table, |id| {
@@ -128,7 +130,7 @@ fn spans_of_relation(catalog: &CatalogSnapshot, name: &str, oid: u32) -> Option<
             None => (table.id.oid() == oid).then(|| spans_of(table, counts)),
         }
     });
-    stored.or_else(|| crate::infoschema::definitions::exists(catalog, oid).then(Vec::new))
+    stored.or_else(|| catalog.relation_name(oid).map(|_| Vec::new()))
 }
 
 fn spans_of(table: &TableDef, counts: impl Fn(IndexId) -> bool) -> Vec<Span> {

@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use quorate_catalog::databases::MAIN;
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
+use quorate_catalog::roles::{DATABASE_OWNER, On, RIGHTS, Rights, Sort, role_oid};
+use quorate_catalog::schemas::{PG_CATALOG, PG_CATALOG_OID, PUBLIC_OID, SYSTEM_SCHEMAS};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
+use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::names::{QualifiedName, identifier_sql};
+use quorate_types::names::QualifiedName;
+use quorate_types::simple::system::AclItem;
+use quorate_types::{PgType, Simple};
 
 use super::built_in::Named;
 use super::{SessionValues, built_in, oid_of, text, text_of};
-use crate::infoschema::{DATABASE_OWNER_OID, PG_CATALOG_OID, PUBLIC_OID, layout};
 
 fn named<'a>(arg: &'a Datum<'_>) -> Named<'a> {
     oid_of(arg).map_or_else(|| Named::Text(text_of(arg)), Named::Oid)
@@ -56,13 +59,8 @@ impl Asked<'_> {
                 Some(self.catalog.object(sort, &QualifiedName::unqualified(name))?)
             }
             (Sort::Database, Named::Oid(oid)) => {
-                let mut all = self
-                    .catalog
-                    .numbered_databases(self.catalog.home().as_deref().unwrap_or(MAIN))
-                    .into_iter();
-                all.find(|(known, _)| known == oid)
-                    .map(|(_, name)| self.catalog.database_named(name))
-                    .transpose()?
+                let mut all = self.catalog.all_databases(MAIN).into_iter();
+                all.find(|(id, _)| id.oid() == *oid).map(|(id, _)| On::Database(id))
             }
             (Sort::Schema, Named::Oid(PUBLIC_OID)) => Some(On::Public(home)),
             (Sort::Schema, Named::Oid(PG_CATALOG_OID)) => None,
@@ -74,7 +72,10 @@ impl Asked<'_> {
             (_, Named::Oid(oid)) => ObjectId::of_oid(*oid).map(On::Object),
             (_, Named::Text(text)) => {
                 let parts = parts_of_name(text)?;
-                let is_system = |name: &str| layout::oid_of(name).is_some();
+                let is_system = |name: &str| match sort {
+                    Sort::Type => PgType::by_name(name).is_some(),
+                    _ => quorate_catalog::built_in::relation(PG_CATALOG, name).is_some(),
+                };
                 let find = |schema: &str, name: &str| {
                     self.catalog.object(sort, &QualifiedName::new(schema, name)).ok()
                 };
@@ -87,7 +88,7 @@ impl Asked<'_> {
                             found => found,
                         }
                     }
-                    [.., schema, _] if schema == "pg_catalog" => None,
+                    [.., schema, _] if SYSTEM_SCHEMAS.contains(&schema.as_str()) => None,
                     [.., schema, name] => Some(find(schema, name).ok_or_else(|| missing(text))?),
                     [] => return Err(missing(text)),
                 }
@@ -182,11 +183,17 @@ pub(super) fn of_new_object(
         }
     };
     let owner = call(session, USER_BY_ID, &args[1..])?;
-    let owner = identifier_sql(text_of(&owner));
-    let items = [("", of_everybody), (&owner, of_owner)]
+    let owner = text_of(&owner);
+    let items = [("", of_everybody), (owner, of_owner)]
         .into_iter()
         .filter(|(_, rights)| !rights.is_empty());
-    Ok(crate::infoschema::texts(items.map(|(to, rights)| format!("{to}={rights}/{owner}"))))
+    let item = |(grantee, letters): (&str, &str)| {
+        let privileges = letters.chars().map(|letter| (letter, false)).collect();
+        AclItem { grantee: grantee.to_owned(), privileges, grantor: owner.to_owned() }
+            .to_string()
+            .into()
+    };
+    PgArray::of(items.map(item).collect()).datum(PgType::Simple(Simple::AclItem))
 }
 
 /// Whether `information_schema` shows a relation or one of its columns to the session's role.
@@ -223,7 +230,7 @@ pub(super) fn call(
     if let (USER_BY_ID, Some(oid)) = (name, oid_of(&args[0])) {
         return Ok(match access.all_roles().find(|role| role_oid(role.id) == oid) {
             Some(role) => text(&role.name),
-            None if oid == DATABASE_OWNER_OID => text("pg_database_owner"),
+            None if oid == DATABASE_OWNER.0 => text(DATABASE_OWNER.1),
             None => format!("unknown (OID={oid})").into(),
         });
     }

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::built_in::{PG_PROC, Row};
 use quorate_catalog::names::Names;
+use quorate_catalog::names::objects::Objects;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::routines::syntax::routine_named;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_ddl::print::Shown;
-use quorate_functions::fixed::is_built_in;
 use quorate_functions::session::{
     ARGUMENT_DEFAULT, ROUTINE_ARGUMENTS, ROUTINE_BODY, ROUTINE_IDENTITY, ROUTINE_IS_VISIBLE,
-    ROUTINE_RESULT, TO_REGPROC,
+    ROUTINE_RESULT,
 };
 use quorate_syntax::deparse::Brackets;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
-use quorate_types::simple::procedure;
 
 use super::{SessionValues, oid_of, text_of};
-use crate::infoschema::keys::owners;
 use crate::infoschema::routines::is_visible;
+use crate::infoschema::triggers;
 
 /// The user's routine that an oid or a text names.
 pub(super) fn find<'c>(
@@ -30,6 +30,34 @@ pub(super) fn find<'c>(
     match oid_of(value) {
         Some(oid) => catalog.routine_by_id(ObjectId::of_oid(oid)?),
         None => routine_named(text_of(value), Names::new(catalog, path)).ok()?.find(catalog).ok(),
+    }
+}
+
+/// The arguments or the result of a built-in function. It has no definition in SQL.
+fn of_built_in(objects: Objects<'_>, function: &str, row: Row) -> Option<String> {
+    let type_name = |oid| objects.ty(oid, None).unwrap_or_default();
+    match function {
+        ROUTINE_RESULT => {
+            let set = if row.is("proretset") { "SETOF " } else { "" };
+            Some(format!("{set}{}", type_name(row.number("prorettype"))))
+        }
+        ROUTINE_ARGUMENTS | ROUTINE_IDENTITY => {
+            let all = row.cell("proallargtypes").map_or("proargtypes", |_| "proallargtypes");
+            let (mut modes, mut names) = (row.list("proargmodes"), row.list("proargnames"));
+            let argument = |oid| {
+                let mode = match modes.next() {
+                    Some("o") => "OUT ",
+                    Some("b") => "INOUT ",
+                    Some("v") => "VARIADIC ",
+                    _ => "",
+                };
+                let name =
+                    names.next().filter(|name| *name != "\"\"").map(|name| format!("{name} "));
+                format!("{mode}{}{}", name.unwrap_or_default(), type_name(oid))
+            };
+            Some(Vec::from_iter(row.oids(all).into_iter().map(argument)).join(", "))
+        }
+        _ => None,
     }
 }
 
@@ -48,21 +76,16 @@ pub(super) fn call(
             } else {
                 Brackets::All
             };
-            let oid = oid_of(&args[0]).unwrap_or(0);
-            let tables = owners(catalog, oid).into_iter().filter_map(|id| catalog.table_by_id(id));
-            let views = catalog.views_with_triggers();
-            let found =
-                crate::infoschema::triggers::all(tables.chain(&views)).find(|(id, ..)| *id == oid);
-            found.map(|(_, table, def)| Shown { brackets, ..shown }.trigger(table, def))
-        }
-        (name, _) if TO_REGPROC.contains(&name) => {
-            let built_in = || procedure::find(text_of(&args[0]).split('(').next()?);
-            let found = def.map(|def| procedure::bytes_of(def.id.oid())).or_else(built_in);
-            return Ok(found.map_or(Datum::Null, Datum::from));
+            triggers::definition(Shown { brackets, ..shown }, oid_of(&args[0]).unwrap_or(0))
         }
         (ROUTINE_IS_VISIBLE, Some(def)) => return Ok(Datum::Bool(is_visible(def, shown))),
-        (ROUTINE_IS_VISIBLE, None) if is_built_in(args[0].int()?) => return Ok(Datum::Bool(true)),
-        (_, None) => None,
+        (_, None) => match oid_of(&args[0]).and_then(|oid| PG_PROC.get(oid)) {
+            Some(row) if name == ROUTINE_IS_VISIBLE => {
+                return Ok(Datum::Bool(shown.objects().finds_built_in(row)));
+            }
+            Some(row) => of_built_in(shown.objects(), name, row),
+            None => None,
+        },
         (ROUTINE_ARGUMENTS, Some(def)) => Some(shown.arguments(def, true)),
         (ROUTINE_IDENTITY, Some(def)) => Some(shown.arguments(def, false)),
         (ROUTINE_RESULT, Some(def)) => shown.result(def),

@@ -176,7 +176,9 @@ pub(super) fn all(session: &SessionValues, table: &SystemTable) -> Rows {
         "vartype" => text(row.vartype),
         "boot_val" => text(&row.boot_val),
         "source" => text(if row.setting == row.boot_val { "default" } else { "session" }),
-        _ => text(""),
+        "category" | "short_desc" => text(""),
+        "pending_restart" => Datum::Bool(false),
+        _ => Datum::Null,
     })
 }
 

@@ -301,7 +301,7 @@ fn parse_one(sql: &str) -> SqlResult<Statement> {
 
 /// All rows of a result as text.
 pub async fn text_rows(stream: Rows, columns: &[OutColumn]) -> SqlResult<Vec<Vec<Option<String>>>> {
-    shown_rows(stream, columns, &(Arc::new(|oid: u32| oid.to_string()) as Names)).await
+    shown_rows(stream, columns, &(Arc::new(|_, _| None) as Names)).await
 }
 
 /// All rows of a result as text, with `regclass` values shown as relation names.

@@ -37,11 +37,14 @@ pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpa
         r.advance();
         // `WITH (toast.autovacuum_enabled = false)`
         let is_parameter = r.tokens.get(r.at + 2).is_some_and(|token| token.token == Token::Eq);
-        if !(depth == 1
+        if depth == 1
             && is_parameter
             && is_word(Some(token), "toast")
-            && r.take_token(&Token::Period))
+            && r.take_token(&Token::Period)
         {
+            let name = Token::make_word(&format!("toast.{}", r.name()?), Some('"'));
+            out.push(TokenWithSpan::new(name, token.span));
+        } else {
             out.push(token.clone());
         }
     }

@@ -82,6 +82,7 @@ pub use element::Element;
 pub use enums::EnumType;
 pub use simple::Simple;
 pub use simple::composite::RowType;
+pub use simple::object_ids::Reg;
 pub use style::FormatSettings;
 pub use zone::Zone;
 

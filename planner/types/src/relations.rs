@@ -1,16 +1,42 @@
-//! Names of relations and routines, by which values of `regclass` and `regproc` are shown.
+//! Names of relations, types and other objects, by which values of `regclass` and its kin are
+//! shown.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use crate::array::element_of;
+use crate::{PgType, Reg};
+
+/// What an oid stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Named {
+    /// `regclass`
+    Relation,
+    /// `regtype`
+    Type,
+    /// Any other such type.
+    Object(Reg),
+}
+
+impl Named {
+    /// What the values of a type stand for, or the elements of an array.
+    pub fn of(ty: PgType) -> Option<Self> {
+        match element_of(ty).unwrap_or(ty) {
+            PgType::RegClass => Some(Self::Relation),
+            PgType::RegType => Some(Self::Type),
+            ty => Reg::of(ty).map(Self::Object),
+        }
+    }
+}
+
 /// Gives an oid its name.
-pub type Names = Arc<dyn Fn(u32) -> String + Send + Sync>;
+pub type Names = Arc<dyn Fn(Named, u32) -> Option<String> + Send + Sync>;
 
 thread_local! {
     static NAMES: RefCell<Option<Names>> = const { RefCell::new(None) };
 }
 
-/// Runs `work` with `names` resolving relation oids on this thread.
+/// Runs `work` with `names` resolving oids on this thread.
 pub fn with<T>(names: Names, work: impl FnOnce() -> T) -> T {
     struct Before(Option<Names>);
     impl Drop for Before {
@@ -22,8 +48,17 @@ pub fn with<T>(names: Names, work: impl FnOnce() -> T) -> T {
     work()
 }
 
+/// The name of an object, if a resolver is set and knows it.
+pub fn find(kind: Named, oid: u32) -> Option<String> {
+    NAMES.with_borrow(Clone::clone).and_then(|names| names(kind, oid))
+}
+
+/// What stands for an oid without a name.
+pub fn nameless(oid: u32) -> String {
+    if oid == 0 { String::from("-") } else { oid.to_string() }
+}
+
 /// The name of a relation; its oid if no resolver is set.
 pub fn name_of(oid: u32) -> String {
-    let names = NAMES.with_borrow(Clone::clone);
-    names.map_or_else(|| oid.to_string(), |names| names(oid))
+    find(Named::Relation, oid).unwrap_or_else(|| oid.to_string())
 }

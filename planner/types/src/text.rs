@@ -146,16 +146,8 @@ fn parse_regtype(text: &str) -> SqlResult<u32> {
 pub fn write_regtype(oid: u32, out: &mut Vec<u8>) {
     match (oid, PgType::by_oid(oid)) {
         (0, _) => out.push(b'-'),
-        (_, Some(PgType::Array(element))) if element.ty().is_of_a_user() => {
-            write_regtype(element.ty().oid(), out);
-            out.extend_from_slice(b"[]");
-        }
-        // Only the session knows whether the name of a user's type needs its schema.
-        (_, known)
-            if known.is_none_or(|ty| ty.is_of_a_user())
-                && let name = crate::relations::name_of(oid)
-                && name != oid.to_string() =>
-        {
+        // Only the session knows whether the name of a type needs its schema.
+        _ if let Some(name) = crate::relations::find(crate::relations::Named::Type, oid) => {
             out.extend_from_slice(name.as_bytes());
         }
         (_, Some(ty)) => out.extend_from_slice(ty.sql_name().as_bytes()),

@@ -34,7 +34,7 @@ pub fn can_distribute(root: &Step) -> bool {
 
 /// Anonymous row types exist only on the node that has planned the statement.
 fn is_portable(ty: PgType) -> bool {
-    !matches!(element_of(ty).unwrap_or(ty), PgType::Simple(Simple::Row(_) | Simple::RegProc))
+    !matches!(element_of(ty).unwrap_or(ty), PgType::Simple(Simple::Row(_) | Simple::Reg(_)))
 }
 
 fn is_sendable(expr: &Expr, depth: usize) -> bool {

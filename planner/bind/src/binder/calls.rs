@@ -20,7 +20,7 @@ use quorate_types::array::{PgArray, array_of, element_of};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::PUBLIC;
-use quorate_types::{Moment, PgType};
+use quorate_types::{Moment, PgType, Simple};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::casts::is_assignable;
@@ -113,6 +113,23 @@ fn missing_function(name: &str, args: &[Arg]) -> SqlError {
 pub(super) fn returns_set(name: &str) -> bool {
     REGISTRY.named(name).iter().any(|function| matches!(function.code, Code::Set(_)))
         || !REGISTRY.named(&format!("{}{name}", names::ROWS_OF)).is_empty()
+}
+
+/// Whether a built-in function of this name can be called, at least with some types.
+pub fn has_function(name: &str) -> bool {
+    const OF_THE_BINDER: [&str; 4] =
+        ["pg_get_keywords", "pg_partition_tree", "pg_show_all_settings", "set_limit"];
+    !REGISTRY.named(name).is_empty()
+        || returns_set(name)
+        || aggregates::is_one(name)
+        || super::aggregates::is_ordered_set(name)
+        || WindowFunction::named(name).is_some()
+        || operator_of_function(name).is_some()
+        || OPERATORS.iter().any(|(function, _)| *function == name)
+        || PgType::by_name(name).is_some()
+        || name.starts_with("json") && name.contains("_record")
+        || OF_THE_BINDER.contains(&name)
+        || quorate_syntax::names::TXN_STATUS_FUNCTIONS.contains(&name)
 }
 
 impl Binder<'_> {
@@ -278,7 +295,7 @@ impl Binder<'_> {
                     self.call(SET_CONFIG, vec![Expr::text(name), value, Expr::boolean(false)])?;
                 self.cast(set, PgType::Float4)
             }
-            ("age", [_]) => {
+            ("age", [value]) if value.ty != PgType::Simple(Simple::Xid) => {
                 args.insert(0, self.call("current_date", Vec::new())?);
                 self.call(name, args)
             }
@@ -336,7 +353,6 @@ impl Binder<'_> {
 
     /// A call whose form may depend on the catalog or the session.
     fn system_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
-        let hides_public = !self.context.path.iter().any(|schema| schema == PUBLIC);
         match (name, args.as_slice()) {
             // The value may change during the statement, so it cannot be read once.
             (CURRENT_SETTING, _) if self.calls.configures || self.calls.may_write => {
@@ -347,8 +363,10 @@ impl Binder<'_> {
                 self.call(name, args)
             }
             ("current_schemas", [_]) => self.current_schemas(args.remove(0)),
-            // Where `public` is not searched, names in it are shown with their schema.
-            ("format_type", _) if hides_public => self.call(QUALIFIED_TYPE, args),
+            ("format_type", [_, _]) if !self.reader.is_fixed => {
+                let (_, args, _) = self.resolve(name, args)?;
+                self.call(QUALIFIED_TYPE, args)
+            }
             (NEXTVAL | CURRVAL | SETVAL, [sequence, ..]) if sequence.ty == PgType::Unknown => {
                 // A stored default finds its sequence whatever the session's path is.
                 if let Some(text) = sequence.as_arg().text()
@@ -402,6 +420,14 @@ impl Binder<'_> {
                 };
                 let args = args.into_iter().map(plain).collect::<SqlResult<_>>()?;
                 return self.resolve(name, args);
+            }
+            Err(error) if args.iter().any(|arg| resolve::was_text(arg.ty)) => {
+                let as_text = |arg: Expr| match resolve::was_text(arg.ty) {
+                    true => self.convert(arg, PgType::Text, false),
+                    false => Ok(arg),
+                };
+                let args = args.into_iter().map(as_text).collect::<SqlResult<_>>()?;
+                return self.resolve(name, args).map_err(|_| error);
             }
             resolved => resolved?,
         };

@@ -2,35 +2,23 @@
 
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::names::Names;
-use quorate_catalog::routines::syntax::routine_named;
+use quorate_catalog::names::objects::Objects;
 use quorate_catalog::{DomainUse, object_name, pg_type, type_oid};
 use quorate_functions::cast::{Context, allowed, keeps_value, string};
 use quorate_functions::resolve::common::common_type;
-use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_NAME, RELATION_OID, TYPE_OID};
-use quorate_syntax::names::folded;
+use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_OID, TYPE_OID};
 use quorate_types::array::element_of;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::simple::procedure;
+use quorate_types::simple::object_ids;
 use quorate_types::text::from_text;
 use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast;
 
 use super::literals::{signed_number, unknown};
-use super::object_names::has_relation;
+use super::object_names::needs_names;
 use super::{Binder, error};
 use crate::tree::{Expr, Kind};
-
-/// Types that show an oid as a name, beside `regclass`, `regtype` and `regproc`.
-const OBJECT_TYPES: [&str; 7] = [
-    "regprocedure",
-    "regoper",
-    "regoperator",
-    "regnamespace",
-    "regrole",
-    "regcollation",
-    "regdictionary",
-];
 
 /// The function that converts a `numeric` to a [`PgType::Wide`].
 pub(super) const FIT_NUMERIC: &str = "pg_fit_numeric";
@@ -90,18 +78,17 @@ impl Binder<'_> {
             Ok(if value.ty == to { value } else { cast(value, to, is_explicit) })
         };
         match (from, to) {
-            (PgType::RegClass, _) if to.is_string() => through(self, RELATION_NAME, expr),
+            (PgType::RegClass, _) if to.is_string() => through(self, OBJECT_NAME, expr),
             _ if element_of(to).unwrap_or(to).is_string()
-                && has_relation(from)
+                && needs_names(&expr)
                 && !self.reader.is_fixed =>
             {
                 let named = self.with_names(expr)?;
                 self.convert(named, to, is_explicit)
             }
-            (PgType::Simple(Simple::RegProc), _) if to.is_string() => {
-                let oid = cast(expr, PgType::Oid, false);
-                let name = self.call(OBJECT_NAME, vec![oid, Expr::text("regproc")])?;
-                self.convert(name, to, is_explicit)
+            (_, PgType::Simple(Simple::Reg(_))) if from.is_string() => {
+                let oid = self.call(OBJECT_OID, vec![expr, Expr::text(to.typname())])?;
+                Ok(cast(oid, to, is_explicit))
             }
             (_, PgType::RegClass) if from.is_string() => through(self, RELATION_OID, expr),
             (_, PgType::RegType) if from.is_string() => through(self, TYPE_OID, expr),
@@ -120,8 +107,9 @@ impl Binder<'_> {
                 .typed_literal(string(value)?, ty)
                 .inspect(|value| self.note_literal(&expr, Some(value))),
             Kind::Param(place) => {
-                // A relation's name needs the catalog, which only a function has.
-                let param_type = if ty == PgType::RegClass { PgType::Text } else { ty };
+                // An object's name needs the catalog, which only a function has.
+                let is_name = matches!(ty, PgType::RegClass | PgType::Simple(Simple::Reg(_)));
+                let param_type = if is_name { PgType::Text } else { ty };
                 let known = *self.params[*place].get_or_insert(param_type);
                 if allowed(known, ty) != Some(Context::Implicit)
                     && !known.is_string()
@@ -161,8 +149,9 @@ impl Binder<'_> {
                 }
             },
             PgType::RegType => oid(type_oid(text, self.names())?),
-            PgType::Simple(Simple::RegProc) if let Some(routine) = self.routine_literal(text) => {
-                return Ok(routine);
+            PgType::Simple(Simple::Reg(kind)) => {
+                let objects = Objects { catalog: self.context.catalog, path: &self.reader.path };
+                object_ids::bytes_of(objects.oid(kind, text)?).into()
             }
             _ if is_moment(text, ty) => {
                 self.has_moments = true;
@@ -171,12 +160,6 @@ impl Binder<'_> {
             _ => from_text(text, ty).map_err(|error| error.about(Mention::Literal, text))?,
         };
         Ok(Expr::constant(value, ty))
-    }
-
-    /// The `regproc` value of a text that names a user's routine.
-    fn routine_literal(&self, text: &str) -> Option<Expr> {
-        let def = routine_named(text, self.names()).ok()?.find(self.context.catalog).ok()?;
-        Some(Expr::constant(procedure::bytes_of(def.id.oid()), PgType::Simple(Simple::RegProc)))
     }
 
     /// Converts a value for a column.
@@ -239,12 +222,6 @@ impl Binder<'_> {
         operand: &ast::Expr,
         target: &ast::DataType,
     ) -> SqlResult<Expr> {
-        if let ast::DataType::Custom(name, _) = target
-            && let Some(name) = name.0.last().and_then(|part| part.as_ident()).map(folded)
-            && OBJECT_TYPES.contains(&name.as_str())
-        {
-            return self.object_cast(operand, &name);
-        }
         let ty = self.data_type(target)?;
         self.note_row_table(target, ty);
         let operand = self.expr_for(operand, ty)?;
@@ -354,26 +331,6 @@ impl Binder<'_> {
                 Ok(Expr::new(Kind::Row, ty, args))
             }
             _ => self.expr(expr),
-        }
-    }
-
-    /// A cast between the oid of an object and its name.
-    fn object_cast(&mut self, operand: &ast::Expr, kind: &str) -> SqlResult<Expr> {
-        let operand = self.expr(operand)?;
-        match operand.as_arg().text() {
-            Some(text)
-                if kind == "regprocedure"
-                    && let Some(routine) = self.routine_literal(text) =>
-            {
-                Ok(routine)
-            }
-            // The catalog has built-in functions by their names.
-            Some(text) if kind == "regprocedure" => {
-                let name = text.split('(').next().unwrap_or_default().trim();
-                Ok(Expr::text(name.trim_start_matches("pg_catalog.")))
-            }
-            Some(text) => self.call(OBJECT_OID, vec![Expr::text(text), Expr::text(kind)]),
-            None => self.call(OBJECT_NAME, vec![operand, Expr::text(kind)]),
         }
     }
 }

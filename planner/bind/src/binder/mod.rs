@@ -55,6 +55,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::{Access, Reader};
+pub use calls::has_function;
 pub(crate) use inlining::Inputs;
 pub(crate) use items::{At, Source};
 use items::{Level, Named, Output};
@@ -94,9 +95,6 @@ pub trait SystemTables {
 
     /// The query of a system view that is defined by one.
     fn view(&self, schema: &str, name: &str) -> Option<String>;
-
-    /// The oid of a table of `pg_catalog`.
-    fn oid(&self, name: &str) -> Option<u32>;
 }
 
 /// What the names of a statement refer to.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::built_in;
 use quorate_catalog::names::{TEMPORARY, is_temporary, public_alone};
 use quorate_catalog::policies::PolicyCommand;
 use quorate_catalog::roles::Rights;
@@ -175,19 +176,8 @@ impl<'a> Binder<'a> {
                 format!("schema \"{schema}\" does not exist"),
             );
         }
-        Ok(schemas.into_iter().find_map(|schema| {
-            let full = QualifiedName::new(schema, table);
-            let id = catalog
-                .table(&full)
-                .map(|table| table.id)
-                .or_else(|| catalog.view(&full).map(|view| view.id));
-            let oid = id
-                .or_else(|| catalog.sequence(&full).map(|sequence| sequence.id))
-                .map(ObjectId::oid);
-            let oid =
-                oid.or_else(|| catalog.index(&full).map(|(table, index)| table.index_oid(index)));
-            oid.or_else(|| self.context.system.oid(table).filter(|_| schema == "pg_catalog"))
-        }))
+        let oid = |schema| catalog.oid_of_relation(&QualifiedName::new(schema, table));
+        Ok(schemas.into_iter().find_map(oid))
     }
 
     /// A relation that `FROM` names.
@@ -534,10 +524,10 @@ impl<'a> Binder<'a> {
 
     /// Every role may read the system tables.
     fn open_system(&mut self, schema: String, table: Arc<SystemTable>) -> SqlResult<(Rel, Item)> {
+        let oid = built_in::relation_oid(&schema, &table.name).unwrap_or(0);
         let mut item =
             Item { schema: Some(schema), ..Item::new(Some(table.name.clone()), Vec::new()) };
         let mut columns = Vec::new();
-        let oid = self.context.system.oid(&table.name).unwrap_or(0);
         for (place, (name, ty)) in table.columns.iter().enumerate() {
             let col = self.new_column(&format!("{}.{name}", table.name), *ty);
             item.columns.push(Attribute::new(name, self.column(col)));

@@ -1,11 +1,14 @@
 //! Constants and types as syntax.
 
+use quorate_catalog::names::objects::Objects;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_syntax::deparse;
 use quorate_syntax::objects::name_of;
 use quorate_types::array::element_of;
+use quorate_types::relations::Named;
+use quorate_types::simple::object_ids;
 use quorate_types::text::to_text;
-use quorate_types::{FormatSettings, PgType, style};
+use quorate_types::{FormatSettings, PgType, Reg, Simple, style};
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Ident, Value};
 
 use crate::tree::Expr;
@@ -62,6 +65,11 @@ pub(super) fn value_of(constant: &Expr, catalog: &CatalogSnapshot) -> Option<Val
             let name = catalog.name_by_id(id)?;
             format!("{}.{}", deparse::name(name.schema()), deparse::name(name.local()))
         }
+        PgType::Simple(Simple::Reg(kind @ (Reg::Proc | Reg::Procedure))) => {
+            let oid = object_ids::oid_of(value.bytes().ok()?).ok()?;
+            Objects { catalog, path: &[] }.name(Named::Object(kind), oid)?
+        }
+        PgType::Simple(Simple::Reg(_)) => return None,
         _ => {
             let ty = catalog.type_like(constant.ty);
             style::with(FormatSettings::default(), || to_text(value, ty)).ok()??
@@ -72,7 +80,7 @@ pub(super) fn value_of(constant: &Expr, catalog: &CatalogSnapshot) -> Option<Val
 
 /// Whether a literal of this type is the name of an object.
 pub(super) fn names_object(ty: PgType) -> bool {
-    matches!(ty, PgType::RegClass | PgType::RegType)
+    matches!(ty, PgType::RegClass | PgType::RegType | PgType::Simple(Simple::Reg(_)))
 }
 
 /// Whether the meaning of a literal of this type depends on a setting or on the catalog.

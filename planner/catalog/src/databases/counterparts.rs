@@ -199,6 +199,7 @@ impl Copier<'_> {
             merged.owner = copy.owner;
             merged.grants = copy.grants;
         }
+        merged.comment = merged.comment.or(copy.comment.filter(|_| is_first));
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
         self.new.access.extend((merged != known).then_some(merged));

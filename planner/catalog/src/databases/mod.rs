@@ -13,9 +13,6 @@ pub const MAIN: &str = "quorate";
 /// The database of a session; `None`: the first.
 pub type DatabaseName = Option<std::sync::Arc<str>>;
 
-/// `pg_database.oid` of the session's own database.
-pub const DATABASE_OID: u32 = 5;
-
 /// `3D000`
 pub fn missing(name: &str) -> SqlError {
     let message = format!("database \"{name}\" does not exist");

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quorate_types::error::SqlResult;
 use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
-use super::{DATABASE_OID, DatabaseName, MAIN, missing};
+use super::{DatabaseName, MAIN, missing};
 use crate::collations::CollationDef;
 use crate::ids::ObjectId;
 use crate::kv::WriteOp;
@@ -22,9 +22,6 @@ use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::TableDef;
 use crate::types::TypeDef;
 use crate::views::ViewDef;
-
-/// The first `pg_database.oid` of other databases.
-const FIRST_OTHER_OID: u32 = 16_001;
 
 /// A definition as it is named in a database of the whole catalog.
 fn with_database(mut definition: Definition, database: Option<&str>) -> Definition {
@@ -86,13 +83,12 @@ impl CatalogSnapshot {
         objects.map(|object| object.definition())
     }
 
-    /// All databases with their oids, beginning with one's own.
-    pub fn numbered_databases<'a>(&'a self, current: &'a str) -> Vec<(u32, &'a str)> {
-        let others = self.other_databases.iter().map(|(name, _)| name.as_str());
-        let first = self.home.is_some().then_some(MAIN);
-        let others = others.chain(first).filter(|name| *name != current);
-        let others = (FIRST_OTHER_OID..).zip(others);
-        std::iter::once((DATABASE_OID, current)).chain(others).collect()
+    /// All databases with their ids, the first one first. Their oids are those of the ids.
+    /// `current` is what the session calls its own.
+    pub fn all_databases<'a>(&'a self, current: &'a str) -> Vec<(ObjectId, &'a str)> {
+        let first = (ObjectId(0), if self.home.is_some() { MAIN } else { current });
+        let others = self.other_databases.iter().map(|(name, id)| (*id, name.as_str()));
+        std::iter::once(first).chain(others).collect()
     }
 
     /// The database that this catalog belongs to.

@@ -127,7 +127,7 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let RoleDef {
             id: _, name: _, can, sessions_max: _, password: _, valid_until_us: _, member_of,
-            defaults, hides_routines, settings: _,
+            defaults, hides_routines, settings: _, comment: _,
         } = role;
         #[rustfmt::skip]
         let Attributes {
@@ -149,7 +149,7 @@ impl Needs<'_> {
     }
 
     pub(super) fn access(&mut self, access: &AccessDef) {
-        let AccessDef { on, owner: _, grants, columns, settings, defaults } = access;
+        let AccessDef { on, owner: _, grants, columns, settings, defaults, comment: _ } = access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
         self.add(Feature::Roles);
         let on_columns = columns.iter().flat_map(|(_, grants)| grants);

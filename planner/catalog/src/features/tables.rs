@@ -26,7 +26,7 @@ impl Needs<'_> {
             next_index_id: _, comment, gc_window_s: _, replicas: _, constraints: _,
             storage_since: _, checks, foreign_keys, computed, materialized, before,
             not_null_then: _, valid_then: _, fills, held, partitioning, partition_of, resolved: _,
-            sharding, reference, rules, damage: _,
+            sharding, reference, rules, recorded: _, damage: _,
         } = table;
         self.add_if(storage_id.0 & SHORT_KEYS != 0, Feature::ShortKeys);
         let has_dropped_column = *next_column_id as usize > columns.len() + computed.len() + 1;
@@ -84,7 +84,7 @@ impl Needs<'_> {
         #[rustfmt::skip]
         let ColumnDef {
             id: _, name: _, ty, nullable: _, default, hidden: _, domain, missing, identity,
-            comment, generated,
+            comment, generated, recorded: _,
         } = column;
         self.ty(*ty);
         self.default_value(default.as_ref());
@@ -122,9 +122,9 @@ impl Needs<'_> {
         let IndexDef {
             id: _, name: _, columns, unique: _, constraint: _, state, primary: _, comment,
             predicate, include, nulls_equal, deferred, hash, noted, inverted, replaces, oid_number,
-            stale, exclusion,
+            stale, exclusion, recorded: _,
         } = index;
-        for IndexColumn { column, descending: _, nulls_first, class } in columns {
+        for IndexColumn { column, descending: _, nulls_first, class, collation: _ } in columns {
             self.add_if(nulls_first.is_some() || class.is_some(), Feature::Expressions);
             let sorts_anew = |ty| has_sort_bytes(ty) && ty != PgType::Simple(Simple::Citext);
             self.add_if(

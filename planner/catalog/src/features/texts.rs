@@ -16,7 +16,7 @@ use crate::names::{Names, public_alone};
 use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
-const FUNCTIONS: [(Feature, &str); 4] = [
+const FUNCTIONS: [(Feature, &str); 5] = [
     (
         Feature::InvertedIndexes,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
@@ -25,6 +25,7 @@ const FUNCTIONS: [(Feature, &str); 4] = [
     (Feature::ResolvedDefinitions, "pg_listening_channels"),
     (Feature::ResolvedDefinitions, WITH_SETTINGS),
     (Feature::ExtensionTypes, "hstore text2ltree unaccent"),
+    (Feature::CatalogTypes, "mxid_age"),
 ];
 
 /// Nodes could compute with the types before this one before they could store them.

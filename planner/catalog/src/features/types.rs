@@ -107,8 +107,9 @@ impl Needs<'_> {
                 Feature::ExtensionTypes
             }
             Simple::Collated(_) => Feature::Collations,
-            // No definition can store these.
-            Simple::RegProc | Simple::Tid => return,
+            Simple::Reg(_) | Simple::AclItem | Simple::Xid | Simple::Lsn => Feature::CatalogTypes,
+            // No definition can store it.
+            Simple::Tid => return,
         };
         self.add(feature);
     }

@@ -105,7 +105,10 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::Lquery
         | Simple::Vector(_)
         | Simple::Collated(_)
-        | Simple::RegProc
+        | Simple::Reg(_)
+        | Simple::AclItem
+        | Simple::Xid
+        | Simple::Lsn
         | Simple::Tid => Ok(None),
     }
 }

@@ -6,6 +6,7 @@ use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ColumnId, IndexId};
+use crate::tables::recorded::{self, RecordedIndex};
 
 /// How far an index has come; only a public one is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -48,12 +49,15 @@ pub struct IndexColumn {
     /// An operator class. Kept for the catalog's sake: all text is ordered by its bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
+    /// A collation that orders by bytes. Kept for the catalog's sake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
 }
 
 impl IndexColumn {
     /// A column in ascending order.
     pub fn of(column: ColumnId) -> Self {
-        Self { column, descending: false, nulls_first: None, class: None }
+        Self { column, descending: false, nulls_first: None, class: None, collation: None }
     }
 }
 
@@ -94,7 +98,7 @@ pub struct IndexDef {
     /// Whether this is the primary key of a table whose rows are stored under another key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
-    /// `COMMENT ON INDEX`, `COMMENT ON CONSTRAINT`
+    /// `COMMENT ON INDEX`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
     /// `WHERE`: the one of `TableDef::computed` that is true for rows that have an entry.
@@ -132,6 +136,9 @@ pub struct IndexDef {
     /// Set for an exclusion constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclusion: Option<Exclusion>,
+    /// What is only shown.
+    #[serde(default, skip_serializing_if = "recorded::is_empty")]
+    pub recorded: RecordedIndex,
 }
 
 /// The oids that are reserved for the indexes of a table.
@@ -175,6 +182,7 @@ impl IndexDef {
             oid_number: None,
             stale: false,
             exclusion: None,
+            recorded: RecordedIndex::default(),
         }
     }
 
@@ -200,7 +208,14 @@ impl IndexDef {
     pub fn as_recorded(&self) -> Option<Self> {
         let noted = Some(self.noted.clone()?);
         let comment = self.comment.clone();
-        Some(Self { noted, comment, ..Self::of(self.id, self.name.clone(), Vec::new()) })
+        let recorded = self.recorded.clone();
+        Some(Self { noted, comment, recorded, ..Self::of(self.id, self.name.clone(), Vec::new()) })
+    }
+
+    /// The comment on the index's constraint.
+    pub fn constraint_comment(&self) -> Option<&String> {
+        let comment = self.recorded.constraint_comment.as_ref().or(self.comment.as_ref());
+        comment.filter(|comment| !comment.is_empty())
     }
 
     /// The name of the access method.

@@ -1,7 +1,9 @@
 //! Looks up the names of a command in a catalog, along the session's `search_path`.
 
 pub mod generated;
+pub mod objects;
 pub mod reader;
+mod relations;
 pub mod search_path;
 pub mod syntax;
 

@@ -71,6 +71,7 @@ fn columns(columns: &mut [ColumnDef], visit: Visitor<'_>) {
         let ColumnDef {
             ty, domain, generated,
             id: _, name: _, nullable: _, default: _, hidden: _, missing: _, identity: _, comment: _,
+            recorded: _,
         } = column;
         visit(Part::Column(place), Target::Type(ty, domain.as_mut()));
         if let Some(sql) = generated {
@@ -164,7 +165,7 @@ impl Referrer for TableDef {
             before: _, not_null_then: _, valid_then: _, fills: _, held: _,
             id: _, name: _, version: _, storage_id: _, storage_since: _, next_column_id: _,
             next_index_id: _, comment: _, gc_window_s: _, replicas: _, constraints: _, resolved: _,
-            sharding: _, reference: _, damage: _,
+            sharding: _, reference: _, recorded: _, damage: _,
         } = self;
         defaults(all_columns, visit);
         checks(conditions, &Role::Check, visit);
@@ -295,7 +296,7 @@ fn grants(grants: &mut Vec<Grant>, part: Part, visit: Visitor<'_>) {
 
 impl Referrer for AccessDef {
     fn references(&mut self, visit: Visitor<'_>) {
-        let Self { on, owner, grants: of_object, columns, settings, defaults } = self;
+        let Self { on, owner, grants: of_object, columns, settings, defaults, comment: _ } = self;
         let (On::Object(id) | On::Database(id) | On::Public(id)) = on;
         visit(Part::Whole, Target::Object(id));
         visit(Part::Owner, Target::Role(owner));
@@ -324,7 +325,7 @@ impl Referrer for RoleDef {
             // The upgrade moves these to their databases, and no copy has them.
             defaults: _,
             id: _, name: _, can: _, sessions_max: _, password: _, valid_until_us: _,
-            hides_routines: _, settings: _,
+            hides_routines: _, settings: _, comment: _,
         } = self;
         member_of.retain_mut(|member| visit(Part::Membership, Target::Role(&mut member.of)));
     }

@@ -25,6 +25,9 @@ pub const FIRST: ObjectId = ObjectId(0);
 /// The name of the first role.
 pub const FIRST_NAME: &str = "quorate";
 
+/// The oid and the name of the role that owns `public` in a new database. It has no definition.
+pub const DATABASE_OWNER: (u32, &str) = (6171, "pg_database_owner");
+
 /// Things that can be done with an object, as PostgreSQL numbers them.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
@@ -208,6 +211,9 @@ pub struct AccessDef {
     /// For a database: the privileges on the objects that are created in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultPrivileges>,
+    /// The comment on a sequence, a type, a collation or a database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// The part of a database that default privileges apply to.
@@ -327,6 +333,9 @@ pub struct RoleDef {
     /// Settings that its sessions begin with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(String, String)>,
+    /// `COMMENT ON ROLE`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 impl RoleDef {
@@ -344,6 +353,7 @@ impl RoleDef {
             defaults,
             hides_routines: false,
             settings,
+            comment: None,
         }
     }
 
@@ -412,6 +422,7 @@ impl Access {
             columns: Vec::new(),
             settings: Vec::new(),
             defaults: Vec::new(),
+            comment: None,
         };
         self.of(on).map_or_else(new, |def| AccessDef::clone(def))
     }

@@ -117,10 +117,7 @@ pub fn written_type(r: &mut Reader<'_>) -> SqlResult<WrittenType> {
         | "anyrange"
         | "anymultirange"
         | "anycompatiblerange"
-        | "anycompatiblenonarray"
-        | "regprocedure"
-        | "regnamespace"
-        | "regrole") => {
+        | "anycompatiblenonarray") => {
             return Err(SqlError::unsupported(format_args!("the type {name} in a routine")));
         }
         name if let Some(pseudo) = Pseudo::named(name) => return Ok(WrittenType::Pseudo(pseudo)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::names::PUBLIC;
 
-use super::{SYSTEM_SCHEMAS, SchemaDef};
+use super::{FIXED, SYSTEM_SCHEMAS, SchemaDef};
 use crate::ids::ObjectId;
 use crate::store::snapshot::{CatalogSnapshot, all, by_id};
 
@@ -33,6 +33,22 @@ impl CatalogSnapshot {
             PUBLIC => self.schema(NO_PUBLIC).is_none(),
             NO_PUBLIC => false,
             name => SYSTEM_SCHEMAS.contains(&name) || self.schema(name).is_some(),
+        }
+    }
+
+    /// The oid of any schema.
+    pub fn schema_oid(&self, name: &str) -> Option<u32> {
+        match FIXED.iter().find(|(_, fixed)| *fixed == name) {
+            Some((oid, _)) => self.has_schema(name).then_some(*oid),
+            None => self.schema(name).filter(|_| name != NO_PUBLIC).map(|def| def.id.oid()),
+        }
+    }
+
+    /// The name of any schema.
+    pub fn schema_name(&self, oid: u32) -> Option<&str> {
+        match FIXED.iter().find(|(fixed, _)| *fixed == oid) {
+            Some((_, name)) => Some(*name).filter(|name| self.has_schema(name)),
+            None => Some(&self.schema_by_id(ObjectId::of_oid(oid)?)?.name.local),
         }
     }
 

@@ -2,7 +2,7 @@
 
 pub mod lookup;
 
-use quorate_types::names::SchemaName;
+use quorate_types::names::{PUBLIC, SchemaName};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
@@ -24,3 +24,16 @@ pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
 
 /// The schema of the system's tables.
 pub const PG_CATALOG: &str = "pg_catalog";
+
+/// The schema of the SQL standard's views.
+pub const INFORMATION_SCHEMA: &str = "information_schema";
+
+/// The oid of `pg_catalog`.
+pub const PG_CATALOG_OID: u32 = 11;
+
+/// The oid of `public`.
+pub const PUBLIC_OID: u32 = 2200;
+
+/// The schemas that have no definition, with their oids.
+pub const FIXED: [(u32, &str); 3] =
+    [(PG_CATALOG_OID, PG_CATALOG), (PUBLIC_OID, PUBLIC), (13_000, INFORMATION_SCHEMA)];

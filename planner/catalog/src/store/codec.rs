@@ -190,9 +190,6 @@ pub fn rights_in(key: &[u8]) -> Option<ObjectId> {
 fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
     let mut value = vec![FORMAT];
     serde_json::to_writer(&mut value, def).map_err(|error| match error.to_string() {
-        why if why.contains("Simple::RegProc") => {
-            SqlError::unsupported("a column of type regproc").with_hint("Use text or oid.")
-        }
         why if why.contains("Simple::Tid") => {
             SqlError::unsupported("a column of type tid").with_hint("Use text.")
         }
@@ -365,7 +362,8 @@ impl RowChange {
         };
         let grants = Some(Vec::new());
         let (columns, settings, defaults) = Default::default();
-        let def = AccessDef { on, owner: FIRST, grants, columns, settings, defaults };
+        let comment = None;
+        let def = AccessDef { on, owner: FIRST, grants, columns, settings, defaults, comment };
         Some(Self::Rights(on, Some(def)))
     }
 }

@@ -53,8 +53,13 @@ fn for_writers(table: &TableDef) -> TableDef {
     (table.gc_window_s, table.replicas, table.constraints) = (None, None, None);
     // A writer looks at the state when it commits (rule G2).
     table.reference = table.reference.map(|_| Default::default());
-    table.columns.iter_mut().for_each(|column| column.comment = None);
-    table.indexes.iter_mut().for_each(|index| index.comment = None);
+    table.recorded = Default::default();
+    for column in &mut table.columns {
+        (column.comment, column.recorded) = Default::default();
+    }
+    for index in &mut table.indexes {
+        (index.comment, index.recorded) = Default::default();
+    }
     table.checks.iter_mut().for_each(|check| (check.valid, check.comment) = (true, None));
     table.foreign_keys.iter_mut().for_each(|key| *key = enforced(key));
     table

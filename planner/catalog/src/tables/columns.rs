@@ -4,6 +4,7 @@ use quorate_types::PgType;
 use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
+use super::recorded::{self, RecordedColumn};
 use crate::ids::ColumnId;
 
 /// A column's DEFAULT, as SQL text: it is parsed when an INSERT is planned.
@@ -76,6 +77,9 @@ pub struct ColumnDef {
     /// `GENERATED ALWAYS AS`: the expression that its values are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generated: Option<String>,
+    /// What is only shown.
+    #[serde(default, skip_serializing_if = "recorded::is_empty")]
+    pub recorded: RecordedColumn,
 }
 
 impl ColumnDef {
@@ -93,6 +97,7 @@ impl ColumnDef {
             identity: None,
             comment: None,
             generated: None,
+            recorded: RecordedColumn::default(),
         }
     }
 }

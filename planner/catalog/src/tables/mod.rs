@@ -6,6 +6,7 @@ pub mod empty;
 pub mod foreign_keys;
 pub mod key_types;
 pub mod options;
+pub mod recorded;
 pub(crate) mod rules;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use self::columns::{CheckDef, ColumnDef};
+use self::recorded::RecordedTable;
 use self::rules::Rules;
 use crate::ids::{ColumnId, IndexId, ObjectId};
 use crate::indexes::{INDEX_OIDS, IndexColumn, IndexDef};
@@ -162,6 +164,9 @@ pub struct TableDef {
     /// The triggers and policies.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
+    /// What is only shown.
+    #[serde(default, skip_serializing_if = "recorded::is_empty")]
+    pub recorded: RecordedTable,
     /// Set if this only stands in for a definition that cannot be used (rule D8).
     #[serde(skip)]
     pub damage: Option<Arc<Damage>>,

@@ -18,7 +18,8 @@ pub fn shown(table: &TableDef) -> Vec<String> {
     let window = table.gc_window_s.map(|seconds| format!("{GC_WINDOW}={seconds}"));
     let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));
     let constraints = table.constraints.as_ref().map(|places| format!("{CONSTRAINTS}={places}"));
-    window.into_iter().chain(replicas).chain(constraints).chain(table.shard_parameters()).collect()
+    let all = table.recorded.parameters.shown().into_iter().chain(window).chain(replicas);
+    all.chain(constraints).chain(table.shard_parameters()).collect()
 }
 
 /// `22023`

@@ -3,11 +3,12 @@
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::tokens::parser_error;
-use quorate_types::PgType;
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
+use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::is_of_extension;
+use quorate_types::{PgType, Simple};
 use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
@@ -17,8 +18,10 @@ use sqlparser::tokenizer::Token;
 
 use super::written::NewType;
 use super::{cast_target, undefined_type};
+use crate::built_in;
 use crate::names::Names;
 use crate::names::syntax::{folded, object_name, object_named};
+use crate::schemas::PG_CATALOG;
 use crate::store::snapshot::CatalogSnapshot;
 
 /// A type from its syntax; `42704` for types Quorate does not know, `0A000` for known ones it
@@ -118,33 +121,52 @@ pub fn qualified_user_type(text: &str, names: Names<'_>) -> Option<String> {
 /// # Errors
 /// `42704` if there is none.
 pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
-    if let Some(pseudo) = quorate_types::pseudo::Pseudo::named(text) {
-        return Ok(pseudo.oid());
-    }
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
-    if let DataType::Custom(name, modifiers) = parser.parse_data_type().map_err(parser_error)?
-        && modifiers.is_empty()
-        && parser.peek_token().token == Token::EOF
-        && (name.0.len() > 1 || PgType::by_name(&name.to_string().to_lowercase()).is_none())
-    {
-        let full = object_name(&name, names)?;
-        if let Some(def) = names.catalog().and_then(|catalog| catalog.user_type(&full)) {
-            return Ok(def.id.oid());
+    let written = parser.parse_data_type().map_err(parser_error)?;
+    let named = named_oids(&written, names).filter(|_| parser.peek_token().token == Token::EOF);
+    named.map_or_else(|| type_named(text, names).map(|ty| ty.oid()), |(oid, _)| Ok(oid))
+}
+
+/// The oids of a type and of its arrays, if the catalog has a type of this name that no column
+/// has, or that a user has made.
+fn named_oids(ty: &DataType, names: Names<'_>) -> Option<(u32, u32)> {
+    let name = match ty {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
+            return named_oids(element, names).map(|(_, array)| (array, array));
         }
+        DataType::Trigger => return Some((Pseudo::Trigger.oid(), 0)),
+        DataType::Custom(name, modifiers) if modifiers.is_empty() => name,
+        _ => return None,
+    };
+    let full = object_name(name, names).ok()?;
+    let is_plain = name.0.len() == 1;
+    let schema = if is_plain { PG_CATALOG } else { full.schema() };
+    if let Some(row) = built_in::type_named(schema, full.local())
+        .filter(|_| !is_recent(full.local()) || cast_target(&full, names).is_none())
+    {
+        return Some((row.oid(), row.number("typarray")));
     }
-    type_named(text, names).map(|ty| ty.oid())
+    let catalog = names.catalog()?;
+    let of_relation =
+        || catalog.table(&full).map(|def| def.id).or(catalog.view(&full).map(|def| def.id));
+    match catalog.user_type(&full) {
+        Some(def) => Some((def.id.oid(), def.id.oid() + 1)),
+        None => of_relation().map(crate::ObjectId::row_type_oids),
+    }
 }
 
 /// Whether a user's type may be older than the built-in one of this name. It then keeps the name.
 fn is_recent(name: &str) -> bool {
-    name == "tid" || name != "citext" && is_of_extension(name)
+    use Simple::{AclItem, Lsn, Reg, Tid, Xid};
+    matches!(Simple::by_name(name), Some(Tid | Reg(_) | AclItem | Xid | Lsn))
+        || name != "citext" && is_of_extension(name)
 }
 
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
     const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path \
-        polygon cid xid xid8 pg_lsn pg_snapshot";
+        polygon cid xid8 pg_snapshot txid_snapshot";
     let undefined = || match LACKING.split(' ').any(|name| name == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
         false => undefined_type(&QualifiedName::unqualified(&last)),

@@ -73,6 +73,11 @@ impl NewType {
         }
     }
 
+    /// The collation, if it is one that [`Self::resolve`] leaves out of the type.
+    pub fn bytewise_collation(&self) -> Option<String> {
+        if let Self::Collated(_, name) = self { collations::bytewise(name) } else { None }
+    }
+
     /// The type, with its definition if it is user-defined.
     ///
     /// # Errors

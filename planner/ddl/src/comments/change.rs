@@ -1,10 +1,14 @@
 //! Stores comments.
 
+use quorate_catalog::built_in::PG_TYPE;
+use quorate_catalog::roles::{AccessDef, RoleDef, Sort, predefined};
 use quorate_catalog::store::change::changed;
 use quorate_catalog::store::codec;
+use quorate_catalog::types::undefined_type;
 use quorate_catalog::views::ViewDef;
-use quorate_catalog::{CatalogChange, CatalogSnapshot, TableDef};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, TableDef, TypeDef, TypeKind};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::names::QualifiedName;
 
 use super::Commented;
 
@@ -43,6 +47,9 @@ pub(crate) fn comment(
             let mut table = TableDef::clone(table);
             let id = index.id;
             for index in table.indexes.iter_mut().filter(|index| index.id == id) {
+                let shared = index.constraint_comment().filter(|_| index.constraint).cloned();
+                index.recorded.constraint_comment =
+                    index.constraint.then(|| shared.unwrap_or_default());
                 index.comment.clone_from(&text);
             }
             table
@@ -53,9 +60,12 @@ pub(crate) fn comment(
             let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);
             let check = check.or(key.map(|key| &mut key.comment));
             let index = table.indexes.iter_mut().find(|i| i.constraint && i.name.local() == name);
-            match check.or(index.map(|index| &mut index.comment)) {
-                Some(comment) => *comment = text,
-                None => {
+            match (check, index) {
+                (Some(comment), _) => *comment = text,
+                (_, Some(index)) => {
+                    index.recorded.constraint_comment = Some(text.unwrap_or_default())
+                }
+                _ => {
                     let message =
                         format!("constraint \"{name}\" for table \"{of}\" does not exist");
                     return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
@@ -63,13 +73,66 @@ pub(crate) fn comment(
             }
             table
         }
-        Commented::Other(kind, _) => {
-            let message = format!("comments on a {} are not kept", kind.to_lowercase());
-            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        Commented::DomainConstraint(name, of) => {
+            return on_domain_check(catalog, (name, of), text, change);
+        }
+        Commented::Owned(sort, name) => return on_owned(catalog, (*sort, name), text, change),
+        Commented::Role(name) => {
+            let role = catalog.access().expect_role(name)?;
+            if predefined::oid(role.id).is_some() {
+                return not_kept("predefined role", change);
+            }
+            change
+                .writes
+                .push(codec::put_role(&RoleDef { comment: text, ..RoleDef::clone(role) })?);
             return Ok(());
         }
+        Commented::Other(kind) => return not_kept(kind, change),
     };
     changed(table, change)
+}
+
+fn not_kept(kind: &str, change: &mut CatalogChange) -> SqlResult<()> {
+    let message = format!("comments on a {kind} are not kept");
+    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    Ok(())
+}
+
+fn on_owned(
+    catalog: &CatalogSnapshot,
+    (sort, name): (Sort, &QualifiedName),
+    comment: Option<String>,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let is_built_in = || match sort {
+        Sort::Type => PG_TYPE.named(name.local()).next().is_some() || catalog.is_taken(name),
+        Sort::Collation => catalog.collation(name).is_ok(),
+        _ => false,
+    };
+    let on = match catalog.object(sort, name) {
+        Err(_) if is_built_in() => return not_kept(&format!("built-in {}", sort.word()), change),
+        found => found?,
+    };
+    change.writes.push(codec::put_access(&AccessDef { comment, ..catalog.access().row_of(on) })?);
+    Ok(())
+}
+
+fn on_domain_check(
+    catalog: &CatalogSnapshot,
+    (name, of): (&str, &QualifiedName),
+    text: Option<String>,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut def = TypeDef::clone(catalog.user_type(of).ok_or_else(|| undefined_type(of))?);
+    let checks =
+        if let TypeKind::Domain(domain) = &mut def.kind { &mut domain.checks[..] } else { &mut [] };
+    let Some(check) = checks.iter_mut().find(|check| check.name == name) else {
+        let message = format!("constraint \"{name}\" for domain {of} does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    };
+    check.comment = text;
+    change.writes.push(codec::put_type(&def)?);
+    Ok(())
 }
 
 fn on_view(

@@ -1,9 +1,10 @@
-//! `COMMENT ON` for relations and their parts.
+//! `COMMENT ON`. Schemas, routines, triggers and policies have statements of their own for it.
 
 pub(crate) mod change;
 mod rights;
 pub mod syntax;
 
+use quorate_catalog::roles::Sort;
 use quorate_types::names::QualifiedName;
 
 use crate::names::Name;
@@ -19,21 +20,27 @@ pub enum Commented {
     Index(QualifiedName),
     /// A constraint of a table.
     Constraint(String, QualifiedName),
-    /// A kind of object whose comments are not kept, and the object if its owner must be checked.
-    /// The name of a role or a database is unqualified.
-    Other(String, Option<QualifiedName>),
+    /// A constraint of a domain.
+    DomainConstraint(String, QualifiedName),
+    /// A sequence, a type, a collation or a database, whose name is unqualified.
+    Owned(Sort, QualifiedName),
+    /// A role.
+    Role(String),
+    /// A kind of object whose comments are not kept.
+    Other(String),
 }
 
 impl Commented {
     pub(crate) fn names(&mut self) -> Vec<Name<'_>> {
         match self {
-            Self::Other(kind, _) if kind == "role" || kind == "database" => Vec::new(),
+            Self::Owned(Sort::Database, _) | Self::Role(_) | Self::Other(_) => Vec::new(),
+            Self::Owned(Sort::Collation, name) => vec![Name::Collation { name, if_exists: false }],
             Self::Table(name)
             | Self::Column(name, _)
             | Self::Index(name)
             | Self::Constraint(_, name)
-            | Self::Other(_, Some(name)) => vec![Name::required(name)],
-            Self::Other(_, None) => Vec::new(),
+            | Self::DomainConstraint(_, name)
+            | Self::Owned(_, name) => vec![Name::required(name)],
         }
     }
 }

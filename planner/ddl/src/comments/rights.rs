@@ -12,13 +12,10 @@ impl Needs<'_> {
             | Commented::Column(name, _)
             | Commented::Constraint(_, name) => self.owns(Sort::Table, name),
             Commented::Index(name) => self.owns_index(name),
-            Commented::Other(_, None) => {}
-            Commented::Other(kind, Some(name)) => match kind.as_str() {
-                "role" => self.manages_role(name.local()),
-                "database" => self.owns(Sort::Database, name),
-                "sequence" => self.owns(Sort::Sequence, name),
-                _ => self.owns(Sort::Type, name),
-            },
+            Commented::DomainConstraint(_, name) => self.owns(Sort::Type, name),
+            Commented::Owned(sort, name) => self.owns(*sort, name),
+            Commented::Role(name) => self.manages_role(name),
+            Commented::Other(_) => {}
         }
     }
 }

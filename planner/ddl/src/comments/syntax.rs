@@ -1,6 +1,7 @@
 //! Reads `COMMENT ON` for all kinds of objects.
 
 use quorate_catalog::names::reader::{ReadObjects, Reader};
+use quorate_catalog::roles::Sort;
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
@@ -62,12 +63,15 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
                 return Err(r.error());
             }
             match r.take("domain") {
-                true => Commented::Other(kind, Some(r.object()?)),
+                true => Commented::DomainConstraint(name, r.object()?),
                 false => Commented::Constraint(name, r.object()?),
             }
         }
-        "sequence" | "type" | "domain" => Commented::Other(kind, Some(r.object()?)),
-        "role" | "database" => Commented::Other(kind, Some(QualifiedName::unqualified(&r.name()?))),
+        "sequence" => Commented::Owned(Sort::Sequence, r.object()?),
+        "type" | "domain" => Commented::Owned(Sort::Type, r.object()?),
+        "collation" => Commented::Owned(Sort::Collation, r.object()?),
+        "database" => Commented::Owned(Sort::Database, QualifiedName::unqualified(&r.name()?)),
+        "role" => Commented::Role(r.name()?),
         _ => {
             // Whatever it is called, with the types of its arguments perhaps.
             while !r.take("is") {
@@ -75,7 +79,7 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
                     return Err(r.error());
                 }
             }
-            return Ok(DdlOp::Comment { on: Commented::Other(kind, None), text: text(r)? });
+            return Ok(DdlOp::Comment { on: Commented::Other(kind), text: text(r)? });
         }
     };
     if !r.take("is") {

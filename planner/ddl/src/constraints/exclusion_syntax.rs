@@ -98,7 +98,10 @@ pub(crate) fn read(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<NewExclusi
         index.extend([word("INCLUDE"), made(Token::LParen)]);
         index.extend(bracketed(r)?.iter().cloned().chain([made(Token::RParen)]));
     }
-    r.take("with").then(|| bracketed(r)).transpose()?;
+    if r.take("with") {
+        index.extend([word("WITH"), made(Token::LParen)]);
+        index.extend(bracketed(r)?.iter().cloned().chain([made(Token::RParen)]));
+    }
     r.take_all(&["using", "index", "tablespace", "pg_default"]);
     if r.take("where") {
         index.push(word("WHERE"));

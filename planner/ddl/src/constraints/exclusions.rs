@@ -59,7 +59,8 @@ impl NewExclusion {
             include,
             deferred: self.deferred,
             exclusion: Some(exclusion),
-            ..IndexDef::of(IndexId(table.next_index_id), name, columns)
+            columns,
+            ..new.empty(IndexId(table.next_index_id), name)
         });
         table.next_index_id += 1;
         Ok(())

@@ -3,6 +3,8 @@
 use quorate_catalog::tables::{Action, ForeignKeyDef};
 use quorate_catalog::{CheckDef, IndexDef, TableDef};
 
+use crate::indexes::print::parameters;
+use crate::indexes::shape::{Key, Shape};
 use crate::print::{Shown, columns};
 
 fn deferral(deferred: Option<bool>) -> &'static str {
@@ -19,14 +21,13 @@ impl Shown<'_> {
         let more = columns(table, index.include.iter().copied());
         let more = if more.is_empty() { more } else { format!(" INCLUDE ({more})") };
         if let Some(exclusion) = &index.exclusion {
-            let part = |at: usize| {
-                format!(
-                    "{} WITH {}",
-                    self.index_column(table, &index.columns[at]),
-                    exclusion.parts[at].0.sign()
-                )
+            let part = |(key, at): (Key, usize)| {
+                let sign = exclusion.parts[at].0.sign();
+                format!("{} WITH {sign}", self.index_column(&key, &exclusion.method))
             };
-            let parts = Vec::from_iter(index.written_order().into_iter().map(part)).join(", ");
+            let keys = Shape::of(table, index).keys.into_iter().zip(index.written_order());
+            let parts = Vec::from_iter(keys.map(part)).join(", ");
+            let more = more + &parameters(index);
             let predicate = index.predicate.and_then(|id| table.part(id));
             let only =
                 predicate.map(|column| format!(" WHERE ({})", self.expression(&column.name)));

@@ -85,10 +85,11 @@ impl NewIndex {
         let id = IndexId(table.next_index_id);
         table.next_index_id += 1;
         if let Some(sql) = self.noted.as_ref().filter(|_| !self.is_inverted(&table)) {
-            return self.record(table, IndexDef::of(id, name, Vec::new()), sql, change);
+            return self.record(table, self.empty(id, name), sql, change);
         }
-        let recorded = recorded.map(|place| table.indexes.remove(place));
-        let (noted, comment) = recorded.map_or((None, None), |index| (index.noted, index.comment));
+        let new = self.empty(id, name);
+        let IndexDef { noted, comment, recorded, .. } =
+            recorded.map_or_else(|| new.clone(), |place| table.indexes.remove(place));
         let columns = parts_of(&mut table, &self.parts, self.inverted.is_some())?;
         let by = table.partitioning.clone().filter(|_| self.unique);
         let include = self.include.iter().map(|name| column(&table, name, false).map(|c| c.id));
@@ -108,13 +109,22 @@ impl NewIndex {
             inverted: self.inverted,
             noted,
             comment,
-            ..IndexDef::of(id, name, columns)
+            recorded,
+            columns,
+            ..new
         });
         if let Some(by) = by {
             by.check(&table)?;
         }
         change.work = Some(Work::Index(table.id, id));
         changed(table, change)
+    }
+
+    /// An index without columns that has the statement's parameters.
+    pub(crate) fn empty(&self, id: IndexId, name: QualifiedName) -> IndexDef {
+        let mut index = IndexDef::of(id, name, Vec::new());
+        index.recorded.parameters = self.parameters.clone();
+        index
     }
 
     /// Records an index that cannot be built, and sends the client a notice.
@@ -200,8 +210,8 @@ pub(crate) fn parts_of(
             check_type(table.part(id).map_or(PgType::Unknown, |part| part.ty))?;
         }
         if out.iter().all(|known| known.column != id) {
-            let NewPart { descending, nulls_first, ref class, .. } = *part;
-            out.push(IndexColumn { column: id, descending, nulls_first, class: class.clone() });
+            let NewPart { descending, nulls_first, class, collation, of: _ } = part.clone();
+            out.push(IndexColumn { column: id, descending, nulls_first, class, collation });
         }
     }
     Ok(out)

@@ -2,15 +2,17 @@
 
 pub(crate) mod bind;
 pub(crate) mod change;
-mod print;
+pub(crate) mod print;
 pub(crate) mod rebuilds;
 pub mod reindex;
 mod rights;
+pub mod shape;
 pub(crate) mod syntax;
 
 use quorate_catalog::expressions::with_columns_renamed;
 use quorate_catalog::indexes::Method;
-use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_catalog::tables::recorded::Parameters;
+use quorate_catalog::{CatalogSnapshot, TableDef, collations};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use quorate_types::{PgType, Simple};
@@ -48,6 +50,8 @@ pub struct NewPart {
     pub nulls_first: Option<bool>,
     /// An operator class.
     pub class: Option<String>,
+    /// A collation that orders by bytes.
+    pub collation: Option<String>,
 }
 
 impl NewPart {
@@ -81,8 +85,9 @@ impl NewPart {
         table: &TableDef,
     ) -> SqlResult<()> {
         if let PartOf::Expression(NewExpression { sql, .. }, _) = &self.of
-            && let Some(column) = catalog.idly_collated(table, sql)?
+            && let Some((column, collation)) = catalog.idly_collated(table, sql)?
         {
+            self.collation = collations::bytewise(&collation);
             self.of = PartOf::Column(column.to_owned());
         }
         Ok(())
@@ -108,6 +113,8 @@ pub struct NewIndex {
     pub predicate: Option<NewExpression>,
     /// `NULLS NOT DISTINCT`
     pub nulls_equal: bool,
+    /// `WITH (…)`
+    pub parameters: Parameters,
     /// `USING hash`
     pub hash: bool,
     /// What follows the table's name, unless the method is `btree` or `hash`. If such an index

@@ -1,29 +1,51 @@
 //! Prints indexes.
 
-use quorate_catalog::{ColumnId, IndexColumn, IndexDef, IndexId, TableDef};
+use quorate_catalog::built_in::{self, Row};
+use quorate_catalog::{IndexDef, IndexId, TableDef};
 use quorate_syntax::deparse::{Brackets, name};
 
+use super::shape::{Key, Shape};
 use crate::print::{Shown, columns};
+
+/// ` WITH (…)`, if the index has storage parameters.
+pub(crate) fn parameters(index: &IndexDef) -> String {
+    let parameter = |(parameter, value): &(String, String)| match name(value) == *value {
+        true => format!("{}={value}", name(parameter)),
+        false => format!("{}='{}'", name(parameter), value.replace('\'', "''")),
+    };
+    let all = Vec::from_iter(index.recorded.parameters.0.iter().map(parameter));
+    if all.is_empty() { String::new() } else { format!(" WITH ({})", all.join(", ")) }
+}
 
 impl Shown<'_> {
     /// A column or an expression of an index.
-    pub fn index_part(&self, table: &TableDef, id: ColumnId) -> String {
-        match table.part(id) {
-            Some(part) if part.hidden && part.generated.is_some() => self.key(&part.name),
-            _ => columns(table, [id]),
-        }
+    pub fn index_part(&self, key: &Key) -> String {
+        if key.column.hidden { self.key(&key.column.name) } else { name(&key.column.name) }
     }
 
-    pub(crate) fn index_column(&self, table: &TableDef, part: &IndexColumn) -> String {
-        let mut text = self.index_part(table, part.column);
-        if let Some(class) = &part.class {
-            let class = class.strip_prefix("public.").unwrap_or(class);
-            let needs_public = (class.ends_with("_trgm_ops") || class.starts_with("vector_"))
-                && !self.has_public();
-            text = format!("{text} {}{class}", if needs_public { "public." } else { "" });
+    /// The operator class of a key, unless it is the default.
+    fn class(&self, key: &Key, method: &str) -> Option<String> {
+        let written = key.options.class.as_ref()?;
+        let Some(class) = built_in::class_named(method, written) else {
+            return Some(written.clone());
+        };
+        let default = built_in::default_class(method, key.column.ty).map(Row::oid);
+        (default != Some(class.oid()))
+            .then(|| self.objects().qualified(class, class.text("opcname")))
+    }
+
+    pub(crate) fn index_column(&self, key: &Key, method: &str) -> String {
+        let mut text = self.index_part(key);
+        let options = &key.options;
+        let collation = options.collation.iter();
+        for collation in collation.filter(|_| options.collation != key.column.recorded.collation) {
+            text = format!("{text} COLLATE {}", name(collation));
         }
-        text.push_str(if part.descending { " DESC" } else { "" });
-        match part.nulls_first.filter(|first| *first != part.descending) {
+        if let Some(class) = self.class(key, method) {
+            text = format!("{text} {class}");
+        }
+        text.push_str(if options.descending { " DESC" } else { "" });
+        match options.nulls_first.filter(|first| *first != options.descending) {
             Some(first) => text + if first { " NULLS FIRST" } else { " NULLS LAST" },
             None => text,
         }
@@ -32,28 +54,24 @@ impl Shown<'_> {
     /// An index as `CREATE INDEX` would make it.
     pub fn index(&self, table: &TableDef, index: &IndexDef) -> String {
         let is_unique = index.is_declared_unique() || index.id == IndexId::PRIMARY;
+        let Shape { keys, include, predicate } = Shape::of(table, index);
+        let keys = Vec::from_iter(keys.iter().map(|key| self.index_column(key, index.method())));
         let mut text = format!(
-            "CREATE {}INDEX {} ON {}{} ",
+            "CREATE {}INDEX {} ON {}{} USING {} ({})",
             if is_unique { "UNIQUE " } else { "" },
             name(index.name.local()),
             if table.partitioning.is_some() { "ONLY " } else { "" },
             self.relation(&table.name, self.brackets == Brackets::All),
+            index.method(),
+            keys.join(", "),
         );
-        if let Some(noted) = &index.noted {
-            return text + &noted.sql;
-        }
-        let parts: Vec<_> = index
-            .written_order()
-            .into_iter()
-            .map(|at| self.index_column(table, &index.columns[at]))
-            .collect();
-        text.push_str(&format!("USING {} ({})", index.method(), parts.join(", ")));
-        if !index.include.is_empty() {
-            text.push_str(&format!(" INCLUDE ({})", columns(table, index.include.iter().copied())));
+        if !include.is_empty() {
+            text.push_str(&format!(" INCLUDE ({})", columns(table, include)));
         }
         text.push_str(if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" });
-        if let Some(predicate) = index.predicate.and_then(|id| table.part(id)) {
-            text.push_str(&format!(" WHERE {}", self.expression(&predicate.name)));
+        text.push_str(&parameters(index));
+        if let Some(predicate) = predicate {
+            text.push_str(&format!(" WHERE {}", self.expression(&predicate)));
         }
         text
     }

@@ -36,6 +36,7 @@ pub(crate) fn begin(
         comment: None,
         oid_number: None,
         stale: false,
+        recorded: index.recorded.for_copy(),
         ..index.clone()
     });
     change.work = Some(Work::Index(table.id, id));

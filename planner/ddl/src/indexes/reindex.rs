@@ -82,7 +82,7 @@ pub fn clean_up(catalog: &CatalogSnapshot, table: ObjectId) -> Option<DdlOp> {
 }
 
 /// The statement that recorded an index, with the names that its columns have now.
-fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
+pub(super) fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
     let damaged = || SqlError::corrupt(format!("the definition of {} is damaged", index.name));
     let noted = index.noted.as_ref().ok_or_else(damaged)?;
     let text = format!("CREATE INDEX ON t {}", noted.sql);

@@ -3,6 +3,8 @@
 use quorate_catalog::expressions::columns_in;
 use quorate_catalog::indexes::Method;
 use quorate_catalog::names::syntax::{folded, written_name};
+use quorate_catalog::tables::options::invalid;
+use quorate_catalog::tables::recorded::Parameters;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::column_name;
 use quorate_syntax::print::ToSql;
@@ -10,6 +12,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, Expr, IndexColumn, IndexType};
 
 use super::{NewExpression, NewIndex, NewPart, PartOf};
+use crate::tables::options::parameter_value;
 
 fn expression(expr: &Expr) -> NewExpression {
     NewExpression { sql: expr.to_sql(), columns: columns_in(expr), ty: None }
@@ -33,16 +36,33 @@ fn part(column: &IndexColumn) -> SqlResult<NewPart> {
     };
     let class = operator_class.as_ref().map(ToSql::to_sql);
     let descending = options.asc == Some(false);
-    Ok(NewPart { of, descending, nulls_first: options.nulls_first, class })
+    Ok(NewPart { of, descending, nulls_first: options.nulls_first, class, collation: None })
+}
+
+/// The storage parameters after `WITH`. One that stands alone is switched on.
+fn parameters(given: &[Expr]) -> SqlResult<Parameters> {
+    let mut parameters = Parameters::default();
+    for parameter in given {
+        match parameter {
+            Expr::Identifier(name) => parameters.set(&folded(name), Some("true")),
+            Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, right }
+                if let Expr::Identifier(name) = &**left =>
+            {
+                parameters.set(&folded(name), Some(&parameter_value(right)));
+            }
+            other => return Err(invalid(format!("unrecognized parameter \"{other}\""))),
+        }
+    }
+    Ok(parameters)
 }
 
 /// The index that a statement makes.
 pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
-    // The storage parameters and options of other databases change no result.
+    // The options of other databases change no result.
     #[rustfmt::skip]
     let ast::CreateIndex {
         name, table_name, using, columns, unique, concurrently, if_not_exists, include,
-        nulls_distinct, predicate, with: _, index_options: _, alter_options: _,
+        nulls_distinct, predicate, with, index_options: _, alter_options: _,
     } = create;
     let parts = columns.iter().map(part).collect::<SqlResult<_>>()?;
     let unlike = !matches!(using, None | Some(IndexType::BTree | IndexType::Hash));
@@ -63,6 +83,7 @@ pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
         include: include.iter().map(folded).collect(),
         predicate: predicate.as_ref().map(expression),
         nulls_equal: *nulls_distinct == Some(false),
+        parameters: parameters(with)?,
         hash: *using == Some(IndexType::Hash),
         noted: unlike.then(|| definition(create)),
         inverted: match using {

@@ -45,6 +45,7 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
         descending: part.descending,
         nulls_first: part.nulls_first,
         class: part.class.clone(),
+        collation: part.collation.clone(),
     });
     DdlOp::Index(IndexOp::Create(NewIndex {
         name: None,
@@ -55,6 +56,7 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
         include,
         predicate: key.predicate.and_then(|id| expression(parent, id)),
         nulls_equal,
+        parameters: key.recorded.parameters.clone(),
         hash: key.hash,
         noted: None,
         inverted: key.inverted,

@@ -169,7 +169,7 @@ fn new_not_nulls(before: &TableDef, now: &TableDef) -> Vec<ColumnId> {
     now.columns.iter().filter(is_new).map(|column| column.id).collect()
 }
 
-fn expect_column(table: &TableDef, name: &str) -> SqlResult<usize> {
+pub(super) fn expect_column(table: &TableDef, name: &str) -> SqlResult<usize> {
     table.columns.iter().position(|c| !c.hidden && c.name == name).ok_or_else(|| {
         let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
         SqlError::new(SqlState::UNDEFINED_COLUMN, message)
@@ -638,6 +638,7 @@ fn set_type(
     using: Option<&str>,
 ) -> SqlResult<()> {
     let at = expect_column(table, name)?;
+    let collation = ty.bytewise_collation();
     let (ty, of) = ty.resolve(catalog)?;
     super::sharding::check_type_change(catalog, table, (&table.columns[at], ty))?;
     let domain = of.and_then(|def| def.domain_of(ty));
@@ -666,6 +667,8 @@ fn set_type(
     }
     let column = &mut table.columns[at];
     (column.ty, column.domain) = (ty, domain);
+    (column.recorded.storage, column.recorded.compression) = (None, None);
+    column.recorded.collation = collation;
     foreign_keys::still_fit(catalog, table)
 }
 

@@ -14,6 +14,7 @@ use sqlparser::ast::{
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::options::TableOptions;
+use super::recording::Recording;
 use super::syntax::{Keys, default_of, new_column};
 use super::{Alteration, NewSequence, options};
 use crate::constraints::exclusion_syntax;
@@ -111,8 +112,6 @@ fn alteration(
             Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
         }
         Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op)?,
-        // There is no logical replication.
-        Op::ReplicaIdentity { identity: _ } => Alteration::Nothing,
         other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
     });
     Ok(())
@@ -141,13 +140,9 @@ fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alterati
 
 /// Actions without effect here; `true`: a name follows.
 const WITHOUT_EFFECT: &[(&[&str], bool)] = &[
-    (&["cluster", "on"], true),
     (&["set", "tablespace"], true),
     (&["set", "access", "method", "heap"], false),
-    (&["set", "without", "cluster"], false),
     (&["set", "without", "oids"], false),
-    (&["set", "logged"], false),
-    (&["set", "unlogged"], false),
 ];
 
 /// The statement after `ALTER`; `None` if it is about no relation.
@@ -259,7 +254,10 @@ fn action(
                 let options = options::of_table(&given)?;
                 then(DdlOp::Table(TableOp::SetOptions { table, if_exists, options }))
             }
-            ["index"] => Alteration::Nothing,
+            ["index"] => {
+                let each = given.into_iter().map(|(name, value)| Recording::Parameter(name, value));
+                record((name, if_exists), each.collect())
+            }
             ["view"] => Alteration::SetViewOptions(ViewOptions::of(&given)?),
             _ => return Err(SqlError::unsupported("changing the options of a sequence")),
         }
@@ -271,7 +269,9 @@ fn action(
         Alteration::SetDeferral(r.name()?, read_deferral(r)?)
     } else if r.take("alter") {
         r.take("column");
-        return of_column(r);
+        return of_column(r, (name, if_exists));
+    } else if let Some(recording) = Recording::read(r)? {
+        record((name, if_exists), vec![recording])
     } else if let Some((_, named)) = WITHOUT_EFFECT.iter().find(|(words, _)| r.take_all(words)) {
         named.then(|| r.name()).transpose()?;
         Alteration::Nothing
@@ -289,19 +289,21 @@ fn action(
     }))
 }
 
-fn of_column(r: &mut Reader<'_>) -> SqlResult<Option<Alteration>> {
+/// The action that records something of a relation.
+fn record((name, if_exists): (&QualifiedName, bool), recordings: Vec<Recording>) -> Alteration {
+    let (table, options) = (name.clone(), TableOptions { recordings, ..TableOptions::default() });
+    Alteration::Then(Box::new(DdlOp::Table(TableOp::SetOptions { table, if_exists, options })))
+}
+
+fn of_column(r: &mut Reader<'_>, table: (&QualifiedName, bool)) -> SqlResult<Option<Alteration>> {
     let column = r.name()?;
     Ok(Some(if r.take_all(&["drop", "expression"]) {
         r.take_all(&["if", "exists"]);
         Alteration::DropExpression(column)
     } else if r.take_all(&["drop", "identity"]) {
         Alteration::DropIdentity(column, r.take_all(&["if", "exists"]))
-    } else if r.take_all(&["set", "statistics"]) {
-        sequences::syntax::number(r).map(|_| Alteration::Nothing)?
-    } else if r.take_all(&["set", "storage"]) || r.take_all(&["set", "compression"]) {
-        r.name().map(|_| Alteration::Nothing)?
-    } else if options::parameters(r)?.is_some() {
-        Alteration::Nothing
+    } else if let Some(recording) = Recording::read_for(&column, r)? {
+        record(table, vec![recording])
     } else {
         return Ok(identity(r)?.map(|new| Alteration::SetIdentity(column, new)));
     }))

@@ -105,7 +105,7 @@ fn resolve_expressions(op: &mut DdlOp, table: &TableDef, build: &Build<'_>) -> S
         build.resolve(&mut check.sql, Some(table), &Role::Check)?;
     }
     for key in keys.into_iter().filter(|key| !key.starts_with('"')) {
-        if let Some(column) = build.catalog.idly_collated(table, key)? {
+        if let Some((column, _)) = build.catalog.idly_collated(table, key)? {
             *key = quoted(column);
             continue;
         }

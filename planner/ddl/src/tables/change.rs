@@ -5,8 +5,10 @@ use quorate_catalog::names::generated::{free_name, taken};
 use quorate_catalog::store::change::changed;
 use quorate_catalog::store::codec;
 use quorate_catalog::tables::empty::{add_hidden_key, bare_table};
+use quorate_catalog::tables::recorded::RecordedColumn;
 use quorate_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, DefaultExpr, ObjectId, TableDef, TypeKind,
+    CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, DefaultExpr, IndexId, ObjectId, TableDef,
+    TypeKind,
 };
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
@@ -14,6 +16,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
 use super::options::TableOptions;
+use super::recording::Recording;
 use super::{NewColumn, NewSequence, TableOp, alter, alter_relation, like, stored_key};
 use crate::constraints::{NewKey, foreign_keys};
 use crate::indexes::change::add_constraint;
@@ -151,7 +154,7 @@ pub(crate) fn create_table(
             by.check(&table)?;
             table.partitioning = Some((**by).clone());
         }
-        options.apply(&mut table);
+        options.apply(&mut table)?;
         options.sharding.apply(catalog, &mut table, ids)?;
         stored_key::put_in(catalog, &mut table, None);
         table.storage_since = now;
@@ -175,8 +178,13 @@ pub(crate) fn set_options(
     options: &TableOptions,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let table = match catalog.expect_table(name) {
+    if let Some((table, index)) = catalog.index(name) {
+        return set_index_parameters(table, index.id, options, change);
+    }
+    let before = match catalog.expect_table(name) {
         Ok(table) => table,
+        // Views and sequences have no storage to record anything of.
+        Err(_) if catalog.is_taken(name) && !options.recordings.is_empty() => return Ok(()),
         Err(missing) if if_exists => {
             let skipped = format!("{}, skipping", missing.message);
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));
@@ -184,13 +192,34 @@ pub(crate) fn set_options(
         }
         Err(missing) => return Err(missing),
     };
-    let mut table = TableDef::clone(table);
-    if options.apply(&mut table) {
+    let mut table = TableDef::clone(before);
+    options.apply(&mut table)?;
+    if table != **before {
         table.check_group_placement(catalog)?;
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
     }
     Ok(())
+}
+
+fn set_index_parameters(
+    table: &TableDef,
+    id: IndexId,
+    options: &TableOptions,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if options.recordings.is_empty() {
+        return Err(SqlError::unsupported("this parameter of an index"));
+    }
+    let mut table = table.clone();
+    for index in table.indexes.iter_mut().filter(|index| index.id == id) {
+        for recording in &options.recordings {
+            if let Recording::Parameter(name, value) = recording {
+                index.recorded.parameters.set(name, value.as_deref());
+            }
+        }
+    }
+    changed(table, change)
 }
 
 /// The definition of a table with these columns, this primary key and these unique keys.
@@ -242,6 +271,7 @@ pub(super) fn column_def(
     id: ColumnId,
 ) -> SqlResult<ColumnDef> {
     let (ty, of) = column.ty.resolve(catalog)?;
+    let collation = column.ty.bytewise_collation();
     if matches!(ty, PgType::Unknown | PgType::Void) {
         let message = format!("column \"{}\" has pseudo-type {ty}", column.name);
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
@@ -256,6 +286,7 @@ pub(super) fn column_def(
         default: column.default.clone().or(inherited),
         domain: of.and_then(|def| def.domain_of(ty)),
         generated: column.generated.clone(),
+        recorded: RecordedColumn { collation, ..RecordedColumn::default() },
         ..ColumnDef::of(id, short_name(&column.name), ty)
     })
 }

@@ -25,6 +25,10 @@ pub struct Including {
     pub constraints: bool,
     /// `DEFAULTS`
     pub defaults: bool,
+    /// `STORAGE`
+    pub storage: bool,
+    /// `COMPRESSION`
+    pub compression: bool,
     /// `GENERATED`
     pub generated: bool,
     /// `IDENTITY`
@@ -39,6 +43,8 @@ impl Including {
         comments: true,
         constraints: true,
         defaults: true,
+        storage: true,
+        compression: true,
         generated: true,
         identity: true,
         indexes: true,
@@ -132,6 +138,9 @@ impl Like {
             };
             let copy = &mut table.columns[at];
             copy.domain.clone_from(&of.domain);
+            copy.recorded.collation.clone_from(&of.recorded.collation);
+            copy.recorded.storage = of.recorded.storage.filter(|_| including.storage);
+            copy.recorded.compression = of.recorded.compression.filter(|_| including.compression);
             if including.comments {
                 copy.comment.clone_from(&of.comment);
             }
@@ -188,6 +197,7 @@ impl Like {
             if index.constraint { "excl" } else { "idx" },
         );
         new.comment = new.comment.filter(|_| self.including.comments);
+        new.recorded = index.recorded.for_copy();
         for part in &mut new.columns {
             part.column = taken_over(source, part.column, table);
         }
@@ -286,7 +296,9 @@ fn including(r: &mut Reader<'_>) -> SqlResult<Including> {
             "generated" => all.generated = wanted,
             "identity" => all.identity = wanted,
             "indexes" => all.indexes = wanted,
-            "compression" | "statistics" | "storage" => {}
+            "compression" => all.compression = wanted,
+            "storage" => all.storage = wanted,
+            "statistics" => {}
             _ => return Err(error),
         }
     }

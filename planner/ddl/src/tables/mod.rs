@@ -9,6 +9,7 @@ pub mod copying;
 pub(crate) mod like;
 mod names;
 pub mod options;
+pub mod recording;
 mod rights;
 pub mod sharding;
 pub(crate) mod stored_key;
@@ -159,7 +160,7 @@ pub enum Alteration {
     SetViewOptions(ViewOptions),
     /// `SET (…)` and `RESET (…)` of the shard key and group.
     SetSharding(ShardOptions),
-    /// An action without effect here, such as `SET STATISTICS` or `REPLICA IDENTITY`.
+    /// An action without effect here, such as `SET TABLESPACE`.
     Nothing,
 }
 

@@ -1,6 +1,6 @@
 //! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
 //! and `constraints` take effect, as do those of [`super::sharding`]. PostgreSQL's own storage
-//! parameters are accepted and ignored.
+//! parameters are only recorded.
 
 use quorate_catalog::TableDef;
 use quorate_catalog::names::reader::Reader;
@@ -14,6 +14,7 @@ use quorate_types::text::from_text;
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
+use super::recording::Recording;
 use super::sharding::ShardOptions;
 
 pub(super) fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
@@ -27,20 +28,24 @@ pub(super) fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOp
         let ast::SqlOption::KeyValue { key, value } = option else {
             return Err(SqlError::unsupported(option));
         };
-        let value = match value {
-            ast::Expr::Value(value) => match &value.value {
-                ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
-                    text.clone()
-                }
-                other => other.to_sql(),
-            },
-            ast::Expr::Identifier(name) if name.quote_style.is_some() => name.value.clone(),
-            ast::Expr::Identifier(name) => name.value.to_lowercase(),
-            other => other.to_sql(),
-        };
-        options.take(&key.value, Some(&value))?;
+        options.take(&key.value, Some(&parameter_value(value)))?;
     }
     Ok(options)
+}
+
+/// The value of a storage parameter as a text.
+pub(crate) fn parameter_value(value: &ast::Expr) -> String {
+    match value {
+        ast::Expr::Value(value) => match &value.value {
+            ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
+                text.clone()
+            }
+            other => other.to_sql(),
+        },
+        ast::Expr::Identifier(name) if name.quote_style.is_some() => name.value.clone(),
+        ast::Expr::Identifier(name) => name.value.to_lowercase(),
+        other => other.to_sql(),
+    }
 }
 
 /// The maximum number of replicas: more would cost more than they gain.
@@ -83,6 +88,8 @@ pub struct TableOptions {
     pub on_commit: Option<OnCommit>,
     /// The shard key and group. `ALTER TABLE` sets them by an alteration, which copies the rows.
     pub sharding: Box<ShardOptions>,
+    /// What has no effect.
+    pub recordings: Vec<Recording>,
 }
 
 /// What happens to a temporary table at each commit, unless its rows stay.
@@ -109,17 +116,27 @@ impl TableOptions {
                 replace_once(&mut self.constraints, name, value.map(places).transpose()?)
             }
             _ if self.sharding.take(name, value)? => Ok(()),
-            _ => without_effect(name, value),
+            _ => {
+                check_without_effect(name, value)?;
+                // There are no TOAST tables to have parameters.
+                if name != "oids" && !name.starts_with("toast.") {
+                    let value = value.map(str::to_owned);
+                    self.recordings.push(Recording::Parameter(name.to_owned(), value));
+                }
+                Ok(())
+            }
         }
     }
 
-    /// Applies the options to a definition. Returns whether anything changed.
-    pub fn apply(&self, table: &mut TableDef) -> bool {
-        let before = (table.gc_window_s, table.replicas, table.constraints.clone());
+    /// Applies the options to a definition.
+    ///
+    /// # Errors
+    /// They name a column or an index that the table lacks.
+    pub fn apply(&self, table: &mut TableDef) -> SqlResult<()> {
         table.gc_window_s = self.gc_window_s.unwrap_or(table.gc_window_s);
         table.replicas = self.replicas.unwrap_or(table.replicas);
         table.constraints = self.constraints.clone().unwrap_or_else(|| table.constraints.clone());
-        before != (table.gc_window_s, table.replicas, table.constraints.clone())
+        self.recordings.iter().try_for_each(|recording| recording.apply(table))
     }
 }
 
@@ -131,7 +148,7 @@ pub(super) fn replace_once<T>(slot: &mut Option<T>, name: &str, value: T) -> Sql
     }
 }
 
-fn without_effect(name: &str, value: Option<&str>) -> SqlResult<()> {
+fn check_without_effect(name: &str, value: Option<&str>) -> SqlResult<()> {
     if name == "oids" && matches!(value, Some("false" | "off" | "no" | "0") | None) {
         return Ok(());
     }
@@ -183,7 +200,7 @@ fn seconds(text: &str) -> SqlResult<u64> {
 }
 
 /// Names with their values; one without is reset.
-type Parameters = Vec<(String, Option<String>)>;
+pub type Parameters = Vec<(String, Option<String>)>;
 
 /// `SET (…)` or `RESET (…)`, if that is next.
 pub(super) fn parameters(r: &mut Reader<'_>) -> SqlResult<Option<Parameters>> {

@@ -106,6 +106,7 @@ impl Needs<'_> {
     }
 
     fn sets_options(&mut self, name: &QualifiedName, options: &TableOptions) {
+        self.owns_index(name);
         self.owns(Sort::Table, name);
         let places = options.replicas.is_some() || options.constraints.is_some();
         let Some(table) = self.catalog.table(name).filter(|_| places) else { return };

@@ -264,7 +264,7 @@ impl TriggerOp {
 }
 
 /// Whether a trigger of the table names a column.
-pub(crate) fn trigger_reads(table: &TableDef, trigger: &TriggerDef, column: &str) -> bool {
+pub fn trigger_reads(table: &TableDef, trigger: &TriggerDef, column: &str) -> bool {
     table.column_named(column).is_some_and(|column| trigger.columns.contains(&column.id))
         || trigger.condition.iter().any(|sql| columns_of(sql).iter().any(|named| named == column))
 }

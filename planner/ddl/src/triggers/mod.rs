@@ -11,6 +11,8 @@ use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::triggers::{Enabled, TriggerDef};
 use quorate_types::names::QualifiedName;
 
+pub use change::trigger_reads;
+
 use crate::names::Name;
 
 /// A statement on the triggers of a table.

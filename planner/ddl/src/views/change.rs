@@ -125,7 +125,7 @@ impl NewRelation {
             let populated = self.with_data;
             table.materialized = Some(Materialized { sql, reads, uses, populated });
         }
-        self.storage.apply(&mut table);
+        self.storage.apply(&mut table)?;
         self.storage.sharding.apply(catalog, &mut table, ids)?;
         stored_key::put_in(catalog, &mut table, None);
         change.tables.push(table.id);

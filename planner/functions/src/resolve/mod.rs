@@ -546,16 +546,13 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
         (l, r) if l.is_oid() && r.is_integer() => Int8,
         (l, r) if l.is_integer() && r.is_oid() => Int8,
         (l, r) if l.is_oid() && r.is_oid() => Oid,
-        // The catalog has some functions by their oids and some by their names.
-        (PgType::Simple(Simple::RegProc), t) | (t, PgType::Simple(Simple::RegProc))
-            if t.is_oid() || t.is_integer() || t.is_string() =>
+        (PgType::Simple(Simple::Reg(_) | Simple::Xid), t)
+        | (t, PgType::Simple(Simple::Reg(_) | Simple::Xid))
+            if t.is_oid() || t.is_integer() =>
         {
-            if t.is_string() {
-                Text
-            } else {
-                Int8
-            }
+            Int8
         }
+        (l, r) if was_text(l) && r.is_string() || l.is_string() && was_text(r) => Text,
         (Date, Timestamp) | (Timestamp, Date) => Timestamp,
         (Date | Timestamp, TimestampTz) | (TimestampTz, Date | Timestamp) => TimestampTz,
         (PgType::Time, PgType::Interval) | (PgType::Interval, PgType::Time) => PgType::Interval,
@@ -582,6 +579,12 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
         }
         _ => return Err(undefined_operator(op, &[a.clone(), b.clone()])),
     })
+}
+
+/// Whether release 0.1.0 gave values of this type as texts. They are still taken for texts where
+/// nothing else fits.
+pub fn was_text(ty: PgType) -> bool {
+    matches!(ty, PgType::Simple(Simple::Reg(_) | Simple::AclItem))
 }
 
 /// Whether two types are one, whatever their modifiers.

@@ -66,10 +66,6 @@ impl SystemTables for NoSystemTables {
     fn view(&self, _: &str, _: &str) -> Option<String> {
         None
     }
-
-    fn oid(&self, _: &str) -> Option<u32> {
-        None
-    }
 }
 
 impl ActionPlans {

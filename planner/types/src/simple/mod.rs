@@ -10,11 +10,13 @@ pub mod hstore;
 pub mod ltree;
 pub mod money;
 pub mod network;
+pub mod object_ids;
 mod parts;
 pub mod procedure;
 pub mod range;
 mod row_key;
 pub mod search;
+pub mod system;
 pub mod vector;
 pub mod zoned_time;
 
@@ -22,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use self::composite::RowType;
 pub use self::extensions::is_of_extension;
+use self::object_ids::Reg;
 use self::range::Subtype;
 use crate::PgType;
 use crate::collation::Collated;
@@ -74,10 +77,15 @@ pub enum Simple {
     Vector(Option<u32>),
     /// `text` or `varchar` with a collation
     Collated(Collated),
-    /// `regproc`. No definition of the catalog holds it: no format has it.
-    #[serde(skip)]
-    RegProc,
-    /// `tid`: the key of a row. No definition of the catalog holds it either.
+    /// `regproc`, `regrole` and their kin
+    Reg(Reg),
+    /// `aclitem`
+    AclItem,
+    /// `xid`
+    Xid,
+    /// `pg_lsn`
+    Lsn,
+    /// `tid`: the key of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
 }
@@ -376,22 +384,6 @@ pub const RECORDS: &[Record] = &[
         }),
     },
     Record {
-        ty: Simple::RegProc,
-        name: "regproc",
-        array: "_regproc",
-        sql_names: ("regproc", "regproc[]"),
-        oids: (24, 1008),
-        length: 4,
-        kind: Kind::Own,
-        order: Order::ByBytes,
-        io: Io::Own(Functions {
-            parse: procedure::parse,
-            write: procedure::write,
-            receive: |bytes| (bytes.len() == 4).then(|| bytes.to_vec()),
-            send: plain,
-        }),
-    },
-    Record {
         ty: Simple::Tid,
         name: "tid",
         array: "_tid",
@@ -423,6 +415,17 @@ pub const RECORDS: &[Record] = &[
     extensions::LTREE,
     extensions::LQUERY,
     extensions::VECTOR,
+    object_ids::PROC,
+    object_ids::PROCEDURE,
+    object_ids::OPER,
+    object_ids::OPERATOR,
+    object_ids::NAMESPACE,
+    object_ids::ROLE,
+    object_ids::COLLATION,
+    object_ids::DICTIONARY,
+    system::ACL_ITEM,
+    system::XID,
+    system::LSN,
 ];
 
 const BITS: Io = Io::Own(Functions {
@@ -654,6 +657,8 @@ mod tests {
             (Simple::TsVector, &[("b a:3A,1 'c d'", "'a':1,3A 'b' 'c d'")]),
             (Simple::TsQuery, &[("a&(b|!c:*A)", "'a' & ( 'b' | !'c':*A )")]),
             (Simple::RegConfig, &[("pg_catalog.english", "english")]),
+            (Simple::AclItem, &[("=wr*/\"a\"", "=r*w/a")]),
+            (Simple::Lsn, &[("01/0a", "1/A")]),
         ];
         for (ty, values) in cases {
             for (given, wanted) in *values {

@@ -1,12 +1,11 @@
-//! `regproc`: the oid of a function, shown as its name.
+//! The names and oids of PostgreSQL's functions.
 //!
 //! `procedures.txt` has a line for each name in `pg_proc` of PostgreSQL 15, with the oids of the
-//! functions that have it. The last lines are those of extensions, whose oids are ours.
+//! functions that have it. The last lines are those of later versions, whose oids are ours.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::{Simple, damaged};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::names::{PUBLIC, identifier_sql};
 
@@ -43,47 +42,31 @@ fn named(text: &str) -> &'static [u32] {
     FUNCTIONS.oids.get(&*part(name)).map_or(&[], Vec::as_slice)
 }
 
-/// The function of a name, if there is exactly one.
-pub fn find(text: &str) -> Option<Vec<u8>> {
-    if let [oid] = named(text) { Some(bytes_of(*oid)) } else { None }
-}
-
-/// What an oid is kept as.
-pub fn bytes_of(oid: u32) -> Vec<u8> {
-    oid.to_be_bytes().to_vec()
-}
-
-/// The oid that is kept as these bytes.
-pub fn oid_of(bytes: &[u8]) -> SqlResult<u32> {
-    bytes.try_into().map(u32::from_be_bytes).map_err(|_| damaged(Simple::RegProc))
-}
-
-pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
-    if let Some(oid) = text.parse().ok().or((text == "-").then_some(0)) {
-        return Ok(bytes_of(oid));
+/// The oid of the only function that a text names.
+///
+/// # Errors
+/// `42883`, `42725`
+pub fn only_oid(text: &str) -> SqlResult<u32> {
+    match named(text) {
+        [oid] => Ok(*oid),
+        [] => Err(missing(text)),
+        _ => Err(ambiguous(text)),
     }
-    find(text).ok_or_else(|| match named(text) {
-        [] => {
-            let message = format!("function \"{text}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
-        }
-        _ => {
-            let message = format!("more than one function named \"{text}\"");
-            SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
-        }
-    })
 }
 
-pub(super) fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
-    let oid = oid_of(bytes)?;
-    let text = match FUNCTIONS.names.get(&oid) {
-        Some(name) if FUNCTIONS.oids[name].len() > 1 => {
-            format!("pg_catalog.{}", identifier_sql(name))
-        }
-        Some(name) => identifier_sql(name),
-        None if oid == 0 => String::from("-"),
-        None => crate::relations::name_of(oid),
-    };
-    out.extend_from_slice(text.as_bytes());
-    Ok(())
+/// `42883`
+pub fn missing(text: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))
+}
+
+/// `42725`
+pub fn ambiguous(text: &str) -> SqlError {
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one function named \"{text}\""))
+}
+
+/// The name of a function as `regproc` shows it.
+pub fn name_of(oid: u32) -> Option<String> {
+    let name = FUNCTIONS.names.get(&oid)?;
+    let schema = if FUNCTIONS.oids[name].len() > 1 { "pg_catalog." } else { "" };
+    Some(format!("{schema}{}", identifier_sql(name)))
 }

@@ -1,0 +1,91 @@
+//! What statements declare about the storage of tables, columns and indexes without an effect in
+//! Quorate. It is kept for the system tables and for dumps. An older release ignores it.
+
+use serde::{Deserialize, Serialize};
+
+/// Storage parameters with their values, in the order in which they were set.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Parameters(pub Vec<(String, String)>);
+
+impl Parameters {
+    /// Sets a parameter, or resets it.
+    pub fn set(&mut self, name: &str, value: Option<&str>) {
+        self.0.retain(|(known, _)| known != name);
+        self.0.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+
+    /// The parameters as `pg_class.reloptions` has them.
+    pub fn shown(&self) -> Vec<String> {
+        self.0.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+}
+
+/// `REPLICA IDENTITY`
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ReplicaIdentity {
+    /// The primary key.
+    #[default]
+    Default,
+    /// No columns.
+    Nothing,
+    /// All columns.
+    Full,
+    /// The index that has [`RecordedIndex::is_replica_identity`].
+    Index,
+}
+
+/// What is recorded of a table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecordedTable {
+    /// PostgreSQL's storage parameters.
+    pub parameters: Parameters,
+    /// `UNLOGGED`
+    pub is_unlogged: bool,
+    /// `REPLICA IDENTITY`
+    pub replica_identity: ReplicaIdentity,
+}
+
+/// What is recorded of a column.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecordedColumn {
+    /// A collation that orders by bytes, as a column without one does.
+    pub collation: Option<String>,
+    /// `SET STATISTICS`
+    pub statistics: Option<u16>,
+    /// `SET STORAGE`, as `pg_attribute.attstorage` has it.
+    pub storage: Option<char>,
+    /// `SET COMPRESSION`, as `pg_attribute.attcompression` has it.
+    pub compression: Option<char>,
+    /// `SET (…)`
+    pub parameters: Parameters,
+}
+
+/// What is recorded of an index.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecordedIndex {
+    /// `WITH (…)`
+    pub parameters: Parameters,
+    /// `CLUSTER ON`
+    pub is_clustered: bool,
+    /// `REPLICA IDENTITY USING INDEX`
+    pub is_replica_identity: bool,
+    /// The comment on the index's constraint; empty for none. Earlier releases have one comment
+    /// for both, and leave this out.
+    pub constraint_comment: Option<String>,
+}
+
+impl RecordedIndex {
+    /// What a copy of the index takes over.
+    #[must_use]
+    pub fn for_copy(&self) -> Self {
+        Self { parameters: self.parameters.clone(), ..Self::default() }
+    }
+}
+
+/// Whether nothing is recorded.
+pub(crate) fn is_empty<T: Default + PartialEq>(recorded: &T) -> bool {
+    *recorded == T::default()
+}

@@ -1,0 +1,62 @@
+//! The rows that the system tables have for built-in objects.
+
+use quorate_catalog::built_in::{PG_PROC, Row, Table};
+use quorate_catalog::schemas::PG_CATALOG_OID;
+use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
+
+use super::about::About;
+use super::layout::Layout;
+
+/// A built-in object with the values of its row.
+#[derive(Debug)]
+pub(super) struct BuiltInRow {
+    row: Row,
+    pub values: Vec<Datum<'static>>,
+}
+
+/// Of the functions, those are listed that can be called, and those that other rows name.
+fn is_listed(table: &str, row: Row) -> bool {
+    match table {
+        "pg_proc" => row.is("is_referenced") || quorate_bind::has_function(row.text("proname")),
+        "pg_aggregate" => PG_PROC.get(row.oid()).is_some_and(|row| is_listed("pg_proc", row)),
+        _ => true,
+    }
+}
+
+impl Layout {
+    /// The built-in rows, with the objects of all extensions.
+    pub fn built_in_rows(&self) -> &[BuiltInRow] {
+        let read = |row: Row| {
+            let value = |(column, ty): &(&str, _)| match row.cell(column) {
+                Some(text) if quorate_types::PgType::is_string(ty) => {
+                    Datum::Bytes(text.as_bytes().into())
+                }
+                Some(text) => from_text(text, *ty).unwrap_or(Datum::Null),
+                None => Datum::Null,
+            };
+            BuiltInRow { row, values: self.columns.iter().map(value).collect() }
+        };
+        self.built_in.get_or_init(|| {
+            let rows = Table::of(self.name).into_iter().flat_map(Table::rows);
+            rows.filter(|row| is_listed(self.name, *row)).map(read).collect()
+        })
+    }
+}
+
+/// Some built-in rows as a database has them.
+pub(super) fn placed<'r>(
+    _about: &About<'_>,
+    layout: &Layout,
+    rows: impl Iterator<Item = &'r BuiltInRow>,
+) -> Vec<Vec<Datum<'static>>> {
+    let namespace = layout.columns.iter().position(|(name, _)| name.ends_with("namespace"));
+    let place = |BuiltInRow { row, values }: &BuiltInRow| {
+        let mut values = values.clone();
+        if let Some((place, _)) = namespace.zip(row.extension()) {
+            values[place] = Datum::Int(PG_CATALOG_OID.into());
+        }
+        values
+    };
+    rows.map(place).collect()
+}

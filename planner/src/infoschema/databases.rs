@@ -1,0 +1,108 @@
+//! Databases, schemas, collations, extensions and keywords in `pg_catalog`.
+
+use quorate_catalog::roles::On;
+use quorate_catalog::schemas::{FIXED, PG_CATALOG_OID, PUBLIC_OID};
+use quorate_commands::EXTENSIONS;
+use quorate_types::collation::Collation;
+
+use super::about::{About, FIRST_ROLE};
+use super::relation::{Relation, row};
+
+const UTF8_ENCODING: i32 = 6;
+/// `pg_default`
+const TABLESPACE_OID: u32 = 1663;
+
+pub(super) fn pg_database(about: &About<'_>, out: &mut Relation) {
+    for (id, name) in about.catalog.all_databases(about.database) {
+        out.add(row! {
+            oid: id.oid(),
+            datname: name,
+            datdba: about.owner(On::Database(id)),
+            encoding: UTF8_ENCODING,
+            datlocprovider: 'c',
+            datallowconn: true,
+            datconnlimit: -1,
+            dattablespace: TABLESPACE_OID,
+            datcollate: "C",
+            datctype: "C.UTF-8",
+            datacl: about.rights(On::Database(id)),
+        });
+    }
+}
+
+pub(super) fn pg_namespace(about: &About<'_>, out: &mut Relation) {
+    let fixed = FIXED.into_iter().filter(|(_, name)| about.catalog.has_schema(name));
+    let made = about.catalog.schemas().map(|def| (def.id.oid(), def.name.local.as_str()));
+    for (oid, name) in fixed.chain(made) {
+        let on = about
+            .catalog
+            .schema_object(name)
+            .ok()
+            .filter(|_| oid == PUBLIC_OID || about.catalog.schema(name).is_some());
+        out.add(row! {
+            oid: oid,
+            nspname: name,
+            nspowner: on.map_or(FIRST_ROLE, |on| about.owner(on)),
+            nspacl: on.and_then(|on| about.rights(on)),
+        });
+    }
+}
+
+fn add_collation(
+    out: &mut Relation,
+    collation: &Collation,
+    name: &str,
+    (schema, owner): (u32, u32),
+) {
+    let locale = collation.locale.as_ref();
+    let bytewise = locale.is_none().then_some("C");
+    out.add(row! {
+        oid: collation.oid(),
+        collname: name,
+        collnamespace: schema,
+        collowner: owner,
+        collprovider: if locale.is_some() { 'i' } else { 'c' },
+        collisdeterministic: collation.is_deterministic,
+        collencoding: -1,
+        collcollate: bytewise,
+        collctype: bytewise,
+        colliculocale: locale,
+        collversion: locale.map(|_| &collation.version),
+    });
+}
+
+pub(super) fn pg_collation(about: &About<'_>, out: &mut Relation) {
+    for collation in about.catalog.collations_of_icu() {
+        add_collation(out, &collation, &collation.name, (PG_CATALOG_OID, FIRST_ROLE));
+    }
+    for def in about.catalog.collations() {
+        let place = (about.namespace(&def.name), about.owner(On::Object(def.id)));
+        add_collation(out, def.collation(), def.name.local(), place);
+    }
+}
+
+pub(super) fn pg_available_extensions(_: &About<'_>, out: &mut Relation) {
+    for (name, version) in EXTENSIONS {
+        out.add(row! { name: *name, default_version: *version });
+    }
+}
+
+/// `pg_get_keywords()`: PostgreSQL's words, which tools quote.
+pub(super) fn pg_get_keywords(_: &About<'_>, out: &mut Relation) {
+    for (word, kind) in quorate_types::keywords::all() {
+        let is_bare = !kind.ends_with('*');
+        let kind = kind.trim_end_matches('*');
+        out.add(row! {
+            word: word,
+            catcode: kind,
+            barelabel: is_bare,
+            catdesc: match kind {
+                "U" => "unreserved",
+                "C" => "unreserved (cannot be function or type name)",
+                "T" => "reserved (can be function or type name)",
+                _ => "reserved",
+            },
+            baredesc: if is_bare { "can be bare label" } else { "requires AS" },
+        });
+    }
+}
