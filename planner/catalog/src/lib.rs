@@ -17,6 +17,7 @@ pub mod built_in;
 pub mod collations;
 pub mod databases;
 pub mod expressions;
+pub mod extensions;
 pub mod features;
 mod ids;
 pub mod indexes;

@@ -32,28 +32,8 @@ const KINDS: &[(&str, SqlState)] = &[
     ("text search dictionary", SqlState::UNDEFINED_OBJECT),
 ];
 
-/// Extensions whose types, functions and index methods are built in, as far as there are any, with
-/// their versions in PostgreSQL 15.
-pub const EXTENSIONS: &[(&str, &str)] = &[
-    ("btree_gin", "1.3"),
-    ("btree_gist", "1.7"),
-    ("citext", "1.6"),
-    ("hstore", "1.8"),
-    ("ltree", "1.2"),
-    ("pg_stat_statements", "1.10"),
-    ("pg_trgm", "1.6"),
-    ("pgcrypto", "1.3"),
-    ("plpgsql", "1.0"),
-    ("unaccent", "1.1"),
-    ("uuid-ossp", "1.1"),
-    ("vector", "0.8.0"),
-];
-
 /// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.
 pub(crate) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
-    if r.take("extension") {
-        return extension(first, r).map(Some);
-    }
     r.take_all(&["or", "replace"]);
     r.take("trusted");
     r.take("procedural");
@@ -96,39 +76,6 @@ fn noted(command: String, state: SqlState, message: &str, r: &mut Reader<'_>) ->
     StatementKind::Noted(command, Box::new(notice))
 }
 
-fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
-    r.take_all(&["if", "not", "exists"]);
-    let if_exists = r.take_all(&["if", "exists"]);
-    let name = r.name()?;
-    let command = format!("{} EXTENSION", first.to_uppercase());
-    if built_in().contains(&name.as_str()) {
-        if first == "alter" && (r.take("add") || r.take("drop")) {
-            return Err(SqlError::unsupported("changing the objects of an extension"));
-        }
-        r.rest();
-        return Ok(match first {
-            "create" => StatementKind::Nothing("CREATE EXTENSION"),
-            "drop" => {
-                let message = format!("extension \"{name}\" is built in, and stays");
-                let warning = SqlError::new(SqlState::WARNING, message)
-                    .with_detail("The columns and other objects that use it are not dropped.");
-                StatementKind::Noted(command, Box::new(warning))
-            }
-            _ => StatementKind::Nothing("ALTER EXTENSION"),
-        });
-    }
-    if first == "create" {
-        let message = format!("extension \"{name}\" is not available");
-        let hint = format!("These are built in: {}.", built_in().join(", "));
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
-    }
-    let message = format!("extension \"{name}\" does not exist");
-    match if_exists {
-        true => Ok(noted(command, SqlState::SUCCESSFUL_COMPLETION, &message, r)),
-        false => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)),
-    }
-}
-
 /// What `LOCK TABLE` asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LockTable {
@@ -161,8 +108,4 @@ pub(crate) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     };
     let nowait = r.take("nowait");
     Ok(StatementKind::LockTable(LockTable { tables, mode, nowait }))
-}
-
-fn built_in() -> Vec<&'static str> {
-    EXTENSIONS.iter().map(|(name, _)| *name).collect()
 }

@@ -22,7 +22,7 @@ mod split;
 mod statement;
 mod txn_status;
 
-pub use absent::{EXTENSIONS, LockTable};
+pub use absent::LockTable;
 pub use backups::{BackupCommand, Restored};
 pub use channels::ChannelCommand;
 pub use cluster::{Checked, ClusterCommand, JobAction};

@@ -45,6 +45,7 @@ impl DdlOp {
             Self::Sequence(op) => op.apply(catalog, ids, &mut change),
             Self::Type(op) => op.apply(catalog, ids, &mut change),
             Self::Collation(op) => op.apply(catalog, ids, &mut change),
+            Self::Extension(op) => op.apply(catalog, &mut change),
             Self::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Trigger(op) => op.apply(catalog, &mut change),

@@ -136,6 +136,10 @@ impl DdlOp {
             Self::Routine(op) => op.bind(build),
             Self::Trigger(op) => op.bind(build),
             Self::Policy(op) => op.bind(build),
+            Self::Extension(op) => {
+                op.bind(build);
+                Ok(())
+            }
             _ => Ok(()),
         }?;
         match op {

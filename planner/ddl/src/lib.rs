@@ -23,6 +23,7 @@ pub mod constraints;
 mod conversion;
 pub mod databases;
 mod dependents;
+pub mod extensions;
 pub mod grants;
 pub mod indexes;
 pub mod locks;

@@ -1,11 +1,14 @@
 //! Definitions as a session sees them: with the schemas that its search path does not supply.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
+use quorate_bind::SystemTables;
+use quorate_bind::resolve::Resolver;
+use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::names::objects::Objects;
 use quorate_catalog::schemas::PG_CATALOG;
-use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, names};
-use quorate_functions::REGISTRY;
+use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, built_in, extensions, names};
 use quorate_functions::resolve::postgres;
 use quorate_syntax::deparse::{self, Brackets, name};
 use quorate_syntax::objects::{self, Kind};
@@ -16,15 +19,34 @@ use quorate_types::text::{from_text, to_text};
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast::{DataType, Expr, TimezoneInfo, Value, VisitMut};
 
+use crate::bind::Build;
+
+/// What the names in an expression refer to.
+#[derive(Clone, Copy)]
+pub enum Subject<'a> {
+    /// Nothing.
+    None,
+    /// The columns of a table.
+    Table(&'a TableDef),
+    /// The rows `OLD` and `NEW` of a table.
+    Trigger(&'a TableDef),
+    /// The `VALUE` of a domain.
+    Domain(PgType),
+}
+
 /// Prints definitions for one session.
 #[derive(Clone, Copy)]
 pub struct Shown<'a> {
     /// The catalog.
-    pub catalog: &'a CatalogSnapshot,
+    pub catalog: &'a Arc<CatalogSnapshot>,
+    /// The system tables.
+    pub system: &'a dyn SystemTables,
     /// The session's search path.
     pub path: &'a [String],
     /// Which brackets are written.
     pub brackets: Brackets,
+    /// What the printed expressions are about.
+    pub subject: Subject<'a>,
 }
 
 fn dotted(parts: &[String]) -> String {
@@ -42,8 +64,33 @@ impl<'a> Shown<'a> {
         Objects { catalog: self.catalog, path: self.path }
     }
 
-    pub(crate) fn has_public(&self) -> bool {
-        self.path.iter().any(|schema| schema == PUBLIC)
+    /// The same for the expressions of a table.
+    pub fn of_table(self, table: &'a TableDef) -> Self {
+        Self { subject: Subject::Table(table), ..self }
+    }
+
+    fn searches(&self, schema: &str) -> bool {
+        schema == PG_CATALOG || self.path.iter().any(|listed| listed == schema)
+    }
+
+    /// Lets `qualify` write the schemas of operators, unless the path has all extensions.
+    pub(crate) fn with_operators(&self, qualify: impl FnOnce(Resolver<'_>)) {
+        let catalog = self.catalog;
+        let homes = catalog.extensions().filter_map(|def| catalog.name_of_home(def.home));
+        if !homes.chain([PUBLIC]).all(|schema| self.searches(schema)) {
+            qualify(Build::stored(catalog, &self.path.into(), self.system).resolver());
+        }
+    }
+
+    /// The extension whose function or type a stored name stands for.
+    fn extension_of(&self, kind: Kind, parts: &[String]) -> Option<&'static str> {
+        match (kind, parts) {
+            (Kind::Function, [local]) if !is_quoted(local) => extensions::of_function(local),
+            (Kind::Function, [schema, local]) if schema == PUBLIC => extensions::of_function(local),
+            (Kind::Type, [local]) => extensions::of_type(local),
+            (Kind::Relation, [schema, local]) => built_in::relation(schema, local)?.extension(),
+            _ => None,
+        }
     }
 
     /// The first schema of the path that has a collation of this name.
@@ -53,7 +100,7 @@ impl<'a> Shown<'a> {
         })
     }
 
-    /// Adds or removes the schema of a name. Extensions have their objects in `public`.
+    /// Adds or removes the schema of a name.
     fn qualify(&self, kind: Kind, parts: &mut Vec<String>) {
         let exists = |schema: &str, local: &str| {
             let full = QualifiedName::new(schema, local);
@@ -69,22 +116,20 @@ impl<'a> Shown<'a> {
                 self.path.iter().find(has_name) == Some(&parts[1]) && !postgres::knows(&parts[2]);
             return drop(parts.drain(..=usize::from(is_visible)));
         }
+        if let Some(extension) = self.extension_of(kind, parts) {
+            let schema = self.catalog.schema_of_extension(extension);
+            let written = (!self.searches(schema)).then(|| schema.to_owned());
+            return drop(parts.splice(..parts.len() - 1, written));
+        }
         let needs_public = match (kind, parts.as_slice()) {
             (Kind::Collation, [schema, local])
                 if self.schema_of_collation(local) == Some(schema) =>
             {
                 return drop(parts.remove(0));
             }
-            (Kind::Collation, _) => false,
-            (Kind::Function, [local]) => {
-                let is_extension = !postgres::knows(local) && !REGISTRY.named(local).is_empty();
-                is_extension && !is_quoted(local) && !self.has_public()
-            }
-            (Kind::Function, [schema, _]) if schema == PUBLIC && self.has_public() => {
+            (Kind::Collation, _) | (Kind::Function, [_]) => false,
+            (Kind::Function, [schema, _]) if schema == PUBLIC && self.searches(PUBLIC) => {
                 return drop(parts.remove(0));
-            }
-            (Kind::Type, [local]) if quorate_types::simple::is_of_extension(local) => {
-                !self.has_public()
             }
             (_, [local]) => {
                 !is_built_in(local)
@@ -144,6 +189,13 @@ impl<'a> Shown<'a> {
     }
 
     fn printed(&self, mut expr: Expr) -> String {
+        let (table, role) = match self.subject {
+            Subject::None => (None, Role::IndexPart),
+            Subject::Table(table) => (Some(table), Role::IndexPart),
+            Subject::Trigger(table) => (Some(table), Role::Trigger),
+            Subject::Domain(ty) => (None, Role::DomainCheck(ty)),
+        };
+        self.with_operators(|resolver| resolver.operators_of_expression(&mut expr, table, &role));
         self.localize(&mut expr);
         deparse::expression(&expr, self.brackets)
     }
@@ -151,6 +203,7 @@ impl<'a> Shown<'a> {
     /// A stored query, as `pg_get_viewdef` shows it.
     pub fn query(&self, sql: &str) -> String {
         let Ok(mut query) = tree::query(sql) else { return format!(" {sql};") };
+        self.with_operators(|resolver| resolver.operators_of_query(&mut query));
         self.localize(&mut *query);
         deparse::query(&query, self.brackets) + ";"
     }

@@ -134,6 +134,7 @@ impl<'a> Needs<'a> {
             DdlOp::Sequence(op) => self.sequence(op),
             DdlOp::Type(op) => self.user_type(op),
             DdlOp::Collation(op) => self.collation(op),
+            DdlOp::Extension(op) => self.extension(op),
             DdlOp::Schema(op) => self.schema(op),
             DdlOp::Routine(op) => self.routine(op),
             DdlOp::Trigger(op) => self.trigger(op),
@@ -171,7 +172,7 @@ impl<'a> Needs<'a> {
         }
     }
 
-    fn in_schema(&mut self, schema: &str, rights: Rights) {
+    pub fn in_schema(&mut self, schema: &str, rights: Rights) {
         if let Ok(on) = self.catalog.schema_object(schema) {
             self.any_of([Right::Privileges(on, Sort::Schema, rights)], denied("schema", schema));
         }

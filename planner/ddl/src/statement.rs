@@ -8,6 +8,7 @@ use quorate_types::names::QualifiedName;
 use crate::collations::CollationOp;
 use crate::comments::Commented;
 use crate::databases::DatabaseOp;
+use crate::extensions::ExtensionOp;
 use crate::grants::AccessOp;
 use crate::indexes::IndexOp;
 use crate::names::Name;
@@ -37,6 +38,8 @@ pub enum DdlOp {
     Type(TypeOp),
     /// A statement on collations.
     Collation(CollationOp),
+    /// A statement on extensions.
+    Extension(ExtensionOp),
     /// `CREATE SCHEMA` and related statements
     Schema(SchemaOp),
     /// `CREATE FUNCTION` and related statements
@@ -77,7 +80,7 @@ impl DdlOp {
             }
             Self::Access(op) => op.names(),
             Self::Comment { on, .. } => on.names(),
-            Self::Schema(_) | Self::Database(_) | Self::Role(_) => Vec::new(),
+            Self::Extension(_) | Self::Schema(_) | Self::Database(_) | Self::Role(_) => Vec::new(),
         }
     }
 
@@ -112,6 +115,7 @@ impl DdlOp {
             DdlOp::Sequence(op) => op.tag(),
             DdlOp::Type(op) => op.tag(),
             DdlOp::Collation(op) => op.tag(),
+            DdlOp::Extension(op) => op.tag(),
             DdlOp::Schema(op) => op.tag(),
             DdlOp::Routine(op) => op.tag(),
             DdlOp::Trigger(op) => op.tag(),

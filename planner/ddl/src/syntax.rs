@@ -18,8 +18,8 @@ use crate::tables::{TableOp, like};
 use crate::types::syntax::create_domain;
 use crate::types::{NewKind, TypeOp};
 use crate::{
-    collations, comments, databases, grants, indexes, policies, roles, routines, schemas,
-    sequences, tables, triggers, types, views,
+    collations, comments, databases, extensions, grants, indexes, policies, roles, routines,
+    schemas, sequences, tables, triggers, types, views,
 };
 
 /// The DDL operation of a statement; `None` if it is no DDL of ours.
@@ -98,7 +98,7 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
 type Parser = fn(&str, &mut Reader<'_>) -> SqlResult<Option<DdlOp>>;
 
 /// The parsers that read `CREATE`, `ALTER` and `DROP` from their tokens.
-const PARSERS: [Parser; 10] = [
+const PARSERS: [Parser; 11] = [
     views::syntax::statement,
     sequences::syntax::statement,
     schemas::syntax::statement,
@@ -109,6 +109,7 @@ const PARSERS: [Parser; 10] = [
     triggers::syntax::statement,
     policies::syntax::statement,
     collations::syntax::statement,
+    extensions::syntax::statement,
 ];
 
 /// The statement that begins with a word, unless it is one for [`from_tree`] or no schema change.

@@ -9,7 +9,6 @@ use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_ddl::print::Shown;
-use quorate_syntax::deparse::Brackets;
 use quorate_types::names::QualifiedName;
 
 /// The oid of the first role, which owns what is built in.
@@ -37,7 +36,7 @@ impl<'a> About<'a> {
     }
 
     pub fn shown(&self) -> Shown<'a> {
-        Shown { catalog: self.catalog, path: self.path, brackets: Brackets::All }
+        super::shown(self.catalog, self.path)
     }
 
     /// The oid of the schema of an object.

@@ -2,16 +2,16 @@
 
 use quorate_catalog::built_in::{PG_PROC, Row, Table};
 use quorate_catalog::schemas::PG_CATALOG_OID;
+use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
 
-use super::about::About;
 use super::layout::Layout;
 
 /// A built-in object with the values of its row.
 #[derive(Debug)]
 pub(super) struct BuiltInRow {
-    row: Row,
+    pub row: Row,
     pub values: Vec<Datum<'static>>,
 }
 
@@ -29,9 +29,7 @@ impl Layout {
     pub fn built_in_rows(&self) -> &[BuiltInRow] {
         let read = |row: Row| {
             let value = |(column, ty): &(&str, _)| match row.cell(column) {
-                Some(text) if quorate_types::PgType::is_string(ty) => {
-                    Datum::Bytes(text.as_bytes().into())
-                }
+                Some(text) if PgType::is_string(ty) => Datum::Bytes(text.as_bytes().into()),
                 Some(text) => from_text(text, *ty).unwrap_or(Datum::Null),
                 None => Datum::Null,
             };
@@ -44,19 +42,23 @@ impl Layout {
     }
 }
 
-/// Some built-in rows as a database has them.
+/// Some built-in rows as a database has them. Of an extension that it lacks, it has only the types,
+/// in `pg_catalog`: a query can return their values.
 pub(super) fn placed<'r>(
-    _about: &About<'_>,
+    installed: &dyn Fn(Row) -> Option<u32>,
     layout: &Layout,
     rows: impl Iterator<Item = &'r BuiltInRow>,
 ) -> Vec<Vec<Datum<'static>>> {
     let namespace = layout.columns.iter().position(|(name, _)| name.ends_with("namespace"));
     let place = |BuiltInRow { row, values }: &BuiltInRow| {
-        let mut values = values.clone();
-        if let Some((place, _)) = namespace.zip(row.extension()) {
-            values[place] = Datum::Int(PG_CATALOG_OID.into());
+        if row.extension().is_none() {
+            return Some(values.clone());
         }
-        values
+        let is_type = || layout.name == "pg_type" && PgType::by_oid(row.oid()).is_some();
+        let schema = installed(*row).or_else(|| is_type().then_some(PG_CATALOG_OID))?;
+        let mut values = values.clone();
+        namespace.into_iter().for_each(|place| values[place] = Datum::Int(schema.into()));
+        Some(values)
     };
-    rows.map(place).collect()
+    rows.filter_map(place).collect()
 }

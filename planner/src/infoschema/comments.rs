@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::extensions::{AVAILABLE, Extension, PLPGSQL};
 use quorate_catalog::roles::On;
 use quorate_catalog::schemas::{PG_CATALOG, PG_CATALOG_OID, PUBLIC_OID};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId};
@@ -11,6 +12,7 @@ use quorate_types::names::PUBLIC;
 
 use super::about::About;
 use super::constraints::{check_oid, foreign_oid, key_oid};
+use super::extensions::{self, Installed};
 use super::layout::{Layout, catalog_oid};
 use super::relation::{Relation, row};
 use super::triggers;
@@ -38,6 +40,16 @@ pub(super) fn pg_description(about: &About<'_>, out: &mut Relation) {
     add(out, ("pg_namespace", PUBLIC_OID), of_public);
     for def in catalog.schemas() {
         add(out, ("pg_namespace", def.id.oid()), def.comment.as_ref());
+    }
+    // Finding the extensions takes long, and no other object has one of their oids.
+    let is_extension =
+        |id: &ObjectId| AVAILABLE.iter().any(|of| ObjectId::of_oid(of.oid()) == Some(*id));
+    if about.only.is_none_or(|ids| ids.iter().any(is_extension)) {
+        for Installed { extension, comment, .. } in extensions::installed(about) {
+            add(out, ("pg_extension", extension.oid()), comment);
+        }
+    } else if let Some(plpgsql) = Extension::named(PLPGSQL) {
+        add(out, ("pg_extension", plpgsql.oid()), Some(plpgsql.comment));
     }
     for def in catalog.collations() {
         add(out, ("pg_collation", def.collation().oid()), of_object(def.id));

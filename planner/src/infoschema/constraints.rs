@@ -10,7 +10,7 @@ use quorate_catalog::tables::{Action, ForeignKeyDef};
 use quorate_catalog::triggers::Deferral;
 use quorate_catalog::{CheckDef, ColumnId, IndexDef, ObjectId, TableDef};
 use quorate_ddl::indexes::shape::Shape;
-use quorate_ddl::print::Shown;
+use quorate_ddl::print::{Shown, Subject};
 use quorate_types::names::QualifiedName;
 
 use super::about::About;
@@ -198,11 +198,12 @@ pub(super) fn pg_constraint(about: &About<'_>, out: &mut Relation) {
 
 /// The definition of a constraint.
 pub(crate) fn definition(shown: Shown<'_>, oid: u32) -> Option<String> {
-    let check_of = |of: ObjectId, checks: &[CheckDef]| {
+    let check_of = |shown: Shown<'_>, of: ObjectId, checks: &[CheckDef]| {
         let place = (0..checks.len()).find(|place| check_oid(of, *place) == oid)?;
         Some(shown.check(&checks[place]))
     };
     let of_table = |table: &Arc<TableDef>| {
+        let shown = shown.of_table(table);
         let mut keys = table.shown_indexes().filter(|index| index.constraint);
         if let Some(index) = keys.find(|index| key_oid(table, index) == oid) {
             return Some(shown.unique(table, index));
@@ -219,11 +220,14 @@ pub(crate) fn definition(shown: Shown<'_>, oid: u32) -> Option<String> {
             Some(Deferral::InitiallyDeferred) => {
                 Some("TRIGGER DEFERRABLE INITIALLY DEFERRED".into())
             }
-            None => check_of(table.id, &table.checks),
+            None => check_of(shown, table.id, &table.checks),
         }
     };
     let catalog = shown.catalog;
-    let of_domain = |id| check_of(id, &base_of(catalog.type_by_id(id)?)?.checks);
+    let of_domain = |id| {
+        let domain = base_of(catalog.type_by_id(id)?)?;
+        check_of(Shown { subject: Subject::Domain(domain.ty), ..shown }, id, &domain.checks)
+    };
     let found = catalog.owners_of(oid).into_iter().find_map(of_domain);
     found.or_else(|| catalog.tables_of_part(oid).find_map(of_table))
 }

@@ -1,8 +1,7 @@
-//! Databases, schemas, collations, extensions and keywords in `pg_catalog`.
+//! Databases, schemas, collations and keywords in `pg_catalog`.
 
 use quorate_catalog::roles::On;
 use quorate_catalog::schemas::{FIXED, PG_CATALOG_OID, PUBLIC_OID};
-use quorate_commands::EXTENSIONS;
 use quorate_types::collation::Collation;
 
 use super::about::{About, FIRST_ROLE};
@@ -78,12 +77,6 @@ pub(super) fn pg_collation(about: &About<'_>, out: &mut Relation) {
     for def in about.catalog.collations() {
         let place = (about.namespace(&def.name), about.owner(On::Object(def.id)));
         add_collation(out, def.collation(), def.name.local(), place);
-    }
-}
-
-pub(super) fn pg_available_extensions(_: &About<'_>, out: &mut Relation) {
-    for (name, version) in EXTENSIONS {
-        out.add(row! { name: *name, default_version: *version });
     }
 }
 

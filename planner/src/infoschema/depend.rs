@@ -8,7 +8,7 @@ use quorate_catalog::expressions::{may_contain, mentions};
 use quorate_catalog::names::public_alone;
 use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::routines::RoutineDef;
-use quorate_catalog::schemas::PUBLIC_OID;
+use quorate_catalog::schemas::{PG_CATALOG, PUBLIC_OID};
 use quorate_catalog::tables::foreign_keys::key_index;
 use quorate_catalog::{ColumnDef, IndexDef, ObjectId, TableDef, TypeDef};
 use quorate_ddl::bind::Build;
@@ -20,8 +20,9 @@ use super::attributes::{collation_of, default_oid, expression_of};
 use super::constraints::{
     check_oid, foreign_oid, key_oid, numbers_in, parent_key, trigger_constraint_oid,
 };
+use super::extensions::{self, Installed};
 use super::indexes::{key_collation, numbers, parent_index};
-use super::layout::catalog_oid;
+use super::layout::{Layout, catalog_oid};
 use super::relation::{Relation, row};
 use super::types::{Traits, base_of, base_type, composites, type_oid};
 use super::views::rule_oid;
@@ -50,6 +51,19 @@ fn ty(oid: u32) -> Object {
 const NORMAL: char = 'n';
 const AUTOMATIC: char = 'a';
 const INTERNAL: char = 'i';
+const MEMBER: char = 'e';
+
+/// The catalogs whose objects belong to extensions.
+const MEMBERS: [&str; 8] = [
+    "pg_type",
+    "pg_proc",
+    "pg_operator",
+    "pg_opclass",
+    "pg_opfamily",
+    "pg_cast",
+    "pg_am",
+    "pg_class",
+];
 
 struct Dependencies<'a> {
     about: &'a About<'a>,
@@ -302,6 +316,18 @@ impl Dependencies<'_> {
         }
     }
 
+    /// Adds an extension's members.
+    fn extension(&mut self, installed: &Installed<'_>) {
+        let extension = Object("pg_extension", installed.extension.oid(), 0);
+        self.add(extension, Object("pg_namespace", installed.schema, 0), NORMAL);
+        for class in MEMBERS {
+            let rows = Layout::of(PG_CATALOG, class).into_iter().flat_map(Layout::built_in_rows);
+            for row in rows.map(|of| of.row).filter(|row| installed.has(*row)) {
+                self.add(Object(class, row.oid(), 0), extension, MEMBER);
+            }
+        }
+    }
+
     /// Adds the keys without which a standard body cannot be stored: those that it groups by, and
     /// those that it names after `ON CONFLICT`.
     fn keys_of_body(&mut self, def: &RoutineDef) {
@@ -365,6 +391,7 @@ pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
         }
     }
     catalog.routines().for_each(|def| all.routine(def));
+    extensions::installed(about).iter().for_each(|installed| all.extension(installed));
     for (oid, schema, _) in roles::default_privileges(about) {
         all.add(Object("pg_default_acl", oid, 0), Object("pg_namespace", schema, 0), AUTOMATIC);
     }

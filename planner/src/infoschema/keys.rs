@@ -1,10 +1,12 @@
 //! Makes the rows of a system table. A large one makes them when a query reads them, and only those
 //! of a few objects if the query gives the value of a key.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use quorate_bind::Context;
 use quorate_bind::tree::{KeyedRows, Rows, SystemRows, SystemTable};
+use quorate_catalog::built_in::Row;
 use quorate_catalog::schemas::INFORMATION_SCHEMA;
 use quorate_catalog::{CatalogSnapshot, Link, ObjectId};
 use quorate_functions::cast::string;
@@ -13,6 +15,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::about::About;
+use super::extensions::{self, Installed};
 use super::layout::Layout;
 use super::relation::Relation;
 use super::{Fill, Source, built_in};
@@ -83,6 +86,8 @@ struct Maker {
     database: String,
     path: Vec<String>,
     all: OnceLock<Rows>,
+    /// The oid of the schema of each extension of the database.
+    installed: OnceLock<BTreeMap<&'static str, u32>>,
 }
 
 impl Maker {
@@ -97,7 +102,12 @@ impl Maker {
         let rows = if is_of_user { &[] } else { layout.built_in_rows() };
         let rows =
             rows.iter().filter(|row| key.is_none_or(|(place, value)| row.values[place] == *value));
-        let mut out = Relation { layout, rows: built_in::placed(&about, layout, rows) };
+        let installed = |row: Row| {
+            let place = |of: Installed<'_>| (of.extension.name, of.schema);
+            let all = || extensions::installed(&about).into_iter().map(place).collect();
+            self.installed.get_or_init(all).get(row.extension()?).copied()
+        };
+        let mut out = Relation { layout, rows: built_in::placed(&installed, layout, rows) };
         self.fill.iter().for_each(|fill| fill(&about, &mut out));
         if let Some(place) = guarded_column(layout) {
             let oid_of =
@@ -177,6 +187,7 @@ pub(super) fn table(
         database: context.database.to_owned(),
         path: context.path.to_vec(),
         all: OnceLock::new(),
+        installed: OnceLock::new(),
     };
     let guard = guarded_column(layout).map(|_| &(SystemTable::GUARD, PgType::Oid));
     let columns = layout.columns.iter().chain(guard).map(|(name, ty)| ((*name).to_owned(), *ty));

@@ -1,6 +1,6 @@
-//! `pg_catalog` and `information_schema`. A table has PostgreSQL's columns ([`layout`]). Its rows
-//! are the built-in ones ([`built_in`]), and those that a function of [`SOURCES`] makes of the
-//! definitions. Some views are queries ([`queries`]), and the session fills the [`LIVE`] ones.
+//! `pg_catalog` and `information_schema`. A table has PostgreSQL's columns (`layout`). Its rows
+//! are the built-in ones (`built_in`), and those that a function of `SOURCES` makes of the
+//! definitions. Some views are queries (`queries`), and the session fills the `LIVE` ones.
 
 mod about;
 mod attributes;
@@ -10,6 +10,7 @@ pub(crate) mod comments;
 pub(crate) mod constraints;
 mod databases;
 mod depend;
+mod extensions;
 mod indexes;
 mod keys;
 mod layout;
@@ -36,6 +37,8 @@ use quorate_catalog::names::objects::Objects;
 use quorate_catalog::schemas::{INFORMATION_SCHEMA, PG_CATALOG};
 use quorate_catalog::store::lookups;
 use quorate_commands::reports;
+use quorate_ddl::print::{Shown, Subject};
+use quorate_syntax::deparse::Brackets;
 use quorate_types::error::SqlResult;
 use quorate_types::relations::Names;
 use quorate_types::{Element, PgType};
@@ -124,13 +127,14 @@ const SOURCES: &[Source] = &[
     whole("pg_aggregate", routines::pg_aggregate),
     whole("pg_auth_members", roles::pg_auth_members),
     whole("pg_authid", roles::pg_roles),
-    whole("pg_available_extensions", databases::pg_available_extensions),
+    whole("pg_available_extensions", extensions::pg_available_extensions),
     whole("pg_collation", databases::pg_collation),
     whole("pg_database", databases::pg_database),
     whole("pg_db_role_setting", roles::pg_db_role_setting),
     whole("pg_default_acl", roles::pg_default_acl),
     whole("pg_depend", depend::pg_depend),
     whole("pg_enum", types::pg_enum),
+    whole("pg_extension", extensions::pg_extension),
     whole("pg_get_keywords", databases::pg_get_keywords),
     whole("pg_matviews", views::pg_matviews),
     whole("pg_namespace", databases::pg_namespace),
@@ -181,6 +185,11 @@ pub(crate) fn texts(
     items: impl IntoIterator<Item = String>,
 ) -> quorate_types::keyenc::Datum<'static> {
     relation::Value::from(Vec::from_iter(items)).into_datum(PgType::Array(Element::Text))
+}
+
+/// What prints definitions for a session.
+pub(crate) fn shown<'a>(catalog: &'a Arc<CatalogSnapshot>, path: &'a [String]) -> Shown<'a> {
+    Shown { catalog, system: &System, path, brackets: Brackets::All, subject: Subject::None }
 }
 
 /// What gives objects their names in a session.

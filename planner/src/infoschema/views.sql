@@ -14,8 +14,10 @@ CREATE VIEW pg_group (groname, grosysid, grolist) AS
 SELECT rolname, r.oid, ARRAY(SELECT member FROM pg_auth_members WHERE roleid = r.oid)
 FROM pg_roles r WHERE NOT rolcanlogin;
 
-CREATE VIEW pg_available_extension_versions (name, version, installed, superuser, trusted) AS
-SELECT name, default_version, false, false, true FROM pg_available_extensions;
+CREATE VIEW pg_available_extension_versions (name, version, installed, superuser, trusted,
+  relocatable, comment) AS
+SELECT name, default_version, installed_version IS NOT NULL, true, true, name <> 'plpgsql', comment
+FROM pg_available_extensions;
 
 CREATE VIEW pg_stat_database (datid, datname, numbackends) AS
 SELECT d.oid, d.datname, (SELECT count(*) FROM pg_stat_activity a WHERE a.datname = d.datname)::int

@@ -8,7 +8,7 @@ use quorate_catalog::names::{self, Names};
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::{ObjectId, type_oid};
 use quorate_ddl::indexes::shape::Shape;
-use quorate_ddl::print::Shown;
+use quorate_ddl::print::{Shown, Subject};
 use quorate_functions::call::Call;
 use quorate_functions::session::{
     ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, EXPRESSION, INDEX, IS_OTHER_TEMPORARY,
@@ -27,6 +27,7 @@ use quorate_types::text::to_text;
 use quorate_types::{PgType, Reg};
 
 use super::{SessionValues, oid, oid_of, text_of};
+use crate::infoschema::shown;
 use crate::infoschema::{comments, constraints};
 
 impl SessionValues {
@@ -179,22 +180,18 @@ pub(super) fn of_path(
 }
 
 /// The result of `pg_get_expr`, `pg_get_viewdef` and their like.
-fn definition(
-    Objects { catalog, path }: Objects<'_>,
-    name: &str,
-    args: &[Datum<'_>],
-) -> Option<String> {
+fn definition(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> Option<String> {
+    let (catalog, path) = session.names();
     let number = args.get(1).and_then(|arg| usize::try_from(arg.int().ok()?).ok());
     // A number after a view is the width of a pretty text.
     let is_pretty = args.last() == Some(&Datum::Bool(true)) || name == VIEW && number.is_some();
     let brackets = if is_pretty { Brackets::Needed } else { Brackets::All };
-    let shown = Shown { catalog, path, brackets };
-    if name == EXPRESSION {
-        return Some(shown.expression(text_of(&args[0])));
-    }
-    let oid = oid_of(&args[0])?;
+    let oid = oid_of(args.get(usize::from(name == EXPRESSION))?).unwrap_or(0);
     let table = || catalog.table_by_id(ObjectId::of_oid(oid)?);
+    let subject = table().map_or(Subject::None, |table| Subject::Table(table));
+    let shown = Shown { brackets, subject, ..shown(catalog, path) };
     match name {
+        EXPRESSION => Some(shown.expression(text_of(&args[0]))),
         INDEX => {
             let (table, index) = catalog.index_by_oid(oid)?;
             let Some(place) = number.and_then(|number| number.checked_sub(1)) else {
@@ -205,7 +202,7 @@ fn definition(
             let included = included.map(|column| deparse::name(&column.name));
             Some(
                 keys.iter()
-                    .map(|key| shown.index_part(key))
+                    .map(|key| shown.of_table(table).index_part(key))
                     .chain(included)
                     .nth(place)
                     .unwrap_or_default(),
@@ -233,7 +230,7 @@ fn description(
     Ok(match name {
         QUALIFIED_TYPE => objects.ty(oid, number).or_else(|| Some(format_type(oid, number))),
         EXPRESSION | INDEX | CONSTRAINT | VIEW | PARTITION_KEY | PARTITION => {
-            definition(objects, name, args)
+            definition(session, name, args)
         }
         SERIAL => sequence(objects, text_of(&args[0]), text_of(&args[1]))?,
         COMMENT => comment(args.get(1).map(text_of), Some(0)),

@@ -19,6 +19,7 @@ use quorate_types::keyenc::Datum;
 
 use super::{SessionValues, oid_of, text_of};
 use crate::infoschema::routines::is_visible;
+use crate::infoschema::shown;
 use crate::infoschema::triggers;
 
 /// The user's routine that an oid or a text names.
@@ -67,7 +68,7 @@ pub(super) fn call(
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
     let (catalog, path) = session.names();
-    let shown = Shown { catalog, path, brackets: Brackets::All };
+    let shown = shown(catalog, path);
     let def = find(catalog, path, &args[0]);
     let text = match (name, def) {
         (quorate_functions::session::TRIGGER, _) => {

@@ -63,7 +63,8 @@ fn lock_behind_limit(tokens: &mut [TokenWithSpan], at: usize) {
 fn quantified_operator(tokens: &mut Tokens, at: usize) {
     let is_quantified = ["any", "all", "some"].iter().any(|word| is_word(tokens.get(at + 6), word));
     if is_quantified
-        && ["pg_catalog", "public"].iter().any(|schema| is_word(tokens.get(at + 2), schema))
+        && tokens[at + 3].token == Token::Period
+        && !is_word(tokens.get(at + 2), "quorate")
         && tokens[at + 5].token == Token::RParen
     {
         let symbol = tokens[at + 4].clone();

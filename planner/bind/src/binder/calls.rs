@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use quorate_catalog::expressions::parts_of_name;
+use quorate_catalog::extensions::of_function;
 use quorate_catalog::names::is_temporary;
 use quorate_functions::call::Arg;
 use quorate_functions::operators::{OperatorFunction, operator_of_function};
@@ -133,13 +134,16 @@ pub fn has_function(name: &str) -> bool {
 }
 
 impl Binder<'_> {
-    /// The name of a function in the registry. Extensions put theirs into `public`.
+    /// The name of a function in the registry.
     pub(super) fn function_name(&self, name: &ast::ObjectName) -> SqlResult<String> {
         let parts = name_parts(name);
         match parts.as_slice() {
             [name] => Ok(name.clone()),
             [.., schema, name] if schema == "pg_catalog" => Ok(name.clone()),
             [.., schema, name] if schema == PUBLIC && !postgres::knows(name) => Ok(name.clone()),
+            [.., schema, name] if self.context.catalog.qualifies(schema, of_function(name)) => {
+                Ok(name.clone())
+            }
             [.., schema, _] if !self.context.catalog.has_schema(schema) => {
                 error(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
             }

@@ -21,16 +21,11 @@ use crate::tree::{Col, CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
 
 const CITEXT: PgType = PgType::Simple(Simple::Citext);
 
-fn symbol_of(op: &BinaryOperator) -> String {
-    match op {
-        BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
-            // The operators of extensions are in `public`.
-            [schema, symbol] if ["pg_catalog", "public"].contains(&&*schema.to_lowercase()) => {
-                symbol.clone()
-            }
-            _ => parts.join("."),
-        },
-        other => other.to_string(),
+/// The schema in `OPERATOR(…)`, which sqlparser leaves as it was written.
+fn schema_of_operator(written: &str) -> String {
+    match written.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => written.to_lowercase(),
     }
 }
 
@@ -63,6 +58,21 @@ enum Side {
 }
 
 impl Binder<'_> {
+    fn symbol_of(&self, op: &BinaryOperator) -> String {
+        let catalog = self.context.catalog;
+        let has_operators = |schema: &str| {
+            ["pg_catalog", "public"].contains(&schema)
+                || catalog.extensions().any(|def| catalog.name_of_home(def.home) == Some(schema))
+        };
+        match op {
+            BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
+                [schema, symbol] if has_operators(&schema_of_operator(schema)) => symbol.clone(),
+                _ => parts.join("."),
+            },
+            other => other.to_string(),
+        }
+    }
+
     fn side(&mut self, expr: &ast::Expr) -> SqlResult<Side> {
         Ok(match self.row_fields(expr)? {
             Some(fields) => Side::Fields(fields),
@@ -102,7 +112,7 @@ impl Binder<'_> {
         op: &BinaryOperator,
         right: &ast::Expr,
     ) -> SqlResult<Expr> {
-        let symbol = symbol_of(op);
+        let symbol = self.symbol_of(op);
         if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
             let both = vec![self.condition(left, &symbol)?, self.condition(right, &symbol)?];
             return Ok(if *op == BinaryOperator::And { Expr::all(both) } else { Expr::any(both) });
@@ -294,10 +304,10 @@ impl Binder<'_> {
                     .map(|expr| negated_if(*negated, expr))
             }
             E::AnyOp { left, compare_op, right, is_some: _ } => {
-                self.quantified(left, &symbol_of(compare_op), right, false)
+                self.quantified(left, &self.symbol_of(compare_op), right, false)
             }
             E::AllOp { left, compare_op, right } => {
-                self.quantified(left, &symbol_of(compare_op), right, true)
+                self.quantified(left, &self.symbol_of(compare_op), right, true)
             }
             E::Like { negated, any, expr, pattern, escape_char } => self.like(
                 (if *negated { "!~~" } else { "~~" }, *any),

@@ -148,6 +148,8 @@ impl<'a> Binder<'a> {
             if let Some(found) = found.or_else(|| catalog.sequence(&full).map(Relation::Sequence)) {
                 return Ok(found);
             }
+            let extension = || built_in::relation("pg_catalog", table)?.extension();
+            let schema = if catalog.qualifies(schema, extension()) { "pg_catalog" } else { schema };
             if let Some(query) = self.context.system.view(schema, table) {
                 let schema = schema.to_owned();
                 let name = table.to_owned();

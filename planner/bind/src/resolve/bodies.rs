@@ -44,7 +44,7 @@ impl Resolver<'_> {
         uses.flat_map(|uses| uses.keys).collect()
     }
 
-    fn types_of(&self, def: &RoutineDef) -> SqlResult<Vec<PgType>> {
+    pub(super) fn types_of(&self, def: &RoutineDef) -> SqlResult<Vec<PgType>> {
         let types = def.arguments.iter().map(|argument| argument.ty.values(self.context.catalog));
         types.map(|ty| Ok(ty?.unwrap_or(PgType::Unknown))).collect()
     }

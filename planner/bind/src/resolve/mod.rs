@@ -5,12 +5,14 @@
 //! the help of `naming`, `constants` and `casts`, and the tree is printed. The result is bound
 //! again, and kept only if `comparing` finds the same tree. Otherwise a form with less detail is
 //! tried. `policies` and `bodies` apply this to the texts of policies and routines.
+//! `operators` prepares a stored text for printing.
 
 mod bodies;
 mod casts;
 mod comparing;
 mod constants;
 mod naming;
+mod operators;
 mod policies;
 mod rewrite;
 mod writes;

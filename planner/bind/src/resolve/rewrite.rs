@@ -3,17 +3,17 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::names::Names;
+use quorate_catalog::{CatalogSnapshot, extensions};
 use quorate_syntax::deparse::unnested;
 use quorate_syntax::names::{column_name, folded, is_star};
 use quorate_syntax::objects::name_of;
 use quorate_syntax::walk;
 use sqlparser::ast::{
-    self, AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, Ident, JoinConstraint,
-    JoinOperator, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, Value,
-    VisitorMut,
+    self, AccessExpr, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, Ident,
+    JoinConstraint, JoinOperator, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    TableFactor, Value, VisitorMut,
 };
 use sqlparser::tokenizer::{Location, Span};
 
@@ -313,7 +313,11 @@ impl<'r> Rewriter<'r> {
                 constants::user_type(*id, self.catalog)
             }
             _ => {
-                let known = quorate_catalog::pg_type(ty, Names::UNKNOWN).ok();
+                let of_extension = || {
+                    let found = quorate_catalog::pg_type(ty, Names::new(self.catalog, &[])).ok();
+                    found.filter(|ty| extensions::of_type(ty.sql_name()).is_some())
+                };
+                let known = quorate_catalog::pg_type(ty, Names::UNKNOWN).ok().or_else(of_extension);
                 known.and_then(|ty| constants::data_type(ty, self.catalog))
             }
         };
@@ -340,12 +344,17 @@ impl<'r> Rewriter<'r> {
         }
     }
 
-    /// Gives a user's routine its stored name.
+    /// Gives a user's routine its stored name. A function of an extension loses its schema.
     fn routine(&self, name: &mut ast::ObjectName) {
         let id = self.notes.routines.get(&at_name(name));
         if let Some(def) = id.and_then(|id| self.catalog.routine_by_id(*id)) {
             let span = name.0[0].as_ident().map_or(Span::empty(), |first| first.span);
             *name = def.stored_name().map(|part| Ident { span, ..ident(&part) }).to_vec().into();
+        } else if let [schema, local] = &name.0[..]
+            && let Some((schema, local)) = schema.as_ident().zip(local.as_ident())
+            && self.catalog.qualifies(&folded(schema), extensions::of_function(&folded(local)))
+        {
+            name.0.remove(0);
         }
     }
 
@@ -591,6 +600,12 @@ impl VisitorMut for Rewriter<'_> {
                 return Flow::Continue(());
             }
             Expr::Cast { data_type, .. } => self.data_type(data_type),
+            // An extension may move to another schema.
+            Expr::BinaryOp { op: BinaryOperator::PGCustomBinaryOperator(parts), .. }
+                if parts.len() == 2 && parts[0] != "quorate" =>
+            {
+                "pg_catalog".clone_into(&mut parts[0]);
+            }
             Expr::Collate { collation, .. } => {
                 let id = self.notes.user_types.get(&at_name(collation));
                 let name = id.and_then(|id| constants::name_by_id(*id, self.catalog));

@@ -4,7 +4,6 @@
 
 mod table;
 
-use quorate_types::names::PUBLIC;
 use quorate_types::{PgType, Simple};
 pub use table::*;
 
@@ -25,7 +24,7 @@ impl Row {
 impl CatalogSnapshot {
     /// The schema that the name of a built-in object is written with.
     pub fn schema_of(&self, row: Row) -> &str {
-        row.extension().map_or(row.fixed_schema(), |_| PUBLIC)
+        row.extension().map_or(row.fixed_schema(), |name| self.schema_of_extension(name))
     }
 }
 

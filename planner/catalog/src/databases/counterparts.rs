@@ -176,7 +176,7 @@ impl Copier<'_> {
     }
 
     /// Copies the owner and the privileges of an object, unless the target has its own. A database
-    /// also gains the settings and default privileges that it lacks.
+    /// also gains the settings, default privileges and extensions that it lacks.
     fn access(&mut self, def: &AccessDef) {
         let mut copy = def.clone();
         if !self.renumbering.apply(&mut copy) {
@@ -192,6 +192,7 @@ impl Copier<'_> {
             known.settings.iter().all(|old| (old.role, &old.name) != (new.role, &new.name))
         });
         copy.defaults.retain(|new| !known.defaults.iter().any(|old| old.is_for_same(new)));
+        copy.extensions.retain(|new| known.extensions.iter().all(|old| old.name != new.name));
         let mut merged = known.clone();
         let is_new = self.new.schemas.iter().any(|public| On::Database(public.id) == copy.on);
         let is_first = copy.on == On::Database(ObjectId(0));
@@ -202,6 +203,7 @@ impl Copier<'_> {
         merged.comment = merged.comment.or(copy.comment.filter(|_| is_first));
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
+        merged.extensions.extend(copy.extensions);
         self.new.access.extend((merged != known).then_some(merged));
     }
 }

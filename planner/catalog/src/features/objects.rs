@@ -4,6 +4,7 @@ use quorate_types::pseudo::Pseudo;
 
 use super::{Feature, Needs};
 use crate::collations::CollationDef;
+use crate::extensions::{ExtensionDef, Home};
 use crate::roles::{
     AccessDef, Attributes, DatabaseSetting, DefaultGrant, DefaultPrivileges, Grant, Membership, On,
     RoleDef, Scope, Sort, predefined,
@@ -149,7 +150,8 @@ impl Needs<'_> {
     }
 
     pub(super) fn access(&mut self, access: &AccessDef) {
-        let AccessDef { on, owner: _, grants, columns, settings, defaults, comment: _ } = access;
+        let AccessDef { on, owner: _, grants, columns, settings, defaults, extensions, comment: _ } =
+            access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
         self.add(Feature::Roles);
         let on_columns = columns.iter().flat_map(|(_, grants)| grants);
@@ -160,6 +162,10 @@ impl Needs<'_> {
         for DefaultPrivileges { maker: _, scope, sort: _, grants: _ } in defaults {
             let (Scope::Database | Scope::Public | Scope::Schema(_)) = scope;
             self.add(Feature::DatabaseDefaults);
+        }
+        // An older release may drop the record, which leaves the extension in `public`.
+        for ExtensionDef { name: _, home, owner: _, comment: _ } in extensions {
+            self.add_if(matches!(home, Home::Schema(_)), Feature::CatalogTypes);
         }
     }
 

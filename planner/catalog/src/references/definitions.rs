@@ -8,6 +8,7 @@ use quorate_types::simple::composite::{RowDef, RowType};
 use super::{Part, Referrer, Target, Text, Visitor};
 use crate::expressions::texts::Role;
 use crate::expressions::{parse, quoted};
+use crate::extensions::{ExtensionDef, Home};
 use crate::ids::ColumnId;
 use crate::indexes::IndexDef;
 use crate::partitions::key_sql;
@@ -296,7 +297,16 @@ fn grants(grants: &mut Vec<Grant>, part: Part, visit: Visitor<'_>) {
 
 impl Referrer for AccessDef {
     fn references(&mut self, visit: Visitor<'_>) {
-        let Self { on, owner, grants: of_object, columns, settings, defaults, comment: _ } = self;
+        let Self {
+            on,
+            owner,
+            grants: of_object,
+            columns,
+            settings,
+            defaults,
+            extensions,
+            comment: _,
+        } = self;
         let (On::Object(id) | On::Database(id) | On::Public(id)) = on;
         visit(Part::Whole, Target::Object(id));
         visit(Part::Owner, Target::Role(owner));
@@ -313,6 +323,13 @@ impl Referrer for AccessDef {
                 Scope::Database | Scope::Public => true,
             };
             has_schema && visit(Part::DefaultPrivileges, Target::Role(maker))
+        });
+        extensions.retain_mut(|ExtensionDef { home, owner, name: _, comment: _ }| {
+            owner.take_if(|role| !visit(Part::Membership, Target::Role(role)));
+            match home {
+                Home::Schema(id) => visit(Part::Extension, Target::Object(id)),
+                Home::Public | Home::Catalog => true,
+            }
         });
     }
 }

@@ -60,14 +60,17 @@ pub enum Part {
     Grant,
     /// The role that has granted a privilege.
     Grantor,
-    /// A membership of a role, or a setting for it.
+    /// A membership of a role, a setting for it, or its ownership of an extension.
     Membership,
     /// Default privileges, by their role, schema or grantee.
     DefaultPrivileges,
+    /// An extension, by its schema.
+    Extension,
 }
 
 /// What an SQL text of a definition is.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "it only lasts for one visit")]
 pub enum Text {
     /// An expression.
     Expression(Role),
@@ -94,6 +97,7 @@ impl Text {
 
 /// What a reference points at.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it only lasts for one visit")]
 pub enum Target<'d> {
     /// A relation, type, routine, schema or database.
     Object(&'d mut ObjectId),

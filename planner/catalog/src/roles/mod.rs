@@ -17,6 +17,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use self::predefined::ROLES;
+use crate::extensions::ExtensionDef;
 use crate::ids::{ColumnId, ObjectId};
 
 /// The id of the first role.
@@ -211,6 +212,9 @@ pub struct AccessDef {
     /// For a database: the privileges on the objects that are created in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultPrivileges>,
+    /// For a database: the extensions that were created in it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<ExtensionDef>,
     /// The comment on a sequence, a type, a collation or a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -422,6 +426,7 @@ impl Access {
             columns: Vec::new(),
             settings: Vec::new(),
             defaults: Vec::new(),
+            extensions: Vec::new(),
             comment: None,
         };
         self.of(on).map_or_else(new, |def| AccessDef::clone(def))

@@ -12,8 +12,10 @@ use quorate_types::pseudo::Pseudo;
 use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
+use crate::built_in::PG_TYPE;
 use crate::ids::{ColumnId, ObjectId};
 use crate::names::Names;
+use crate::names::objects::Objects;
 use crate::names::syntax::object_name;
 use crate::store::snapshot::CatalogSnapshot;
 use crate::tables::columns::{ColumnDef, DomainUse};
@@ -134,10 +136,10 @@ impl RoutineType {
         match self {
             Self::BuiltIn(ty) => {
                 let name = ty.sql_name();
-                // An extension has its types in `public`.
-                let is_hidden = quorate_types::simple::is_of_extension(name)
-                    && !path.iter().any(|schema| schema == PUBLIC);
-                if is_hidden { format!("{PUBLIC}.{name}") } else { name.to_owned() }
+                match PG_TYPE.get(ty.oid()) {
+                    Some(row) => Objects { catalog, path }.qualified(row, name),
+                    None => name.to_owned(),
+                }
             }
             Self::Pseudo(pseudo) => pseudo.name().to_owned(),
             Self::Defined { id, is_array } => {

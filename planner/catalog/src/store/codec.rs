@@ -361,9 +361,9 @@ impl RowChange {
             _ => return None,
         };
         let grants = Some(Vec::new());
-        let (columns, settings, defaults) = Default::default();
-        let comment = None;
-        let def = AccessDef { on, owner: FIRST, grants, columns, settings, defaults, comment };
+        let (columns, settings, defaults, extensions, comment) = Default::default();
+        let owner = FIRST;
+        let def = AccessDef { on, owner, grants, columns, settings, defaults, extensions, comment };
         Some(Self::Rights(on, Some(def)))
     }
 }

@@ -19,6 +19,7 @@ use sqlparser::tokenizer::Token;
 use super::written::NewType;
 use super::{cast_target, undefined_type};
 use crate::built_in;
+use crate::extensions;
 use crate::names::Names;
 use crate::names::syntax::{folded, object_name, object_named};
 use crate::schemas::PG_CATALOG;
@@ -172,9 +173,11 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
         false => undefined_type(&QualifiedName::unqualified(&last)),
     };
     let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
-    // An extension has its types in `public`.
-    let home = if is_of_extension(&last) { PUBLIC } else { "pg_catalog" };
-    let of_system = schema.as_ref().is_none_or(|schema| schema == home || schema == "pg_catalog");
+    let is_home = |schema: &str| match names.catalog() {
+        Some(catalog) => catalog.qualifies(schema, extensions::of_type(&last)),
+        None => schema == PUBLIC && is_of_extension(&last),
+    };
+    let of_system = schema.as_ref().is_none_or(|schema| schema == "pg_catalog" || is_home(schema));
     // Quoted, `char` is another type than without.
     let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
     if quoted && last == "char" && modifiers.is_empty() {

@@ -7,6 +7,7 @@ use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
 use super::Commented;
+use crate::extensions::ExtensionOp;
 use crate::policies::{PolicyAction, PolicyOp};
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
@@ -50,12 +51,13 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
             let (table, column) = r.column()?;
             Commented::Column(table, column)
         }
-        "schema" => {
+        "schema" | "extension" => {
             let name = r.name()?;
-            if !r.take("is") {
-                return Err(r.error());
-            }
-            return Ok(DdlOp::Schema(SchemaOp::Comment(name, text(r)?)));
+            let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
+            return Ok(match kind == "schema" {
+                true => DdlOp::Schema(SchemaOp::Comment(name, text)),
+                false => DdlOp::Extension(ExtensionOp::Comment(name, text)),
+            });
         }
         "constraint" => {
             let name = r.name()?;

@@ -55,7 +55,8 @@ impl Shown<'_> {
     pub fn index(&self, table: &TableDef, index: &IndexDef) -> String {
         let is_unique = index.is_declared_unique() || index.id == IndexId::PRIMARY;
         let Shape { keys, include, predicate } = Shape::of(table, index);
-        let keys = Vec::from_iter(keys.iter().map(|key| self.index_column(key, index.method())));
+        let shown = self.of_table(table);
+        let keys = Vec::from_iter(keys.iter().map(|key| shown.index_column(key, index.method())));
         let mut text = format!(
             "CREATE {}INDEX {} ON {}{} USING {} ({})",
             if is_unique { "UNIQUE " } else { "" },
@@ -71,7 +72,7 @@ impl Shown<'_> {
         text.push_str(if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" });
         text.push_str(&parameters(index));
         if let Some(predicate) = predicate {
-            text.push_str(&format!(" WHERE {}", self.expression(&predicate)));
+            text.push_str(&format!(" WHERE {}", shown.expression(&predicate)));
         }
         text
     }

@@ -54,6 +54,7 @@ impl Shown<'_> {
     fn localized(&self, def: &RoutineDef, sql: &str) -> Option<Statement> {
         let mut statement =
             tree::query_or_write(sql).ok().filter(|statement| !tree::writes(statement))?;
+        self.with_operators(|resolver| resolver.operators_of_statement(def, &mut statement));
         self.localize(&mut statement);
         name_inputs(&mut statement, def, sql);
         Some(statement)

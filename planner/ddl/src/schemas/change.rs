@@ -20,7 +20,7 @@ use crate::constraints::foreign_keys;
 use crate::messages::short_name;
 use crate::tables::change::drop_table;
 use crate::types::change::ColumnBasis;
-use crate::{sequences, tables};
+use crate::{extensions, sequences, tables};
 
 fn missing(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
@@ -68,6 +68,11 @@ impl SchemaOp {
                 put(&SchemaDef { id, name: SchemaName::new(&name), comment: None }, change)
             }
             Self::Drop { names, if_exists, cascade } => {
+                let is_dropped =
+                    |home| names.iter().any(|name| Some(&**name) == catalog.name_of_home(home));
+                extensions::change::rewrite(catalog, change, |all| {
+                    all.retain(|def| !is_dropped(def.home))
+                })?;
                 let names = Vec::from_iter(names.iter().map(|name| SchemaName::new(name)));
                 drop(
                     catalog,
@@ -117,7 +122,14 @@ fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
     let others = views.chain(free).chain(types).filter(|(_, name)| is_inside(name));
     let others = others.map(|(kind, name)| format!("{kind} {}", name.sql()));
     let routines = catalog.routines().filter(|def| is_inside(&def.name));
-    tables.chain(others).chain(routines.map(|def| def.described(catalog))).collect()
+    let is_here = |home| catalog.name_of_home(home) == Some(&schema.stored());
+    let extensions = catalog.extensions().filter(|def| is_here(def.home));
+    let extensions = extensions.map(|def| format!("extension {}", def.name));
+    extensions
+        .chain(tables)
+        .chain(others)
+        .chain(routines.map(|def| def.described(catalog)))
+        .collect()
 }
 
 /// Drops schemas. In the whole catalog they may be of any database.

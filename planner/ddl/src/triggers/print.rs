@@ -6,7 +6,7 @@ use quorate_catalog::triggers::{Timing, TriggerDef, TriggerEvent, TriggerFunctio
 use quorate_syntax::deparse::{Brackets, name};
 use quorate_syntax::print::literal;
 
-use crate::print::Shown;
+use crate::print::{Shown, Subject};
 
 /// `ROW` or `STATEMENT`
 pub fn level(def: &TriggerDef) -> &'static str {
@@ -56,7 +56,8 @@ impl Shown<'_> {
         text.extend(def.old_table.iter().map(|table| format!("OLD TABLE AS {} ", name(table))));
         text.extend(def.new_table.iter().map(|table| format!("NEW TABLE AS {} ", name(table))));
         text.push_str(&format!("FOR EACH {} ", level(def)));
-        text.extend(def.condition.iter().map(|sql| format!("WHEN ({}) ", self.expression(sql))));
+        let shown = Shown { subject: Subject::Trigger(table), ..*self };
+        text.extend(def.condition.iter().map(|sql| format!("WHEN ({}) ", shown.expression(sql))));
         text + &self.trigger_action(def)
     }
 }

@@ -30,6 +30,7 @@ fn rights_come_with_memberships_unless_they_are_not_inherited() {
         columns: vec![],
         settings: vec![],
         defaults: vec![],
+        extensions: vec![],
         comment: None,
     };
     let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];

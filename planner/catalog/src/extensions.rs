@@ -1,0 +1,149 @@
+//! Extensions. Their types, functions and operators are built in, and work in every database.
+//! `CREATE EXTENSION` records that a database has one, and the schema in which it is listed.
+//! An extension without a record counts as being in `public`.
+
+use quorate_functions::REGISTRY;
+use quorate_functions::resolve::postgres;
+use quorate_types::names::PUBLIC;
+use quorate_types::simple::is_of_extension;
+use serde::{Deserialize, Serialize};
+
+use crate::built_in::{PG_PROC, PG_TYPE, Row};
+use crate::ids::ObjectId;
+use crate::schemas::PG_CATALOG;
+use crate::store::snapshot::CatalogSnapshot;
+
+/// The extension that every database has.
+pub const PLPGSQL: &str = "plpgsql";
+
+/// An extension that can be created.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Extension {
+    /// The name.
+    pub name: &'static str,
+    /// Its version in PostgreSQL 15.
+    pub version: &'static str,
+    /// The comment that it starts with.
+    pub comment: &'static str,
+}
+
+const fn extension(name: &'static str, version: &'static str, comment: &'static str) -> Extension {
+    Extension { name, version, comment }
+}
+
+/// The place of an extension gives its oid, so a new one is added at the end.
+pub static AVAILABLE: [Extension; 13] = [
+    extension(PLPGSQL, "1.0", "PL/pgSQL procedural language"),
+    extension("bloom", "1.0", "bloom access method - signature file based index"),
+    extension("btree_gin", "1.3", "support for indexing common datatypes in GIN"),
+    extension("btree_gist", "1.7", "support for indexing common datatypes in GiST"),
+    extension("citext", "1.6", "data type for case-insensitive character strings"),
+    extension("hstore", "1.8", "data type for storing sets of (key, value) pairs"),
+    extension("ltree", "1.2", "data type for hierarchical tree-like structures"),
+    extension(
+        "pg_stat_statements",
+        "1.10",
+        "track planning and execution statistics of all SQL statements executed",
+    ),
+    extension(
+        "pg_trgm",
+        "1.6",
+        "text similarity measurement and index searching based on trigrams",
+    ),
+    extension("pgcrypto", "1.3", "cryptographic functions"),
+    extension("unaccent", "1.1", "text search dictionary that removes accents"),
+    extension("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
+    extension("vector", "0.8.0", "vector data type and ivfflat and hnsw access methods"),
+];
+
+impl Extension {
+    /// The extension of a name.
+    pub fn named(name: &str) -> Option<&'static Self> {
+        AVAILABLE.iter().find(|extension| extension.name == name)
+    }
+
+    /// `pg_dump` dumps the extensions whose oids are not those of built-in objects.
+    pub fn oid(&self) -> u32 {
+        /// No object and no part of one has an oid that follows this one closely.
+        const BEFORE_FIRST: u32 = 1 << 27;
+        match (0..).zip(&AVAILABLE).find(|(_, other)| other.name == self.name) {
+            Some((place @ 1.., _)) => BEFORE_FIRST + place,
+            _ => 13_499,
+        }
+    }
+}
+
+/// The extension that has a type of this name.
+pub fn of_type(name: &str) -> Option<&'static str> {
+    PG_TYPE.named(name).find_map(Row::extension).filter(|_| is_of_extension(name))
+}
+
+/// The extension that has a function of this name, unless PostgreSQL itself has one.
+pub fn of_function(name: &str) -> Option<&'static str> {
+    let is_added = !postgres::knows(name) && !REGISTRY.named(name).is_empty();
+    is_added.then(|| PG_PROC.named(name).find_map(Row::extension)).flatten()
+}
+
+/// The schema of an extension.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Home {
+    /// `public`
+    Public,
+    /// `pg_catalog`
+    Catalog,
+    /// One that a user made.
+    Schema(ObjectId),
+}
+
+/// What `CREATE EXTENSION` records in the [`AccessDef`](crate::roles::AccessDef) of a database.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ExtensionDef {
+    /// The name.
+    pub name: String,
+    /// The schema.
+    pub home: Home,
+    /// The role that has created it. The database's owner follows a role that is dropped.
+    pub owner: Option<ObjectId>,
+    /// The comment.
+    pub comment: Option<String>,
+}
+
+impl CatalogSnapshot {
+    /// The name of a schema, if it exists.
+    pub fn name_of_home(&self, home: Home) -> Option<&str> {
+        match home {
+            Home::Public => self.has_schema(PUBLIC).then_some(PUBLIC),
+            Home::Catalog => Some(PG_CATALOG),
+            Home::Schema(id) => Some(&self.schema_by_id(id)?.name.local),
+        }
+    }
+
+    /// The extensions that were created in the database. An older release leaves the record of one
+    /// when it drops its schema.
+    pub fn extensions(&self) -> impl Iterator<Item = &ExtensionDef> {
+        let all = self.access().of(self.database()).into_iter().flat_map(|def| &def.extensions);
+        all.filter(|def| self.name_of_home(def.home).is_some())
+    }
+
+    /// The record of an extension.
+    pub fn extension(&self, name: &str) -> Option<&ExtensionDef> {
+        self.extensions().find(|def| def.name == name)
+    }
+
+    /// The role that owns an extension.
+    pub fn owner_of_extension(&self, def: &ExtensionDef) -> ObjectId {
+        let access = self.access();
+        let creator = def.owner.filter(|role| access.role(*role).is_some());
+        creator.unwrap_or_else(|| access.owner(self.database()))
+    }
+
+    /// The schema that the names of an extension's objects are written with.
+    pub fn schema_of_extension(&self, name: &str) -> &str {
+        self.extension(name).and_then(|def| self.name_of_home(def.home)).unwrap_or(PUBLIC)
+    }
+
+    /// Whether a schema may qualify the objects of an extension. `public` always may.
+    pub fn qualifies(&self, schema: &str, extension: Option<&str>) -> bool {
+        extension.is_some_and(|name| schema == PUBLIC || schema == self.schema_of_extension(name))
+    }
+}

@@ -1,0 +1,118 @@
+//! Finds the extensions that the definitions of a database use. A database has those without
+//! `CREATE EXTENSION`, and its dump creates them.
+
+use std::collections::BTreeMap;
+
+use quorate_catalog::built_in::{PG_AM, PG_CLASS, PG_TYPE, Row};
+use quorate_catalog::references::{Referrer, Target};
+use quorate_catalog::routines::RoutineType;
+use quorate_catalog::{CatalogSnapshot, ObjectId, extensions};
+use quorate_syntax::tokens::{is_space, is_word, tokenize, word};
+use quorate_types::PgType;
+use quorate_types::names::{PUBLIC, QualifiedName};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::indexes::shape::Shape;
+
+/// Each extension with the first object that uses it.
+pub type Uses = BTreeMap<&'static str, ObjectId>;
+
+/// The operators that `pg_trgm` has for texts.
+const TRIGRAM_OPERATORS: [&str; 10] =
+    ["%", "<%", "%>", "<<%", "%>>", "<->", "<<->", "<->>", "<<<->", "<->>>"];
+
+fn of_type(ty: PgType) -> Option<&'static str> {
+    PG_TYPE.get(ty.oid())?.extension()
+}
+
+/// The extension of the view `pg_stat_statements`.
+fn of_view(name: &str) -> Option<&'static str> {
+    PG_CLASS.named(name).find_map(Row::extension)
+}
+
+/// Whether a text may name an object of an extension.
+fn may_use(sql: &str) -> bool {
+    let is_known = |word: &str| {
+        let word = word.to_ascii_lowercase();
+        extensions::of_type(&word).or_else(|| extensions::of_function(&word)).is_some()
+            || of_view(&word).is_some()
+    };
+    sql.contains('%')
+        || sql.contains("<->")
+        || sql.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(is_known)
+}
+
+/// The extension that the token at a place names. The body of a routine is not resolved, so a name
+/// counts only where its neighbors allow it, and if no object of a user has it.
+fn named_at(
+    catalog: &CatalogSnapshot,
+    tokens: &[TokenWithSpan],
+    at: usize,
+) -> Option<&'static str> {
+    let token = |place: usize| tokens.get(place).map(|token| &token.token);
+    let Some(name) = word(&tokens[at]) else {
+        // A resolved text has a cast on each string.
+        let is_text = |place: usize| is_word(tokens.get(place), "text");
+        let is_beside_text = is_text(at + 3) && token(at + 2) == Some(&Token::DoubleColon)
+            || is_text(at.wrapping_sub(1));
+        let is_trigram = is_beside_text && TRIGRAM_OPERATORS.contains(&&*token(at)?.to_string());
+        return is_trigram.then_some("pg_trgm");
+    };
+    let is_call = token(at + 1) == Some(&Token::LParen);
+    if let Some(extension) = extensions::of_type(&name) {
+        let is_declared = matches!(token(at + 1), Some(Token::SemiColon | Token::Assignment))
+            && matches!(token(at.wrapping_sub(2)), Some(Token::SemiColon))
+            || is_word(tokens.get(at.wrapping_sub(2)), "declare");
+        let is_cast = token(at.wrapping_sub(1)) == Some(&Token::DoubleColon)
+            || token(at.wrapping_sub(3)) == Some(&Token::DoubleColon)
+                && token(at - 1) == Some(&Token::Period);
+        let is_taken = catalog.id_of_type(&QualifiedName::new(PUBLIC, &name)).is_some();
+        return ((is_call || is_cast || is_declared) && !is_taken).then_some(extension);
+    }
+    // The functions of an extension with a type need a value of it, and have common names.
+    let has_type = |extension: &&str| extensions::of_type(extension).is_some();
+    let called = extensions::of_function(&name).filter(|of| !has_type(of) || name == "text2ltree");
+    let is_taken = || catalog.routines().any(|def| def.name.local() == name);
+    called.filter(|_| is_call && !is_taken()).or_else(|| of_view(&name))
+}
+
+fn in_text(catalog: &CatalogSnapshot, sql: &str) -> Vec<&'static str> {
+    let mut tokens = may_use(sql).then(|| tokenize(sql).ok()).flatten().unwrap_or_default();
+    tokens.retain(|token| !is_space(&token.token));
+    (0..tokens.len()).filter_map(|at| named_at(catalog, &tokens, at)).collect()
+}
+
+/// The extensions whose types or functions a definition names.
+pub fn of(catalog: &CatalogSnapshot, def: &impl Referrer) -> Vec<&'static str> {
+    let mut found = Vec::new();
+    def.inspect(|_, target| match target {
+        Target::Type(ty, _) => found.extend(of_type(**ty)),
+        Target::Text(sql, _) => found.extend(in_text(catalog, sql)),
+        Target::Object(_) | Target::Role(_) => {}
+    });
+    found
+}
+
+/// The extensions that the definitions of a database use.
+pub fn all(catalog: &CatalogSnapshot) -> Uses {
+    let mut uses = Uses::new();
+    let mut add = |id: ObjectId, extensions: Vec<&'static str>| {
+        extensions.into_iter().for_each(|name| _ = uses.entry(name).or_insert(id));
+    };
+    for table in catalog.tables() {
+        add(table.id, of(catalog, &**table));
+        for index in table.shown_indexes() {
+            let (method, keys) = (index.method(), Shape::of(table, index).keys);
+            let classes = keys.iter().filter_map(|key| key.class(method));
+            add(table.id, classes.chain(PG_AM.named(method)).filter_map(Row::extension).collect());
+        }
+    }
+    catalog.views().for_each(|def| add(def.id, of(catalog, &**def)));
+    catalog.types().for_each(|def| add(def.id, of(catalog, &**def)));
+    for def in catalog.routines() {
+        let declared = def.arguments.iter().map(|argument| argument.ty).chain([def.result]);
+        let of_declared = |ty| if let RoutineType::BuiltIn(ty) = ty { of_type(ty) } else { None };
+        add(def.id, declared.filter_map(of_declared).chain(of(catalog, &**def)).collect());
+    }
+    uses
+}
