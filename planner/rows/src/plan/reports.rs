@@ -58,8 +58,12 @@ fn worst_cost(plan: &Plan) -> f64 {
 
 impl Planner<'_> {
     /// Whether a plan is costly, or is long already and becomes costly if its limit is not reached.
-    fn is_costly(&self, plan: &Plan, want: &Want) -> bool {
-        self.price(plan, want) >= LONG_SCAN_ROWS && worst_cost(plan) >= REPORT_COST_MIN
+    fn is_costly(&self, rel: &Rel, plan: &Plan, want: &Want) -> bool {
+        let price = self.price(plan, want);
+        price >= REPORT_COST_MIN
+            || price >= LONG_SCAN_ROWS
+                && rel.contains(&|op| matches!(op, Op::Limit { .. }))
+                && worst_cost(plan) >= REPORT_COST_MIN
     }
 
     /// The plan of a relation whose conditions have been pushed down.
@@ -72,7 +76,7 @@ impl Planner<'_> {
         let Some(engine) = engine else { return self.plan(rel, want) };
         let effort = self.effort;
         let plan = self.plan(rel.clone(), want);
-        if !plan.is_known || !self.is_costly(&plan, want) || !self.is_pure(&plan) {
+        if !plan.is_known || !self.is_costly(&rel, &plan, want) || !self.is_pure(&plan) {
             return plan;
         }
         self.effort = effort;
