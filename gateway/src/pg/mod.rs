@@ -10,6 +10,7 @@ mod frequent;
 mod lobby;
 pub mod login;
 pub mod reply;
+mod routines;
 pub mod shape;
 pub mod startup;
 pub mod wire;
@@ -38,7 +39,7 @@ use crate::session::output::Answer;
 use crate::session::portals::violation;
 use crate::shutdown::{Stage, Stopping};
 
-/// The most concurrent sessions; further clients get `53300`.
+/// The most concurrent sessions; further clients get `53300`. `max_connections` shows it.
 pub const SESSIONS_MAX: usize = 10_000;
 
 /// Serves until the node stops ([`Gateway::end_sessions`]) and the last session has ended.

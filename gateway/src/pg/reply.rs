@@ -46,6 +46,7 @@ fn fields(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
     optional(b'c', error.column.clone());
     optional(b'd', error.data_type.clone());
     optional(b'n', error.constraint.clone());
+    optional(b'R', super::routines::of(error).map(str::to_owned));
     fields
 }
 

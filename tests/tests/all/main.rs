@@ -25,6 +25,7 @@ mod disk;
 mod distributed;
 mod drain;
 mod dumps;
+mod error_fields;
 mod exclusions;
 mod explained;
 mod forwarding;
