@@ -6,7 +6,7 @@ use quorate_bind::checked_tokens;
 use quorate_ddl::{DdlOp, syntax};
 use quorate_syntax::asof::{self, AsOf};
 use quorate_syntax::fingerprint::{self, Literal};
-use quorate_syntax::{chains, locate, tokens};
+use quorate_syntax::{chains, grammar, locate, tokens};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::TokenWithSpan;
@@ -47,7 +47,10 @@ fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statemen
     let notices = tokens::cut_names(&mut all);
     let mut out = Vec::new();
     for part in tokens::split(all) {
-        out.push(statement(&whole, part)?);
+        let written = tokens::text_of(text, &part);
+        out.push(
+            statement(&whole, part).map_err(|error| grammar::refusal_if_valid(error, written))?,
+        );
     }
     if out.is_empty() {
         out.push(statement(&whole, Vec::new())?);

@@ -3,7 +3,7 @@
 use std::any::TypeId;
 
 use quorate_types::watchdog;
-use sqlparser::ast::{BinaryOperator, CastKind, Expr};
+use sqlparser::ast::{BinaryOperator, CastKind, DescribeAlias, Expr, Statement};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -16,6 +16,21 @@ use sqlparser::tokenizer::Token;
 pub struct Postgres;
 
 const INNER: PostgreSqlDialect = PostgreSqlDialect {};
+
+/// Words that sqlparser keeps for the clauses of other databases, and PostgreSQL takes as aliases.
+#[rustfmt::skip]
+const FOREIGN_WORDS: &[Keyword] = {
+    use Keyword::{
+        ANTI, ASOF, CLUSTER, CONNECT, DISTRIBUTE, EXCLUDE, EXPLAIN, FORMAT, MATCH_CONDITION,
+        MATCH_RECOGNIZE, MINUS, OPEN, OUTPUT, PARTITION, PIVOT, PREWHERE, SAMPLE, SEMI, SETTINGS,
+        SORT, START, TOP, UNPIVOT, VIEW,
+    };
+    &[
+        ANTI, ASOF, CLUSTER, CONNECT, DISTRIBUTE, EXCLUDE, EXPLAIN, FORMAT, MATCH_CONDITION,
+        MATCH_RECOGNIZE, MINUS, OPEN, OUTPUT, PARTITION, PIVOT, PREWHERE, SAMPLE, SEMI, SETTINGS,
+        SORT, START, TOP, UNPIVOT, VIEW,
+    ]
+};
 
 /// Methods that delegate to sqlparser's PostgreSQL dialect.
 macro_rules! same {
@@ -77,6 +92,33 @@ fn is_isnull(parser: &Parser) -> bool {
     crate::tokens::is_word(Some(parser.peek_token_ref()), "isnull")
 }
 
+/// Whether the next word is an operator only in other databases, and ends an item of a list here.
+fn is_alias_like_operator(parser: &Parser) -> bool {
+    use Keyword::{DIV, FROM, MATCH, MEMBER, OPERATOR, REGEXP, RLIKE, XOR};
+    let keyword = |at| match &parser.peek_nth_token_ref(at).token {
+        Token::Word(word) => Some(word.keyword),
+        _ => None,
+    };
+    matches!(keyword(0), Some(DIV | MATCH | MEMBER | OPERATOR | REGEXP | RLIKE | XOR))
+        && (keyword(1) == Some(FROM)
+            || matches!(
+                parser.peek_nth_token_ref(1).token,
+                Token::Comma | Token::RParen | Token::EOF
+            ))
+}
+
+/// Whether a call such as `pg_catalog.ceil(…)` begins here. sqlparser expects the syntax that the
+/// function has without a schema.
+fn is_qualified_construct(parser: &Parser) -> bool {
+    use Keyword::{CEIL, CONVERT, EXTRACT, FLOOR, OVERLAY, POSITION, SUBSTR, SUBSTRING, TRIM};
+    let token = |at| &parser.peek_nth_token_ref(at).token;
+    let is_construct = matches!(token(2), Token::Word(name) if matches!(
+        name.keyword,
+        CEIL | CONVERT | EXTRACT | FLOOR | OVERLAY | POSITION | SUBSTR | SUBSTRING | TRIM
+    ));
+    *token(1) == Token::Period && is_construct && *token(3) == Token::LParen
+}
+
 impl Dialect for Postgres {
     fn dialect(&self) -> TypeId {
         INNER.dialect()
@@ -104,7 +146,33 @@ impl Dialect for Postgres {
 
     fn is_column_alias(&self, kw: &Keyword, parser: &mut Parser) -> bool {
         // `SELECT 1 FOR UPDATE`, `INSERT … SELECT 1 ON CONFLICT`
-        !matches!(kw, Keyword::FOR | Keyword::ON) && INNER.is_column_alias(kw, parser)
+        FOREIGN_WORDS.contains(kw)
+            || !matches!(kw, Keyword::FOR | Keyword::ON) && INNER.is_column_alias(kw, parser)
+    }
+
+    fn is_table_alias(&self, kw: &Keyword, parser: &mut Parser) -> bool {
+        FOREIGN_WORDS.contains(kw) || INNER.is_table_alias(kw, parser)
+    }
+
+    /// sqlparser takes the bracket of `EXPLAIN (SELECT …) UNION …` for that of the options.
+    fn parse_statement(&self, parser: &mut Parser) -> Option<Result<Statement, ParserError>> {
+        let opened = (1..).take_while(|at| parser.peek_nth_token_ref(*at).token == Token::LParen);
+        let Token::Word(first) = &parser.peek_nth_token_ref(opened.last()? + 1).token else {
+            return None;
+        };
+        let is_query = matches!(first.keyword, Keyword::SELECT | Keyword::WITH | Keyword::VALUES);
+        (is_query && parser.parse_keyword(Keyword::EXPLAIN)).then(|| {
+            Ok(Statement::Explain {
+                describe_alias: DescribeAlias::Explain,
+                statement: Box::new(Statement::Query(parser.parse_query()?)),
+                analyze: false,
+                verbose: false,
+                query_plan: false,
+                estimate: false,
+                format: None,
+                options: None,
+            })
+        })
     }
 
     fn is_reserved_for_identifier(&self, kw: Keyword) -> bool {
@@ -118,6 +186,9 @@ impl Dialect for Postgres {
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         if is_isnull(parser) {
             return Some(Ok(self.prec_value(Precedence::Is)));
+        }
+        if is_alias_like_operator(parser) {
+            return Some(Ok(self.prec_unknown()));
         }
         INNER.get_next_precedence(parser)
     }
@@ -133,6 +204,17 @@ impl Dialect for Postgres {
             );
         }
         let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+        if is_qualified_construct(parser) {
+            return Some(
+                parser.parse_object_name(false).and_then(|name| parser.parse_function(name)),
+            );
+        }
+        // A column may have the name of a construct.
+        if matches!(word.keyword, Keyword::EXISTS | Keyword::TRIM)
+            && parser.peek_nth_token_ref(1).token != Token::LParen
+        {
+            return Some(parser.parse_identifier().map(Expr::Identifier));
+        }
         // `(VALUES (1))` as a value, and after `ANY` or `ALL`.
         if word.keyword == Keyword::VALUES
             && parser.peek_nth_token_ref(1).token == Token::LParen

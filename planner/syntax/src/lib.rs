@@ -4,6 +4,7 @@
 //! * [`fingerprint`] lifts literals, so that similar statements share a plan.
 //! * [`mod@tree`] parses tokens with sqlparser. [`dialect`], [`spelling`], [`ddl_spelling`],
 //!   [`inference`], [`regroup`] and [`chains`] close the gaps between sqlparser and PostgreSQL.
+//! * [`grammar`] tells whether PostgreSQL would parse a statement that we cannot.
 //! * [`walk`] visits trees, and [`print`](mod@print) writes them as text that parses again.
 //! * [`deparse`] prints definitions as PostgreSQL does; [`objects`] finds the names in them, and
 //!   [`keywords`] tells which need quotes.
@@ -25,6 +26,7 @@ pub mod deparse;
 pub mod dialect;
 mod escapes;
 pub mod fingerprint;
+pub mod grammar;
 pub mod inference;
 pub mod keywords;
 pub mod lacking;

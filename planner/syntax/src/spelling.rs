@@ -235,7 +235,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
             1
         }
         // `TABLE t`
-        Some("table") if is_table(next) && !opens(next) && begins_query(out) => {
+        Some("table") if names_table(next) && begins_query(out) => {
             let keyword = Token::make_keyword;
             let all = [keyword("SELECT"), Token::Mul, keyword("FROM")];
             out.extend(all.map(|added| TokenWithSpan::new(added, token.span)));
@@ -315,7 +315,9 @@ fn begins_query(out: &[TokenWithSpan]) -> bool {
             ["explain", "with", "insert"].iter().any(|first| is_word(out.first(), first))
         }
         // `INSERT INTO t TABLE u`
-        Token::Word(_) if is_word(out.first(), "insert") => true,
+        Token::Word(_) if out.iter().rev().take(6).any(|token| is_word(Some(token), "insert")) => {
+            true
+        }
         _ => word(before).is_some_and(|word| BEFORE_QUERY.contains(&word.as_str())),
     }
 }
@@ -436,6 +438,15 @@ fn first_item_query(tokens: &[TokenWithSpan]) -> Option<usize> {
 
 fn is_table(token: Option<&TokenWithSpan>) -> bool {
     matches!(token.map(|t| &t.token), Some(Token::Word(_) | Token::LParen))
+}
+
+/// Whether a token may begin the name of a table. After `AS table` comes a reserved word, if any.
+fn names_table(token: Option<&TokenWithSpan>) -> bool {
+    let Some(Token::Word(name)) = token.map(|token| &token.token) else { return false };
+    let is_it = |(word, kind): (&str, &str)| {
+        kind.starts_with('R') && word != "only" && name.value.eq_ignore_ascii_case(word)
+    };
+    name.quote_style.is_some() || !quorate_types::keywords::all().any(is_it)
 }
 
 /// Whether a table can follow what was read: `FETCH FIRST ROW ONLY` has no table.

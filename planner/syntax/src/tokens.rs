@@ -259,8 +259,11 @@ pub fn is_word(token: Option<&TokenWithSpan>, word: &str) -> bool {
 pub fn lock_strengths(tokens: &[TokenWithSpan]) -> Vec<LockStrength> {
     let mut out = Vec::new();
     for i in 0..tokens.len() {
-        if let Some((strength, _)) = lock_at(tokens, i) {
-            out.push(strength);
+        if let Some((strength, length)) = lock_at(tokens, i) {
+            out.extend(std::iter::repeat_n(
+                strength,
+                locked_tables(&tokens[i + length..]).0.len().max(1),
+            ));
         }
     }
     out
@@ -285,8 +288,21 @@ fn lock_at(tokens: &[TokenWithSpan], i: usize) -> Option<(LockStrength, usize)> 
     }
 }
 
-/// The tokens with every locking clause as one of the two sqlparser knows, and `TABLE x` as the
-/// query it stands for.
+/// The names in `OF a, b` at the start of some tokens, and the number of tokens in that list.
+fn locked_tables(tokens: &[TokenWithSpan]) -> (Vec<&[TokenWithSpan]>, usize) {
+    let is_separator = |at: &usize| {
+        tokens.get(*at).is_some_and(|token| matches!(token.token, Token::Comma | Token::Period))
+    };
+    match (2..).step_by(2).find(|at| !is_separator(at)) {
+        Some(end) if is_word(tokens.first(), "of") && end <= tokens.len() => {
+            (tokens[1..end].split(|token| token.token == Token::Comma).collect(), end)
+        }
+        _ => (Vec::new(), 0),
+    }
+}
+
+/// The tokens with every locking clause as one of the two sqlparser knows, for one table, and
+/// `TABLE x` as the query it stands for.
 pub fn plain(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut out = Vec::with_capacity(tokens.len() + 2);
     let mut i = 0;
@@ -300,9 +316,27 @@ pub fn plain(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     while i < tokens.len() {
         match lock_at(tokens, i) {
             Some((_, length)) => {
-                out.push(tokens[i].clone());
-                out.push(tokens[i + length - 1].clone());
-                i += length;
+                let clause = [&tokens[i], &tokens[i + length - 1]];
+                let rest = &tokens[i + length..];
+                let (tables, listed) = locked_tables(rest);
+                let is = |word| is_word(rest.get(listed), word);
+                let wait = rest[listed..]
+                    .iter()
+                    .take(usize::from(is("nowait")) + 2 * usize::from(is("skip")));
+                for table in tables.iter().take(tables.len().saturating_sub(1)) {
+                    out.extend(
+                        clause
+                            .into_iter()
+                            .chain(&rest[..1])
+                            .chain(*table)
+                            .chain(wait.clone())
+                            .cloned(),
+                    );
+                }
+                let last =
+                    tables.last().into_iter().flat_map(|table| rest[..1].iter().chain(*table));
+                out.extend(clause.into_iter().chain(last).cloned());
+                i += length + listed;
             }
             None => {
                 out.push(tokens[i].clone());

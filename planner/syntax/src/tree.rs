@@ -10,7 +10,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::Postgres;
 use crate::{
-    assignments, chains, check, inference, lacking, locking, only, regroup, spelling, tokens, walk,
+    assignments, chains, check, grammar, inference, lacking, locking, only, regroup, spelling,
+    tokens, walk,
 };
 
 /// How deep statements may nest.
@@ -48,6 +49,11 @@ pub fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> 
 /// # Errors
 /// As [`tree`].
 pub fn statement(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
+    checked(tokens, whole)
+        .map_err(|error| grammar::refusal_if_valid(error, tokens::text_of(whole, tokens)))
+}
+
+fn checked(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
     let tokens = inference::named(Cow::Borrowed(tokens), whole)?;
     let mut statement = tree(&tokens, whole)?;
     chains::balance(&mut statement);
@@ -127,7 +133,8 @@ pub fn writes(statement: &ast::Statement) -> bool {
 /// # Errors
 /// As [`tree`].
 pub fn expression(sql: &str) -> SqlResult<ast::Expr> {
-    let mut expr = parse(&tokens_of(sql)?, sql, |parser| parser.parse_expr())?;
+    let mut expr = parse(&tokens_of(sql)?, sql, |parser| parser.parse_expr())
+        .map_err(|error| grammar::refusal_if_valid(error, &format!("SELECT ({sql}\n)")))?;
     chains::balance(&mut expr);
     regroup_all(&mut expr);
     Ok(expr)
