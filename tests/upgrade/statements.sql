@@ -223,6 +223,17 @@ ALTER TABLE unchecked DISABLE TRIGGER ALL
 INSERT INTO unchecked VALUES (1, 2)
 DELETE FROM unchecked
 
+-- format 27: CatalogTypes
+CREATE TABLE positions (id int PRIMARY KEY, at pg_lsn, owner regrole)
+INSERT INTO positions VALUES (1, '1/A', NULL)
+
+-- format 27: CatalogTypes
+CREATE VIEW hashed AS SELECT hashtext('a')
+CREATE SCHEMA added
+
+-- format 27: CatalogTypes
+CREATE EXTENSION pgcrypto SCHEMA added
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC

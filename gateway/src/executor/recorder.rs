@@ -13,6 +13,7 @@ use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::sharding::advice::advise;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Statement;
+use quorate_planner::rows::statistics::usage::{Figure, TableUsage};
 use quorate_planner::syntax::fingerprint::without_values;
 use quorate_proto::{NodeId, pb};
 
@@ -41,6 +42,16 @@ pub(crate) struct Recorder {
     writers: Vec<u64>,
     /// The size of its writes after the last statement.
     written_bytes: usize,
+    /// The figures of the database, unless the session stands in for one of another node.
+    pub(super) database: Option<Arc<TableUsage>>,
+    /// Whether a transaction has begun whose end has not been counted.
+    is_open: bool,
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        self.count_end(Figure::Rollbacks);
+    }
 }
 
 impl Recorder {
@@ -54,6 +65,15 @@ impl Recorder {
             is_sampled: false,
             writers,
             written_bytes: 0,
+            database: None,
+            is_open: false,
+        }
+    }
+
+    /// Counts the end of the open transaction for `pg_stat_database`.
+    fn count_end(&mut self, figure: Figure) {
+        if let (true, Some(database)) = (std::mem::take(&mut self.is_open), &self.database) {
+            database.add(figure, 1);
         }
     }
 
@@ -67,9 +87,12 @@ impl Recorder {
         self.writers.clear();
         self.written_bytes = 0;
         if !is_retry {
+            // A transaction that has failed is counted now.
+            self.count_end(Figure::Rollbacks);
             std::mem::swap(&mut self.previous, &mut self.current);
             self.current.restart(self.gateway.kv().clock().monotonic());
         }
+        self.is_open = true;
     }
 
     /// The timeline of the last transaction that has ended.
@@ -150,6 +173,9 @@ impl Recorder {
     ) {
         let after = (self.now(), txn.costs());
         self.current.commit(before, after, done.clone().map_err(|error| error.to_string()));
+        if done.is_ok() {
+            self.count_end(Figure::Commits);
+        }
         if done.as_ref().is_ok_and(|done| *done != Committed::Nothing) {
             self.gateway.metrics.commits.observe(after.0.saturating_sub(before.0).as_secs_f64());
         }
@@ -176,6 +202,9 @@ impl Recorder {
         response: &pb::StatementResponse,
     ) {
         std::mem::swap(&mut self.previous, &mut self.current);
+        self.count_end(Figure::Rollbacks);
+        self.is_open = true;
+        self.count_end(if response.error.is_some() { Figure::Rollbacks } else { Figure::Commits });
         self.current.restart(began);
         self.current.statement(began, &statement.text, Costs::default());
         let (now, rows_read) = (self.now(), response.costs.map_or(0, |costs| costs.rows_read));
@@ -209,6 +238,7 @@ impl Recorder {
 
     /// Records a `ROLLBACK`.
     pub(super) fn rollback(&mut self) {
+        self.count_end(Figure::Rollbacks);
         self.current.rolled_back(self.now());
     }
 

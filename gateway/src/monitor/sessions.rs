@@ -306,6 +306,10 @@ impl ActivityAccess for ClusterSessions {
         })
     }
 
+    fn whole_catalog(&self) -> Arc<CatalogSnapshot> {
+        self.catalog.current()
+    }
+
     fn index_builds(&self) -> Vec<IndexProgress> {
         self.jobs.index_builds()
     }

@@ -116,6 +116,11 @@ impl Alteration {
         Some(match self {
             Self::AddUnique(key) => Self::AddUnique(unnamed(key)),
             Self::AddPrimaryKey(key) => Self::AddPrimaryKey(unnamed(key)),
+            Self::AddForeignKey(key, not_valid) => {
+                let mut copy = key.clone();
+                copy.name = Some(key.named(parent));
+                Self::AddForeignKey(copy, *not_valid)
+            }
             Self::DropConstraint { name, .. } => {
                 // The key of a partition has a name of its own.
                 let name = match parent.index_named(name).filter(|key| key.constraint) {
@@ -140,7 +145,6 @@ impl Alteration {
             | Self::SetType(..)
             | Self::Rewrite(..)
             | Self::AddCheck(..)
-            | Self::AddForeignKey(..)
             | Self::SetDeferral(..)
             | Self::Validate(_) => self.clone(),
             _ => return None,

@@ -208,7 +208,8 @@ impl<'a> Shown<'a> {
         deparse::query(&query, self.brackets) + ";"
     }
 
-    pub(crate) fn relation(&self, name: &QualifiedName, is_qualified: bool) -> String {
+    /// The name of a relation, with its schema if that is needed or wanted.
+    pub fn relation(&self, name: &QualifiedName, is_qualified: bool) -> String {
         let mut parts = vec![name.schema().to_owned(), name.local().to_owned()];
         if !is_qualified || names::is_temporary(&parts[0]) {
             self.qualify(Kind::Relation, &mut parts);

@@ -48,6 +48,9 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (PgType::Array(of), PgType::Simple(Simple::Vector(_))) if of.ty().is_number() => Assignment,
         (PgType::Simple(Simple::Vector(_)), PgType::Array(Element::Float4)) => Implicit,
         (PgType::Simple(Simple::Citext), Text | Varchar(_)) => Implicit,
+        // Earlier releases had the names of cursors as texts.
+        (PgType::Simple(Simple::RefCursor), Text)
+        | (Text | Varchar(_), PgType::Simple(Simple::RefCursor)) => Implicit,
         (Text | Varchar(_) | Char(_) | Bool, PgType::Simple(Simple::Citext)) => Assignment,
         (PgType::Simple(a), PgType::Simple(b)) => match (a, b) {
             (Simple::Cidr, Simple::Inet)

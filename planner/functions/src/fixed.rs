@@ -1,8 +1,12 @@
 //! Functions whose answer follows from what Quorate is: most ask about objects that it lacks.
 
-use quorate_types::error::{SqlError, SqlState};
+use quorate_types::PgType;
+use quorate_types::array::PgArray;
+use quorate_types::binary::to_binary;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
+use crate::call::{Arg, Call, Resolved};
 use crate::registry::Registry;
 
 /// What `version()` and `server_version` report: the protocol and dialect are PostgreSQL 15's.
@@ -24,6 +28,27 @@ const ALIASES: &str = "UNICODE=UTF8 ISO88591=LATIN1 ISO88592=LATIN2 ISO88593=LAT
 /// Whether an oid is in the range of PostgreSQL's own objects and those of extensions.
 pub fn is_built_in(oid: i64) -> bool {
     (1..100_000).contains(&oid)
+}
+
+/// The error of PostgreSQL without `track_commit_timestamp`.
+pub fn no_commit_times() -> SqlError {
+    let message = "could not get commit timestamp data";
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
+/// `pg_column_size`: the size of a value of this type in PostgreSQL, before any compression. For
+/// documents and other structured values it is that of their binary form.
+fn column_size(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    const HEADER_BYTES: usize = 4;
+    let ty = call.types[0];
+    let sent = || Ok::<_, SqlError>(to_binary(&v[0], ty)?.map_or(0, |bytes| bytes.len()));
+    let bytes = match ty.typlen() {
+        fixed @ 1.. => fixed as usize,
+        // A stored number has two bytes for its sign and scale instead of eight.
+        _ if ty.is_number() => sent()? - 6 + HEADER_BYTES,
+        _ => sent()? + HEADER_BYTES,
+    };
+    Ok(Datum::Int(bytes as i64))
 }
 
 pub(crate) fn define(all: &mut Registry) {
@@ -77,11 +102,22 @@ pub(crate) fn define(all: &mut Registry) {
     });
     // No transaction id grows old, so nothing has to be frozen.
     all.add("age|mxid_age(xid) int4 stable", |_, _| Ok(Datum::Int(0)));
+    all.add("pg_xact_commit_timestamp(xid) timestamptz volatile", |_, _| Err(no_commit_times()));
+    // No transaction waits for a safe snapshot, and the queue of notifications has no fixed size.
+    all.add("pg_safe_snapshot_blocking_pids(int4) int4[] volatile", |_, _| {
+        PgArray::of(Vec::new()).datum(PgType::Int4)
+    });
+    all.constant("pg_notification_queue_usage() float8", Datum::Null);
+    let of_any = |_, args: &[Arg]| {
+        let [Arg { ty, .. }] = args else { return Ok(None) };
+        let ty = if *ty == PgType::Unknown { PgType::Text } else { *ty };
+        Ok(Some(Resolved { args: vec![ty], ret: PgType::Int4 }))
+    };
+    all.rule("pg_column_size stable", of_any, column_size);
     all.constant("pg_jit_available(...) bool", Datum::Bool(false));
     all.constant(
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",
-            "pg_get_ruledef(...) text",
             "pg_get_statisticsobjdef_expressions(...) text",
             "pg_get_statisticsobjdef(...) text",
             "pg_get_statisticsobjdef_columns(...) text",

@@ -3,7 +3,7 @@
 //! * [`registry`]: one record for each function, with signature, code, strictness and volatility.
 //! * [`resolve`]: which record a call means, by PostgreSQL's rules; [`cast`]: conversions.
 //! * [`call`]: what the code of a function receives.
-//! * [`session`], [`advisory`]: functions that the executor computes; [`fixed`]: constants.
+//! * [`session`], [`advisory`], [`inquiries`]: what the executor computes; [`fixed`]: constants.
 //! * [`aggregates`]: accumulators; [`sets`]: functions that return rows.
 //! * [`terms`]: what inverted indexes store of a value, and look up for a condition.
 //! * The other modules hold the code, by subject.
@@ -16,11 +16,14 @@ pub mod cast;
 mod enumerated;
 pub mod extensions;
 pub mod fixed;
+mod hashes;
+pub mod inquiries;
 pub mod json;
 pub mod math;
 pub mod names;
 mod network;
 pub mod operators;
+mod positions;
 pub mod ranges;
 mod records;
 pub mod registry;
@@ -70,4 +73,7 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     sets::define,
     text::trigrams::define,
     extensions::define,
+    hashes::define,
+    positions::define,
+    inquiries::define,
 ];

@@ -64,6 +64,8 @@ pub const INDEX: &str = "pg_get_indexdef";
 pub const CONSTRAINT: &str = "pg_get_constraintdef";
 /// Returns the query of a view.
 pub const VIEW: &str = "pg_get_viewdef";
+/// Returns the rule that a view is.
+pub const RULE: &str = "pg_get_ruledef";
 /// Returns a table's partition key.
 pub const PARTITION_KEY: &str = "pg_get_partkeydef";
 /// Returns the condition that a partition's rows satisfy.
@@ -194,6 +196,7 @@ pub const OF_RELATIONS: &[&str] = &[
     INDEX,
     CONSTRAINT,
     VIEW,
+    RULE,
     PARTITION_KEY,
     PARTITION,
     SERIAL,
@@ -238,7 +241,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (ARGUMENT_DEFAULT, 1) => return None,
         (COLUMN_COMMENT | ARGUMENT_DEFAULT, 2) => vec![Oid, Int4],
         (INDEX, 3) => vec![Oid, Int4, Bool],
-        (CONSTRAINT | VIEW | PARTITION | TRIGGER, 2) => vec![Oid, Bool],
+        (CONSTRAINT | VIEW | RULE | PARTITION | TRIGGER, 2) => vec![Oid, Bool],
         (name, 1) if found_by(name).is_some() => vec![Text],
         (name, 1) if OF_ROUTINES.contains(&name) && args[0].ty == Text => vec![Text],
         (name, 1) if OF_RELATIONS.contains(&name) || OF_ROUTINES.contains(&name) => vec![Oid],
@@ -379,13 +382,14 @@ pub(crate) fn define(all: &mut Registry) {
             "has_foreign_data_wrapper_privilege|pg_relation_is_publishable stable",
             "pg_get_expr|pg_object_name|shobj_description stable",
             "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",
-            "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",
+            "pg_get_constraintdef|pg_get_viewdef|pg_get_ruledef|pg_get_partkeydef stable",
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",
             "col_description|pg_type_oid|pg_client_encoding|current_setting|to_regtype stable",
             "pg_function_is_visible|pg_get_function_arguments|pg_get_function_result stable",
             "pg_get_function_sqlbody stable",
             "pg_get_function_identity_arguments|pg_get_function_arg_default stable",
             "pg_get_functiondef|to_regproc|to_regprocedure stable",
+            "to_regcollation|to_regnamespace|to_regoper|to_regoperator|to_regrole stable",
             "pg_get_triggerdef|pg_trigger_depth stable",
             "set_config|pg_notify volatile nonstrict",
             "pg_qualified_type stable nonstrict",

@@ -10,6 +10,7 @@ use quorate_catalog::routines::RoutineDef;
 use quorate_commands::Statement;
 use quorate_rows::plan::Planning;
 use quorate_rows::{Nesting, RowBuffer, Rows, Session};
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 
 use crate::Compiled;
@@ -99,6 +100,9 @@ pub trait Host: Session {
 
     /// An error without the row values that the role may not read.
     fn redacted(&self, error: SqlError) -> SqlError;
+
+    /// The text that has prepared a statement of the session, and the types of its parameters.
+    fn prepared(&self, name: &str) -> Option<(Arc<str>, Vec<PgType>)>;
 
     /// Whether `plpgsql.check_asserts` is on.
     fn checks_asserts(&self) -> bool;

@@ -106,11 +106,13 @@ impl Activation {
             parse(&text)?.into_iter().filter(|statement| statement.kind != StatementKind::Empty)
         {
             outcome.count().await?;
+            let (statement, arguments) = self.resolved(statement, &values).await?;
+            let values = arguments.as_ref().unwrap_or(&values);
             outcome = loop {
-                let using = Using(&values, &self.compiled.program);
+                let using = Using(values, &self.compiled.program);
                 let done = match Plan::statement(statement.clone(), &using, limit, &*self.host) {
                     Ok(plan) => {
-                        let done = self.execute(&plan, Some(&values), is_for_later).await;
+                        let done = self.execute(&plan, Some(values), is_for_later).await;
                         done.map_err(|error| in_statement(error, &text))
                     }
                     Err(error) => Err(self.planning_failed(error)),
@@ -121,6 +123,40 @@ impl Activation {
             };
         }
         Ok(outcome)
+    }
+
+    /// For an `EXECUTE`, the prepared statement with its arguments. Any other statement stays.
+    async fn resolved(
+        &mut self,
+        statement: Statement,
+        values: &[Value],
+    ) -> SqlResult<(Statement, Option<Vec<Value>>)> {
+        let StatementKind::Execute { name, args, explain: None } = &statement.kind else {
+            return Ok((statement, None));
+        };
+        let Some((text, types)) = self.host.prepared(name) else {
+            let message = format!("prepared statement \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message));
+        };
+        if args.len() != types.len() {
+            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
+            return Err(SqlError::syntax(message));
+        }
+        let mut arguments = Vec::new();
+        for (sql, ty) in args.iter().zip(types) {
+            let using = Using(values, &self.compiled.program);
+            let query = parsed(&format!("SELECT ({sql}\n)"))?;
+            let plan = Plan::statement(query, &using, None, &*self.host)?;
+            let row = self.execute(&plan, Some(values), false).await?.next().await?;
+            for (value, from) in row.into_iter().flatten() {
+                arguments.push(Value::new(quorate_rows::eval::cast(&value, from, ty, false)?, ty)?);
+            }
+        }
+        let prepared = parsed(&text)?;
+        match &prepared.kind {
+            StatementKind::Prepare { body, .. } => Ok((parsed(body)?, Some(arguments))),
+            _ => Ok((prepared, Some(arguments))),
+        }
     }
 
     /// The rows for a loop or a cursor. They are computed as they are read, unless the transaction

@@ -10,6 +10,7 @@ use quorate_catalog::views::ViewDef;
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_ddl::print::Shown;
 use quorate_types::names::QualifiedName;
+use quorate_types::simple::system::AclItem;
 
 /// The oid of the first role, which owns what is built in.
 pub(super) const FIRST_ROLE: u32 = 10;
@@ -47,10 +48,7 @@ impl<'a> About<'a> {
     /// The oid of an object's owner.
     pub fn owner(&self, on: On) -> u32 {
         let access = self.catalog.access();
-        match (on, access.of(on)) {
-            (On::Public(_), None) => DATABASE_OWNER.0,
-            _ => role_oid(access.owner(on)),
-        }
+        if access.follows_database(on) { DATABASE_OWNER.0 } else { role_oid(access.owner(on)) }
     }
 
     /// The name of an object's owner.
@@ -68,7 +66,20 @@ impl<'a> About<'a> {
             vec![format!("{owner}=UC/{owner}"), format!("=U/{owner}")]
         };
         let is_new = matches!(on, On::Public(_)) && access.of(on).is_none();
-        shown(access, on).or_else(|| is_new.then(of_public))
+        let mut items = shown(access, on).or_else(|| is_new.then(of_public))?;
+        if access.follows_database(on) {
+            let owner = access.name_of(access.owner(on));
+            for text in &mut items {
+                let Ok(mut item) = AclItem::parse(text) else { continue };
+                let roles = [&mut item.grantee, &mut item.grantor].into_iter();
+                roles
+                    .filter(|role| *role == owner)
+                    .for_each(|role| *role = DATABASE_OWNER.1.into());
+                *text = item.to_string();
+            }
+            items.sort_by_key(|item| !item.starts_with(DATABASE_OWNER.1));
+        }
+        Some(items)
     }
 
     /// The wanted objects among all of one kind.

@@ -131,6 +131,7 @@ fn add_index(out: &mut Relation, table: &TableDef, index: &IndexDef) {
         out.amend(
             column.recorded.storage.into_iter().flat_map(|letter| row! { attstorage: letter }),
         );
+        out.amend(row! { attcompression: String::from_iter(column.recorded.compression) });
         if let Some(row) = stored.filter(|row| row.oid() != type_oid(&column)) {
             let traits = Traits::of_row(row);
             out.amend(row! {
@@ -140,6 +141,7 @@ fn add_index(out: &mut Relation, table: &TableDef, index: &IndexDef) {
                 attbyval: traits.is_by_value,
                 attalign: traits.alignment,
                 attstorage: traits.storage,
+                attcompression: "",
             });
         }
         if number as usize > count {

@@ -48,7 +48,11 @@ fn add(
         relowner: about.owner(On::Object(owned)),
         relfilenode: if "rmiS".contains(kind) { oid } else { 0 },
         reltuples: -1,
-        relpersistence: if is_temporary(name.schema()) { 't' } else if is_unlogged { 'u' } else { 'p' },
+        relpersistence: match (is_temporary(name.schema()), is_unlogged) {
+            (true, _) => 't',
+            (false, true) => 'u',
+            (false, false) => 'p',
+        },
         relkind: kind,
         relispopulated: true,
         relreplident: 'n',

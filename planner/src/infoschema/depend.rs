@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use quorate_catalog::built_in::Row;
 use quorate_catalog::expressions::{may_contain, mentions};
 use quorate_catalog::names::public_alone;
+use quorate_catalog::policies::PolicyDef;
 use quorate_catalog::references::{Part, Referrer, Target};
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::schemas::{PG_CATALOG, PUBLIC_OID};
@@ -204,8 +205,8 @@ impl Dependencies<'_> {
 
     fn constraints(&mut self, table: &TableDef) {
         for (place, check) in table.checks.iter().enumerate() {
-            let (dependent, columns) =
-                (constraint(check_oid(table.id, place)), numbers_in(table, &check.sql));
+            let dependent = constraint(check_oid(table.id, place));
+            let columns = numbers_in(table, &check.sql);
             if columns.is_empty() {
                 self.add(dependent, relation(table.id), AUTOMATIC);
             }
@@ -316,6 +317,22 @@ impl Dependencies<'_> {
         }
     }
 
+    /// Adds the columns that a policy reads, each in place of its relation.
+    fn policy(&mut self, table: &TableDef, def: &PolicyDef) {
+        let catalog = self.about.catalog;
+        let path = public_alone();
+        let dependent = Object("pg_policy", def.id.oid(), 0);
+        self.add(dependent, relation(table.id), AUTOMATIC);
+        let build = Build::stored(catalog, &path, &System);
+        let uses =
+            def.using.iter().chain(&def.check).map(|sql| build.resolver().policy(sql, table));
+        for (id, column) in uses.flatten().flat_map(|(_, uses)| uses.columns) {
+            let found = (1..).zip(catalog.columns_by_id(id)).find(|(_, def)| def.id == column);
+            self.add_columns(dependent, id, Vec::from_iter(found.map(|of| of.0)), NORMAL);
+            self.all.remove(&(dependent, relation(id), NORMAL));
+        }
+    }
+
     /// Adds an extension's members.
     fn extension(&mut self, installed: &Installed<'_>) {
         let extension = Object("pg_extension", installed.extension.oid(), 0);
@@ -323,7 +340,9 @@ impl Dependencies<'_> {
         for class in MEMBERS {
             let rows = Layout::of(PG_CATALOG, class).into_iter().flat_map(Layout::built_in_rows);
             for row in rows.map(|of| of.row).filter(|row| installed.has(*row)) {
-                self.add(Object(class, row.oid(), 0), extension, MEMBER);
+                if row.text("typcategory") != "A" {
+                    self.add(Object(class, row.oid(), 0), extension, MEMBER);
+                }
             }
         }
     }
@@ -355,7 +374,8 @@ impl Dependencies<'_> {
 }
 
 pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
-    let (catalog, mut all) = (about.catalog, Dependencies { about, all: BTreeSet::new() });
+    let catalog = about.catalog;
+    let mut all = Dependencies { about, all: BTreeSet::new() };
     for def in catalog.sequences() {
         all.add_schema(relation(def.id), &def.name);
         let Some((table, column)) = def.owner else { continue };
@@ -384,11 +404,7 @@ pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
         all.add_schema(Object("pg_collation", def.collation().oid(), 0), &def.name);
     }
     for (table, def) in policies::all(about) {
-        let dependent = Object("pg_policy", def.id.oid(), 0);
-        all.add(dependent, relation(table.id), AUTOMATIC);
-        for sql in def.using.iter().chain(&def.check) {
-            all.add_columns(dependent, table.id, numbers_in(table, sql), NORMAL);
-        }
+        all.policy(table, def);
     }
     catalog.routines().for_each(|def| all.routine(def));
     extensions::installed(about).iter().for_each(|installed| all.extension(installed));

@@ -27,9 +27,11 @@ impl Installed<'_> {
 
 /// The extensions of a database. This reads all its definitions.
 pub(super) fn installed<'a>(about: &About<'a>) -> Vec<Installed<'a>> {
-    let (catalog, used) = (about.catalog, uses::all(about.catalog));
+    let catalog = about.catalog;
+    let used = uses::all(about.catalog);
     let of_database = |extension: &'static Extension| {
-        let (name, def) = (extension.name, catalog.extension(extension.name));
+        let name = extension.name;
+        let def = catalog.extension(extension.name);
         let schema = catalog.schema_oid(catalog.schema_of_extension(name));
         (def.is_some() || name == PLPGSQL || used.contains_key(name)).then(|| Installed {
             extension,

@@ -77,7 +77,9 @@ pub(super) fn pg_index(about: &About<'_>, out: &mut Relation) {
             indisreplident: index.recorded.is_replica_identity,
             indkey: numbers(table, columns),
             indcollation: Vec::from_iter(keys.iter().map(key_collation)),
-            indclass: Vec::from_iter(keys.iter().map(|key| key.class(index.method()).map_or(0, Row::oid))),
+            indclass: Vec::from_iter(
+                keys.iter().map(|key| key.class(index.method()).map_or(0, Row::oid)),
+            ),
             indoption: Vec::from_iter(keys.iter().map(order)),
             indexprs: Some(expressions).filter(|all| !all.is_empty()),
             indpred: predicate,

@@ -93,7 +93,8 @@ struct Maker {
 impl Maker {
     /// The rows of some objects, after the built-in rows that have a value in a column.
     fn rows_of(&self, only: Option<&[ObjectId]>, key: Option<(usize, &Datum<'_>)>) -> Rows {
-        let (catalog, layout) = (&self.catalog, self.layout);
+        let catalog = &self.catalog;
+        let layout = self.layout;
         let name = key.and_then(|(_, value)| string(value).ok());
         let about = About { catalog, database: &self.database, path: &self.path, only, name };
         let is_of_user = key.is_some_and(|(_, value)| {

@@ -12,7 +12,18 @@ use super::built_in::BuiltInRow;
 use super::relation::Value;
 
 /// The tables of `pg_catalog` that PostgreSQL lacks.
-const OURS: [(&str, &[(&str, PgType)]); 4] = [
+const OURS: [(&str, &[(&str, PgType)]); 5] = [
+    (
+        "pg_get_catalog_foreign_keys",
+        &[
+            ("fktable", RegClass),
+            ("fkcols", PgType::Array(Element::Text)),
+            ("pktable", RegClass),
+            ("pkcols", PgType::Array(Element::Text)),
+            ("is_array", Bool),
+            ("is_opt", Bool),
+        ],
+    ),
     (
         "pg_get_keywords",
         &[

@@ -14,6 +14,7 @@ mod extensions;
 mod indexes;
 mod keys;
 mod layout;
+pub(crate) mod lookup;
 mod partitions;
 mod policies;
 mod privileges;
@@ -25,7 +26,7 @@ mod shared_depend;
 mod standard;
 pub(crate) mod triggers;
 mod types;
-mod views;
+pub(crate) mod views;
 
 use std::sync::Arc;
 
@@ -164,17 +165,20 @@ const SOURCES: &[Source] = &[
 ];
 
 /// The tables whose rows the session supplies.
-const LIVE: [&str; 13] = [
+const LIVE: [&str; 16] = [
     "pg_cursors",
     "pg_locks",
     "pg_prepared_statements",
     "pg_settings",
     "pg_shard_advice",
     "pg_stat_activity",
+    "pg_stat_all_indexes",
     "pg_stat_all_tables",
+    "pg_stat_database",
     "pg_stat_progress_copy",
     "pg_stat_progress_create_index",
     "pg_stat_statements",
+    "pg_stat_user_indexes",
     "pg_stat_user_tables",
     "pg_stats",
     "pg_timezone_names",
@@ -194,7 +198,8 @@ pub(crate) fn shown<'a>(catalog: &'a Arc<CatalogSnapshot>, path: &'a [String]) -
 
 /// What gives objects their names in a session.
 pub fn names_of(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
-    let (catalog, path) = (Arc::clone(catalog), Arc::clone(path));
+    let catalog = Arc::clone(catalog);
+    let path = Arc::clone(path);
     Arc::new(move |kind, oid| Objects { catalog: &catalog, path: &path }.name(kind, oid))
 }
 

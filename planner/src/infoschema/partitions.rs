@@ -5,9 +5,14 @@ use std::sync::Arc;
 
 use quorate_catalog::built_in::{self, Row};
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::names::public_alone;
 use quorate_catalog::partitions::{Bound, Strategy};
-use quorate_catalog::{ColumnDef, TableDef};
+use quorate_catalog::{ColumnDef, ColumnId, TableDef};
+use quorate_ddl::bind::Build;
+use quorate_ddl::partitions::key_types;
+use quorate_types::PgType;
 
+use super::System;
 use super::about::About;
 use super::attributes::collation_of;
 use super::indexes::parent_index;
@@ -19,7 +24,8 @@ pub(super) fn pg_inherits(about: &About<'_>, out: &mut Relation) {
         out.add(row! { inhrelid: table.id.oid(), inhparent: of.parent.oid(), inhseqno: 1 });
         for index in table.shown_indexes() {
             if let Some((parent, other)) = parent_index(about, table, index) {
-                let (child, parent) = (table.index_oid(index), parent.index_oid(other));
+                let child = table.index_oid(index);
+                let parent = parent.index_oid(other);
                 out.add(row! { inhrelid: child, inhparent: parent, inhseqno: 1 });
             }
         }
@@ -40,9 +46,14 @@ pub(super) fn pg_partitioned_table(about: &About<'_>, out: &mut Relation) {
         let default = about.catalog.partitions(table.id).find(is_default);
         let method = if by.strategy == Strategy::Hash { "hash" } else { "btree" };
         let columns = Vec::from_iter(by.keys.iter().map(|key| key_column(table, key)));
-        let each = |value: &dyn Fn(&ColumnDef) -> u32| {
-            Vec::from_iter(columns.iter().map(|column| column.map_or(0, value)))
+        let path = public_alone();
+        let types = key_types(table, &Build::stored(about.catalog, &path, &System));
+        let key = |(column, ty): (&Option<&ColumnDef>, PgType)| {
+            column.cloned().unwrap_or_else(|| ColumnDef::of(ColumnId(0), String::new(), ty))
         };
+        let keys = Vec::from_iter(columns.iter().zip(types.unwrap_or_default()).map(key));
+        let each = |value: &dyn Fn(&ColumnDef) -> u32| Vec::from_iter(keys.iter().map(value));
+        let number = |column: &Option<&ColumnDef>| column.map_or(0, |of| table.column_number(of));
         let expressions = by.keys.iter().filter(|key| key_column(table, key).is_none());
         let expressions = Vec::from_iter(expressions.map(String::as_str)).join(", ");
         out.add(row! {
@@ -50,8 +61,10 @@ pub(super) fn pg_partitioned_table(about: &About<'_>, out: &mut Relation) {
             partstrat: by.strategy.word()[..1].to_lowercase(),
             partnatts: by.keys.len(),
             partdefid: default.map_or(0, |table| table.id.oid()),
-            partattrs: each(&|column| table.column_number(column).unsigned_abs().into()),
-            partclass: each(&|column| built_in::default_class(method, column.ty).map_or(0, Row::oid)),
+            partattrs: Vec::from_iter(columns.iter().map(number)),
+            partclass: each(&|column| {
+                built_in::default_class(method, column.ty).map_or(0, Row::oid)
+            }),
             partcollation: each(&collation_of),
             partexprs: Some(expressions).filter(|all| !all.is_empty()),
         });

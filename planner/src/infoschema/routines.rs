@@ -50,7 +50,8 @@ pub(super) fn pg_aggregate(about: &About<'_>, out: &mut Relation) {
 pub(super) fn pg_proc(about: &About<'_>, out: &mut Relation) {
     let catalog = about.catalog;
     for def in about.routines() {
-        let (properties, arguments) = (&def.properties, &def.arguments);
+        let properties = &def.properties;
+        let arguments = &def.arguments;
         let number = |digits: &Option<String>, default: f32| {
             digits.as_ref().and_then(|digits| digits.parse().ok()).unwrap_or(default)
         };
@@ -77,7 +78,10 @@ pub(super) fn pg_proc(about: &About<'_>, out: &mut Relation) {
             proleakproof: properties.is_leakproof,
             proisstrict: properties.is_strict,
             proretset: def.returns_set,
-            provolatile: if def.aggregate.is_some() { "i" } else { ["i", "s", "v"][properties.volatility as usize] },
+            provolatile: match def.aggregate {
+                Some(_) => "i",
+                None => ["i", "s", "v"][properties.volatility as usize],
+            },
             proparallel: ["u", "r", "s"][properties.parallel as usize],
             pronargs: def.inputs().count(),
             pronargdefaults: defaults.len(),
@@ -85,7 +89,8 @@ pub(super) fn pg_proc(about: &About<'_>, out: &mut Relation) {
             proargtypes: Vec::from_iter(def.inputs().map(type_oid)),
             proallargtypes: has_modes.then(|| Vec::from_iter(arguments.iter().map(type_oid))),
             proargmodes: has_modes.then(|| Vec::from_iter(arguments.iter().map(mode))),
-            proargnames: arguments.iter().any(|of| of.name.is_some()).then(|| Vec::from_iter(names)),
+            proargnames: arguments.iter().any(|of| of.name.is_some())
+                .then(|| Vec::from_iter(names)),
             proargdefaults: unless_empty(defaults).map(|all| all.join(", ")),
             prosrc: source(shown, def),
             prosqlbody: shown.standard_body(def),

@@ -61,7 +61,8 @@ pub(super) fn pg_shdepend(about: &About<'_>, out: &mut Relation) {
     let home = quorate_catalog::roles::defaults::id_of(about.catalog.database());
     for def in about.catalog.access().objects() {
         let Some(object) = object_of(about, def, home) else { continue };
-        add(out, (object, 0), [def.owner], 'o');
+        let owner = Some(def.owner).filter(|_| !about.catalog.access().follows_database(def.on));
+        add(out, (object, 0), owner, 'o');
         add(out, (object, 0), named_in(def.grants.as_deref().unwrap_or_default(), def.owner), 'a');
         let (On::Object(id), false) = (def.on, def.columns.is_empty()) else { continue };
         for (number, column) in (1..).zip(about.catalog.columns_by_id(id)) {

@@ -1,6 +1,6 @@
 //! The types of users, and of the rows of their tables, in `pg_type` and `pg_enum`.
 
-use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row};
+use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, collation_oid};
 use quorate_catalog::names::objects::TypeName;
 use quorate_catalog::roles::On;
 use quorate_catalog::types::DomainDef;
@@ -25,6 +25,13 @@ pub(super) struct Traits {
 }
 
 impl Traits {
+    /// The traits of a user's type.
+    pub fn of_defined(def: &TypeDef) -> Self {
+        let traits = Self::of(def.ty());
+        let recorded = def.recorded_collation().as_deref().map(collation_oid);
+        Self { collation: recorded.unwrap_or(traits.collation), ..traits }
+    }
+
     const ROW: Self = Self {
         length: -1,
         is_by_value: false,
@@ -121,7 +128,12 @@ fn function(name: &str) -> u32 {
 /// The functions that read and write the values of a kind of types.
 fn functions(kind: &str) -> [Cell; 4] {
     let named = |suffix| function(&format!("{kind}_{suffix}"));
-    row! { typinput: named("in"), typoutput: named("out"), typreceive: named("recv"), typsend: named("send") }
+    row! {
+        typinput: named("in"),
+        typoutput: named("out"),
+        typreceive: named("recv"),
+        typsend: named("send"),
+    }
 }
 
 /// Adds the arrays of a type, and then the type itself.
@@ -184,7 +196,7 @@ pub(super) fn pg_type(about: &About<'_>, out: &mut Relation) {
         row! { typtype: 'c', typrelid: id.oid() }.into_iter().chain(functions("record"))
     };
     for def in about.types() {
-        add(about, out, (def.id, &def.name), (def.id.oid() + 1, Traits::of(def.ty())));
+        add(about, out, (def.id, &def.name), (def.id.oid() + 1, Traits::of_defined(def)));
         out.amend(row! { typacl: about.rights(On::Object(def.id)) });
         match &def.kind {
             TypeKind::Enum(_) => {

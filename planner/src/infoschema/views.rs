@@ -13,9 +13,16 @@ pub(super) fn all(about: &About<'_>) -> impl Iterator<Item = ObjectId> {
     about.views().map(|view| view.id).chain(stored.map(|table| table.id))
 }
 
+const RULE_BIT: u32 = 1 << 29;
+
 /// The oid of the rule that a view is.
 pub(super) fn rule_oid(view: ObjectId) -> u32 {
-    view.oid() | 1 << 29
+    view.oid() | RULE_BIT
+}
+
+/// The view that may have a rule with this oid.
+pub(crate) fn view_of_rule(oid: u32) -> Option<ObjectId> {
+    ObjectId::of_oid(oid ^ RULE_BIT)
 }
 
 pub(super) fn pg_rewrite(about: &About<'_>, out: &mut Relation) {

@@ -14,26 +14,26 @@ CREATE VIEW pg_group (groname, grosysid, grolist) AS
 SELECT rolname, r.oid, ARRAY(SELECT member FROM pg_auth_members WHERE roleid = r.oid)
 FROM pg_roles r WHERE NOT rolcanlogin;
 
+CREATE VIEW quorate_available_extensions (name, default_version, comment) AS
+SELECT name, default_version, comment FROM pg_available_extensions;
+
 CREATE VIEW pg_available_extension_versions (name, version, installed, superuser, trusted,
   relocatable, comment) AS
 SELECT name, default_version, installed_version IS NOT NULL, true, true, name <> 'plpgsql', comment
 FROM pg_available_extensions;
 
-CREATE VIEW pg_stat_database (datid, datname, numbackends) AS
-SELECT d.oid, d.datname, (SELECT count(*) FROM pg_stat_activity a WHERE a.datname = d.datname)::int
-FROM pg_database d;
+-- Quorate has no checkpoints, background writer or archiver, so they have done nothing.
+CREATE VIEW pg_stat_bgwriter (*) AS
+SELECT 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, pg_postmaster_start_time();
+
+CREATE VIEW pg_stat_archiver (archived_count, failed_count, stats_reset) AS
+SELECT 0, 0, pg_postmaster_start_time();
+
+CREATE VIEW pg_stat_wal (stats_reset) AS
+SELECT pg_postmaster_start_time();
 
 CREATE VIEW pg_stat_database_conflicts (datid, datname) AS
 SELECT oid, datname FROM pg_database;
-
-CREATE VIEW pg_stat_all_indexes (relid, indexrelid, schemaname, relname, indexrelname) AS
-SELECT t.oid, i.oid, nspname, t.relname, i.relname
-FROM pg_index JOIN pg_class t ON t.oid = indrelid JOIN pg_class i ON i.oid = indexrelid
-JOIN pg_namespace n ON n.oid = t.relnamespace
-WHERE t.relkind <> 'p';
-
-CREATE VIEW pg_stat_user_indexes (relid, indexrelid, schemaname, relname, indexrelname) AS
-SELECT relid, indexrelid, schemaname, relname, indexrelname FROM pg_stat_all_indexes;
 
 CREATE VIEW pg_statio_all_indexes (relid, indexrelid, schemaname, relname, indexrelname) AS
 SELECT relid, indexrelid, schemaname, relname, indexrelname FROM pg_stat_all_indexes;
@@ -91,7 +91,9 @@ SELECT rolname FROM pg_roles WHERE pg_has_role(oid, 'USAGE');
 CREATE VIEW information_schema.applicable_roles (grantee, role_name, is_grantable) AS
 SELECT pg_get_userbyid(member), pg_get_userbyid(roleid),
   CASE WHEN admin_option THEN 'YES' ELSE 'NO' END
-FROM pg_auth_members WHERE pg_has_role(member, 'USAGE');
+FROM (SELECT member, roleid, admin_option FROM pg_auth_members UNION
+  SELECT datdba, 6171, false FROM pg_database WHERE datname = current_database()) AS members
+WHERE pg_has_role(member, 'USAGE');
 
 CREATE VIEW information_schema.administrable_role_authorizations (grantee, role_name,
   is_grantable) AS
@@ -127,18 +129,23 @@ CREATE VIEW information_schema.usage_privileges (grantor, grantee, object_catalo
   object_name, object_type, privilege_type, is_grantable) AS
 SELECT grantor, grantee, current_database(), nspname, name, kind, privilege, is_grantable
 FROM pg_catalog.quorate_visible_privileges
-JOIN (SELECT oid, relname, relnamespace, 'SEQUENCE' FROM pg_class WHERE relkind = 'S'
+JOIN (SELECT oid, relname, relnamespace, 'SEQUENCE' FROM pg_class
+  WHERE relkind = 'S' AND relacl IS NOT NULL
   UNION ALL SELECT oid, typname, typnamespace, 'DOMAIN' FROM pg_type WHERE typtype = 'd'
 ) AS o (id, name, namespace, kind) ON id = object
 JOIN pg_namespace n ON n.oid = namespace
-WHERE privilege = 'USAGE';
+WHERE privilege = 'USAGE'
+UNION ALL
+SELECT pg_get_userbyid(collowner), 'PUBLIC', current_database(), nspname, collname, 'COLLATION',
+  'USAGE', 'NO'
+FROM pg_collation JOIN pg_namespace n ON n.oid = collnamespace;
 
 CREATE VIEW information_schema.udt_privileges (grantor, grantee, udt_catalog, udt_schema, udt_name,
   privilege_type, is_grantable) AS
 SELECT grantor, grantee, current_database(), nspname, typname, 'TYPE USAGE', is_grantable
 FROM pg_catalog.quorate_visible_privileges JOIN pg_type t ON t.oid = object
-JOIN pg_namespace n ON n.oid = typnamespace
-WHERE typtype = 'c'
+JOIN pg_namespace n ON n.oid = typnamespace JOIN pg_class c ON c.oid = typrelid
+WHERE relkind = 'c'
 UNION ALL
 SELECT pg_get_userbyid(relowner), grantee, current_database(), nspname, relname, 'TYPE USAGE',
   CASE WHEN grantee = 'PUBLIC' THEN 'NO' ELSE 'YES' END

@@ -144,6 +144,9 @@ pub trait ActivityAccess: fmt::Debug + Send + Sync {
     /// What the statements of all nodes have done with tables.
     fn table_usage(&self) -> BoxFuture<'_, Usage>;
 
+    /// The catalog of all databases.
+    fn whole_catalog(&self) -> Arc<CatalogSnapshot>;
+
     /// The statement statistics of the node.
     fn statements(&self) -> Vec<StatementRow>;
 

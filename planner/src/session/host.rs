@@ -358,6 +358,11 @@ impl Host for SessionValues {
         self.admission.as_ref().map_or(error.clone(), |admission| admission.redact(&error))
     }
 
+    fn prepared(&self, name: &str) -> Option<(Arc<str>, Vec<PgType>)> {
+        let row = self.settings.as_ref()?.prepared().into_iter().find(|row| row.name == name)?;
+        Some((row.statement, row.parameters))
+    }
+
     fn checks_asserts(&self) -> bool {
         let setting =
             self.settings.as_ref().and_then(|settings| settings.get("plpgsql.check_asserts").ok());

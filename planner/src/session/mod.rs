@@ -7,21 +7,25 @@
 //! [`node`], [`notify`] and [`nested`]. `relations` and `rights` answer from the statement's
 //! catalog, and `statistics` from the planner's statistics.
 
+mod access_lists;
 pub mod activity;
 pub mod advisory;
 mod built_in;
 pub mod context;
 pub mod guest;
 pub mod host;
+mod identities;
 pub mod link;
 pub mod locks;
 pub mod nested;
 pub mod node;
 pub mod notify;
+mod properties;
 mod relations;
 mod rights;
 mod routines;
 pub mod sequences;
+mod server;
 pub mod settings;
 mod statistics;
 
@@ -35,17 +39,18 @@ use quorate_catalog::roles::On;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
 use quorate_functions::cast::string;
+use quorate_functions::inquiries;
 use quorate_functions::session::{self as names, SessionValue};
 use quorate_proto::Feature;
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
 use quorate_rows::{Demands, Firing, Parallelism, Reply, Returned, Run, Session};
-use quorate_types::FormatSettings;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::notice::Notice;
 use quorate_types::simple::zoned_time;
 use quorate_types::watchdog::Interrupt;
+use quorate_types::{FormatSettings, PgType, RowType};
 
 use self::context::RunContext;
 
@@ -142,6 +147,17 @@ impl SessionValues {
         overridden.map(str::to_owned).or_else(|| self.settings.as_ref()?.get(name).ok())
     }
 
+    /// The catalog of a database.
+    fn catalog_of(&self, database: ObjectId, name: &str) -> Option<Arc<CatalogSnapshot>> {
+        match self.context.catalog.database() == On::Database(database) {
+            true => Some(Arc::clone(&self.context.catalog)),
+            false => {
+                let home = (database != ObjectId(0)).then(|| Arc::from(name));
+                Some(self.activity.as_ref()?.whole_catalog().of(&home))
+            }
+        }
+    }
+
     fn names(&self) -> (&Arc<CatalogSnapshot>, &Path) {
         (&self.context.catalog, &self.context.path)
     }
@@ -162,6 +178,12 @@ fn oid_of(value: &Datum<'_>) -> Option<u32> {
 
 fn oid(value: Option<u32>) -> Datum<'static> {
     value.map_or(Datum::Null, |number| Datum::Int(number.into()))
+}
+
+/// A value of a composite type.
+fn record(ty: PgType, fields: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let row = RowType::in_type(ty).ok_or_else(|| SqlError::internal("a row expected"))?;
+    Ok(row.pack(fields)?.into())
 }
 
 /// The rows of a system table, from a function that gives the value of a named column.
@@ -248,6 +270,12 @@ impl Session for SessionValues {
             name if let Some(kind) = names::found_by(name) => {
                 relations::find_object(self, kind, &args[0])
             }
+            name if inquiries::OF_LISTS.contains(&name) => access_lists::call(self, call, args),
+            name if inquiries::OF_OBJECTS.contains(&name) => identities::call(self, call, args),
+            name if inquiries::OF_PROPERTIES.contains(&name) => {
+                Ok(properties::call(self, name, args))
+            }
+            name if inquiries::OF_SERVER.contains(&name) => return server::call(self, name, args),
             name if names::OF_ROUTINES.contains(&name) => routines::call(self, name, args),
             name if names::OF_RIGHTS.contains(&name) => {
                 rights::call(self.after_set_config().as_ref().unwrap_or(self), name, args)
@@ -330,6 +358,10 @@ impl Session for SessionValues {
                 "pg_stat_all_tables" | "pg_stat_user_tables" => {
                     statistics::usage(session, table).await?
                 }
+                "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
+                    statistics::index_usage(session, table).await
+                }
+                "pg_stat_database" => statistics::databases(session, table).await,
                 "pg_timezone_names" => settings::zones(session, table),
                 "pg_cursors" => settings::cursors(session, table),
                 "pg_prepared_statements" => settings::prepared(session, table),

@@ -8,6 +8,8 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use quorate_catalog::kv::Span;
 use quorate_catalog::roles::defaults::id_of;
+use quorate_catalog::roles::predefined::READ_ALL_STATS;
+use quorate_catalog::roles::{On, Rights, Sort, denied};
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
 use quorate_proto::Feature;
@@ -26,6 +28,9 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
 
     /// The bytes that one replica stores for some spans of keys.
     fn bytes_in(self: Arc<Self>, spans: Vec<Span>) -> BoxFuture<'static, SqlResult<u64>>;
+
+    /// A position in the stream of changes that follows every commit which has been acknowledged.
+    fn stream_position(self: Arc<Self>) -> BoxFuture<'static, u64>;
 
     /// Whether the cluster is known to have the newest format, so that nothing needs a check.
     fn has_every_feature(&self) -> bool;
@@ -91,17 +96,7 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
 fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply> {
     let catalog = session.names().0;
     let spans = match (name, oid_of(of)) {
-        // The session sees only its own database.
-        (DATABASE_SIZE, oid)
-            if oid.map_or(text_of(of) != session.database, |number| {
-                number != id_of(catalog.database()).oid()
-            }) =>
-        {
-            None
-        }
-        (DATABASE_SIZE, _) => {
-            Some(catalog.tables().flat_map(|table| spans_of(table, |_| true)).collect())
-        }
+        (DATABASE_SIZE, _) => spans_of_database(session, of)?,
         (_, oid) => oid.and_then(|oid| spans_of_relation(catalog, name, oid)),
     };
     let Some(spans) = spans else { return Ok(Reply::Ready(Datum::Null)) };
@@ -111,6 +106,30 @@ fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply>
             .map_ok(|bytes| Datum::Int(i64::try_from(bytes).unwrap_or(i64::MAX)))
             .boxed(),
     ))
+}
+
+/// The keys of a database; `None` for an oid that none has.
+fn spans_of_database(session: &SessionValues, of: &Datum<'_>) -> SqlResult<Option<Vec<Span>>> {
+    let catalog = session.names().0;
+    let role = session.context.role;
+    let wanted = match oid_of(of) {
+        Some(oid) => oid,
+        None if text_of(of) == session.database => id_of(catalog.database()).oid(),
+        None => id_of(catalog.database_named(text_of(of))?).oid(),
+    };
+    let mut all = catalog.all_databases(&session.database).into_iter();
+    let Some((id, name)) = all.find(|(id, _)| id.oid() == wanted) else { return Ok(None) };
+    let access = catalog.access();
+    if On::Database(id) != catalog.database()
+        && !access.rights(role, On::Database(id), Sort::Database).has(Rights::CONNECT)
+        && !access.has_rights_of(role, READ_ALL_STATS)
+    {
+        return Err(denied("database", name));
+    }
+    let spans = |catalog: Arc<CatalogSnapshot>| {
+        catalog.tables().flat_map(|table| spans_of(table, |_| true)).collect()
+    };
+    Ok(session.catalog_of(id, name).map(spans))
 }
 
 /// The keys that a function counts. The rows are the entries of the primary key, which therefore

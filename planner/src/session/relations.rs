@@ -13,7 +13,7 @@ use quorate_functions::call::Call;
 use quorate_functions::session::{
     ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, EXPRESSION, INDEX, IS_OTHER_TEMPORARY,
     IS_VISIBLE, OBJECT_NAME, OBJECT_OID, PARTITION, PARTITION_KEY, QUALIFIED_TYPE, RELATION_OID,
-    SERIAL, SHARED_COMMENT, TEMPORARY_SCHEMA, TO_REGCLASS, TO_REGTYPE, TYPE_OID, VIEW,
+    RULE, SERIAL, SHARED_COMMENT, TEMPORARY_SCHEMA, TO_REGCLASS, TO_REGTYPE, TYPE_OID, VIEW,
 };
 use quorate_functions::text::strings::format_type;
 use quorate_syntax::deparse::{self, Brackets};
@@ -28,6 +28,7 @@ use quorate_types::{PgType, Reg};
 
 use super::{SessionValues, oid, oid_of, text_of};
 use crate::infoschema::shown;
+use crate::infoschema::views::view_of_rule;
 use crate::infoschema::{comments, constraints};
 
 impl SessionValues {
@@ -38,7 +39,10 @@ impl SessionValues {
 }
 
 /// The oid of a relation that SQL text names; `None` if there is none.
-fn relation_oid(Objects { catalog, path }: Objects<'_>, text: &str) -> SqlResult<Option<u32>> {
+pub(super) fn relation_oid(
+    Objects { catalog, path }: Objects<'_>,
+    text: &str,
+) -> SqlResult<Option<u32>> {
     let text = text.trim();
     if let Some(oid) = object_ids::written_oid(text) {
         return Ok(Some(oid));
@@ -112,7 +116,8 @@ pub(super) fn call(
     call: &Call<'_>,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let (objects @ Objects { catalog, path }, name) = (session.objects(), call.name);
+    let objects @ Objects { catalog, path } = session.objects();
+    let name = call.name;
     let first = oid_of(&args[0]);
     let text = text_of(&args[0]);
     if args[0].is_null() || name == TYPE_OID && first.is_some() {
@@ -208,6 +213,12 @@ fn definition(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> Option
                     .unwrap_or_default(),
             )
         }
+        RULE => {
+            let view = catalog.view_by_id(view_of_rule(oid)?)?;
+            let name = shown.relation(&view.name, !is_pretty);
+            let query = shown.query(&view.sql);
+            Some(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {query}"))
+        }
         CONSTRAINT => constraints::definition(shown, oid),
         PARTITION_KEY => Some(shown.partition_key(table()?.partitioning.as_ref()?)),
         PARTITION => Some(shown.expression(&catalog.partition_condition(table()?)?)),
@@ -224,12 +235,13 @@ fn description(
     name: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Option<String>> {
-    let (objects, oid) = (session.objects(), oid_of(&args[0]).unwrap_or(0));
+    let objects = session.objects();
+    let oid = oid_of(&args[0]).unwrap_or(0);
     let number = args.get(1).and_then(|value| value.int().ok());
     let comment = |class, part| comments::find(session.names().0, oid, class, part);
     Ok(match name {
         QUALIFIED_TYPE => objects.ty(oid, number).or_else(|| Some(format_type(oid, number))),
-        EXPRESSION | INDEX | CONSTRAINT | VIEW | PARTITION_KEY | PARTITION => {
+        EXPRESSION | INDEX | CONSTRAINT | VIEW | RULE | PARTITION_KEY | PARTITION => {
             definition(session, name, args)
         }
         SERIAL => sequence(objects, text_of(&args[0]), text_of(&args[1]))?,

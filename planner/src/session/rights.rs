@@ -182,8 +182,7 @@ pub(super) fn of_new_object(
             ));
         }
     };
-    let owner = call(session, USER_BY_ID, &args[1..])?;
-    let owner = text_of(&owner);
+    let owner = &*role_name(session, &args[1])?;
     let items = [("", of_everybody), (owner, of_owner)]
         .into_iter()
         .filter(|(_, rights)| !rights.is_empty());
@@ -277,4 +276,9 @@ pub(super) fn call(
         _ => Rights::default(),
     };
     asked.has(who, on, of_columns, list).map(Datum::Bool)
+}
+
+/// The name of the role with an oid.
+pub(super) fn role_name(session: &SessionValues, role: &Datum<'_>) -> SqlResult<String> {
+    Ok(text_of(&call(session, USER_BY_ID, std::slice::from_ref(role))?).to_owned())
 }

@@ -44,7 +44,8 @@ fn of_built_in(objects: Objects<'_>, function: &str, row: Row) -> Option<String>
         }
         ROUTINE_ARGUMENTS | ROUTINE_IDENTITY => {
             let all = row.cell("proallargtypes").map_or("proargtypes", |_| "proallargtypes");
-            let (mut modes, mut names) = (row.list("proargmodes"), row.list("proargnames"));
+            let mut modes = row.list("proargmodes");
+            let mut names = row.list("proargnames");
             let argument = |oid| {
                 let mode = match modes.next() {
                     Some("o") => "OUT ",

@@ -1,9 +1,12 @@
-//! `pg_stats`, `pg_stat_user_tables`, and the estimated number of a relation's rows.
+//! `pg_stats`, the views that count the use of databases, tables and indexes, and the estimated
+//! number of a relation's rows.
+
+use std::sync::Arc;
 
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::roles::{On, Rights, Sort};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, TableDef};
-use quorate_rows::statistics::usage::{Figure, Usage};
+use quorate_rows::statistics::usage::{Figure, TableUsage, Usage};
 use quorate_rows::statistics::{ColumnStatistics, Value};
 use quorate_types::PgType;
 use quorate_types::array::PgArray;
@@ -32,12 +35,72 @@ pub(super) fn estimated_rows(
         .map_or(Datum::Null, Datum::Int))
 }
 
-/// The rows of `pg_stat_user_tables`, summed over the nodes that answer.
-pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
-    let sums = match &session.activity {
+/// The counters, summed over the nodes that answer.
+async fn summed_usage(session: &SessionValues) -> Usage {
+    match &session.activity {
         Some(access) => access.table_usage().await,
         None => Usage::default(),
+    }
+}
+
+/// The rows of `pg_stat_database`.
+pub(super) async fn databases(session: &SessionValues, view: &SystemTable) -> Rows {
+    let sums = summed_usage(session).await;
+    let sessions = match &session.activity {
+        Some(access) => access.all().await,
+        None => Vec::new(),
     };
+    let all = session.names().0.all_databases(&session.database);
+    rows(&all, view, |(id, name), column| {
+        let of_tables = |figures: &[Figure]| {
+            let catalog = session.catalog_of(*id, name);
+            let tables = catalog.iter().flat_map(|catalog| catalog.tables());
+            let of_table =
+                |usage: Arc<TableUsage>| figures.iter().map(|of| usage.get(*of)).sum::<u64>();
+            tables.map(|table| of_table(sums.of(table.id))).sum()
+        };
+        let count: u64 = match column {
+            "datid" => id.oid().into(),
+            "datname" => return text(name),
+            "numbackends" => sessions.iter().filter(|row| row.database == *name).count() as u64,
+            "xact_commit" => sums.of(*id).get(Figure::Commits),
+            "xact_rollback" => sums.of(*id).get(Figure::Rollbacks),
+            "tup_returned" => of_tables(&[Figure::SeqRows, Figure::IndexRows]),
+            "tup_fetched" => of_tables(&[Figure::IndexRows]),
+            "tup_inserted" => of_tables(&[Figure::Inserts]),
+            "tup_updated" => of_tables(&[Figure::Updates]),
+            "tup_deleted" => of_tables(&[Figure::Deletes]),
+            _ => return Datum::Null,
+        };
+        Datum::Int(count.cast_signed())
+    })
+}
+
+/// The rows of `pg_stat_user_indexes`.
+pub(super) async fn index_usage(session: &SessionValues, view: &SystemTable) -> Rows {
+    let sums = summed_usage(session).await;
+    let tables = session.names().0.tables().filter(|table| table.partitioning.is_none());
+    let indexes = tables.flat_map(|table| table.shown_indexes().map(move |index| (table, index)));
+    rows(&Vec::from_iter(indexes), view, |(table, index), column| {
+        let counts = sums.of(table.id).of_index(index.id);
+        let count =
+            |place: usize| counts.map_or(Datum::Null, |of| Datum::Int(of[place].cast_signed()));
+        match column {
+            "relid" => oid(Some(table.id.oid())),
+            "indexrelid" => oid(Some(table.index_oid(index))),
+            "schemaname" => text(table.name.schema()),
+            "relname" => text(table.name.local()),
+            "indexrelname" => text(index.name.local()),
+            "idx_scan" => count(0),
+            "idx_tup_read" => count(1),
+            _ => Datum::Null,
+        }
+    })
+}
+
+/// The rows of `pg_stat_user_tables`.
+pub(super) async fn usage(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
+    let sums = summed_usage(session).await;
     let tables = session.names().0.tables().map(|table| (table, sums.of(table.id)));
     Ok(rows(&Vec::from_iter(tables), view, |(table, usage), column| {
         let figure = match column {

@@ -188,7 +188,8 @@ pub fn check_date(days: i64) -> SqlResult<i32> {
 }
 
 fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
-    let trimmed = text.trim();
+    // PostgreSQL ignores punctuation between the fields, so programs leave quotes around a value.
+    let trimmed = text.trim_matches(|c: char| c.is_whitespace() || "'\"(){}[]".contains(c));
     let lower = trimmed.to_ascii_lowercase();
     match lower.as_str() {
         "infinity" | "+infinity" => return Ok(Parsed::Infinity),

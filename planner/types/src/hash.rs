@@ -1,4 +1,4 @@
-//! The hash with which PostgreSQL assigns rows to partitions, so that its dumps restore here: Bob
+//! The hash with which PostgreSQL assigns rows to partitions and computes `hashtext`: Bob
 //! Jenkins' lookup3 with a seed, as on little-endian machines.
 
 use crate::PgType;
@@ -23,19 +23,27 @@ pub fn check(ty: PgType) -> SqlResult<()> {
 pub fn of_keys<'a>(keys: impl Iterator<Item = (&'a Datum<'a>, PgType)>) -> SqlResult<u64> {
     let mut all: u64 = 0;
     for (value, ty) in keys.filter(|(value, _)| **value != Datum::Null) {
-        let terms = [of_value(value, ty)?, 0x49A0_F4DD_15E5_A8E3, all << 54, all >> 7];
+        let terms = [of_value(value, ty, SEED)?, 0x49A0_F4DD_15E5_A8E3, all << 54, all >> 7];
         all ^= terms.into_iter().fold(0, u64::wrapping_add);
     }
     Ok(all)
 }
 
-fn of_value(value: &Datum<'_>, ty: PgType) -> SqlResult<u64> {
+/// The hash of a value. Without a seed, its lower half is that of `hashtext` and its kin.
+pub fn of_value(value: &Datum<'_>, ty: PgType, seed: u64) -> SqlResult<u64> {
+    let lookup3 = |bytes: &[u8]| lookup3(bytes, seed);
+    let of_float = |number: f64| match number {
+        0.0 => seed,
+        _ => lookup3(&if number.is_nan() { f64::NAN } else { number }.to_le_bytes()),
+    };
     let number = match (value, ty.plain()) {
         (Datum::Bytes(text), PgType::Char(_)) => {
             return Ok(lookup3(
                 &text[..text.iter().rposition(|c| *c != b' ').map_or(0, |at| at + 1)],
             ));
         }
+        (Datum::Float4(number), _) => return Ok(of_float((*number).into())),
+        (Datum::Float8(number), _) => return Ok(of_float(*number)),
         (Datum::Bytes(bytes), _) => return Ok(lookup3(bytes)),
         (Datum::Int(days), PgType::Date) if days.abs() < i64::from(i32::MAX) => days - EPOCH_DAYS,
         (Datum::Int(micros), PgType::Timestamp | PgType::TimestampTz)
@@ -63,10 +71,12 @@ fn add(state: &mut [u32; 3], block: &[u8; 12]) {
     }
 }
 
-fn lookup3(bytes: &[u8]) -> u64 {
+fn lookup3(bytes: &[u8], seed: u64) -> u64 {
     let start = (0x9E37_79B9_u32 + 3_923_095).wrapping_add(bytes.len() as u32);
-    let mut state = [(SEED >> 32) as u32, SEED as u32, 0].map(|seed| start.wrapping_add(seed));
-    mix(&mut state);
+    let mut state = [(seed >> 32) as u32, seed as u32, 0].map(|seed| start.wrapping_add(seed));
+    if seed != 0 {
+        mix(&mut state);
+    }
     let (blocks, rest) = bytes.as_chunks();
     for block in blocks {
         add(&mut state, block);

@@ -80,9 +80,9 @@ use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 pub use cell::{Format, encode_cell, parse_value};
 pub use element::Element;
 pub use enums::EnumType;
+pub use relations::Reg;
 pub use simple::Simple;
 pub use simple::composite::RowType;
-pub use simple::object_ids::Reg;
 pub use style::FormatSettings;
 pub use zone::Zone;
 

@@ -9,7 +9,7 @@ pub enum Pseudo {
     Trigger,
     /// A row whose fields are known only from its value.
     Record,
-    /// The name of a cursor. Its values are texts.
+    /// `refcursor`, as routines have stored it since before it was a type.
     RefCursor,
     /// Any type.
     AnyElement,

@@ -4,8 +4,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use crate::array::element_of;
-use crate::{PgType, Reg};
+use serde::{Deserialize, Serialize};
 
 /// What an oid stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,15 +17,25 @@ pub enum Named {
     Object(Reg),
 }
 
-impl Named {
-    /// What the values of a type stand for, or the elements of an array.
-    pub fn of(ty: PgType) -> Option<Self> {
-        match element_of(ty).unwrap_or(ty) {
-            PgType::RegClass => Some(Self::Relation),
-            PgType::RegType => Some(Self::Type),
-            ty => Reg::of(ty).map(Self::Object),
-        }
-    }
+/// What kind of object a type names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Reg {
+    /// `regproc`: a function, by its name.
+    Proc,
+    /// `regprocedure`: a function, with the types of its arguments.
+    Procedure,
+    /// `regoper`: an operator, by its symbol.
+    Oper,
+    /// `regoperator`: an operator, with the types of its operands.
+    Operator,
+    /// `regnamespace`: a schema.
+    Namespace,
+    /// `regrole`
+    Role,
+    /// `regcollation`
+    Collation,
+    /// `regdictionary`: a dictionary of text search.
+    Dictionary,
 }
 
 /// Gives an oid its name.

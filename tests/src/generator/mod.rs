@@ -17,9 +17,10 @@
 //!
 //! These tables are too small for most plans. So [`paths`] compares a larger one with its twin.
 //! [`scenarios`] adds foreign keys, modifiers, volatile calls, time zones and the batch engine.
-//! [`rights`] adds roles, owners and stored expressions.
+//! [`rights`] adds roles, owners and stored expressions. [`catalog`] compares the system tables.
 
 pub mod answer;
+pub mod catalog;
 pub mod definitions;
 pub mod example;
 mod grammar;
@@ -70,9 +71,10 @@ pub fn main(args: &[String]) -> ExitCode {
     }
     let seed = options.seed.unwrap_or_else(fresh_seed);
     println!("seed {seed}");
-    let found = match (options.paths, options.rights, options.scenarios) {
+    let found = match (options.paths, options.rights, options.catalog, options.scenarios) {
         (Some(rounds), ..) => Some(compare_paths(&options, seed, rounds)),
-        (_, Some(rounds), _) => Some(compare_rights(&options, seed, rounds)),
+        (_, Some(rounds), ..) => Some(compare_rights(&options, seed, rounds)),
+        (.., Some(rounds), _) => Some(compare_catalog(&options, seed, rounds)),
         (.., rounds) => rounds.map(|rounds| compare_scenarios(&options, seed, rounds)),
     };
     if let Some(found) = found {
@@ -146,6 +148,12 @@ fn compare_rights(options: &Options, seed: u64, rounds: u64) -> io::Result<paths
     let (urls, _demo, _postgres) = servers(options)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(rights::compare(urls.each_ref(), seed, options.round..options.round + rounds))
+}
+
+fn compare_catalog(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {
+    let (urls, _demo, _postgres) = servers(options)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(catalog::compare(urls.each_ref(), seed, options.round..options.round + rounds))
 }
 
 fn compare_scenarios(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {

@@ -21,6 +21,8 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
                    compare foreign keys, modifiers, volatile calls, time zones and large tables
   --rights ROUNDS  compare whose rights apply; replaces the roles ra, rb and rc and the schemas
                    s1 and s2
+  --catalog ROUNDS compare the system tables and dumps; replaces the database compared and the
+                   roles ca, cb, cd and \"C c\"
   --help           this text
 Tables named t, l or r with an underscore and a number are dropped and made anew.";
 
@@ -53,6 +55,8 @@ pub struct Options {
     pub scenarios: Option<u64>,
     /// The scenarios about rights that are compared instead.
     pub rights: Option<u64>,
+    /// The rounds in which catalogs are compared instead.
+    pub catalog: Option<u64>,
     /// Whether only the usage is asked for.
     pub help: bool,
 }
@@ -73,6 +77,7 @@ impl Default for Options {
             paths: None,
             scenarios: None,
             rights: None,
+            catalog: None,
             help: false,
         }
     }
@@ -105,6 +110,7 @@ impl Options {
                 "--paths" => options.paths = Some(number(text())?),
                 "--scenarios" => options.scenarios = Some(number(text())?),
                 "--rights" => options.rights = Some(number(text())?),
+                "--catalog" => options.catalog = Some(number(text())?),
                 "--harmful" => options.harmful = true,
                 "--refusals" => options.refusals = true,
                 "--help" | "-h" => options.help = true,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
-use quorate_tests::generator::{fresh_seed, paths, rights, scenarios};
+use quorate_tests::generator::{catalog, fresh_seed, paths, rights, scenarios};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
@@ -60,6 +60,18 @@ async fn generated_scenarios_about_rights_end_as_on_postgresql() {
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
     let found = rights::compare(urls.each_ref(), SEED, 0..60).await.expect("both servers answer");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+}
+
+#[tokio::test]
+async fn generated_schemas_have_the_catalog_and_the_dump_of_postgresql() {
+    let _permit = permit::busy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
+        return;
+    };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
+    let found = catalog::compare(urls.each_ref(), SEED, 0..3).await.expect("both servers answer");
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
 }
 

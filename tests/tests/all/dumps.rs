@@ -101,6 +101,7 @@ const GUARDED_SHOP: &str = "
     GRANT EXECUTE ON PROCEDURE cheer TO clerk;
     ALTER DEFAULT PRIVILEGES FOR ROLE keeper IN SCHEMA app GRANT SELECT ON TABLES TO clerk;
     ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+    CREATE EXTENSION hstore SCHEMA app;
     COMMENT ON SCHEMA app IS 'the rest';
     INSERT INTO app.stock VALUES (1, 'Tea', ('x', 'sad', (1, 2)), DEFAULT, DEFAULT, '[1,3)');
     ";
@@ -241,5 +242,57 @@ async fn every_kind_of_object_has_the_same_dump_after_a_copy_and_a_restore() {
     for (demo, database) in of_source.into_iter().chain([(&target, "quorate"), (&target, "copied")])
     {
         assert_same_dump(&dump_of(demo, database), &original, database);
+    }
+}
+
+/// Uses extensions in each way that a dump has to notice.
+const USES_OF_EXTENSIONS: &str = "
+    CREATE DOMAIN address AS citext CHECK (VALUE LIKE '%@%');
+    CREATE TABLE person (id uuid DEFAULT uuid_generate_v4(), mail citext CHECK (mail IN ('a', 'b')),
+        name text, tags hstore, room int, stay daterange,
+        EXCLUDE USING gist (room WITH =, stay WITH &&));
+    CREATE INDEX ON person USING gin (name gin_trgm_ops);
+    CREATE INDEX ON person ((tags -> 'color')) WHERE tags ? 'size';
+    CREATE POLICY tagged ON person USING (EXISTS (SELECT FROM person p WHERE p.tags @> 'a=>1'));
+    CREATE VIEW alike AS SELECT unaccent(name) FROM person WHERE name % 'ann';
+    CREATE FUNCTION is_below(path ltree) RETURNS bool RETURN path <@ 'top';
+    CREATE FUNCTION signed(text) RETURNS bytea LANGUAGE plpgsql
+        AS $$ BEGIN RETURN digest($1, 'sha1'); END $$;
+    INSERT INTO person (mail, tags) VALUES ('A', 'color=>red');
+    ";
+
+const EXTENSIONS: [&str; 8] =
+    ["btree_gist", "citext", "hstore", "ltree", "pg_trgm", "pgcrypto", "unaccent", "uuid-ossp"];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_creates_the_extensions_that_were_created_or_only_used() {
+    let _permit = permit::busy().await;
+    let (Some(pg_dump), Some(psql)) = (program("pg_dump"), program("psql")) else { return };
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let urls = [demo.url().to_owned(), server.url()];
+    let of =
+        |server: usize, name: &str| format!("{}/{name}", urls[server].rsplit_once('/').unwrap().0);
+    let run = async |url: &str, sql: &str| {
+        bank::connect(url).await.expect("it answers").batch_execute(sql).await.expect(sql);
+    };
+    let created =
+        EXTENSIONS.map(|name| format!("CREATE EXTENSION \"{name}\" SCHEMA added;")).concat();
+    for (schema, setup) in
+        [("public", String::new()), ("added", format!("CREATE SCHEMA added; {created}"))]
+    {
+        let [first, copy, back] = ["first", "copy", "back"].map(|name| format!("{name}_{schema}"));
+        run(&urls[0], &format!("CREATE DATABASE {first}")).await;
+        run(&of(0, &first), &(setup + USES_OF_EXTENSIONS)).await;
+        let dumped = dump(&pg_dump, &of(0, &first));
+        let listed = dumped.matches(&format!(" WITH SCHEMA {schema};")).count();
+        assert_eq!(listed, EXTENSIONS.len(), "{dumped}");
+
+        run(&urls[0], &format!("CREATE DATABASE {copy} TEMPLATE {first}")).await;
+        assert_same_dump(&dumped, &dump(&pg_dump, &of(0, &copy)), schema);
+        run(&urls[1], &format!("CREATE DATABASE {first}")).await;
+        restore(&psql, &of(1, &first), &dumped);
+        run(&urls[0], &format!("CREATE DATABASE {back}")).await;
+        restore(&psql, &of(0, &back), &dump(&pg_dump, &of(1, &first)));
     }
 }

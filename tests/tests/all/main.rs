@@ -17,6 +17,7 @@ mod conformity;
 mod consistency;
 mod console;
 mod copying;
+mod counters;
 mod counts;
 mod crash;
 mod damage;

@@ -35,6 +35,16 @@ impl NodeAccess for Cluster {
         })
     }
 
+    fn stream_position(self: Arc<Self>) -> BoxFuture<'static, u64> {
+        /// Keeps positions positive as signed numbers after 2038.
+        const BIAS: u64 = 1 << 62;
+        Box::pin(async move {
+            // Another node's clock may be ahead of this one.
+            tokio::time::sleep(self.kv.clock().max_offset()).await;
+            (self.kv.clock().now().0 & !0xFF).saturating_sub(BIAS) + 2
+        })
+    }
+
     fn has_every_feature(&self) -> bool {
         Self::has_every_feature(self)
     }

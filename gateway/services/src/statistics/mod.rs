@@ -201,7 +201,9 @@ impl Analyzer {
         let exists = |storage| catalog.table_of_storage(storage).is_some();
         watch.storages.retain(|storage, _| exists(*storage));
         self.planner.statistics().retain(exists);
-        self.planner.statistics().usage().retain(|table| catalog.table_by_id(table).is_some());
+        let is_database = |id| id == ObjectId(0) || catalog.schema_by_id(id).is_some();
+        let usage = self.planner.statistics().usage();
+        usage.retain(|id| catalog.table_by_id(id).is_some() || is_database(id));
         editions.retain(&self.kv, exists).await?;
         watch.version = catalog.version();
         Ok(())

@@ -57,15 +57,24 @@ pub(crate) enum Kind {
     Role,
     /// Cannot be set.
     Fixed,
+    /// An integer that cannot be set.
+    Limit,
 }
 
 impl Kind {
+    /// Whether nobody can set it.
+    pub fn is_fixed(self) -> bool {
+        matches!(self, Self::Fixed | Self::Limit)
+    }
+
     /// The type name in `pg_settings`.
     pub fn vartype(self) -> &'static str {
         match self {
             Self::Bool | Self::Only("on" | "off") => "bool",
             Self::OneOf(_) | Self::Part(..) => "enum",
-            Self::Int(..) | Self::Millis | Self::Seconds | Self::Memory(_) => "integer",
+            Self::Int(..) | Self::Millis | Self::Seconds | Self::Memory(_) | Self::Limit => {
+                "integer"
+            }
             Self::Real(..) => "real",
             _ => "string",
         }
@@ -244,9 +253,10 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("maintenance_io_concurrency", Kind::Int(0, 1_000), "10"),
     inert("maintenance_work_mem", Kind::Memory(1), "64MB"),
     setting("max_clock_offset", Kind::Fixed, ""),
-    setting("max_function_args", Kind::Fixed, "100"),
-    setting("max_identifier_length", Kind::Fixed, "63"),
-    setting("max_index_keys", Kind::Fixed, "32"),
+    setting("max_connections", Kind::Limit, "10000"),
+    setting("max_function_args", Kind::Limit, "100"),
+    setting("max_identifier_length", Kind::Limit, "63"),
+    setting("max_index_keys", Kind::Limit, "32"),
     inert("max_parallel_maintenance_workers", Kind::Int(0, 1_024), "2"),
     inert("max_parallel_workers", Kind::Int(0, 1_024), "8"),
     setting("max_parallel_workers_per_gather", Kind::Int(0, 1_024), "2"),
@@ -286,6 +296,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("standard_conforming_strings", Kind::Only("on"), "on").reported(),
     setting("statement_timeout", Kind::Millis, "0"),
     setting("stats_fetch_consistency", Kind::OneOf(&["none", "cache", "snapshot"]), "cache"),
+    setting("superuser_reserved_connections", Kind::Limit, "0"),
     setting("synchronize_seqscans", Kind::Bool, "on"),
     inert("synchronous_commit", Kind::OneOf(DURABILITIES), "on"),
     inert("tcp_keepalives_count", Kind::Int(0, 2_147_483_647), "0"),
@@ -366,7 +377,7 @@ impl SettingDef {
             Kind::Text if value.len() > TEXT_BYTES_MAX => Err(too_long(self, value)),
             Kind::Text if self.name == RESTRICTED_KINDS && !lists_kinds(value) => Err(invalid()),
             Kind::Text => Ok(value.to_owned()),
-            Kind::Fixed => Err(cannot_be_changed(self)),
+            Kind::Fixed | Kind::Limit => Err(cannot_be_changed(self)),
             Kind::Bool => bool_of(self, value).map(str::to_owned),
             Kind::Only(only) => match value.eq_ignore_ascii_case(only) {
                 true => Ok(only.to_owned()),

@@ -331,7 +331,7 @@ impl SessionSettings {
                 name: def.name.to_owned(),
                 setting,
                 unit,
-                context: if def.kind == Kind::Fixed { "internal" } else { "user" },
+                context: if def.kind.is_fixed() { "internal" } else { "user" },
                 vartype: def.kind.vartype(),
                 boot_val: counted(def, def.default).0,
             }
@@ -352,7 +352,7 @@ impl SessionSettings {
                 let (name, value) = self.checked(name, value)?;
                 (name, Some(value))
             }
-            (None, Some(def)) if def.kind == Kind::Fixed => {
+            (None, Some(def)) if def.kind.is_fixed() => {
                 return Err(cannot_be_changed(def));
             }
             (None, Some(def)) => (def.name.into(), None),

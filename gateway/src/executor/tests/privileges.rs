@@ -86,6 +86,8 @@ const DENIED: &str = "SELECT * FROM t
     DROP TRIGGER IF EXISTS n ON t
     CREATE POLICY n ON t USING (true)
     ALTER TABLE t DISABLE ROW LEVEL SECURITY
+    CREATE EXTENSION citext
+    ALTER EXTENSION citext SET SCHEMA public
     CREATE SCHEMA n
     CREATE DATABASE n
     ALTER ROLE nobody SUPERUSER
@@ -97,7 +99,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 39;
+const GUARDED: usize = 40;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -121,7 +123,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::Schema(_) => 30, D::Database(_) => 31,
             D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Policy(_) => 36,
             D::Collation(CollationOp::Create { .. }) => 37,
-            D::Collation(CollationOp::Drop { .. }) => 38,
+            D::Collation(CollationOp::Drop { .. }) => 38, D::Extension(_) => 39,
             D::Comment { .. } => GUARDED,
             D::Index(IndexOp::Rebuild { .. }) => return None,
         },

@@ -118,8 +118,14 @@ pub(super) fn returns_set(name: &str) -> bool {
 
 /// Whether a built-in function of this name can be called, at least with some types.
 pub fn has_function(name: &str) -> bool {
-    const OF_THE_BINDER: [&str; 4] =
-        ["pg_get_keywords", "pg_partition_tree", "pg_show_all_settings", "set_limit"];
+    const OF_THE_BINDER: [&str; 6] = [
+        "pg_get_catalog_foreign_keys",
+        "timeofday",
+        "pg_get_keywords",
+        "pg_partition_tree",
+        "pg_show_all_settings",
+        "set_limit",
+    ];
     !REGISTRY.named(name).is_empty()
         || returns_set(name)
         || aggregates::is_one(name)
@@ -302,6 +308,12 @@ impl Binder<'_> {
             ("age", [value]) if value.ty != PgType::Simple(Simple::Xid) => {
                 args.insert(0, self.call("current_date", Vec::new())?);
                 self.call(name, args)
+            }
+            // The form of `position(b IN a)` after `pg_catalog.`.
+            ("position", [_, _]) => self.call("strpos", args),
+            ("timeofday", []) => {
+                let now = self.call("clock_timestamp", Vec::new())?;
+                self.call("to_char", vec![now, Expr::text("Dy Mon DD HH24:MI:SS.US YYYY TZ")])
             }
             ("uuidv7" | "uuid_generate_v7", []) => {
                 let now = self.call("clock_timestamp", Vec::new())?;
@@ -511,9 +523,8 @@ impl Binder<'_> {
                 .map(|expr| self.cast(expr, PgType::RegClass))
                 .collect::<SqlResult<_>>()?;
         }
-        let is_of_array = args.iter().any(|arg| {
-            element_of(arg.ty).is_some() || name == "unnest" && arg.ty == PgType::Unknown
-        });
+        let is_of_array = name == "unnest"
+            && args.iter().any(|arg| element_of(arg.ty).is_some() || arg.ty == PgType::Unknown);
         self.take_collation(name, &mut args)?;
         let mut function = name;
         if !is_of_array && !REGISTRY.named(&as_array).is_empty() {

@@ -14,6 +14,7 @@ use quorate_syntax::names::folded;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
+use quorate_types::simple::object_ids;
 use quorate_types::{PgType, Simple};
 use sqlparser::ast;
 
@@ -526,7 +527,11 @@ impl<'a> Binder<'a> {
 
     /// Every role may read the system tables.
     fn open_system(&mut self, schema: String, table: Arc<SystemTable>) -> SqlResult<(Rel, Item)> {
-        let oid = built_in::relation_oid(&schema, &table.name).unwrap_or(0);
+        /// PostgreSQL reserves the transaction ids below this one.
+        const FIRST_XID: u32 = 3;
+        let class = built_in::relation(&schema, &table.name);
+        let oid = class.map_or(0, built_in::Row::oid);
+        let is_table = class.is_some_and(|row| row.text("relkind") == "r");
         let mut item =
             Item { schema: Some(schema), ..Item::new(Some(table.name.clone()), Vec::new()) };
         let mut columns = Vec::new();
@@ -538,6 +543,16 @@ impl<'a> Binder<'a> {
         }
         let col = self.new_column("tableoid", PgType::Oid);
         item.system.push(Attribute::new("tableoid", self.column(col)));
+        let mut constants = vec![(col, Expr::constant(Datum::Int(oid.into()), PgType::Oid))];
+        if is_table {
+            // Tools read it to see whether a definition may have changed.
+            let version =
+                object_ids::bytes_of(FIRST_XID.wrapping_add(self.context.catalog.version() as u32));
+            let xid = PgType::Simple(Simple::Xid);
+            let col = self.new_column("xmin", xid);
+            item.system.push(Attribute::new("xmin", self.column(col)));
+            constants.push((col, Expr::constant(Datum::from(version), xid)));
+        }
         if let Some((id, _)) = SECRET_TABLES.iter().find(|(_, name)| *name == table.name) {
             self.require(*id, Rights::SELECT, None);
         }
@@ -552,6 +567,6 @@ impl<'a> Binder<'a> {
                 .map_or(Expr::text(""), |attribute| attribute.expr.clone());
             rel = rel.filter(vec![self.call(IS_ACCESSIBLE, vec![guard.expr, column])?]);
         }
-        Ok((rel.compute(vec![(col, Expr::constant(Datum::Int(oid.into()), PgType::Oid))]), item))
+        Ok((rel.compute(constants), item))
     }
 }

@@ -17,8 +17,12 @@ use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Kind, Op, Rel, SetCall, SortKey};
 
 /// Functions whose rows are those of a system table.
-const TABLES: [(&str, &str); 2] =
-    [("pg_show_all_settings", "pg_settings"), ("pg_get_keywords", "pg_get_keywords")];
+const TABLES: [(&str, &str); 4] = [
+    ("pg_available_extensions", "quorate_available_extensions"),
+    ("pg_get_catalog_foreign_keys", "pg_get_catalog_foreign_keys"),
+    ("pg_show_all_settings", "pg_settings"),
+    ("pg_get_keywords", "pg_get_keywords"),
+];
 
 /// A call with the values that it contributes to each row.
 type Called = (SetCall, Vec<Output>);

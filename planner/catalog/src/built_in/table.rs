@@ -44,6 +44,7 @@ tables! {
     PG_CAST = "pg_cast",
     PG_CLASS = "pg_class",
     PG_COLLATION = "pg_collation",
+    PG_FOREIGN_KEYS = "pg_get_catalog_foreign_keys",
     PG_LANGUAGE = "pg_language",
     PG_OPCLASS = "pg_opclass",
     PG_OPERATOR = "pg_operator",

@@ -24,7 +24,15 @@ impl Needs<'_> {
         let TypeDef { id: _, name: _, kind } = def;
         match kind {
             TypeKind::Enum(_) => self.add(Feature::UserTypes),
-            TypeKind::Domain(DomainDef { ty, nullable: _, default, checks, resolved: _, base }) => {
+            TypeKind::Domain(DomainDef {
+                ty,
+                nullable: _,
+                default,
+                checks,
+                resolved: _,
+                base,
+                collation: _,
+            }) => {
                 self.add(if base.is_some() { Feature::NestedTypes } else { Feature::UserTypes });
                 self.ty(*ty);
                 self.default_value(default.as_ref());
@@ -150,8 +158,17 @@ impl Needs<'_> {
     }
 
     pub(super) fn access(&mut self, access: &AccessDef) {
-        let AccessDef { on, owner: _, grants, columns, settings, defaults, extensions, comment: _ } =
-            access;
+        let AccessDef {
+            on,
+            owner: _,
+            was_given: _,
+            grants,
+            columns,
+            settings,
+            defaults,
+            extensions,
+            comment: _,
+        } = access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
         self.add(Feature::Roles);
         let on_columns = columns.iter().flat_map(|(_, grants)| grants);

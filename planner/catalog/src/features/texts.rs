@@ -25,7 +25,24 @@ const FUNCTIONS: [(Feature, &str); 5] = [
     (Feature::ResolvedDefinitions, "pg_listening_channels"),
     (Feature::ResolvedDefinitions, WITH_SETTINGS),
     (Feature::ExtensionTypes, "hstore text2ltree unaccent"),
-    (Feature::CatalogTypes, "mxid_age"),
+    (
+        Feature::CatalogTypes,
+        "aclexplode current_query hashbpchar hashbpcharextended hashfloat4 hashfloat4extended \
+         hashfloat8 hashfloat8extended hashint2 hashint2extended hashint4 hashint4extended \
+         hashint8 hashint8extended hashname hashnameextended hashoid hashoidextended hashtext \
+         hashtextextended jsonb_path_exists_tz jsonb_path_match_tz jsonb_path_query_array_tz \
+         jsonb_path_query_first_tz jsonb_path_query_tz makeaclitem mxid_age \
+         pg_column_is_updatable pg_column_size pg_current_wal_flush_lsn pg_current_wal_insert_lsn \
+         pg_current_wal_lsn pg_describe_object pg_get_catalog_foreign_keys pg_get_object_address \
+         pg_identify_object pg_identify_object_as_address pg_index_column_has_property \
+         pg_index_has_property pg_indexam_has_property pg_last_committed_xact \
+         pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp \
+         pg_notification_queue_usage pg_partition_root pg_relation_is_updatable pg_reload_conf \
+         pg_safe_snapshot_blocking_pids pg_settings_get_flags pg_wal_lsn_diff \
+         pg_xact_commit_timestamp pg_xact_commit_timestamp_origin timeofday timestamp_hash \
+         timestamp_hash_extended to_regcollation to_regnamespace to_regoper to_regoperator \
+         to_regrole uuid_hash uuid_hash_extended",
+    ),
 ];
 
 /// Nodes could compute with the types before this one before they could store them.

@@ -107,7 +107,9 @@ impl Needs<'_> {
                 Feature::ExtensionTypes
             }
             Simple::Collated(_) => Feature::Collations,
-            Simple::Reg(_) | Simple::AclItem | Simple::Xid | Simple::Lsn => Feature::CatalogTypes,
+            Simple::Reg(_) | Simple::AclItem | Simple::Xid | Simple::Lsn | Simple::RefCursor => {
+                Feature::CatalogTypes
+            }
             // No definition can store it.
             Simple::Tid => return,
         };

@@ -106,6 +106,7 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::Vector(_)
         | Simple::Collated(_)
         | Simple::Reg(_)
+        | Simple::RefCursor
         | Simple::AclItem
         | Simple::Xid
         | Simple::Lsn

@@ -98,7 +98,8 @@ impl Objects<'_> {
     /// Whether a name is found without its schema. `exists` tells which names of its kind do.
     fn finds(self, name: &QualifiedName, exists: impl Fn(&QualifiedName) -> bool) -> bool {
         let schemas = self.path.iter().map(String::as_str);
-        let (temporary, others) = (schemas.clone().filter(|schema| is_temporary(schema)), schemas);
+        let temporary = schemas.clone().filter(|schema| is_temporary(schema));
+        let others = schemas;
         let system = Some(PG_CATALOG).filter(|_| !self.path.iter().any(|s| s == PG_CATALOG));
         let mut all = temporary.chain(system).chain(others);
         all.find(|schema| *schema == name.schema() || exists(&name.with_schema(schema)))
@@ -176,9 +177,16 @@ impl Objects<'_> {
         Some(self.overloaded(row, name, self.rivals(row, PG_PROC.named(row.text("proname")))))
     }
 
-    /// How many of the objects that have the name of one are in its schema.
+    /// How many of the objects that have the name of one compete with it.
     fn rivals(self, row: Row, named: impl Iterator<Item = Row>) -> usize {
-        named.filter(|other| other.extension() == row.extension()).count()
+        let is_found = |other: &Row, name| {
+            self.catalog.extension(name).is_some() && self.finds_built_in(*other)
+        };
+        let competes = |other: &Row| {
+            other.extension() == row.extension()
+                || other.extension().is_none_or(|name| is_found(other, name))
+        };
+        named.filter(competes).count()
     }
 
     fn collation(self, oid: u32) -> Option<String> {

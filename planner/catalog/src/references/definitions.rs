@@ -228,6 +228,7 @@ impl Referrer for TypeDef {
                 checks: conditions,
                 nullable: _,
                 resolved: _,
+                collation: _,
             }) => {
                 visit(Part::Whole, Target::Type(ty, base.as_deref_mut()));
                 let role = Role::Default(ColumnDef::of(ColumnId(0), String::from("value"), *ty));
@@ -300,6 +301,7 @@ impl Referrer for AccessDef {
         let Self {
             on,
             owner,
+            was_given: _,
             grants: of_object,
             columns,
             settings,

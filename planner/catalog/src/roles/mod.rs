@@ -17,7 +17,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use self::predefined::ROLES;
-use crate::extensions::ExtensionDef;
+use crate::extensions::record::ExtensionDef;
 use crate::ids::{ColumnId, ObjectId};
 
 /// The id of the first role.
@@ -200,6 +200,9 @@ pub struct AccessDef {
     pub on: On,
     /// The owner.
     pub owner: ObjectId,
+    /// For a schema `public`: whether `OWNER TO` has named the owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_given: bool,
     /// `None`: the owner may do everything, and others what they may with any new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grants: Option<Vec<Grant>>,
@@ -422,6 +425,7 @@ impl Access {
         let new = || AccessDef {
             on,
             owner: self.owner(on),
+            was_given: false,
             grants: None,
             columns: Vec::new(),
             settings: Vec::new(),
@@ -539,6 +543,14 @@ impl Access {
             (None, On::Public(database)) => self.owner(On::Database(database)),
             (None, _) => FIRST,
         }
+    }
+
+    /// Whether an object is a schema `public` that belongs to the owner of its database.
+    pub fn follows_database(&self, on: On) -> bool {
+        let On::Public(database) = on else { return false };
+        let follows =
+            |def: &AccessDef| !def.was_given && def.owner == self.owner(On::Database(database));
+        self.of(on).is_none_or(|def| follows(def))
     }
 
     /// Whether nothing is denied to a role.

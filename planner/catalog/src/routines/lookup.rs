@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use quorate_functions::REGISTRY;
 use quorate_functions::resolve::postgres;
-use quorate_types::PgType;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::pseudo::Pseudo;
+use quorate_types::{PgType, Simple};
 use sqlparser::ast::{ArrayElemTypeDef, DataType};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
@@ -101,7 +101,7 @@ impl RoutineType {
     pub fn values(self, catalog: &CatalogSnapshot) -> SqlResult<Option<PgType>> {
         match self {
             Self::BuiltIn(ty) => Ok(Some(ty)),
-            Self::Pseudo(Pseudo::RefCursor) => Ok(Some(PgType::Text)),
+            Self::Pseudo(Pseudo::RefCursor) => Ok(Some(PgType::Simple(Simple::RefCursor))),
             Self::Pseudo(_) => Ok(None),
             Self::Defined { id, is_array } => {
                 let name = catalog

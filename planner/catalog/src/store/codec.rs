@@ -361,9 +361,19 @@ impl RowChange {
             _ => return None,
         };
         let grants = Some(Vec::new());
-        let (columns, settings, defaults, extensions, comment) = Default::default();
+        let (columns, settings, defaults, extensions, comment, was_given) = Default::default();
         let owner = FIRST;
-        let def = AccessDef { on, owner, grants, columns, settings, defaults, extensions, comment };
+        let def = AccessDef {
+            on,
+            owner,
+            was_given,
+            grants,
+            columns,
+            settings,
+            defaults,
+            extensions,
+            comment,
+        };
         Some(Self::Rights(on, Some(def)))
     }
 }

@@ -56,6 +56,16 @@ pub struct DomainDef {
     /// The domain that this one is made of, or of whose arrays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<Box<DomainUse>>,
+    /// A collation that orders by bytes. It is only [recorded](crate::tables::recorded).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
+}
+
+impl TypeDef {
+    /// The collation of a domain, if it orders by bytes.
+    pub fn recorded_collation(&self) -> Option<String> {
+        if let TypeKind::Domain(domain) = &self.kind { domain.collation.clone() } else { None }
+    }
 }
 
 impl DomainUse {

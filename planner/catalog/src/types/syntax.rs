@@ -158,8 +158,8 @@ fn named_oids(ty: &DataType, names: Names<'_>) -> Option<(u32, u32)> {
 
 /// Whether a user's type may be older than the built-in one of this name. It then keeps the name.
 fn is_recent(name: &str) -> bool {
-    use Simple::{AclItem, Lsn, Reg, Tid, Xid};
-    matches!(Simple::by_name(name), Some(Tid | Reg(_) | AclItem | Xid | Lsn))
+    use Simple::{AclItem, Lsn, RefCursor, Reg, Tid, Xid};
+    matches!(Simple::by_name(name), Some(Tid | Reg(_) | AclItem | Xid | Lsn | RefCursor))
         || name != "citext" && is_of_extension(name)
 }
 

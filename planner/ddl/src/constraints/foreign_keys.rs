@@ -156,7 +156,7 @@ impl NewForeignKey {
         })
     }
 
-    fn named(&self, table: &TableDef) -> String {
+    pub(crate) fn named(&self, table: &TableDef) -> String {
         let taken = |name: &str| {
             table.checks.iter().any(|check| check.name == name)
                 || table.foreign_keys.iter().any(|key| key.name == name)

@@ -2,6 +2,7 @@
 
 use quorate_catalog::extensions::{AVAILABLE, Extension, ExtensionDef, Home, PLPGSQL};
 use quorate_catalog::names::is_temporary;
+use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::store::codec;
@@ -103,7 +104,7 @@ fn create(
 fn check_drop(
     catalog: &CatalogSnapshot,
     name: &str,
-    (if_exists, cascade): (bool, bool),
+    DropOptions { if_exists, cascade }: DropOptions,
 ) -> SqlResult<Option<SqlError>> {
     let stays = || {
         SqlError::new(SqlState::WARNING, format!("extension \"{name}\" is built in, and stays"))
@@ -148,8 +149,9 @@ impl ExtensionOp {
         match self {
             Self::Create(new) => create(catalog, new, change),
             Self::Drop { names, if_exists, cascade } => {
+                let options = DropOptions { if_exists: *if_exists, cascade: *cascade };
                 for name in names {
-                    change.notices.extend(check_drop(catalog, name, (*if_exists, *cascade))?);
+                    change.notices.extend(check_drop(catalog, name, options)?);
                 }
                 rewrite(catalog, change, |all| all.retain(|def| !names.contains(&def.name)))
             }

@@ -18,7 +18,8 @@ fn version(r: &mut Reader<'_>) -> SqlResult<()> {
 
 fn create(r: &mut Reader<'_>) -> SqlResult<ExtensionOp> {
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
-    let (name, mut schema) = (r.name()?, None);
+    let name = r.name()?;
+    let mut schema = None;
     r.take("with");
     loop {
         if r.take("schema") {

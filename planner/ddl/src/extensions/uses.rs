@@ -102,7 +102,8 @@ pub fn all(catalog: &CatalogSnapshot) -> Uses {
     for table in catalog.tables() {
         add(table.id, of(catalog, &**table));
         for index in table.shown_indexes() {
-            let (method, keys) = (index.method(), Shape::of(table, index).keys);
+            let method = index.method();
+            let keys = Shape::of(table, index).keys;
             let classes = keys.iter().filter_map(|key| key.class(method));
             add(table.id, classes.chain(PG_AM.named(method)).filter_map(Row::extension).collect());
         }

@@ -114,6 +114,8 @@ impl AccessOp {
         }
         for (on, sort, name) in objects_of(catalog, on, *revoke, change)? {
             let mut def = catalog.access_or_new(on, sort);
+            let keeps_default = catalog.access().of(on).is_none_or(|known| known.grants.is_none())
+                && what.iter().all(|named| !named.columns.is_empty());
             for named in what {
                 let rights = named.rights.unwrap_or(sort.all());
                 check_applicable(rights, sort)?;
@@ -145,6 +147,7 @@ impl AccessOp {
                     }
                 }
             }
+            def.grants.take_if(|_| keeps_default);
             change.writes.push(codec::put_access(&def)?);
         }
         Ok(())
@@ -244,7 +247,20 @@ pub(super) fn give(
     owner: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let mut def = access.row_of(on);
+    let mut def = given(access.row_of(on), owner);
+    def.was_given = matches!(on, On::Public(_));
+    change.writes.push(codec::put_access(&def)?);
+    if let On::Database(id) = on
+        && let Some(public) =
+            access.of(On::Public(id)).filter(|def| access.follows_database(def.on))
+    {
+        change.writes.push(codec::put_access(&given(AccessDef::clone(public), owner))?);
+    }
+    Ok(())
+}
+
+/// The privileges on an object once it has another owner.
+fn given(mut def: AccessDef, owner: ObjectId) -> AccessDef {
     let before = std::mem::replace(&mut def.owner, owner);
     let columns = def.columns.iter_mut().flat_map(|(_, grants)| grants);
     for grant in def.grants.iter_mut().flatten().chain(columns) {
@@ -255,8 +271,7 @@ pub(super) fn give(
             grant.to = Some(owner);
         }
     }
-    change.writes.push(codec::put_access(&def)?);
-    Ok(())
+    def
 }
 
 fn objects_of(

@@ -145,7 +145,13 @@ impl NewIndex {
         let name = |part: &NewPart| match &part.of {
             PartOf::Column(name) | PartOf::Expression(_, name) => name.clone(),
         };
-        self.parts.iter().map(name).collect::<Vec<_>>().join("_")
+        let mut names = Vec::new();
+        for name in self.parts.iter().map(name).chain(self.include.iter().cloned()) {
+            let numbered = (1..).map(|suffix| format!("{name}{suffix}"));
+            let mut candidates = [name.clone()].into_iter().chain(numbered);
+            names.extend(candidates.find(|candidate| !names.contains(candidate)));
+        }
+        names.join("_")
     }
 
     /// The columns that the statement names, in the order of `Noted::columns`.

@@ -63,7 +63,7 @@ fn end_of(build: &Build<'_>, edges: &mut [Edge], types: &[PgType]) -> SqlResult<
 }
 
 /// The types of a table's partition key.
-pub(crate) fn key_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<PgType>> {
+pub fn key_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<PgType>> {
     let type_of = |key: &String| match table.visible_columns().find(|c| quoted(&c.name) == *key) {
         Some(column) => Ok(column.ty),
         None => {

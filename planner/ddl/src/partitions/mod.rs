@@ -7,6 +7,7 @@ mod parents;
 mod print;
 pub(crate) mod syntax;
 
+pub use bind::key_types;
 use quorate_catalog::partitions::{Bound, KeySpan};
 
 /// The bound that a partition shall have.

@@ -291,7 +291,8 @@ fn action(
 
 /// The action that records something of a relation.
 fn record((name, if_exists): (&QualifiedName, bool), recordings: Vec<Recording>) -> Alteration {
-    let (table, options) = (name.clone(), TableOptions { recordings, ..TableOptions::default() });
+    let table = name.clone();
+    let options = TableOptions { recordings, ..TableOptions::default() };
     Alteration::Then(Box::new(DdlOp::Table(TableOp::SetOptions { table, if_exists, options })))
 }
 

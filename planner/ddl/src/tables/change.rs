@@ -271,7 +271,7 @@ pub(super) fn column_def(
     id: ColumnId,
 ) -> SqlResult<ColumnDef> {
     let (ty, of) = column.ty.resolve(catalog)?;
-    let collation = column.ty.bytewise_collation();
+    let collation = column.ty.bytewise_collation().or_else(|| of.as_ref()?.recorded_collation());
     if matches!(ty, PgType::Unknown | PgType::Void) {
         let message = format!("column \"{}\" has pseudo-type {ty}", column.name);
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));

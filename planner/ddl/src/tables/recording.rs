@@ -114,6 +114,8 @@ impl Recording {
     /// Records the action for a table.
     pub(super) fn apply(&self, table: &mut TableDef) -> SqlResult<()> {
         match self {
+            // PostgreSQL has none for a partitioned table, and would refuse them in a dump.
+            Self::Parameter(..) if table.partitioning.is_some() => {}
             Self::Parameter(name, value) => table.recorded.parameters.set(name, value.as_deref()),
             Self::Unlogged(is_unlogged) => table.recorded.is_unlogged = *is_unlogged,
             Self::ReplicaIdentity(identity, index) => {

@@ -91,7 +91,9 @@ pub(crate) fn create(
         NewKind::Enum(labels) => TypeDef::of_labels(id, &name, labels)?,
         NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
         NewKind::Domain { ty, nullable, default, checks } => {
+            let collation = ty.bytewise_collation();
             let (ty, of) = ty.resolve(catalog)?;
+            let collation = collation.or_else(|| of.as_ref()?.recorded_collation());
             let base = of.as_ref().and_then(|of| of.domain_of(ty)).map(Box::new);
             let inherited = of.filter(|of| of.ty() == ty).and_then(|of| match &of.kind {
                 TypeKind::Domain(domain) => domain.default.clone(),
@@ -105,7 +107,8 @@ pub(crate) fn create(
             named.sort_by(|a, b| a.name.cmp(&b.name));
             let nullable = *nullable;
             let default = default.clone().or(inherited);
-            let domain = DomainDef { ty, nullable, default, checks: named, resolved: true, base };
+            let domain =
+                DomainDef { ty, nullable, default, checks: named, resolved: true, base, collation };
             TypeDef { id, name, kind: TypeKind::Domain(domain) }
         }
     };

@@ -13,11 +13,14 @@ use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {
     all.add("pg_path_exists|pg_ts_match(jsonb, jsonpath) bool", search);
-    for more in ["", ", jsonb", ", jsonb, bool"] {
-        let args = format!("(jsonb, jsonpath{more})");
-        all.add(format!("jsonb_path_exists|jsonb_path_match{args} bool"), search);
-        all.add(format!("jsonb_path_query_array|jsonb_path_query_first{args} jsonb"), search);
-        all.add(format!("{ROWS_OF}jsonb_path_query{args} jsonb[]"), search);
+    // The forms with `_tz` differ only in the method `datetime`, which is refused.
+    for (more, tz) in
+        ["", ", jsonb", ", jsonb, bool"].iter().flat_map(|more| [(more, ""), (more, "_tz")])
+    {
+        let rest = format!("{tz}(jsonb, jsonpath{more})");
+        all.add(format!("jsonb_path_exists{tz}|jsonb_path_match{rest} bool"), search);
+        all.add(format!("jsonb_path_query_array{tz}|jsonb_path_query_first{rest} jsonb"), search);
+        all.add(format!("{ROWS_OF}jsonb_path_query{rest} jsonb[]"), search);
     }
 }
 
@@ -38,12 +41,13 @@ fn search(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
     };
-    if call.name.ends_with("exists") {
+    let name = call.name.trim_end_matches("_tz");
+    if name.ends_with("exists") {
         return Ok(path.exists(&root, &variables, silent)?.map_or(Datum::Null, Datum::Bool));
     }
     let found = path.query(&root, &variables, silent)?;
     let value = |item: &Json| Datum::from(item.text().into_bytes());
-    Ok(match (call.name, &found[..]) {
+    Ok(match (name, &found[..]) {
         ("jsonb_path_query_first", _) => found.first().map_or(Datum::Null, value),
         ("jsonb_path_query_array", _) => {
             value(&Json::Array(found.into_iter().map(Into::into).collect()))

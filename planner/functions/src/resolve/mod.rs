@@ -584,7 +584,7 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
 /// Whether release 0.1.0 gave values of this type as texts. They are still taken for texts where
 /// nothing else fits.
 pub fn was_text(ty: PgType) -> bool {
-    matches!(ty, PgType::Simple(Simple::Reg(_) | Simple::AclItem))
+    matches!(ty, PgType::Simple(Simple::Reg(_) | Simple::AclItem | Simple::RefCursor))
 }
 
 /// Whether two types are one, whatever their modifiers.

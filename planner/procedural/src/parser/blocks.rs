@@ -165,7 +165,6 @@ impl Parser<'_> {
             self.text_until(ends)?;
             return Ok(match self.text_since(start) {
                 text if text.eq_ignore_ascii_case("record") => TypeSource::Record,
-                text if text.eq_ignore_ascii_case("refcursor") => TypeSource::Known(PgType::Text),
                 text => TypeSource::Written(text.to_owned()),
             });
         }

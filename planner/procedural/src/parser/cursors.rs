@@ -1,8 +1,8 @@
 //! The declarations of cursors, and the statements on them.
 
 use quorate_syntax::print::literal;
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{PgType, Simple};
 
 use super::reader::{BoundCursor, Parser};
 use crate::program::{Op, QueryId, Source, TypeSource, VariableId};
@@ -31,7 +31,7 @@ impl Parser<'_> {
         let query = self.query(text);
         self.scope = outer;
         let (cursor, value) = (
-            self.declare(name, TypeSource::Known(PgType::Text)),
+            self.declare(name, TypeSource::Known(PgType::Simple(Simple::RefCursor))),
             self.query(format!("SELECT {}", literal(name))),
         );
         self.emit(Op::Assign(cursor.into(), value));

@@ -185,7 +185,8 @@ impl<'a> Builder<'a> {
     /// Where a scan counts itself and its rows.
     pub fn usage(&self, scan: &crate::plan::Scan) -> ScanUsage {
         let is_whole = scan.reads_rows() && !scan.access.is_selective();
-        ScanUsage { table: self.planned.usage.of(scan.table.def.id), is_sequential: is_whole }
+        let index = (!is_whole).then_some(scan.access.index);
+        ScanUsage { table: self.planned.usage.of(scan.table.def.id), index }
     }
 
     /// Under `EXPLAIN ANALYZE`, the meter for a run of an operator in the batch engine.

@@ -1,13 +1,15 @@
-//! Counts what the statements of one node do with each table, for `pg_stat_user_tables`.
+//! Counts what the statements of one node do with each table, index and database, for
+//! `pg_stat_user_tables` and its kin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use quorate_catalog::ObjectId;
+use quorate_catalog::{IndexId, ObjectId};
 
-/// A figure of a table. Nodes exchange the figures in this order, so new ones go last.
+/// A figure of a table or a database. Nodes exchange the figures in this order, followed by those
+/// of the indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Figure {
     /// Scans of the whole table.
@@ -34,15 +36,40 @@ pub enum Figure {
     LastAnalysis,
     /// The same for automatic analyses.
     LastAutoAnalysis,
+    /// The committed transactions of a database.
+    Commits,
+    /// The transactions of a database that were rolled back.
+    Rollbacks,
 }
 
-const FIGURES: usize = Figure::LastAutoAnalysis as usize + 1;
+/// Where the figures of the indexes begin, which leaves room for more of a table.
+const FIRST_OF_INDEXES: usize = 16;
 
-/// The figures of one table.
-#[derive(Debug, Default)]
+/// An index with a higher id is not counted by itself.
+const INDEX_IDS: usize = 32;
+
+const FIGURES: usize = FIRST_OF_INDEXES + 2 * INDEX_IDS;
+
+/// The figures of one table or database.
+#[derive(Debug)]
 pub struct TableUsage([AtomicU64; FIGURES]);
 
+impl Default for TableUsage {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| AtomicU64::new(0)))
+    }
+}
+
 impl TableUsage {
+    fn counters_of(&self, index: IndexId) -> Option<&[AtomicU64; 2]> {
+        self.0[FIRST_OF_INDEXES..].as_chunks().0.get((index.0 as usize).checked_sub(1)?)
+    }
+
+    /// The scans of an index, and the entries that they have read.
+    pub fn of_index(&self, index: IndexId) -> Option<[u64; 2]> {
+        Some(self.counters_of(index)?.each_ref().map(|counter| counter.load(Ordering::Relaxed)))
+    }
+
     /// Adds to a figure.
     pub fn add(&self, figure: Figure, count: u64) {
         self.0[figure as usize].fetch_add(count, Ordering::Relaxed);
@@ -69,23 +96,34 @@ impl TableUsage {
 #[derive(Debug, Clone)]
 pub struct ScanUsage {
     pub(crate) table: Arc<TableUsage>,
-    pub(crate) is_sequential: bool,
+    /// The index that is searched; `None` for a scan of the whole table.
+    pub(crate) index: Option<IndexId>,
 }
 
 impl ScanUsage {
+    /// Adds to the first or the second figure of this kind of scan.
+    fn add(&self, place: usize, count: u64) {
+        let Some(index) = self.index else {
+            return self.table.add([Figure::SeqScans, Figure::SeqRows][place], count);
+        };
+        self.table.add([Figure::IndexScans, Figure::IndexRows][place], count);
+        if let Some(counters) = self.table.counters_of(index) {
+            counters[place].fetch_add(count, Ordering::Relaxed);
+        }
+    }
+
     /// Counts a scan.
     pub fn began(&self) {
-        self.table.add(if self.is_sequential { Figure::SeqScans } else { Figure::IndexScans }, 1);
+        self.add(0, 1);
     }
 
     /// Counts rows that a scan has read.
     pub fn read(&self, rows: usize) {
-        let figure = if self.is_sequential { Figure::SeqRows } else { Figure::IndexRows };
-        self.table.add(figure, rows as u64);
+        self.add(1, rows as u64);
     }
 }
 
-/// The figures of all tables, by their ids.
+/// The figures of all tables and databases, by their ids.
 #[derive(Debug, Default)]
 pub struct Usage(Mutex<BTreeMap<ObjectId, Arc<TableUsage>>>);
 

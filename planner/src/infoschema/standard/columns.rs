@@ -133,7 +133,7 @@ pub(in crate::infoschema) fn domains(about: &About<'_>, out: &mut Relation) {
         out.add(named!(about, "domain", &def.name));
         out.amend(row! { domain_default: default, dtd_identifier: 1 });
         amend_type(about, out, base_type(domain));
-        out.amend(data_types::collation(about, Traits::of(domain.ty).collation));
+        out.amend(data_types::collation(about, Traits::of_defined(def).collation));
     }
 }
 

@@ -119,7 +119,8 @@ pub(in crate::infoschema) fn check_constraints(about: &About<'_>, out: &mut Rela
     let mut seen = std::collections::HashSet::new();
     for (of, checks) in of_tables.chain(of_domains) {
         for check in checks {
-            let (name, clause) = (of.with_local(&check.name), about.shown().check(check));
+            let name = of.with_local(&check.name);
+            let clause = about.shown().check(check);
             if seen.insert((name.clone(), clause.clone())) {
                 out.add(named!(about, "constraint", &name));
                 out.amend(row! { check_clause: clause.trim_start_matches("CHECK ") });

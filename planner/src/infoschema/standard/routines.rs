@@ -30,7 +30,8 @@ pub(in crate::infoschema) fn parameters(about: &About<'_>, out: &mut Relation) {
                 parameter_name: argument.name.as_ref(),
                 data_type: kind,
                 dtd_identifier: number,
-                parameter_default: argument.default.as_ref().map(|sql| about.shown().expression(sql)),
+                parameter_default: argument.default.as_ref()
+                    .map(|sql| about.shown().expression(sql)),
             });
         }
     }
@@ -38,13 +39,14 @@ pub(in crate::infoschema) fn parameters(about: &About<'_>, out: &mut Relation) {
 
 pub(in crate::infoschema) fn routines(about: &About<'_>, out: &mut Relation) {
     for def in about.routines() {
-        let (properties, is_aggregate) = (&def.properties, def.aggregate.is_some());
+        let properties = &def.properties;
+        let is_aggregate = def.aggregate.is_some();
         let language = if is_aggregate { "internal" } else { def.language.name() };
         out.add(named!(about, "specific", &specific_name(def)));
         out.amend(named!(about, "routine", &def.name));
         out.amend(row! {
             routine_type: (!is_aggregate).then(|| def.kind.word().to_uppercase()),
-            routine_body: if def.language == Language::Sql && !is_aggregate { "SQL" } else { "EXTERNAL" },
+            routine_body: if language == Language::Sql.name() { "SQL" } else { "EXTERNAL" },
             routine_definition: source(about.shown(), def),
             external_language: language.to_uppercase(),
             parameter_style: "GENERAL",

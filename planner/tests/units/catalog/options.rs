@@ -22,11 +22,12 @@ fn a_window_is_a_number_of_seconds_or_an_interval() {
 }
 
 #[test]
-fn parameters_of_postgres_do_nothing_and_others_do_not_exist() {
+fn parameters_of_postgres_are_only_recorded_and_others_do_not_exist() {
     let mut options = TableOptions::default();
     for name in ["fillfactor", "AUTOVACUUM_enabled", "toast.autovacuum_enabled"] {
         options.take(name, Some("70")).expect(name);
     }
+    assert_eq!(std::mem::take(&mut options.recordings).len(), 3);
     assert_eq!(options, TableOptions::default());
     assert!(options.take("ttl", Some("1")).is_err());
     assert!(options.take("oids", Some("true")).is_err());

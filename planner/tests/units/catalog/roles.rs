@@ -26,6 +26,7 @@ fn rights_come_with_memberships_unless_they_are_not_inherited() {
     let def = AccessDef {
         on,
         owner: ObjectId(4),
+        was_given: false,
         grants: Some(grants),
         columns: vec![],
         settings: vec![],

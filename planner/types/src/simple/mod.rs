@@ -24,12 +24,12 @@ use serde::{Deserialize, Serialize};
 
 use self::composite::RowType;
 pub use self::extensions::is_of_extension;
-use self::object_ids::Reg;
 use self::range::Subtype;
 use crate::PgType;
 use crate::collation::Collated;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::jsonpath::Path;
+use crate::relations::Reg;
 use crate::text::invalid;
 
 /// A type with a record.
@@ -85,6 +85,8 @@ pub enum Simple {
     Xid,
     /// `pg_lsn`
     Lsn,
+    /// `refcursor`: the name of a cursor
+    RefCursor,
     /// `tid`: the key of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
@@ -426,6 +428,7 @@ pub const RECORDS: &[Record] = &[
     system::ACL_ITEM,
     system::XID,
     system::LSN,
+    system::REF_CURSOR,
 ];
 
 const BITS: Io = Io::Own(Functions {

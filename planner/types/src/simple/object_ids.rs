@@ -1,33 +1,11 @@
 //! `regproc`, `regrole` and their kin: the oid of an object, shown as its name. A value is the
 //! oid's four bytes.
 
-use serde::{Deserialize, Serialize};
-
 use super::{Functions, Io, Kind, Order, Record, Simple, damaged, plain, procedure};
 use crate::PgType;
+use crate::array::element_of;
 use crate::error::{SqlError, SqlResult};
-use crate::relations::{self, Named};
-
-/// What kind of object a type names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Reg {
-    /// `regproc`: a function, by its name.
-    Proc,
-    /// `regprocedure`: a function, with the types of its arguments.
-    Procedure,
-    /// `regoper`: an operator, by its symbol.
-    Oper,
-    /// `regoperator`: an operator, with the types of its operands.
-    Operator,
-    /// `regnamespace`: a schema.
-    Namespace,
-    /// `regrole`
-    Role,
-    /// `regcollation`
-    Collation,
-    /// `regdictionary`: a dictionary of text search.
-    Dictionary,
-}
+use crate::relations::{self, Named, Reg};
 
 impl Reg {
     /// The type.
@@ -38,6 +16,17 @@ impl Reg {
     /// The kind of a type, if it is one of these.
     pub fn of(ty: PgType) -> Option<Self> {
         if let PgType::Simple(Simple::Reg(kind)) = ty { Some(kind) } else { None }
+    }
+}
+
+impl Named {
+    /// What the values of a type stand for, or the elements of an array.
+    pub fn of(ty: PgType) -> Option<Self> {
+        match element_of(ty).unwrap_or(ty) {
+            PgType::RegClass => Some(Self::Relation),
+            PgType::RegType => Some(Self::Type),
+            ty => Reg::of(ty).map(Self::Object),
+        }
     }
 }
 

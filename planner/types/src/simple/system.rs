@@ -1,7 +1,7 @@
-//! Types that PostgreSQL's system tables have: `aclitem`, `xid` and `pg_lsn`.
+//! Types that PostgreSQL's system tables have: `aclitem`, `xid`, `pg_lsn` and `refcursor`.
 
 use super::object_ids::{bytes_of, oid_of};
-use super::{Functions, Io, Kind, Order, Record, Simple, damaged, plain, text, wrong};
+use super::{Functions, Io, Kind, Order, Record, Simple, citext, damaged, plain, text, wrong};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// The letters of privileges, in the order in which they are written.
@@ -62,6 +62,23 @@ pub(super) const LSN: Record = Record {
     }),
 };
 
+pub(super) const REF_CURSOR: Record = Record {
+    ty: Simple::RefCursor,
+    name: "refcursor",
+    array: "_refcursor",
+    sql_names: ("refcursor", "refcursor[]"),
+    oids: (1790, 2201),
+    length: -1,
+    kind: Kind::Own,
+    order: Order::ByBytes,
+    io: Io::Own(Functions {
+        parse: citext::parse,
+        write: text,
+        receive: citext::receive,
+        send: text,
+    }),
+};
+
 /// The number that a `pg_lsn` is.
 pub fn position_of(bytes: &[u8]) -> SqlResult<u64> {
     bytes.try_into().map(u64::from_be_bytes).map_err(|_| damaged(Simple::Lsn))
@@ -89,7 +106,8 @@ pub struct AclItem {
 
 /// Takes the name of a role from the front of a text.
 fn take_role(rest: &mut &str) -> String {
-    let (mut name, mut is_quoted) = (String::new(), false);
+    let mut name = String::new();
+    let mut is_quoted = false;
     while let Some(next) = rest.chars().next() {
         match next {
             '"' if is_quoted && rest.starts_with("\"\"") => {

@@ -2,12 +2,14 @@
 //! `CREATE EXTENSION` records that a database has one, and the schema in which it is listed.
 //! An extension without a record counts as being in `public`.
 
+pub(crate) mod record;
+
 use quorate_functions::REGISTRY;
 use quorate_functions::resolve::postgres;
 use quorate_types::names::PUBLIC;
 use quorate_types::simple::is_of_extension;
-use serde::{Deserialize, Serialize};
 
+pub use self::record::{ExtensionDef, Home};
 use crate::built_in::{PG_PROC, PG_TYPE, Row};
 use crate::ids::ObjectId;
 use crate::schemas::PG_CATALOG;
@@ -21,7 +23,7 @@ pub const PLPGSQL: &str = "plpgsql";
 pub struct Extension {
     /// The name.
     pub name: &'static str,
-    /// Its version in PostgreSQL 15.
+    /// The version in PostgreSQL 15.
     pub version: &'static str,
     /// The comment that it starts with.
     pub comment: &'static str,
@@ -82,30 +84,6 @@ pub fn of_type(name: &str) -> Option<&'static str> {
 pub fn of_function(name: &str) -> Option<&'static str> {
     let is_added = !postgres::knows(name) && !REGISTRY.named(name).is_empty();
     is_added.then(|| PG_PROC.named(name).find_map(Row::extension)).flatten()
-}
-
-/// The schema of an extension.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Home {
-    /// `public`
-    Public,
-    /// `pg_catalog`
-    Catalog,
-    /// One that a user made.
-    Schema(ObjectId),
-}
-
-/// What `CREATE EXTENSION` records in the [`AccessDef`](crate::roles::AccessDef) of a database.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ExtensionDef {
-    /// The name.
-    pub name: String,
-    /// The schema.
-    pub home: Home,
-    /// The role that has created it. The database's owner follows a role that is dropped.
-    pub owner: Option<ObjectId>,
-    /// The comment.
-    pub comment: Option<String>,
 }
 
 impl CatalogSnapshot {
