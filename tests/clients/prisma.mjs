@@ -1,6 +1,6 @@
 // Prisma's schema engine, in WebAssembly over node-postgres: pushes and introspection
 
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { check, equal, url } from './checks.mjs';
@@ -50,32 +50,40 @@ model Post {
 }
 `;
 
-function prisma(...args) {
+// Prisma leaves a connection open after some commands, so it is ended after its last message.
+function prisma(lastMessage, ...args) {
   // Without these, Prisma downloads a native engine and reports its use.
   const env = { ...process.env, PRISMA_SCHEMA_ENGINE_BINARY: '/bin/false', CHECKPOINT_DISABLE: '1' };
-  const program = resolve('node_modules/prisma/build/index.js');
-  const done = spawnSync('node', [program, ...args], { cwd: folder, env, encoding: 'utf8' });
-  if (done.status !== 0) throw new Error(done.stderr);
-  return done.stdout;
+  const child = spawn('node', [resolve('node_modules/prisma/build/index.js'), ...args], { cwd: folder, env });
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on('data', (text) => {
+      output += text;
+      if (output.includes(lastMessage)) child.kill('SIGKILL');
+    });
+  }
+  return new Promise((done, fail) => {
+    child.on('close', () => (output.includes(lastMessage) ? done(output) : fail(new Error(output))));
+  });
 }
 
-const isInSync = () => prisma('db', 'push', '--skip-generate').includes('already in sync');
+const isInSync = async () => (await prisma('in sync', 'db', 'push', '--skip-generate')).includes('already in sync');
 
-await check('a second push changes nothing', () => {
+await check('a second push changes nothing', async () => {
   writeFileSync(schema, models(''));
-  equal([isInSync(), isInSync()], [false, true]);
+  equal([await isInSync(), await isInSync()], [false, true]);
 });
 
-await check('a push of a new column', () => {
+await check('a push of a new column', async () => {
   writeFileSync(schema, models('name String @default("")'));
-  equal([isInSync(), isInSync()], [false, true]);
+  equal([await isInSync(), await isInSync()], [false, true]);
 });
 
-await check('introspection', () => {
+await check('introspection', async () => {
   writeFileSync(schema, source);
-  prisma('db', 'pull');
+  await prisma('Introspected 2 models', 'db', 'pull');
   equal(readFileSync(schema, 'utf8').includes('onDelete: Cascade'), true);
-  equal(isInSync(), true);
+  equal(await isInSync(), true);
 });
 
 rmSync(folder, { recursive: true });
