@@ -59,6 +59,8 @@ pub use quorate_planner::plan::OutColumn;
 use quorate_planner::plan::Settings;
 use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
+use quorate_planner::types::RowType;
+use quorate_planner::types::array::element_of;
 pub use quorate_planner::types::notice::Notice;
 use quorate_planner::types::relations::Named;
 use quorate_planner::watchdog::Interrupt;
@@ -239,7 +241,10 @@ impl Executor {
 
     /// The text format for rows with these columns.
     pub fn text_format(&self, columns: &[OutColumn]) -> TextFormat {
-        let named = columns.iter().any(|column| Named::of(column.ty).is_some());
+        let may_name = |ty| {
+            Named::of(ty).is_some() || RowType::in_type(element_of(ty).unwrap_or(ty)).is_some()
+        };
+        let named = columns.iter().any(|column| may_name(column.ty));
         let names = named.then(|| names_of(&self.txn.catalog(), &self.planner_settings.path));
         TextFormat { style: self.settings.style(), names }
     }

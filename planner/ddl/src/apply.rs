@@ -8,7 +8,7 @@ use quorate_types::error::SqlResult;
 
 use crate::statement::DdlOp;
 use crate::types::reshaping::follow_row_types;
-use crate::{comments, messages, policies, renames, schemas, texts};
+use crate::{comments, extensions, messages, policies, renames, schemas, texts};
 
 impl DdlOp {
     /// Computes the whole effect of the statement on a catalog: its direct change, and the texts
@@ -57,6 +57,9 @@ impl DdlOp {
                 comments::change::comment(catalog, on, text.as_deref(), &mut change)
             }
         }?;
+        if matches!(self, Self::Routine(_) | Self::Type(_)) {
+            extensions::members::check_new_names(catalog, &change)?;
+        }
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
             schemas::change::for_temporary(catalog, name, ObjectId(ids()).unmarked(), &mut change)?;
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_bind::Declared;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::routines::Language;
 use quorate_catalog::store::impact::schema_changed;
@@ -15,7 +16,7 @@ use crate::Request;
 use crate::activation::{Activation, Outcome};
 use crate::compiled::with_context;
 use crate::literals::with_values;
-use crate::plans::{Plan, Using, Visible, Work, parsed};
+use crate::plans::{Plan, Using, Visible, Work, binder, parsed};
 use crate::program::{Destination, QueryId, Source, Target};
 use crate::values::Value;
 
@@ -142,21 +143,26 @@ impl Activation {
             let message = format!("wrong number of parameters for prepared statement \"{name}\"");
             return Err(SqlError::syntax(message));
         }
+        let prepared = parsed(&text)?;
+        let (prepared, declared) = match &prepared.kind {
+            StatementKind::Prepare { body, types, .. } => (parsed(body)?, types.clone()),
+            _ => (prepared, Vec::new()),
+        };
         let mut arguments = Vec::new();
-        for (sql, ty) in args.iter().zip(types) {
+        for (place, (sql, ty)) in args.iter().zip(types).enumerate() {
+            let declared = declared.get(place).map(|name| binder(&*self.host).declared(name));
+            let domain = declared.transpose()?.and_then(|declared| declared.domain);
             let using = Using(values, &self.compiled.program);
             let query = parsed(&format!("SELECT ({sql}\n)"))?;
             let plan = Plan::statement(query, &using, None, &*self.host)?;
-            let row = self.execute(&plan, Some(values), false).await?.next().await?;
-            for (value, from) in row.into_iter().flatten() {
-                arguments.push(Value::new(quorate_rows::eval::cast(&value, from, ty, false)?, ty)?);
-            }
+            let mut rows = self.execute(&plan, Some(values), false).await?;
+            let value = rows.next().await?.and_then(|mut row| row.pop());
+            let (Some(value), None) = (value, rows.next().await?) else {
+                return Err(SqlError::unsupported("a set as an argument of EXECUTE"));
+            };
+            arguments.push(Value::new(self.converted(value, &Declared { ty, domain }).await?, ty)?);
         }
-        let prepared = parsed(&text)?;
-        match &prepared.kind {
-            StatementKind::Prepare { body, .. } => Ok((parsed(body)?, Some(arguments))),
-            _ => Ok((prepared, Some(arguments))),
-        }
+        Ok((prepared, Some(arguments)))
     }
 
     /// The rows for a loop or a cursor. They are computed as they are read, unless the transaction

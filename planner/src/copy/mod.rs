@@ -9,6 +9,7 @@
 pub mod binary;
 pub mod chunks;
 pub mod fields;
+mod object_names;
 pub mod plan;
 pub mod records;
 pub mod rows;

@@ -13,8 +13,10 @@ use quorate_rows::eval::cast;
 use quorate_rows::guard::guarded;
 use quorate_rows::{Demands, Executable, RowBuffer};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::relations::Named;
 use quorate_types::{FormatSettings, PgType, style};
 
+use super::object_names::ObjectNames;
 use super::rows::RowMaker;
 use crate::plan::{Planner, Settings};
 
@@ -53,6 +55,7 @@ pub struct CopyIn {
     insert: Arc<Executable>,
     columns: Vec<(String, PgType)>,
     options: CopyOptions,
+    names: Option<ObjectNames>,
     /// The privileges to execute the functions of the table's expressions and of the condition.
     calls: Vec<Need>,
     /// A default or the condition has an effect, such as a draw from a sequence.
@@ -84,10 +87,12 @@ impl Planner {
             Ok::<_, SqlError>((insert, columns, calls, is_volatile))
         };
         let (insert, columns, calls, is_volatile) = style::with(settings.style, || guarded(plan))??;
+        let names = (columns.iter().any(|column| Named::of(column.ty).is_some()))
+            .then(|| ObjectNames { catalog: Arc::clone(catalog), path: settings.path.clone() });
         let columns =
             columns.into_iter().map(|column| (column.name, column.ty.without_modifier())).collect();
         let options = copy.options.clone();
-        Ok(CopyIn { table: Arc::clone(table), insert, columns, options, calls, is_volatile })
+        Ok(CopyIn { table: Arc::clone(table), insert, columns, options, names, calls, is_volatile })
     }
 }
 
@@ -136,7 +141,14 @@ impl CopyIn {
     /// Makes rows of the chunks of the file.
     pub fn rows(&self, style: FormatSettings) -> RowMaker {
         let table = self.table.name.local().to_owned();
-        RowMaker { table, columns: self.columns.clone(), options: self.options.clone(), style }
+        let names = self.names.clone();
+        RowMaker {
+            table,
+            columns: self.columns.clone(),
+            options: self.options.clone(),
+            style,
+            names,
+        }
     }
 
     /// Whether a row is encoded in the same way before and after the earlier rows are written.

@@ -5,9 +5,11 @@ use quorate_rows::RowBuffer;
 use quorate_types::cell::parse_value;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
+use quorate_types::relations::Named;
 use quorate_types::{Format, FormatSettings, PgType, style};
 
 use super::chunks::Chunk;
+use super::object_names::ObjectNames;
 use super::{bad_copy, binary, fields};
 
 /// Letters of a value that an error shows.
@@ -20,6 +22,8 @@ pub struct RowMaker {
     pub(super) options: CopyOptions,
     /// The values are read as the session reads them.
     pub(super) style: FormatSettings,
+    /// Set if a column names objects.
+    pub(super) names: Option<ObjectNames>,
 }
 
 /// What has become of the lines of a chunk.
@@ -164,9 +168,11 @@ impl RowMaker {
                 }
                 Fields::Binary(fields) => (fields[i].as_deref(), None, Format::Binary),
             };
-            let parsed = match bytes {
-                Some(bytes) => parse_value(bytes, *ty, format),
-                None => Ok(Datum::Null),
+            let named = self.names.as_ref().and_then(|names| Some((names, Named::of(*ty)?)));
+            let parsed = match (bytes, shown.zip(named)) {
+                (_, Some((text, (names, kind)))) => names.value(kind, text, *ty),
+                (Some(bytes), None) => parse_value(bytes, *ty, format),
+                (None, None) => Ok(Datum::Null),
             };
             parsed.map_err(|mut error| {
                 if ty.is_number() && shown.is_some_and(is_local_number) {

@@ -1,11 +1,14 @@
 //! `pg_class`, and other tables that have a row for each relation of a kind.
 
+use std::collections::BTreeSet;
+
 use quorate_catalog::names::is_temporary;
 use quorate_catalog::roles::On;
 use quorate_catalog::tables::foreign_keys::referring_to_rows;
 use quorate_catalog::tables::options;
 use quorate_catalog::tables::recorded::ReplicaIdentity;
 use quorate_catalog::{ObjectId, TableDef, built_in, views};
+use quorate_ddl::indexes::print::known_parameters;
 use quorate_ddl::indexes::shape::Shape;
 use quorate_types::names::QualifiedName;
 
@@ -33,6 +36,23 @@ fn has_triggers(about: &About<'_>, table: &TableDef) -> bool {
         || referring_to_rows(about.catalog, table.id).next().is_some()
 }
 
+/// PostgreSQL refuses a foreign key from a logged table to an unlogged one, so a table that such
+/// keys lead to is shown as logged.
+fn is_unlogged(about: &About<'_>, table: &TableDef) -> bool {
+    let mut seen = BTreeSet::from([table.id]);
+    let mut left = vec![table];
+    while let Some(table) = left.pop() {
+        if !table.recorded.is_unlogged {
+            return false;
+        }
+        let refers =
+            |other: &&TableDef| other.foreign_keys.iter().any(|key| key.parent == table.id);
+        let referring = about.catalog.tables().map(|other| &**other).filter(refers);
+        left.extend(referring.filter(|other| seen.insert(other.id)));
+    }
+    true
+}
+
 /// Adds a relation that has the owner of an object, and the persistence of a table.
 fn add(
     about: &About<'_>,
@@ -40,7 +60,7 @@ fn add(
     (oid, name, kind): (u32, &QualifiedName, char),
     (owned, table): (ObjectId, Option<&TableDef>),
 ) {
-    let is_unlogged = table.is_some_and(|table| table.recorded.is_unlogged);
+    let is_unlogged = table.is_some_and(|table| is_unlogged(about, table));
     out.add(row! {
         oid: oid,
         relname: name.local(),
@@ -95,7 +115,7 @@ fn add_table(about: &About<'_>, out: &mut Relation, table: &TableDef) {
             relnatts: shape.keys.len() + shape.include.len(),
             relhassubclass: has_partitions,
             relispartition: parent_index(about, table, index).is_some(),
-            reloptions: unless_empty(index.recorded.parameters.shown()),
+            reloptions: unless_empty(known_parameters(index).shown()),
         });
     }
 }

@@ -156,7 +156,10 @@ impl Dialect for Postgres {
 
     /// sqlparser takes the bracket of `EXPLAIN (SELECT …) UNION …` for that of the options.
     fn parse_statement(&self, parser: &mut Parser) -> Option<Result<Statement, ParserError>> {
-        let opened = (1..).take_while(|at| parser.peek_nth_token_ref(*at).token == Token::LParen);
+        /// Each look ahead starts at the first token.
+        const BRACKETS_MAX: usize = 64;
+        let is_open = |at: &usize| parser.peek_nth_token_ref(*at).token == Token::LParen;
+        let opened = (1..BRACKETS_MAX).take_while(is_open);
         let Token::Word(first) = &parser.peek_nth_token_ref(opened.last()? + 1).token else {
             return None;
         };

@@ -296,3 +296,45 @@ async fn a_dump_creates_the_extensions_that_were_created_or_only_used() {
         restore(&psql, &of(0, &back), &dump(&pg_dump, &of(1, &first)));
     }
 }
+
+/// What a dump writes as names, as operators of `citext`, or must leave out for PostgreSQL.
+const FRAGILE: &str = "CREATE SCHEMA added; CREATE EXTENSION citext SCHEMA added;
+    SET search_path = public, added;
+    CREATE TABLE person (mail citext PRIMARY KEY, age int) WITH (fillfactor = 5);
+    INSERT INTO person VALUES ('Bob', 1), ('alice', 2);
+    CREATE INDEX by_age ON person (age) WITH (bogus = 1) WHERE age > 0;
+    ALTER TABLE person CLUSTER ON by_age, REPLICA IDENTITY USING INDEX by_age,
+        ALTER age SET (bogus = 1), ALTER age SET STORAGE external;
+    CREATE UNLOGGED TABLE kind (id int PRIMARY KEY);
+    CREATE FUNCTION one(int) RETURNS int RETURN 1;
+    CREATE TABLE named (id int REFERENCES kind, r regrole, s regnamespace[], f regprocedure,
+        t regclass);
+    INSERT INTO named VALUES (NULL, 'quorate', ARRAY['added'::regnamespace, NULL], 'one(int)',
+        'person'::regclass);
+    CREATE VIEW answer AS SELECT concat_ws(' ', min(mail), max(mail),
+        count(*) FILTER (WHERE (mail, age) = ('BOB'::citext, 1)),
+        (SELECT age FROM person WHERE mail IN (SELECT 'BOB'::citext)),
+        (SELECT age FROM person WHERE mail NOT IN (SELECT 'BOB'::citext)),
+        (SELECT concat_ws(' ', r, s, f, t) FROM named)) AS line FROM person";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_dump_has_the_same_names_and_compares_alike() {
+    let _permit = permit::busy().await;
+    let (Some(pg_dump), Some(psql)) = (program("pg_dump"), program("psql")) else { return };
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    client.batch_execute(FRAGILE).await.expect("it is made");
+    let mut dumped = dump(&pg_dump, demo.url());
+    let targets = [(demo.url(), "copy"), (&server.url(), "copy"), (demo.url(), "back")];
+    for (url, database) in targets {
+        let client = bank::connect(url).await.expect("it answers");
+        client.batch_execute(&format!("CREATE DATABASE {database}")).await.expect(database);
+        let url = format!("{}/{database}", url.rsplit_once('/').unwrap().0);
+        restore(&psql, &url, &dumped);
+        let client = bank::connect(&url).await.expect("it answers");
+        let line: String = client.query_one("TABLE answer", &[]).await.expect(database).get(0);
+        assert_eq!(line, "alice Bob 1 1 2 quorate {added,NULL} one(integer) person", "{url}");
+        dumped = dump(&pg_dump, &url);
+    }
+}

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::extensions::of_function;
 use quorate_catalog::names::is_temporary;
 use quorate_functions::call::Arg;
 use quorate_functions::operators::{OperatorFunction, operator_of_function};
@@ -147,7 +146,9 @@ impl Binder<'_> {
             [name] => Ok(name.clone()),
             [.., schema, name] if schema == "pg_catalog" => Ok(name.clone()),
             [.., schema, name] if schema == PUBLIC && !postgres::knows(name) => Ok(name.clone()),
-            [.., schema, name] if self.context.catalog.qualifies(schema, of_function(name)) => {
+            [.., schema, name]
+                if self.context.catalog.extension_of_call(schema, name).is_some() =>
+            {
                 Ok(name.clone())
             }
             [.., schema, _] if !self.context.catalog.has_schema(schema) => {

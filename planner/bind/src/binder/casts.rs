@@ -78,7 +78,9 @@ impl Binder<'_> {
             Ok(if value.ty == to { value } else { cast(value, to, is_explicit) })
         };
         match (from, to) {
-            (PgType::RegClass, _) if to.is_string() => through(self, OBJECT_NAME, expr),
+            (PgType::RegClass | PgType::Simple(Simple::Reg(_)), _) if to.is_string() => {
+                through(self, OBJECT_NAME, expr)
+            }
             _ if element_of(to).unwrap_or(to).is_string()
                 && needs_names(&expr)
                 && !self.reader.is_fixed =>

@@ -352,7 +352,7 @@ impl<'r> Rewriter<'r> {
             *name = def.stored_name().map(|part| Ident { span, ..ident(&part) }).to_vec().into();
         } else if let [schema, local] = &name.0[..]
             && let Some((schema, local)) = schema.as_ident().zip(local.as_ident())
-            && self.catalog.qualifies(&folded(schema), extensions::of_function(&folded(local)))
+            && self.catalog.extension_of_call(&folded(schema), &folded(local)).is_some()
         {
             name.0.remove(0);
         }

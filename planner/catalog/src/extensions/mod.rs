@@ -6,7 +6,7 @@ pub(crate) mod record;
 
 use quorate_functions::REGISTRY;
 use quorate_functions::resolve::postgres;
-use quorate_types::names::PUBLIC;
+use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::simple::is_of_extension;
 
 pub use self::record::{ExtensionDef, Home};
@@ -86,6 +86,11 @@ pub fn of_function(name: &str) -> Option<&'static str> {
     is_added.then(|| PG_PROC.named(name).find_map(Row::extension)).flatten()
 }
 
+/// `citext`, if it has a function of this name.
+pub fn of_overload(name: &str) -> Option<&'static str> {
+    PG_PROC.named(name).filter_map(Row::extension).find(|extension| *extension == "citext")
+}
+
 impl CatalogSnapshot {
     /// The name of a schema, if it exists.
     pub fn name_of_home(&self, home: Home) -> Option<&str> {
@@ -118,6 +123,14 @@ impl CatalogSnapshot {
     /// The schema that the names of an extension's objects are written with.
     pub fn schema_of_extension(&self, name: &str) -> &str {
         self.extension(name).and_then(|def| self.name_of_home(def.home)).unwrap_or(PUBLIC)
+    }
+
+    /// The extension whose function a name with a schema stands for. `citext` has functions with
+    /// the names of PostgreSQL's own.
+    pub fn extension_of_call(&self, schema: &str, name: &str) -> Option<&'static str> {
+        let is_free = || self.routines_named(&QualifiedName::new(schema, name)).next().is_none();
+        let extension = of_function(name).or_else(|| of_overload(name).filter(|_| is_free()));
+        extension.filter(|_| self.qualifies(schema, extension))
     }
 
     /// Whether a schema may qualify the objects of an extension. `public` always may.

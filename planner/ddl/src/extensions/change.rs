@@ -10,6 +10,7 @@ use quorate_catalog::{CatalogChange, CatalogSnapshot};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::PUBLIC;
 
+use super::members::check_room;
 use super::{ExtensionOp, NewExtension, uses};
 use crate::bind::Build;
 
@@ -93,6 +94,7 @@ fn create(
             change.notices.push(notice(message).with_hint(hint));
         }
         (false, _) => {
+            schema.iter().try_for_each(|schema| check_room(catalog, name, schema))?;
             let home = schema.as_ref().map_or(Ok(Home::Catalog), |name| home(catalog, name))?;
             put(catalog, ExtensionDef { home, owner: *owner, ..record(catalog, name)? }, change)?;
         }
@@ -160,6 +162,7 @@ impl ExtensionOp {
             }
             Self::SetSchema(name, schema) => {
                 let def = record(catalog, name)?;
+                check_room(catalog, name, schema)?;
                 put(catalog, ExtensionDef { home: home(catalog, schema)?, ..def }, change)
             }
             Self::Update(name) => {

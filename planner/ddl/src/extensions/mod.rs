@@ -2,6 +2,7 @@
 //! one.
 
 pub(crate) mod change;
+pub(crate) mod members;
 mod rights;
 pub mod syntax;
 pub mod uses;

@@ -262,13 +262,12 @@ pub(super) fn give(
 /// The privileges on an object once it has another owner.
 fn given(mut def: AccessDef, owner: ObjectId) -> AccessDef {
     let before = std::mem::replace(&mut def.owner, owner);
-    let columns = def.columns.iter_mut().flat_map(|(_, grants)| grants);
-    for grant in def.grants.iter_mut().flatten().chain(columns) {
-        if grant.by == before {
-            grant.by = owner;
-        }
-        if grant.to == Some(before) {
-            grant.to = Some(owner);
+    let columns = def.columns.iter_mut().map(|(_, grants)| grants);
+    let renamed = |role| if role == before { owner } else { role };
+    for grants in def.grants.iter_mut().chain(columns) {
+        // The new owner may have had a grant of its own, which joins that of the old one.
+        for grant in std::mem::take(grants) {
+            add_grant(grants, &Grant { to: grant.to.map(renamed), by: renamed(grant.by), ..grant });
         }
     }
     def

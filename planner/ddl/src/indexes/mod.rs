@@ -2,7 +2,7 @@
 
 pub(crate) mod bind;
 pub(crate) mod change;
-pub(crate) mod print;
+pub mod print;
 pub(crate) mod rebuilds;
 pub mod reindex;
 mod rights;

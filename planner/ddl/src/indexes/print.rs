@@ -1,11 +1,20 @@
 //! Prints indexes.
 
 use quorate_catalog::built_in::{self, Row};
+use quorate_catalog::tables::recorded::Parameters;
 use quorate_catalog::{IndexDef, IndexId, TableDef};
 use quorate_syntax::deparse::{Brackets, name};
 
 use super::shape::{Key, Shape};
 use crate::print::{Shown, columns};
+use crate::tables::parameters::fits_index;
+
+/// The storage parameters of an index that PostgreSQL has for its method.
+pub fn known_parameters(index: &IndexDef) -> Parameters {
+    let mut known = index.recorded.parameters.clone();
+    known.0.retain(|(name, value)| fits_index(index.method(), name, value));
+    known
+}
 
 /// ` WITH (…)`, if the index has storage parameters.
 pub(crate) fn parameters(index: &IndexDef) -> String {
@@ -13,7 +22,7 @@ pub(crate) fn parameters(index: &IndexDef) -> String {
         true => format!("{}={value}", name(parameter)),
         false => format!("{}='{}'", name(parameter), value.replace('\'', "''")),
     };
-    let all = Vec::from_iter(index.recorded.parameters.0.iter().map(parameter));
+    let all = Vec::from_iter(known_parameters(index).0.iter().map(parameter));
     if all.is_empty() { String::new() } else { format!(" WITH ({})", all.join(", ")) }
 }
 

@@ -9,6 +9,7 @@ pub mod copying;
 pub(crate) mod like;
 mod names;
 pub mod options;
+pub(crate) mod parameters;
 pub mod recording;
 mod rights;
 pub mod sharding;

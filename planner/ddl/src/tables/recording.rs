@@ -1,14 +1,16 @@
 //! The actions of `ALTER TABLE` that have no effect in Quorate, and are only
 //! [recorded](quorate_catalog::tables::recorded).
 
-use quorate_catalog::TableDef;
+use quorate_catalog::built_in::PG_TYPE;
 use quorate_catalog::names::reader::Reader;
 use quorate_catalog::tables::options::invalid;
 use quorate_catalog::tables::recorded::{RecordedIndex, ReplicaIdentity};
+use quorate_catalog::{IndexDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::alter::expect_column;
 use super::options;
+use super::parameters::{fits_column, fits_table};
 use crate::sequences;
 
 /// The greatest statistics target.
@@ -50,6 +52,15 @@ fn mark_index(
         *mark(&mut index.recorded) = Some(index.name.local()) == name;
     }
     Ok(())
+}
+
+/// Whether PostgreSQL would take an index as the replica identity.
+fn can_identify(table: &TableDef, index: &IndexDef) -> bool {
+    let is_plain = |place: usize| {
+        let column = table.column(index.columns[place].column);
+        column.is_some_and(|column| !column.hidden && !column.nullable)
+    };
+    index.unique && index.predicate.is_none() && index.written_order().into_iter().all(is_plain)
 }
 
 impl Recording {
@@ -116,6 +127,13 @@ impl Recording {
         match self {
             // PostgreSQL has none for a partitioned table, and would refuse them in a dump.
             Self::Parameter(..) if table.partitioning.is_some() => {}
+            Self::Parameter(name, Some(value)) if !fits_table(name, value) => {}
+            Self::ReplicaIdentity(_, Some(name))
+                if table.index_named(name).is_some_and(|index| !can_identify(table, index)) => {}
+            Self::Cluster(Some(name))
+                if table.index_named(name).is_some_and(|index| {
+                    index.predicate.is_some() || !matches!(index.method(), "btree" | "gist")
+                }) => {}
             Self::Parameter(name, value) => table.recorded.parameters.set(name, value.as_deref()),
             Self::Unlogged(is_unlogged) => table.recorded.is_unlogged = *is_unlogged,
             Self::ReplicaIdentity(identity, index) => {
@@ -130,13 +148,17 @@ impl Recording {
             | Self::Compression(column, _)
             | Self::ColumnParameters(column, _) => {
                 let place = expect_column(table, column)?;
+                let row = PG_TYPE.get(table.columns[place].ty.oid());
+                let is_plain = row.is_none_or(|row| row.text("typstorage") == "p");
                 let recorded = &mut table.columns[place].recorded;
                 match self {
+                    Self::Storage(..) | Self::Compression(..) if is_plain => {}
                     Self::Statistics(_, target) => recorded.statistics = *target,
                     Self::Storage(_, letter) => recorded.storage = Some(*letter),
                     Self::Compression(_, letter) => recorded.compression = *letter,
                     Self::ColumnParameters(_, given) => given.iter().for_each(|(name, value)| {
-                        recorded.parameters.set(name, value.as_deref());
+                        let value = value.as_deref().filter(|value| fits_column(name, value));
+                        recorded.parameters.set(name, value);
                     }),
                     _ => {}
                 }
