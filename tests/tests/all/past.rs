@@ -127,7 +127,7 @@ async fn a_table_says_how_far_back_it_can_be_read() {
         "CREATE TABLE t (id int PRIMARY KEY, v int) WITH (gc_window = 30, fillfactor = 70)";
     client.batch_execute(create).await.expect("made");
     let options = "SELECT reloptions FROM pg_class WHERE relname = 't'";
-    assert_eq!(one(&client, options).await.expect("shown"), "{gc_window=30}");
+    assert_eq!(one(&client, options).await.expect("shown"), "{fillfactor=70,gc_window=30}");
     let read = async |span: &str| {
         let text = format!("SELECT * FROM t AS OF SYSTEM TIME '-{span}'");
         match client.batch_execute(&text).await {
@@ -146,11 +146,11 @@ async fn a_table_says_how_far_back_it_can_be_read() {
     let younger = "Table \"t\" was created or truncated ";
     assert_starts(&read("20s").await, younger);
     client.batch_execute("ALTER TABLE t SET (gc_window = '1 hour')").await.expect("set");
-    assert_eq!(one(&client, options).await.expect("shown"), "{gc_window=3600}");
+    assert_eq!(one(&client, options).await.expect("shown"), "{fillfactor=70,gc_window=3600}");
     assert_starts(&read("59 minutes").await, younger);
     assert_eq!(read("61 minutes").await, outside(3600));
     client.batch_execute("ALTER TABLE t RESET (gc_window)").await.expect("reset");
-    assert_eq!(one(&client, options).await.expect("shown"), "");
+    assert_eq!(one(&client, options).await.expect("shown"), "{fillfactor=70}");
     // The cluster's window applies, although no range has collected garbage yet.
     assert_starts(&read("9 minutes").await, younger);
     assert_eq!(read("11 minutes").await, outside(600));

@@ -106,8 +106,9 @@ async fn roles_come_back_with_their_rights() {
         let to = cluster();
         to.ok(&format!("RESTORE {what}FROM {url}")).await;
         // A role that comes with a single table owns it, and cannot do anything else.
-        let role = "SELECT tableowner, rolcanlogin, (SELECT count(*) FROM pg_auth_members)
-            FROM pg_tables JOIN pg_authid ON rolname = tableowner WHERE tablename = 't'";
+        let role = "SELECT tableowner, rolcanlogin,
+            (SELECT count(*) FROM pg_auth_members WHERE member = r.oid)
+            FROM pg_tables JOIN pg_authid r ON rolname = tableowner WHERE tablename = 't'";
         assert_eq!(to.ok(role).await, [can], "{what}");
         assert_eq!(to.ok("SET ROLE bob; SELECT a FROM t").await, ["1"]);
         let denied = to.refused("SET ROLE bob; SELECT b FROM t").await;

@@ -27,7 +27,7 @@ fn parameters_of_postgres_are_only_recorded_and_others_do_not_exist() {
     for name in ["fillfactor", "AUTOVACUUM_enabled", "toast.autovacuum_enabled"] {
         options.take(name, Some("70")).expect(name);
     }
-    assert_eq!(std::mem::take(&mut options.recordings).len(), 3);
+    assert_eq!(std::mem::take(&mut options.recordings).len(), 2, "there are no TOAST tables");
     assert_eq!(options, TableOptions::default());
     assert!(options.take("ttl", Some("1")).is_err());
     assert!(options.take("oids", Some("true")).is_err());
