@@ -20,6 +20,8 @@ use quorate_planner::catalog::{
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::names::QualifiedName;
+use quorate_planner::types::array::element_of;
+use quorate_planner::types::{PgType, Reg, RowType};
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -28,9 +30,23 @@ use crate::bulk::sources::{Reader, Scan};
 use crate::bulk::{self, Page, Transformation};
 use crate::sequences::sequence_state;
 
+/// Whether values of a type have oids of routines, schemas or collations, which a copy renumbers.
+fn has_renumbered_oids(ty: PgType) -> bool {
+    use Reg::{Collation, Namespace, Proc, Procedure};
+    let ty = element_of(ty).unwrap_or(ty);
+    matches!(Reg::of(ty), Some(Proc | Procedure | Namespace | Collation))
+        || RowType::in_type(ty).is_some_and(|row| row.types().any(has_renumbered_oids))
+}
+
 /// The definition of a template's table that its copy starts from (rule D8).
 fn copied(table: &TableDef) -> Result<TableDef, SqlError> {
     table.check_usable()?;
+    if let Some(column) = table.visible_columns().find(|column| has_renumbered_oids(column.ty)) {
+        let what = format!("a template with column {}.{}", table.name, column.name);
+        return Err(SqlError::unsupported(what)
+            .with_detail("The column has oids of objects, and the copy's objects get new ones.")
+            .with_hint("Copy the database with pg_dump."));
+    }
     Ok(match Bug::UnfinishedCopied.is_injected() {
         true => table.clone(),
         false => table.clone().without_unfinished_work(),

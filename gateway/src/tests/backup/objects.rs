@@ -300,3 +300,13 @@ async fn the_partitions_of_a_copied_database_belong_to_the_copied_table() {
     cluster.ok("CREATE DATABASE copy TEMPLATE quorate").await;
     assert_eq!(cluster.run_in("copy", "SELECT a FROM p").await.unwrap(), ["1"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_template_whose_rows_name_renumbered_objects_is_refused() {
+    let db = cluster();
+    db.ok("CREATE TABLE t (id int PRIMARY KEY, who regrole, places regnamespace[])").await;
+    let copy = "CREATE DATABASE shop TEMPLATE quorate";
+    assert_eq!(db.refused(copy).await.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+    db.ok("ALTER TABLE t DROP places").await;
+    db.ok(copy).await;
+}
