@@ -1,6 +1,7 @@
 //! Runs the instructions of a program.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -27,6 +28,13 @@ async fn yield_now() {
         Poll::Pending
     })
     .await;
+}
+
+/// Boxes a future without building it in the caller's stack frame. Each wait of a nested call
+/// passes through the frames of all enclosing calls.
+#[inline(never)]
+fn boxed<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(make())
 }
 
 impl Activation {
@@ -56,7 +64,7 @@ impl Activation {
                 Err(error) => Err(error),
             };
             if let Err(error) = done {
-                Box::pin(self.handle(error, instruction)).await?;
+                boxed(|| self.handle(error, instruction)).await?;
             }
             if !Arc::ptr_eq(&host, &self.host) {
                 return Ok(());
@@ -105,7 +113,7 @@ impl Activation {
         Ok(true)
     }
 
-    /// The rare instructions are boxed, to keep this future small.
+    /// The rare instructions are boxed, to keep this future and its stack frame small.
     async fn step(&mut self, op: &Op) -> SqlResult<()> {
         match op {
             Op::Jump(to) => self.at = *to,
@@ -116,13 +124,13 @@ impl Activation {
             }
             Op::Assign(target, value) => self.assign(target, *value).await?,
             Op::Clear(variable) => self.clear(*variable).await?,
-            Op::Perform(query) => Box::pin(self.perform(*query)).await?,
+            Op::Perform(query) => boxed(|| self.perform(*query)).await?,
             Op::Run(source, destination) => {
-                Box::pin(self.run(source, destination.as_ref())).await?
+                boxed(|| self.run(source, destination.as_ref())).await?
             }
-            Op::Open { slot, over } => Box::pin(self.open_loop(*slot, over)).await?,
+            Op::Open { slot, over } => boxed(|| self.open_loop(*slot, over)).await?,
             Op::Next { slot, targets, done } => {
-                if !Box::pin(self.next_of_loop(*slot, targets)).await? {
+                if !boxed(|| self.next_of_loop(*slot, targets)).await? {
                     self.at = *done;
                 }
             }
@@ -130,10 +138,10 @@ impl Activation {
                 let has_run = self.loops[*slot].take().is_some_and(|ended| ended.has_run);
                 self.set_found(has_run);
             }
-            Op::ReturnRows(query) => Box::pin(self.return_rows(*query)).await?,
+            Op::ReturnRows(query) => boxed(|| self.return_rows(*query)).await?,
             Op::Return(value) => {
                 if !self.compiled.def.returns_set {
-                    Box::pin(self.add_value(*value)).await?;
+                    boxed(|| self.add_value(*value)).await?;
                 }
                 self.at = usize::MAX;
             }
@@ -141,13 +149,13 @@ impl Activation {
                 self.return_variable(*variable).await?;
                 self.at = usize::MAX;
             }
-            Op::ReturnNext(value) => Box::pin(self.add_value(*value)).await?,
-            Op::ReturnQuery(source) => Box::pin(self.return_query(source)).await?,
-            Op::Raise(raise) => Box::pin(self.raise(raise)).await?,
+            Op::ReturnNext(value) => boxed(|| self.add_value(*value)).await?,
+            Op::ReturnQuery(source) => boxed(|| self.return_query(source)).await?,
+            Op::Raise(raise) => boxed(|| self.raise(raise)).await?,
             Op::RaiseAgain { slot } => return self.caught[*slot].clone().map_or(Ok(()), Err),
-            Op::Assert(condition, message) => Box::pin(self.assert(*condition, *message)).await?,
+            Op::Assert(condition, message) => boxed(|| self.assert(*condition, *message)).await?,
             Op::Fail(state, message) => return Err(SqlError::new(*state, *message)),
-            Op::Diagnostics { slot, items } => Box::pin(self.diagnostics(*slot, items)).await?,
+            Op::Diagnostics { slot, items } => boxed(|| self.diagnostics(*slot, items)).await?,
             Op::Try(_) => {
                 // A routine that cannot write has nothing to roll back.
                 if !self.nesting.is_read_only {
@@ -167,12 +175,12 @@ impl Activation {
                 _ = self.request(Request::EndTransaction { commits: *commits }).await?
             }
             Op::OpenCursor { cursor, source, scrolls } => {
-                Box::pin(self.open_cursor(*cursor, source, *scrolls)).await?
+                boxed(|| self.open_cursor(*cursor, source, *scrolls)).await?
             }
             Op::Fetch { cursor, direction, count, targets } => {
-                Box::pin(self.fetch(*cursor, (direction, *count), targets)).await?
+                boxed(|| self.fetch(*cursor, (direction, *count), targets)).await?
             }
-            Op::CloseCursor(cursor) => _ = Box::pin(self.cursor_command("CLOSE", *cursor)).await?,
+            Op::CloseCursor(cursor) => _ = boxed(|| self.cursor_command("CLOSE", *cursor)).await?,
         }
         Ok(())
     }
