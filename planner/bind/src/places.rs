@@ -59,6 +59,10 @@ pub(crate) fn address(expr: &ast::Expr) -> usize {
     std::ptr::from_ref(expr).addr()
 }
 
+pub(crate) fn address_of_query(query: &ast::Query) -> usize {
+    std::ptr::from_ref(query).addr()
+}
+
 /// Whether an item of `FROM` is the name of a relation.
 pub(crate) fn table_name(factor: &TableFactor) -> Option<&ast::ObjectName> {
     if let TableFactor::Table { name, .. } = factor { Some(name) } else { None }

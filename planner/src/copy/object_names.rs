@@ -15,7 +15,7 @@ use quorate_types::names::QualifiedName;
 use quorate_types::relations::Named;
 use quorate_types::simple::object_ids::{bytes_of, written_oid};
 use quorate_types::text::from_text;
-use quorate_types::{Element, PgType};
+use quorate_types::{Element, PgType, RowType};
 
 /// Where the names of a file are looked up.
 #[derive(Clone)]
@@ -53,14 +53,32 @@ impl ObjectNames {
         Ok(Datum::Int(oid.into()))
     }
 
-    /// The value of a field, which is a name or an array of names.
-    pub fn value(&self, kind: Named, text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
-        let Some(element) = element_of(ty) else { return self.one(kind, text) };
-        let names = from_text(text, PgType::Array(Element::Text))?;
-        let mut array = PgArray::from_bytes(names.bytes()?, PgType::Text)?;
-        for item in array.items.iter_mut().filter(|item| !item.is_null()) {
-            *item = self.one(kind, &String::from_utf8_lossy(item.bytes()?))?;
+    /// Replaces a text by its value.
+    fn read(&self, part: &mut Datum<'static>, ty: PgType) -> SqlResult<()> {
+        if !part.is_null() {
+            *part = self.value(&String::from_utf8_lossy(part.bytes()?), ty)?;
         }
-        Ok(array.to_bytes(element)?.into())
+        Ok(())
+    }
+
+    /// The value of a field, which may be a name, or an array or a row with names.
+    pub fn value(&self, text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
+        if !Named::is_within(ty) {
+            return from_text(text, ty);
+        }
+        if let Some(element) = element_of(ty) {
+            let texts = from_text(text, PgType::Array(Element::Text))?;
+            let mut array = PgArray::from_bytes(texts.bytes()?, PgType::Text)?;
+            array.items.iter_mut().try_for_each(|item| self.read(item, element))?;
+            return array.datum(element);
+        }
+        if let Some(row) = RowType::in_type(ty) {
+            let as_text = |(at, _)| (format!("text{at}"), PgType::Text);
+            let (texts, _lease) = RowType::leased(row.types().enumerate().map(as_text).collect());
+            let mut fields = texts.unpack(from_text(text, texts.ty())?.bytes()?)?;
+            fields.iter_mut().zip(row.types()).try_for_each(|(field, ty)| self.read(field, ty))?;
+            return Ok(row.pack(&fields)?.into());
+        }
+        Named::of(ty).map_or_else(|| from_text(text, ty), |kind| self.one(kind, text))
     }
 }

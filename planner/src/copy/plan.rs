@@ -87,7 +87,7 @@ impl Planner {
             Ok::<_, SqlError>((insert, columns, calls, is_volatile))
         };
         let (insert, columns, calls, is_volatile) = style::with(settings.style, || guarded(plan))??;
-        let names = (columns.iter().any(|column| Named::of(column.ty).is_some()))
+        let names = (columns.iter().any(|column| Named::is_within(column.ty)))
             .then(|| ObjectNames { catalog: Arc::clone(catalog), path: settings.path.clone() });
         let columns =
             columns.into_iter().map(|column| (column.name, column.ty.without_modifier())).collect();

@@ -168,9 +168,9 @@ impl RowMaker {
                 }
                 Fields::Binary(fields) => (fields[i].as_deref(), None, Format::Binary),
             };
-            let named = self.names.as_ref().and_then(|names| Some((names, Named::of(*ty)?)));
-            let parsed = match (bytes, shown.zip(named)) {
-                (_, Some((text, (names, kind)))) => names.value(kind, text, *ty),
+            let names = self.names.as_ref().filter(|_| Named::is_within(*ty));
+            let parsed = match (bytes, shown.zip(names)) {
+                (_, Some((text, names))) => names.value(text, *ty),
                 (Some(bytes), None) => parse_value(bytes, *ty, format),
                 (None, None) => Ok(Datum::Null),
             };

@@ -307,15 +307,19 @@ const FRAGILE: &str = "CREATE SCHEMA added; CREATE EXTENSION citext SCHEMA added
         ALTER age SET (bogus = 1), ALTER age SET STORAGE external;
     CREATE UNLOGGED TABLE kind (id int PRIMARY KEY);
     CREATE FUNCTION one(int) RETURNS int RETURN 1;
+    CREATE TYPE link AS (t regclass, note text);
     CREATE TABLE named (id int REFERENCES kind, r regrole, s regnamespace[], f regprocedure,
-        t regclass);
+        t regclass, l link);
     INSERT INTO named VALUES (NULL, 'quorate', ARRAY['added'::regnamespace, NULL], 'one(int)',
-        'person'::regclass);
+        'person'::regclass, ('kind'::regclass, 'a'));
     CREATE VIEW answer AS SELECT concat_ws(' ', min(mail), max(mail),
         count(*) FILTER (WHERE (mail, age) = ('BOB'::citext, 1)),
         (SELECT age FROM person WHERE mail IN (SELECT 'BOB'::citext)),
         (SELECT age FROM person WHERE mail NOT IN (SELECT 'BOB'::citext)),
-        (SELECT concat_ws(' ', r, s, f, t) FROM named)) AS line FROM person";
+        (SELECT age FROM person WHERE (mail, age) IN (SELECT 'BOB'::citext, 1)),
+        (SELECT age FROM person WHERE mail IN (SELECT * FROM (VALUES ('BOB'::citext)) v)),
+        (SELECT age FROM person WHERE (mail, age) < ('BOB'::citext, 1)),
+        (SELECT concat_ws(' ', r, s, f, t, l) FROM named)) AS line FROM person";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_dump_has_the_same_names_and_compares_alike() {
@@ -334,7 +338,8 @@ async fn a_restored_dump_has_the_same_names_and_compares_alike() {
         restore(&psql, &url, &dumped);
         let client = bank::connect(&url).await.expect("it answers");
         let line: String = client.query_one("TABLE answer", &[]).await.expect(database).get(0);
-        assert_eq!(line, "alice Bob 1 1 2 quorate {added,NULL} one(integer) person", "{url}");
+        let expected = "alice Bob 1 1 2 1 1 2 quorate {added,NULL} one(integer) person (kind,a)";
+        assert_eq!(line, expected, "{url}");
         dumped = dump(&pg_dump, &url);
     }
 }

@@ -12,7 +12,9 @@ use sqlparser::ast::{self, TableFactor};
 use super::Binder;
 use super::expr::name_parts;
 use super::items::{At, Attribute, Item, Source};
-use crate::places::{address, alias_of, at_expr, at_factor, at_ident, at_name, is_table};
+use crate::places::{
+    address, address_of_query, alias_of, at_expr, at_factor, at_ident, at_name, is_table,
+};
 use crate::tree::{Col, Expr, Kind, Offset};
 
 /// An item of `FROM`.
@@ -65,6 +67,8 @@ pub(crate) struct Notes {
     pub named: BTreeSet<ObjectId>,
     /// The type of each expression, by its address.
     pub types: HashMap<usize, PgType>,
+    /// The types of each query's columns, by its address.
+    pub outputs: HashMap<usize, Vec<PgType>>,
     /// The tables whose primary key lets a grouped query read their other columns.
     pub keys: BTreeSet<ObjectId>,
 }
@@ -111,6 +115,10 @@ impl Binder<'_> {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn note_outputs(&mut self, query: &ast::Query, types: impl Iterator<Item = PgType>) {
+        self.note(|notes| _ = notes.outputs.insert(address_of_query(query), types.collect()));
     }
 
     fn note_name(&mut self, at: At, name: &[String]) {

@@ -104,7 +104,9 @@ fn operator_of(op: ast::SetOperator, is_all: bool) -> (SetOperator, &'static str
 
 impl Binder<'_> {
     pub(super) fn query(&mut self, query: &ast::Query) -> SqlResult<Bound> {
-        self.query_with(query, Tail::default())
+        let bound = self.query_with(query, Tail::default())?;
+        self.note_outputs(query, bound.outputs.iter().map(|output| output.expr.ty));
+        Ok(bound)
     }
 
     #[recursive::recursive]

@@ -14,14 +14,13 @@ use quorate_syntax::{tree, walk};
 use quorate_types::array::element_of;
 use quorate_types::{PgType, Simple};
 use sqlparser::ast::{
-    self, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, ObjectNamePart, SelectItem,
-    SetExpr, VisitMut,
+    self, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, ObjectNamePart, VisitMut,
 };
 
 use super::rewrite::taken;
 use super::{Resolver, policy_query};
 use crate::binder::{Inputs, Notes};
-use crate::places::address;
+use crate::places::{address, address_of_query};
 
 /// The extension whose operator takes these operands.
 fn extension_of(symbol: &str, operands: [PgType; 2]) -> Option<&'static str> {
@@ -59,21 +58,8 @@ fn unnamed(argument: &FunctionArg) -> Option<&Expr> {
     if let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = argument { Some(expr) } else { None }
 }
 
-/// The expression of a query's first column.
-fn first_column(mut body: &SetExpr) -> Option<&Expr> {
-    loop {
-        body = match body {
-            SetExpr::Query(query) => &query.body,
-            SetExpr::SetOperation { left, .. } => left,
-            SetExpr::Select(select) => match select.projection.first()? {
-                SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
-                    return Some(expr);
-                }
-                _ => return None,
-            },
-            _ => return None,
-        };
-    }
+fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
+    Expr::BinaryOp { left: nested(left), op, right: nested(right) }
 }
 
 impl Resolver<'_> {
@@ -91,28 +77,76 @@ impl Resolver<'_> {
         (!is_found).then_some(schema)
     }
 
-    /// `=` or `<>` of two rows as comparisons of their fields, if one of those needs a schema.
+    /// A comparison of two rows as comparisons of their fields, if one of those needs a schema.
     fn by_fields(
         &self,
         op: &BinaryOperator,
         [left, right]: [&[&Expr]; 2],
         ty: impl Fn(&Expr) -> Option<PgType>,
     ) -> Option<Expr> {
-        let joint = match op {
-            BinaryOperator::Eq => BinaryOperator::And,
-            BinaryOperator::NotEq => BinaryOperator::Or,
-            _ => return None,
+        use BinaryOperator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
+        let qualified = |op: &BinaryOperator, (left, right): (&Expr, &Expr)| {
+            self.qualified(&op.to_string(), [ty(left), ty(right)])
         };
-        let qualified =
-            |(left, right): (&Expr, &Expr)| self.qualified(&op.to_string(), [ty(left), ty(right)]);
+        let compared = |op: &BinaryOperator, pair| {
+            let op = qualified(op, pair).unwrap_or_else(|| op.clone());
+            binary(pair.0.clone(), op, pair.1.clone())
+        };
         let pairs = || left.iter().copied().zip(right.iter().copied());
-        pairs().find_map(qualified)?;
-        let binary =
-            |left, op, right| Expr::BinaryOp { left: nested(left), op, right: nested(right) };
-        let each = pairs().map(|pair| {
-            binary(pair.0.clone(), qualified(pair).unwrap_or_else(|| op.clone()), pair.1.clone())
-        });
-        each.reduce(|all, next| binary(all, joint.clone(), next)).map(|all| *nested(all))
+        pairs().find_map(|pair| qualified(op, pair))?;
+        let mut earlier = pairs().rev();
+        let mut all = compared(op, earlier.next()?);
+        for pair in earlier {
+            let unless_equal = |strict, rest| {
+                binary(compared(strict, pair), Or, binary(compared(&Eq, pair), And, rest))
+            };
+            all = match op {
+                Eq => binary(compared(op, pair), And, all),
+                NotEq => binary(compared(op, pair), Or, all),
+                Lt | LtEq => unless_equal(&Lt, all),
+                Gt | GtEq => unless_equal(&Gt, all),
+                _ => return None,
+            };
+        }
+        Some(*nested(all))
+    }
+
+    /// A row and a subquery whose fields of `citext` are in lower case, if that type's operators
+    /// need a schema. Their comparison cannot name an operator for each field.
+    fn in_lower_case(
+        &self,
+        row: &[&Expr],
+        query: &ast::Query,
+        notes: &Notes,
+    ) -> Option<(Expr, Box<ast::Query>)> {
+        self.unsearched_schema("citext")?;
+        let citext = PgType::Simple(Simple::Citext);
+        let is_folded = |(field, column): (&&Expr, &PgType)| {
+            let field = notes.types.get(&address(field));
+            *column == citext && field.is_some_and(|ty| [citext, PgType::Unknown].contains(ty))
+        };
+        let columns = notes.outputs.get(&address_of_query(query))?;
+        let folds = Vec::from_iter(row.iter().zip(columns).map(is_folded));
+        folds.contains(&true).then_some(())?;
+        let list = |items: &[String]| {
+            let item = |(sql, is_folded): (&String, &bool)| match is_folded {
+                true => format!("lower(({sql})::text)"),
+                false => sql.clone(),
+            };
+            Vec::from_iter(items.iter().zip(&folds).map(item)).join(", ")
+        };
+        let row = list(&Vec::from_iter(row.iter().map(|field| field.to_sql())));
+        let names = Vec::from_iter((1..=folds.len()).map(|at| format!("c{at}")));
+        let (selected, names) = (list(&names), names.join(", "));
+        let query = format!("SELECT {selected} FROM ({}) compared({names})", query.to_sql());
+        tree::expression(&format!("ROW({row})")).ok().zip(tree::query(&query).ok())
+    }
+
+    fn fold_row(&self, row: &mut Expr, query: &mut ast::Query, notes: &Notes) {
+        if let Some(folded) = fields(row).and_then(|row| self.in_lower_case(&row, query, notes)) {
+            *row = folded.0;
+            *query = *folded.1;
+        }
     }
 
     /// Writes the schema of a function of `citext` that has the name of one of PostgreSQL's.
@@ -130,6 +164,8 @@ impl Resolver<'_> {
 
     fn qualify_operators(&self, tree: &mut impl VisitMut, notes: &Notes) {
         let ty = |expr: &Expr| notes.types.get(&address(expr)).copied();
+        let first_column =
+            |query: &ast::Query| notes.outputs.get(&address_of_query(query))?.first().copied();
         let _ = walk::expressions_mut(tree, |whole| {
             let letter = if matches!(whole, Expr::ILike { .. }) { "*" } else { "" };
             match whole {
@@ -140,9 +176,19 @@ impl Resolver<'_> {
                     expanded.into_iter().for_each(|expanded| *whole = expanded);
                 }
                 Expr::Function(call) => self.qualify_overload(call, ty),
+                Expr::InSubquery { expr: left, subquery: query, .. } if fields(left).is_some() => {
+                    self.fold_row(left, query, notes);
+                }
+                Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. }
+                    if fields(left).is_some() =>
+                {
+                    if let Expr::Subquery(query) = &mut **right {
+                        self.fold_row(left, query, notes);
+                    }
+                }
                 Expr::InSubquery { expr, subquery, negated } => {
                     let symbol = if *negated { "<>" } else { "=" };
-                    let column = first_column(&subquery.body).and_then(ty);
+                    let column = first_column(subquery);
                     if let Some(compare_op) = self.qualified(symbol, [ty(expr), column]) {
                         let left = Box::new(taken(expr));
                         let right = Box::new(Expr::Subquery(subquery.clone()));
@@ -159,7 +205,7 @@ impl Resolver<'_> {
                 Expr::AnyOp { left, compare_op: op, right, .. }
                 | Expr::AllOp { left, compare_op: op, right } => {
                     let element = match &**right {
-                        Expr::Subquery(query) => first_column(&query.body).and_then(ty),
+                        Expr::Subquery(query) => first_column(query),
                         array => ty(array).and_then(element_of),
                     };
                     let qualified = self.qualified(&op.to_string(), [ty(left), element]);

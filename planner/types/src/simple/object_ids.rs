@@ -2,10 +2,10 @@
 //! oid's four bytes.
 
 use super::{Functions, Io, Kind, Order, Record, Simple, damaged, plain, procedure};
-use crate::PgType;
 use crate::array::element_of;
 use crate::error::{SqlError, SqlResult};
 use crate::relations::{self, Named, Reg};
+use crate::{PgType, RowType};
 
 impl Reg {
     /// The type.
@@ -27,6 +27,12 @@ impl Named {
             PgType::RegType => Some(Self::Type),
             ty => Reg::of(ty).map(Self::Object),
         }
+    }
+
+    /// Whether the values of a type name objects, or their elements or fields do.
+    pub fn is_within(ty: PgType) -> bool {
+        Self::of(ty).is_some()
+            || RowType::within(ty).is_some_and(|row| row.types().any(Self::is_within))
     }
 }
 
