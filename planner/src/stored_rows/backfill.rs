@@ -33,16 +33,16 @@ pub type Page = [(Bytes, Bytes)];
 
 /// Reads all columns of a table's rows.
 #[derive(Debug)]
-struct Decoder(Decoding, usize);
+pub(super) struct Decoder(Decoding, usize);
 
 impl Decoder {
-    fn new(table: &TableDef) -> SqlResult<Self> {
+    pub fn new(table: &TableDef) -> SqlResult<Self> {
         let ids: Vec<_> = table.columns.iter().map(|column| column.id).collect();
         Ok(Self(Decoding::new(RowLayout::new(table, &ids)?), ids.len()))
     }
 
     /// Replaces `row` by a stored one.
-    fn read(&self, (key, value): &(Bytes, Bytes), row: &mut Row) -> SqlResult<()> {
+    pub fn read(&self, (key, value): &(Bytes, Bytes), row: &mut Row) -> SqlResult<()> {
         row.resize(self.1, Datum::Null);
         self.0.decode(key, value, |place, value| {
             row[place].assign(value);
@@ -151,6 +151,20 @@ impl Backfill {
     #[must_use]
     pub fn within_format_of(self, node: Arc<dyn NodeAccess>) -> Self {
         Self { node: Some(node), ..self }
+    }
+
+    /// The writes that store a page of rows with the entries of all indexes. An upgrade builds the
+    /// stale indexes later.
+    ///
+    /// # Errors
+    /// As [`Self::entries`].
+    pub async fn with_entries(&self, rows: &Page, txn: &Arc<dyn KvTxn>) -> SqlResult<Vec<WriteOp>> {
+        let mut writes = Vec::new();
+        for index in self.shape.bound.def.indexes[1..].iter().filter(|index| !index.stale) {
+            writes.extend(self.entries(None, index, rows, txn).await?);
+        }
+        writes.extend(rows.iter().map(|(key, value)| WriteOp::put(key.clone(), value.clone())));
+        Ok(writes)
     }
 
     /// The entries of an index for a page of rows. Those of a unique index must be absent: one that

@@ -7,12 +7,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use quorate_kvclient::{KvClient, Txn, runtime, tokens};
+use quorate_planner::catalog::references::new_oids::NewOids;
 use quorate_planner::catalog::references::renumbering::Renumbering;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, sharding};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::parse::Restored;
 use quorate_planner::plan::Planner;
+use quorate_planner::stored_rows::renumbered::Renumbered;
 use quorate_proto::{Feature, Timestamp};
 use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
@@ -48,7 +50,8 @@ pub(super) struct Import {
     /// The whole catalog as it will be after the restore, in which index expressions are bound.
     catalog: Arc<CatalogSnapshot>,
     /// Whether the cluster's format has ingestions.
-    pub(super) ingests: bool,
+    ingests: bool,
+    oids: Arc<NewOids>,
     /// The number of table rows written.
     written: AtomicU64,
 }
@@ -136,8 +139,11 @@ impl Restores {
         let ids = tables.iter().zip(&definitions).map(|(old, new)| (old.definition.id, new.id));
         renumbering.objects.extend(ids);
         let next = ObjectId(first).unmarked().0 + count.max(1);
-        let others = others.copied_into(&catalog, next, renumbering, &mut definitions)?;
+        let (others, renumbering) =
+            others.copied_into(&catalog, next, renumbering, &mut definitions)?;
         sharding::rejoin(&catalog, &mut definitions)?;
+        let oids = Arc::new(renumbering.oids(tables.iter().map(|table| &table.definition)));
+        warnings.extend(definitions.iter().filter_map(|table| Renumbered::new(table, &oids).err()));
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
@@ -149,6 +155,7 @@ impl Restores {
             marker,
             catalog,
             ingests: self.cluster.has(Feature::Ingestion).await?,
+            oids,
             written: AtomicU64::new(0),
         });
         import.split(&tables, &definitions).await?;
@@ -205,6 +212,12 @@ fn postpone_expression_indexes(tables: &mut [TableDef]) {
 }
 
 impl Import {
+    /// Prepares a table's load. Rows that cannot be renumbered stay as they are, with a warning.
+    pub(super) fn load(&self, table: &TableDef) -> Arc<TableLoad> {
+        let renumbered = Renumbered::new(table, &self.oids).ok().flatten();
+        TableLoad::new(&self.restores.kv, table, self.ingests, renumbered)
+    }
+
     /// Recreates the range boundaries. A range that cannot be split now is split later by size.
     async fn split(
         &self,
@@ -258,7 +271,7 @@ impl Import {
     ) -> Result<(), SqlError> {
         let mut files = Vec::new();
         for (table, definition) in tables.iter().zip(definitions) {
-            let load = TableLoad::new(&self.restores.kv, definition, self.ingests);
+            let load = self.load(definition);
             files.extend(table.files.iter().map(|file| (load.clone(), file.clone())));
         }
         let written = files.into_iter().map(|(load, file)| self.clone().write(load, file));

@@ -69,7 +69,7 @@ impl Import {
             let mut bounds = vec![Some(Bytes::new())];
             bounds.extend(inner.cloned().map(Some));
             bounds.push(None);
-            let load = TableLoad::new(&self.restores.kv, definition, self.ingests);
+            let load = self.load(definition);
             for pair in bounds.windows(2) {
                 let from = pair[0].clone().unwrap_or_default();
                 parts.push((load.clone(), layers.clone(), from, pair[1].clone()));

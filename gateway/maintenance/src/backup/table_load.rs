@@ -14,6 +14,7 @@ use quorate_planner::catalog::{IndexId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, WriteOp};
 use quorate_planner::stored_rows::backfill::Backfill;
+use quorate_planner::stored_rows::renumbered::Renumbered;
 use quorate_services::bulk::sources::InMemory;
 use quorate_services::bulk::{self, Page, Sink, Transformation};
 use quorate_services::jobs;
@@ -29,15 +30,29 @@ const COMMIT_WRITES: usize = 100_000;
 pub(super) struct TableLoad {
     pub table: Arc<TableDef>,
     kv: Arc<KvClient>,
-    /// Whether the cluster's format has ingestions.
+    /// Whether the pieces are ingested.
     ingests: bool,
+    renumbered: Option<Renumbered>,
     entries: Mutex<Loader>,
 }
 
 impl TableLoad {
-    pub fn new(kv: &Arc<KvClient>, table: &TableDef, ingests: bool) -> Arc<Self> {
+    pub fn new(
+        kv: &Arc<KvClient>,
+        table: &TableDef,
+        can_ingest: bool,
+        renumbered: Option<Renumbered>,
+    ) -> Arc<Self> {
+        // With new keys, the spans of the pieces could overlap.
+        let ingests = can_ingest && renumbered.is_none();
         let entries = Mutex::new(Loader::new(kv));
-        Arc::new(Self { table: Arc::new(table.clone()), kv: kv.clone(), ingests, entries })
+        Arc::new(Self {
+            table: Arc::new(table.clone()),
+            kv: kv.clone(),
+            ingests,
+            renumbered,
+            entries,
+        })
     }
 
     /// Stores all rows of a span, and returns their number.
@@ -46,6 +61,8 @@ impl TableLoad {
         rows: &[(Bytes, Bytes)],
         backfill: Backfill,
     ) -> Result<usize, SqlError> {
+        let renumbered = self.renumbered.as_ref().map(|table| table.rows(rows)).transpose()?;
+        let rows = renumbered.as_deref().unwrap_or(rows);
         let mut source = InMemory { rows, txn: Arc::new(Txn::begin(self.kv.clone(), true)) };
         let mut sink: Box<dyn Sink> = match self.ingests {
             true => {
@@ -53,7 +70,7 @@ impl TableLoad {
             }
             false => Box::new(LargeCommits { kv: &self.kv, writes: Vec::new() }),
         };
-        bulk::run(&mut source, &WithEntries { table: &self.table, backfill }, &mut *sink).await
+        bulk::run(&mut source, &WithEntries(backfill), &mut *sink).await
     }
 
     /// Ends a piece. The last one stores the entries.
@@ -73,22 +90,12 @@ async fn ingest(loader: Loader) -> Result<(), SqlError> {
 }
 
 /// Restored rows with the entries of their indexes.
-struct WithEntries<'a> {
-    table: &'a TableDef,
-    backfill: Backfill,
-}
+struct WithEntries(Backfill);
 
 #[async_trait]
-impl Transformation for WithEntries<'_> {
+impl Transformation for WithEntries {
     async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
-        let mut writes = Vec::new();
-        // The upgrade builds a stale index after the restore.
-        for index in self.table.indexes[1..].iter().filter(|index| !index.stale) {
-            writes.extend(self.backfill.entries(None, index, &page.rows, &page.reader()).await?);
-        }
-        writes
-            .extend(page.rows.iter().map(|(key, value)| WriteOp::put(key.clone(), value.clone())));
-        Ok(writes)
+        self.0.with_entries(&page.rows, &page.reader()).await
     }
 }
 

@@ -139,7 +139,7 @@ impl Transformation for Indexing {
 pub(crate) struct Backfiller {
     kv: Arc<KvClient>,
     catalog: Arc<CatalogStore>,
-    planner: Arc<Planner>,
+    pub(super) planner: Arc<Planner>,
     cluster: Arc<Cluster>,
     sequences: Arc<Sequences>,
 }

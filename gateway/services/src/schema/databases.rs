@@ -20,8 +20,8 @@ use quorate_planner::catalog::{
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{Unread, WriteOp};
 use quorate_planner::names::QualifiedName;
-use quorate_planner::types::array::element_of;
-use quorate_planner::types::{PgType, Reg, RowType};
+use quorate_planner::stored_rows::backfill::Backfill;
+use quorate_planner::stored_rows::renumbered::Renumbered;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -30,23 +30,9 @@ use crate::bulk::sources::{Reader, Scan};
 use crate::bulk::{self, Page, Transformation};
 use crate::sequences::sequence_state;
 
-/// Whether values of a type have oids of routines, schemas or collations, which a copy renumbers.
-fn has_renumbered_oids(ty: PgType) -> bool {
-    use Reg::{Collation, Namespace, Proc, Procedure};
-    let ty = element_of(ty).unwrap_or(ty);
-    matches!(Reg::of(ty), Some(Proc | Procedure | Namespace | Collation))
-        || RowType::in_type(ty).is_some_and(|row| row.types().any(has_renumbered_oids))
-}
-
 /// The definition of a template's table that its copy starts from (rule D8).
 fn copied(table: &TableDef) -> Result<TableDef, SqlError> {
     table.check_usable()?;
-    if let Some(column) = table.visible_columns().find(|column| has_renumbered_oids(column.ty)) {
-        let what = format!("a template with column {}.{}", table.name, column.name);
-        return Err(SqlError::unsupported(what)
-            .with_detail("The column has oids of objects, and the copy's objects get new ones.")
-            .with_hint("Copy the database with pg_dump."));
-    }
     Ok(match Bug::UnfinishedCopied.is_injected() {
         true => table.clone(),
         false => table.clone().without_unfinished_work(),
@@ -61,6 +47,23 @@ impl Transformation for Adopting<'_> {
     async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
         let rows = page.rows.iter();
         Ok(rows.map(|(key, value)| WriteOp::put(self.0.adopted_key(key), value.clone())).collect())
+    }
+}
+
+/// The rows of a table that name objects under the keys of its copy, with new index entries.
+struct Renumbers<'a> {
+    table: &'a TableDef,
+    renumbered: Renumbered,
+    backfill: Backfill,
+}
+
+#[async_trait]
+impl Transformation for Renumbers<'_> {
+    async fn writes(&self, page: &Page) -> Result<Vec<WriteOp>, SqlError> {
+        let rows = page.rows.iter();
+        let adopted = rows.map(|(key, value)| (self.table.adopted_key(key), value.clone()));
+        let rows = self.renumbered.rows(&Vec::from_iter(adopted))?;
+        self.backfill.with_entries(&rows, &page.reader()).await
     }
 }
 
@@ -105,8 +108,12 @@ impl SchemaChanger {
         renumbering.objects.extend(before.iter().zip(&tables).map(|(old, new)| (old.id, new.id)));
         renumbering.objects.insert(template_id, id_of(created.database()));
         let empty = CatalogSnapshot::default().with_access(created.access().clone());
-        let others = others.copied_into(&empty, first + count, renumbering, &mut tables)?;
-        sharding::rejoin(&Arc::new(empty), &mut tables)?;
+        let (others, renumbering) =
+            others.copied_into(&empty, first + count, renumbering, &mut tables)?;
+        let empty = Arc::new(empty);
+        sharding::rejoin(&empty, &mut tables)?;
+        let oids = Arc::new(renumbering.oids(&before));
+        let copy = Arc::new(others.added_to(&empty, &tables)?);
         let mut definitions = others.writes()?;
 
         for table in &tables {
@@ -114,11 +121,22 @@ impl SchemaChanger {
         }
         let writes = kept_in(&Some(Arc::from(to)), definitions)?;
         for (old, new) in before.iter().zip(&tables) {
-            let indexes = old.indexes.iter().map(|index| index.id).chain([IndexId::PRIMARY]);
-            let indexes = BTreeSet::from_iter(indexes).into_iter();
-            let left = Unread::new(indexes.flat_map(|id| old.index_spans(id)).collect());
+            let mut indexes = BTreeSet::from([IndexId::PRIMARY]);
+            let transformation: Box<dyn Transformation + Send> = match Renumbered::new(new, &oids)?
+            {
+                Some(renumbered) => {
+                    let backfill =
+                        self.backfiller.planner.backfill(&Arc::new(new.clone()), &copy)?;
+                    Box::new(Renumbers { table: new, renumbered, backfill })
+                }
+                None => {
+                    indexes.extend(old.indexes.iter().map(|index| index.id));
+                    Box::new(Adopting(new))
+                }
+            };
+            let left = Unread::new(indexes.iter().flat_map(|id| old.index_spans(*id)).collect());
             let mut sink = Load::new(&self.kv, &self.cluster, IntoReader).await?;
-            bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &Adopting(new), &mut sink)
+            bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &*transformation, &mut sink)
                 .await?;
         }
         Ok(writes)

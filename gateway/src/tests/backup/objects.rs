@@ -302,11 +302,35 @@ async fn the_partitions_of_a_copied_database_belong_to_the_copied_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_template_whose_rows_name_renumbered_objects_is_refused() {
-    let db = cluster();
-    db.ok("CREATE TABLE t (id int PRIMARY KEY, who regrole, places regnamespace[])").await;
-    let copy = "CREATE DATABASE shop TEMPLATE quorate";
-    assert_eq!(db.refused(copy).await.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
-    db.ok("ALTER TABLE t DROP places").await;
-    db.ok(copy).await;
+async fn copied_rows_name_the_copies_of_their_objects() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE SCHEMA app; CREATE ROLE ann; CREATE TYPE mood AS ENUM ('ok');
+        CREATE FUNCTION one(int) RETURNS int RETURN 1; CREATE TYPE link AS (t regclass, n int);
+        CREATE TABLE t (id regclass PRIMARY KEY, ty regtype UNIQUE, who regrole, f regprocedure,
+            places regnamespace[], links link[]);
+        INSERT INTO t VALUES ('t'::regclass, 'mood[]'::regtype, 'ann', 'one(int)',
+                ARRAY['app'::regnamespace, NULL], ARRAY[('t'::regclass, 1)::link]),
+            ('t_pkey'::regclass, 't'::regtype, NULL, NULL, NULL, NULL),
+            ('pg_class'::regclass, 'int'::regtype, NULL, NULL, NULL, NULL)")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    from.ok("CREATE DATABASE shop TEMPLATE quorate").await;
+    to.ok("CREATE TABLE other (a int)").await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    for query in [
+        "SELECT concat_ws(' ', id, ty, who, f, places, links) FROM t ORDER BY 1",
+        "SELECT ty::text FROM t WHERE id = 't_pkey'::regclass",
+        "SELECT id::text FROM t WHERE ty = 'mood[]'::regtype",
+    ] {
+        let expected = from.ok(query).await;
+        assert!(!expected.is_empty(), "{query}");
+        assert_eq!(from.run_in("shop", query).await.unwrap(), expected, "{query}");
+        assert_eq!(to.ok(query).await, expected, "{query}");
+    }
+
+    from.ok("CREATE TABLE p (id regclass) PARTITION BY HASH (id);
+        CREATE TABLE p0 PARTITION OF p FOR VALUES WITH (MODULUS 2, REMAINDER 0)")
+        .await;
+    let refused = from.refused("CREATE DATABASE other TEMPLATE quorate").await;
+    assert_eq!(refused.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
 }

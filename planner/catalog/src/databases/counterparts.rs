@@ -265,7 +265,8 @@ impl Definitions {
     }
 
     /// The definitions that a catalog needs for a copy, with new ids from `first` on. `renumbering`
-    /// has the new ids of the `tables`, whose references are updated.
+    /// has the new ids of the `tables`, whose references are updated. It is returned with the
+    /// new ids of all objects.
     ///
     /// # Errors
     /// `42710` for another type of the same name, `42P07` for a sequence whose name is taken.
@@ -275,7 +276,7 @@ impl Definitions {
         first: u64,
         mut renumbering: Renumbering,
         tables: &mut [TableDef],
-    ) -> Result<Self, SqlError> {
+    ) -> Result<(Self, Renumbering), SqlError> {
         self.check_row_types(tables, &renumbering)?;
         // The first database has the same id everywhere.
         renumbering.objects.entry(ObjectId(0)).or_insert(ObjectId(0));
@@ -307,6 +308,6 @@ impl Definitions {
             new.system = self.system.clone();
             new.system.0.extend(target.access().system.0.clone());
         }
-        new.check_names(target).map(|()| new)
+        new.check_names(target).map(|()| (new, renumbering))
     }
 }

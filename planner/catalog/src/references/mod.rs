@@ -6,6 +6,7 @@
 //! * [`renumbering`]: points them at the copies of their objects.
 
 mod definitions;
+pub mod new_oids;
 pub mod renumbering;
 
 use std::collections::BTreeSet;
