@@ -91,6 +91,7 @@ features! {
     Narrowing = 26, "scans that drop the columns which an index build does not need";
     LargeCommits = 26, "commits that ingest their rows, and check their parents before the seal";
     CatalogTypes = 27, "aclitem, xid, pg_lsn, regproc and its kin, and their functions";
+    Locales = 28, "databases with a locale, and collations such as en_US";
 }
 
 /// The format of the first release.

@@ -234,6 +234,10 @@ CREATE SCHEMA added
 -- format 27: CatalogTypes
 CREATE EXTENSION pgcrypto SCHEMA added
 
+-- format 28: Locales
+CREATE DATABASE ordered LOCALE 'en_US.UTF-8'
+CREATE VIEW ordered AS SELECT t COLLATE "en_US" FROM plain
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC

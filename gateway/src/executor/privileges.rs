@@ -88,6 +88,7 @@ pub(super) fn begin_session(
     }
     let acting = settings.cached().role.as_ref().map(|name| role_id(catalog, name, false));
     settings.set_superuser(access.is_superuser(acting.unwrap_or(login_role)));
+    catalog.locale().into_iter().for_each(|locale| settings.set_locale(locale));
     // The client receives all reported settings when the session begins.
     settings.take_changes();
     Ok(left_out)

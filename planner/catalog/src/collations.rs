@@ -121,7 +121,7 @@ impl CatalogSnapshot {
         Ok(None)
     }
 
-    /// The built-in collations of ICU that the system tables list: the root, and those in use.
+    /// The built-in collations of languages that the system tables list: the root, and those in use.
     pub fn collations_of_icu(&self) -> Vec<Collation> {
         let of_tables = self.tables().flat_map(|table| table.columns.iter().chain(&table.computed));
         let columns = of_tables.chain(self.views().flat_map(|view| &view.columns));
@@ -129,13 +129,20 @@ impl CatalogSnapshot {
         let used = types.filter_map(|ty| Collated::in_type(element_of(ty).unwrap_or(ty)));
         let names: std::collections::BTreeSet<&str> =
             used.map(|collated| &*collated.collation().name).chain(["und-x-icu"]).collect();
-        names.into_iter().filter_map(Collation::of_icu).collect()
+        let built_in = |name| Collation::of_icu(name).or_else(|| self.system_collation(name));
+        names.into_iter().filter_map(built_in).collect()
+    }
+
+    /// The collation for a locale of the C library, unless a user has made one of that name.
+    pub fn system_collation(&self, name: &str) -> Option<Collation> {
+        Collation::of_system(name)
+            .filter(|_| self.collations().all(|def| def.collation().name != name))
     }
 
     /// The collation of a name; `None` for those that order by bytes.
     ///
     /// # Errors
-    /// `42704`; `0A000` for a collation of the operating system.
+    /// `42704`
     pub fn collation(&self, name: &QualifiedName) -> SqlResult<Option<Collation>> {
         let plain = name.local();
         if BYTEWISE.contains(&plain) {
@@ -144,14 +151,7 @@ impl CatalogSnapshot {
         let made = self.made_collation(name);
         let made =
             made.map(|def| Collation { version: VERSION.to_owned(), ..def.collation().clone() });
-        match Collation::of_icu(plain).or(made) {
-            None if plain.find('_') == Some(2) && plain[3..].starts_with(char::is_uppercase) => {
-                let hint = "Use a collation of ICU, such as \"de-x-icu\".";
-                Err(SqlError::unsupported(format_args!("the collation \"{plain}\""))
-                    .with_hint(hint))
-            }
-            None => Err(missing(name)),
-            found => Ok(found),
-        }
+        let found = Collation::of_icu(plain).or(made).or_else(|| Collation::of_system(plain));
+        found.map(Some).ok_or_else(|| missing(name))
     }
 }

@@ -181,7 +181,11 @@ fn split_key(table: &TableDef, index: &IndexDef, row: &[Option<String>]) -> SqlR
             .ok_or_else(|| SqlError::internal("an index of an unknown column"))?;
         match value {
             Some(value) => {
-                keyenc::encode(&text::from_text(value, column.ty)?, column.ty, &mut key)?;
+                keyenc::encode(
+                    &text::from_text(value, column.ty)?,
+                    table.key_type(index, column),
+                    &mut key,
+                )?;
             }
             None => keyenc::encode(&Datum::Null, column.ty, &mut key)?,
         }

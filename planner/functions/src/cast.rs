@@ -247,7 +247,7 @@ pub fn convert(
     let (from, to) = (from.plain().uncollated(), to.uncollated());
     let citext = PgType::Simple(Simple::Citext);
     match (from, to) {
-        (PgType::Simple(_), PgType::Simple(_)) => {}
+        (PgType::Simple(_), PgType::Simple(_)) if from != citext || to != citext => {}
         _ if to == citext => return Ok(of_string(to_string(value, from)?)),
         _ if from == citext => {
             return convert(&of_string(to_string(value, from)?), Text, to, explicit);

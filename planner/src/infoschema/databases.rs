@@ -13,17 +13,20 @@ const TABLESPACE_OID: u32 = 1663;
 
 pub(super) fn pg_database(about: &About<'_>, out: &mut Relation) {
     for (id, name) in about.catalog.all_databases(about.database) {
+        let locale = about.catalog.locale_of(id);
+        let icu = locale.and_then(|locale| locale.icu.as_ref());
         out.add(row! {
             oid: id.oid(),
             datname: name,
             datdba: about.owner(On::Database(id)),
             encoding: UTF8_ENCODING,
-            datlocprovider: 'c',
+            datlocprovider: if icu.is_some() { 'i' } else { 'c' },
             datallowconn: true,
             datconnlimit: -1,
             dattablespace: TABLESPACE_OID,
-            datcollate: "C",
-            datctype: "C.UTF-8",
+            datcollate: locale.map_or("C", |locale| &locale.collate),
+            datctype: locale.map_or("C.UTF-8", |locale| &locale.ctype),
+            daticulocale: icu,
             datacl: about.rights(On::Database(id)),
         });
     }

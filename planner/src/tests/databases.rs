@@ -37,8 +37,13 @@ fn databases_have_tables_of_one_name() {
     let mut whole = Arc::new(CatalogSnapshot::default());
     whole = change(&whole, &None, &ddl(create));
     let name = String::from("shop");
-    let op =
-        DatabaseOp::Create { name: name.clone(), template: None, owner: None, warnings: vec![] };
+    let op = DatabaseOp::Create {
+        name: name.clone(),
+        template: None,
+        owner: None,
+        locale: None,
+        warnings: vec![],
+    };
     whole = change(&whole, &None, &DdlOp::Database(op));
     assert_eq!(whole.databases().collect::<Vec<_>>(), ["shop"]);
     assert!(whole.of(&shop).table(&QualifiedName::public("t")).is_none());
@@ -63,8 +68,13 @@ fn databases_have_tables_of_one_name() {
 #[test]
 fn a_change_is_applied_to_the_databases_and_shares_the_other_definitions() {
     let shop: DatabaseName = Some(Arc::from("shop"));
-    let op =
-        DatabaseOp::Create { name: "shop".into(), template: None, owner: None, warnings: vec![] };
+    let op = DatabaseOp::Create {
+        name: "shop".into(),
+        template: None,
+        owner: None,
+        locale: None,
+        warnings: vec![],
+    };
     let mut whole = change(&Arc::default(), &None, &DdlOp::Database(op));
     whole = change(&whole, &shop, &ddl("CREATE TABLE kept (id int PRIMARY KEY)"));
     let kept = whole.of(&shop).table(&QualifiedName::public("kept")).expect("there").clone();

@@ -3,6 +3,8 @@
 //! A collation is a part of a text's type, so whatever compares, groups or indexes values by their
 //! keys follows it. Clients see the plain type.
 
+use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::LazyLock;
@@ -23,6 +25,9 @@ pub const ICU_SUFFIX: &str = "-x-icu";
 /// The version of the sort keys, which indexes store. A column that names another version can be
 /// read, and gets these keys from `ALTER COLUMN … TYPE`.
 pub const VERSION: &str = "icu4x 2.4";
+
+/// The name of a database's collation.
+pub const DEFAULT: &str = "default";
 
 const TAG: &str = "quorate_collated";
 
@@ -72,7 +77,7 @@ const IGNORED_OPTIONS: [(&str, &str); 4] =
     [("th-", "-ka-noignore-"), ("fr-ca-", "-kb-false-"), ("", "-posix-"), ("", "-vt-")];
 
 /// The language tag of a locale such as `de_AT@colStrength=primary`.
-fn language_tag(locale: &str) -> String {
+pub(crate) fn language_tag(locale: &str) -> String {
     let locale = locale.to_lowercase();
     let (language, options) = locale.split_once('@').unwrap_or((&locale, ""));
     let language = language.split('.').next().filter(|code| !code.is_empty() && *code != "root");
@@ -141,6 +146,18 @@ impl Collation {
     /// The built-in collation of a name such as `de-AT-x-icu`.
     pub fn of_icu(name: &str) -> Option<Self> {
         Self::new(name, Some(name.strip_suffix(ICU_SUFFIX)?), true).ok()
+    }
+
+    /// The collation that stands in for a locale of the C library, such as `de_AT.utf8`. Like that
+    /// library, it lets punctuation decide only between texts whose letters are equal.
+    pub fn of_system(name: &str) -> Option<Self> {
+        let (language, country) = name.split(['.', '@']).next()?.split_once('_')?;
+        let is_code = |code: &str, is_letter: fn(&u8) -> bool| {
+            (2..=3).contains(&code.len()) && code.as_bytes().iter().all(is_letter)
+        };
+        (is_code(language, u8::is_ascii_lowercase) && is_code(country, u8::is_ascii_uppercase))
+            .then(|| Self::new(name, Some(&format!("{language}-{country}-u-ka-shifted")), true))?
+            .ok()
     }
 
     /// The oid in `pg_collation`, which only the definition decides.
@@ -236,9 +253,36 @@ impl Collated {
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
     }
 
-    /// Bytes that are in the order of the collation. A deterministic one ends them with the text.
+    /// Whether this is the collation of a database. Only keys and the operands of ordering have it.
+    pub fn is_default(self) -> bool {
+        self.collation().name == DEFAULT
+    }
+
+    /// What counts of a value of the base type.
+    fn significant(self, text: &[u8]) -> Cow<'_, [u8]> {
+        match self.base() {
+            PgType::Char(_) => crate::keyenc::without_blanks(text).into(),
+            PgType::Simple(citext) => citext.key(text).into(),
+            _ => text.into(),
+        }
+    }
+
+    /// Compares two texts as their keys do.
+    pub(crate) fn compare(self, left: &[u8], right: &[u8]) -> Ordering {
+        let Entry { collation, collator, .. } = self.entry();
+        let [left, right] = [left, right].map(|text| self.significant(text));
+        watchdog::progress(left.len() + right.len());
+        let order = collator.as_ref().map(|collator| collator.compare_utf8(&left, &right));
+        let order = order.unwrap_or(Ordering::Equal);
+        if collation.is_deterministic { order.then_with(|| left.cmp(&right)) } else { order }
+    }
+
+    /// Bytes that are in the order of the collation. A deterministic one ends them with a zero byte
+    /// and the text. ICU's part has no zero byte.
     pub(crate) fn key(self, text: &[u8]) -> Vec<u8> {
-        let (Entry { collation, collator, .. }, mut key) = (self.entry(), WatchedKey(Vec::new()));
+        let Entry { collation, collator, .. } = self.entry();
+        let text = &*self.significant(text);
+        let mut key = WatchedKey(Vec::with_capacity(text.len().min(1024) * 3 + 8));
         if let Some(collator) = collator {
             watchdog::reserve(text.len().saturating_mul(BUFFERED_PER_BYTE));
             let Ok(()) = collator.write_sort_key_utf8_to(text, &mut key);

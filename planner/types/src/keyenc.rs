@@ -15,6 +15,7 @@
 //! | `uuid` | its 16 bytes |
 //! | `time`, enumerated types | like `int8` |
 //! | arrays | [`crate::array`]'s bytes, like `bytea` |
+//! | collated texts | ICU's sort key, 0 and the text, like `bytea` |
 //! | types of [`crate::simple`] | their bytes, like `bytea`; `citext` in small letters |
 
 use std::borrow::Cow;
@@ -316,7 +317,7 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
     Ok(())
 }
 
-fn without_blanks(text: &[u8]) -> &[u8] {
+pub(crate) fn without_blanks(text: &[u8]) -> &[u8] {
     &text[..text.iter().rposition(|b| *b != b' ').map_or(0, |i| i + 1)]
 }
 
@@ -325,9 +326,9 @@ fn narrow<T: TryFrom<i64>>(value: i64) -> SqlResult<T> {
 }
 
 fn put_bytes(value: &[u8], out: &mut Vec<u8>) {
-    for byte in value {
-        out.push(*byte);
-        if *byte == 0 {
+    for part in value.split_inclusive(|byte| *byte == 0) {
+        out.extend_from_slice(part);
+        if part.ends_with(&[0]) {
             out.push(0xFF);
         }
     }
@@ -395,6 +396,11 @@ pub fn decode(key: &[u8], ty: PgType) -> SqlResult<(Datum<'static>, &[u8])> {
         PgType::Uuid => {
             let (v, rest) = rest.split_first_chunk::<16>().ok_or_else(short)?;
             (Datum::Bytes(Cow::Owned(v.to_vec())), rest)
+        }
+        Simple(crate::Simple::Collated(order)) if order.is_default() => {
+            let (mut value, rest) = take_bytes(rest)?;
+            value.drain(..=value.iter().position(|byte| *byte == 0).ok_or_else(short)?);
+            (checked_string(value, order.base())?.into(), rest)
         }
         Text | Varchar(_) | Name | Byte | Bytea | Array(_) | Simple(_) | Char(_) => {
             let (value, rest) = take_bytes(rest)?;

@@ -53,6 +53,7 @@ pub mod jsonpath;
 pub mod keyenc;
 pub mod keywords;
 pub mod letters;
+pub mod locale;
 pub mod memory;
 pub mod names;
 pub mod notice;

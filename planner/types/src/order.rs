@@ -71,6 +71,10 @@ impl Comparator {
                 key_of(left.bytes()?).cmp(key_of(right.bytes()?))
             }
             Self::Numbers(l, r) => exact(left, l)?.compare(&exact(right, r)?),
+            Self::Keys(PgType::Simple(Simple::Collated(text))) => {
+                text.check_version()?;
+                text.compare(left.bytes()?, right.bytes()?)
+            }
             Self::Keys(ty) => {
                 let (mut a, mut b) = (Vec::new(), Vec::new());
                 keyenc::encode(left, ty, &mut a)?;

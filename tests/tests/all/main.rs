@@ -36,6 +36,7 @@ mod harness;
 mod ignored;
 mod large;
 mod limits;
+mod locales;
 mod metrics;
 mod migrations;
 mod nesting;

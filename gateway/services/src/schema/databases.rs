@@ -107,7 +107,7 @@ impl SchemaChanger {
         let mut renumbering = Renumbering::default();
         renumbering.objects.extend(before.iter().zip(&tables).map(|(old, new)| (old.id, new.id)));
         renumbering.objects.insert(template_id, id_of(created.database()));
-        let empty = CatalogSnapshot::default().with_access(created.access().clone());
+        let empty = created.emptied();
         let (others, renumbering) =
             others.copied_into(&empty, first + count, renumbering, &mut tables)?;
         let empty = Arc::new(empty);

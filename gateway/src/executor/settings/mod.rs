@@ -17,6 +17,7 @@ use quorate_planner::catalog::names::search_path::SearchPath;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
 use quorate_planner::session::settings::SettingRow;
+use quorate_planner::types::locale::Locale;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{FormatSettings, Zone};
 
@@ -238,6 +239,13 @@ impl SessionSettings {
             Arc::make_mut(&mut self.at_start).insert(NAME.into(), value.to_owned());
             self.changed.insert(NAME.into());
         }
+    }
+
+    /// Sets `lc_collate` and `lc_ctype`, which are those of the database.
+    pub fn set_locale(&mut self, locale: &Locale) {
+        let values = [("lc_collate", &locale.collate), ("lc_ctype", &locale.ctype)];
+        Arc::make_mut(&mut self.at_start)
+            .extend(values.map(|(name, to)| (name.into(), to.clone())));
     }
 
     /// Whether a setting was set or restored since the last [`Self::take_changes`].

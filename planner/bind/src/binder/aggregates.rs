@@ -253,7 +253,14 @@ impl Binder<'_> {
     }
 
     /// Adds a call to the query that it belongs to, and returns its column.
-    pub(super) fn register(&mut self, call: AggregateCall) -> SqlResult<Expr> {
+    pub(super) fn register(&mut self, mut call: AggregateCall) -> SqlResult<Expr> {
+        let ty = call.ty;
+        self.ordered_aggregate(&mut call)?;
+        let result = self.column_of_aggregate(call)?;
+        if result.ty == Expr::null(ty).ty { Ok(result) } else { self.convert(result, ty, false) }
+    }
+
+    fn column_of_aggregate(&mut self, call: AggregateCall) -> SqlResult<Expr> {
         let mut columns = Cols::new();
         let parts =
             || call.args.iter().chain(&call.filter).chain(call.order.iter().map(|key| &key.expr));
@@ -265,6 +272,7 @@ impl Binder<'_> {
         }
         let col = self.new_column(call.name, call.ty);
         self.facts[col.index()].level = level;
+        self.facts[col.index()].is_bytewise = call.args.iter().any(|arg| self.is_bytewise(arg));
         self.levels[level].aggregates.push((col, call));
         Ok(self.column(col))
     }

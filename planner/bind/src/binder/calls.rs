@@ -464,7 +464,14 @@ impl Binder<'_> {
             return self.convert(result, ty, false);
         }
         let args = self.shown_by(name, args)?;
-        let (function, args, ty) = self.resolve(name, args)?;
+        let (function, mut args, ty) = self.resolve(name, args)?;
+        if matches!(name, "greatest" | "least") && self.locale.is_some() {
+            let plain = args[0].ty;
+            self.ordered_together(&mut args)?;
+            if args[0].ty != plain {
+                return self.convert(Expr::new(Kind::Call(function), args[0].ty, args), ty, false);
+            }
+        }
         self.calls.configures |= name == SET_CONFIG;
         self.waits |= quorate_functions::advisory::Function::named(name).is_some();
         match &function.0.code {

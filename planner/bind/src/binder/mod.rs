@@ -24,6 +24,7 @@ mod inlining;
 mod insert;
 mod items;
 mod literals;
+mod locale;
 mod merge;
 mod modify;
 mod notes;
@@ -68,6 +69,7 @@ use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::composite::Lease;
 use quorate_types::{PgType, RowType};
@@ -136,12 +138,16 @@ struct Facts {
     origin: (u32, i16),
     /// For a column that `USING` computes: the columns of the sides that it is computed from.
     merges: Cols,
+    /// Whether its texts are ordered by their bytes although the database has a locale.
+    is_bytewise: bool,
 }
 
 /// The state of binding one statement.
 pub struct Binder<'a> {
     context: Context<'a>,
     purpose: Purpose,
+    /// The collation that orders texts which have none of their own.
+    locale: Option<Collated>,
     columns: Vec<ColumnInfo>,
     facts: Vec<Facts>,
     params: Vec<Option<PgType>>,
@@ -203,6 +209,7 @@ impl<'a> Binder<'a> {
             context,
             purpose,
             columns: Vec::new(),
+            locale: context.catalog.default_order(),
             facts: Vec::new(),
             params: params.into_iter().map(|ty| ty.filter(|ty| *ty != PgType::Unknown)).collect(),
             first_uses: BTreeMap::new(),
@@ -418,6 +425,7 @@ impl<'a> Binder<'a> {
             declared: ty.without_modifier(),
             origin: (0, 0),
             merges: Cols::new(),
+            is_bytewise: false,
         });
         col
     }
@@ -428,6 +436,7 @@ impl<'a> Binder<'a> {
         let origin = expr.as_column().map_or((0, 0), |col| self.facts[col.index()].origin);
         let declared = self.declared_type(expr);
         self.columns[col.index()].domain = self.domain_of(expr);
+        self.facts[col.index()].is_bytewise = self.is_bytewise(expr);
         let facts = &mut self.facts[col.index()];
         (facts.declared, facts.origin) = (declared, origin);
         col

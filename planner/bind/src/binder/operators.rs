@@ -237,7 +237,11 @@ impl Binder<'_> {
             Some(_) => Ok(expr),
             None => self.convert(expr, ty, false).map(|converted| relabelled(converted, ty)),
         };
-        Ok([side(left)?, side(right)?])
+        let mut both = [side(left)?, side(right)?];
+        if matches!(symbol, "<" | "<=" | ">" | ">=") {
+            self.ordered_together(&mut both)?;
+        }
+        Ok(both)
     }
 
     pub(super) fn compare(&mut self, op: CompareOp, left: Expr, right: Expr) -> SqlResult<Expr> {

@@ -20,10 +20,13 @@ impl Binder<'_> {
         let catalog = self.context.catalog;
         let mut table = def;
         let mut all = Vec::new();
+        let of_database = self.locale;
         while let Some(of) = &table.partition_of
             && let Some(parent) = catalog.table_by_id(of.parent)
             && let Some(by) = &parent.partitioning
         {
+            // A restore may have moved the table from a database with another locale.
+            self.locale = parent.locale;
             let key = |sql: &String| {
                 let place = "partition key expressions";
                 let item = self.row_item(def, row);
@@ -40,6 +43,7 @@ impl Binder<'_> {
             }
             table = parent;
         }
+        self.locale = of_database;
         all.reverse();
         Ok((!all.is_empty()).then(|| Expr::all(all)))
     }

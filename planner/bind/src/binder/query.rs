@@ -268,6 +268,7 @@ impl Binder<'_> {
         let (values, ty) = self.unify(what, values)?;
         let col = self.new_column(&name, ty);
         self.columns[col.index()].domain = domain;
+        self.facts[col.index()].is_bytewise = values.iter().any(|value| self.is_bytewise(value));
         if declared.iter().all(|known| *known == ty) {
             self.facts[col.index()].declared = ty;
         }

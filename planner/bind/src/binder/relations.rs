@@ -297,6 +297,7 @@ impl<'a> Binder<'a> {
                 column.domain.as_ref().and_then(|domain| ObjectId::of_oid(domain.oid));
             let facts = &mut self.facts[col.index()];
             (facts.declared, facts.origin) = (column.ty, (def.id.oid(), def.column_number(column)));
+            facts.is_bytewise = column.is_bytewise();
             col
         };
         def.columns.iter().map(column).collect()
@@ -537,6 +538,7 @@ impl<'a> Binder<'a> {
         let mut columns = Vec::new();
         for (place, (name, ty)) in table.columns.iter().enumerate() {
             let col = self.new_column(&format!("{}.{name}", table.name), *ty);
+            self.facts[col.index()].is_bytewise = true;
             item.columns.push(Attribute::new(name, self.column(col)));
             item.primary_key.extend((name == "oid").then_some(col));
             columns.push((place, col));

@@ -338,7 +338,7 @@ impl Binder<'_> {
             rel = rel.then(Op::Distinct(keys));
         }
         if !order.is_empty() {
-            rel = rel.then(Op::Sort(order));
+            rel = rel.then(Op::Sort(self.ordered_keys(order)?));
         }
         if let Some((keys, _)) = distinct {
             rel = rel.then(Op::Distinct(keys));

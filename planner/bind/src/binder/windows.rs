@@ -110,6 +110,7 @@ impl Binder<'_> {
             Some(frame) => self.frame(frame, &window.order)?,
             None => Frame { units: Units::Range, edges: [Edge::Unbounded, Edge::Current] },
         };
+        window.order = self.ordered_keys(window.order)?;
         Ok((window, frame))
     }
 
@@ -232,7 +233,7 @@ impl Binder<'_> {
         let sets = self.level().sets.len();
         let written = self.arguments(name, call.args)?;
         let is_plain = call.order.is_empty() && call.within_group.is_empty() && !call.is_distinct;
-        let (fold, (function, args, ty)) = match self.user_aggregate(call.name, &written)? {
+        let (fold, (function, mut args, result)) = match self.user_aggregate(call.name, &written)? {
             Some(_) if !is_plain => {
                 let message = "DISTINCT and ORDER BY are not implemented for window functions";
                 return error(SqlState::FEATURE_NOT_SUPPORTED, message);
@@ -264,17 +265,27 @@ impl Binder<'_> {
         if is_distinct {
             args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
         }
+        let ty = match fold {
+            Some(_) => result,
+            None => self.ordered_extreme(name, &mut args, result)?,
+        };
         let call =
             WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame, fold };
+        let value = self.column_of_window(name, window, call);
+        if ty == result { Ok(value) } else { self.convert(value, result, false) }
+    }
+
+    fn column_of_window(&mut self, name: &str, window: Window, call: WindowCall) -> Expr {
         let known = self.level().windows.iter().find(|entry| entry.1 == window && entry.2 == call);
         if let Some(col) =
             known.map(|entry| entry.0).filter(|_| !call.args.iter().any(Expr::is_volatile))
         {
-            return Ok(self.column(col));
+            return self.column(col);
         }
-        let col = self.new_column(name, ty);
+        let col = self.new_column(name, call.ty);
+        self.facts[col.index()].is_bytewise = call.args.iter().any(|arg| self.is_bytewise(arg));
         self.level().windows.push((col, window, call));
-        Ok(self.column(col))
+        self.column(col)
     }
 
     fn window_function(

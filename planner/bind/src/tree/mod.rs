@@ -6,6 +6,7 @@
 //! (`LATERAL`), and of enclosing queries.
 
 mod expr;
+mod locale;
 mod rel;
 mod serialized;
 mod statement;

@@ -2,10 +2,13 @@
 //! database, so that maintenance sees one catalog with all tables. A session sees only the catalog
 //! of its database, whose names do not.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_types::collation::Collated;
 use quorate_types::error::SqlResult;
+use quorate_types::locale::Locale;
 use quorate_types::names::{PUBLIC, QualifiedName, SchemaName};
 
 use super::{DatabaseName, MAIN, missing};
@@ -114,6 +117,7 @@ impl CatalogSnapshot {
         }
         seen.home.clone_from(home);
         seen.home_id = self.database_id(home.as_deref());
+        seen.locales = self.database_locales();
         let seen = self.completed(seen, self.named_databases());
         self.seen_from.lock().insert(home.clone(), Arc::clone(&seen));
         seen
@@ -124,6 +128,34 @@ impl CatalogSnapshot {
             Some((def.name.database.clone().filter(|_| def.name.local == PUBLIC)?, def.id))
         };
         self.schemas().filter_map(database).collect()
+    }
+
+    fn database_locales(&self) -> Arc<BTreeMap<ObjectId, Locale>> {
+        Arc::new(self.schemas().filter_map(|def| Some((def.id, def.locale.clone()?))).collect())
+    }
+
+    /// The locale of a database; `None` if it orders texts by their bytes.
+    pub fn locale_of(&self, database: ObjectId) -> Option<&Locale> {
+        self.locales.get(&database).or_else(|| self.schemas.get(&database)?.locale.as_ref())
+    }
+
+    /// The locale of this catalog's database.
+    pub fn locale(&self) -> Option<&Locale> {
+        self.locales.get(&self.home_id)
+    }
+
+    /// The collation of this catalog's database; `None` if it orders texts by their bytes.
+    pub fn default_order(&self) -> Option<Collated> {
+        self.locale().map(|locale| locale.order)
+    }
+
+    /// A catalog without objects, of the same database.
+    #[must_use]
+    pub fn emptied(&self) -> Self {
+        let mut empty = Self::default().with_access(self.access().clone());
+        empty.home_id = self.home_id;
+        empty.locales = Arc::clone(&self.locales);
+        empty
     }
 
     /// Gives the catalog of a database what all databases share.
@@ -143,6 +175,7 @@ impl CatalogSnapshot {
         let has_schemas =
             removed.iter().chain(added).any(|object| matches!(object, Object::Schema(_)));
         let databases = (has_schemas && !all.is_empty()).then(|| self.named_databases());
+        let locales = databases.as_ref().map(|_| self.database_locales());
         if let Some(databases) = &databases {
             let ids: std::collections::HashMap<_, _> = databases.iter().cloned().collect();
             all.retain(|home, seen| {
@@ -159,6 +192,7 @@ impl CatalogSnapshot {
                 .iter()
                 .filter_map(|object| seen_in(home, object))
                 .try_for_each(|object| next.insert(object))?;
+            next.locales = locales.clone().unwrap_or(next.locales);
             let databases = databases.as_ref().unwrap_or(&seen.other_databases).clone();
             *seen = self.completed(next, databases);
         }

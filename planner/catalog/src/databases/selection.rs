@@ -104,8 +104,8 @@ impl Definitions {
         let id = public.as_ref().map_or(ObjectId(0), |def| def.id);
         let moved_id = if homes.1.is_some() { id } else { ObjectId(0) };
         let has_settings = homes.0.is_some() == homes.1.is_some();
-        let comment = public.and_then(|def| def.comment);
-        self.schemas.extend(to.map(|name| SchemaDef { id, name, comment }));
+        let (comment, locale) = public.map(|def| (def.comment, def.locale)).unwrap_or_default();
+        self.schemas.extend(to.map(|name| SchemaDef { id, name, comment, locale }));
         self.access.retain_mut(|def| match def.on {
             On::Object(object) => kept.contains(&object),
             On::Database(database) | On::Public(database) if has_settings => database == id,

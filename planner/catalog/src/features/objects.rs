@@ -77,7 +77,8 @@ impl Needs<'_> {
     }
 
     pub(super) fn schema(&mut self, schema: &SchemaDef) {
-        let SchemaDef { id: _, name, comment: _ } = schema;
+        let SchemaDef { id: _, name, comment: _, locale } = schema;
+        self.add_if(locale.is_some(), Feature::Locales);
         self.add(if name.database.is_some() { Feature::Databases } else { Feature::Schemas });
     }
 

@@ -109,8 +109,9 @@ impl Visitor for Needs<'_> {
             }
             Expr::Collate { collation, .. } => {
                 let name = collation.0.last().and_then(|part| part.as_ident()).map(folded);
-                let is_bytewise = name.is_some_and(|name| BYTEWISE.contains(&name.as_str()));
-                self.add_if(!is_bytewise, Feature::Collations);
+                let name = name.unwrap_or_default();
+                self.add_if(!BYTEWISE.contains(&name.as_str()), Feature::Collations);
+                self.add_if(self.catalog.system_collation(&name).is_some(), Feature::Locales);
             }
             _ => {}
         }

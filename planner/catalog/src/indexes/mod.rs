@@ -46,10 +46,10 @@ pub struct IndexColumn {
     /// `NULLS FIRST`, `NULLS LAST`. Kept for the catalog's sake.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nulls_first: Option<bool>,
-    /// An operator class. Kept for the catalog's sake: all text is ordered by its bytes.
+    /// An operator class. Only those for patterns have an effect, in a database with a locale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
-    /// A collation that orders by bytes. Kept for the catalog's sake.
+    /// A collation that orders by bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
 }

@@ -38,12 +38,9 @@ pub struct RowLayout {
 impl RowLayout {
     /// The layout of a table's rows, and the columns to decode, in order.
     pub fn new(table: &TableDef, projection: &[ColumnId]) -> SqlResult<Self> {
-        let mut key = Vec::new();
-        for part in &table.primary().columns {
-            key.push((part.column, column_type(table, part.column)?));
-        }
-        let in_both =
-            key.iter().filter(|(_, ty)| keyenc::is_lossy(*ty)).map(|(id, _)| *id).collect();
+        let key = table.key_columns(table.primary());
+        let is_lossy = |id: &ColumnId| column_type(table, *id).is_ok_and(keyenc::is_lossy);
+        let in_both = key.iter().map(|(id, _)| *id).filter(is_lossy).collect();
         let (mut columns, mut missing) = (Vec::new(), Vec::new());
         for id in projection {
             let column = table

@@ -120,7 +120,7 @@ fn describe(
             break;
         }
         let column = table.part(part.column)?;
-        let (value, after) = keyenc::decode(rest, column.ty).ok()?;
+        let (value, after) = keyenc::decode(rest, table.key_type(index, column)).ok()?;
         rest = after;
         if !shown.columns.contains(part) {
             continue;

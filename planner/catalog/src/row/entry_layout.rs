@@ -16,8 +16,11 @@ struct EntryLayout(Vec<(ColumnId, PgType)>, Vec<ColumnId>);
 
 /// The layout of a secondary index, for [`row_keys`].
 pub fn entry_layout(table: &TableDef, index: &IndexDef) -> Bytes {
-    let ids = index.columns.iter().map(|part| part.column).chain(table.key_suffix(index));
-    let columns = ids.filter_map(|id| Some((id, table.part(id)?.ty))).collect();
+    let columns = table.key_columns(index);
+    if !table.key_columns(table.primary()).iter().all(|part| columns.contains(part)) {
+        // The entries encode a column of the key in another way.
+        return Bytes::new();
+    }
     let primary = table.primary().columns.iter().map(|part| part.column).collect();
     serde_json::to_vec(&EntryLayout(columns, primary)).unwrap_or_default().into()
 }

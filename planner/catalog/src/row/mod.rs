@@ -47,7 +47,8 @@ pub fn primary_key<'a>(
 ) -> SqlResult<Bytes> {
     let mut key = table.index_prefix(IndexId::PRIMARY).to_vec();
     for part in &table.primary().columns {
-        keyenc::encode(&value_of(part.column)?, column_type(table, part.column)?, &mut key)?;
+        let ty = key_type(table, table.primary(), part.column)?;
+        keyenc::encode(&value_of(part.column)?, ty, &mut key)?;
     }
     table.stored_key(IndexId::PRIMARY, key.into())
 }
@@ -64,12 +65,12 @@ pub fn index_entry<'a>(
     for part in &index.columns {
         let value = value_of(part.column)?;
         any_null |= matches!(value, Datum::Null);
-        keyenc::encode(&value, column_type(table, part.column)?, &mut key)?;
+        keyenc::encode(&value, key_type(table, index, part.column)?, &mut key)?;
     }
     let mut suffix = table.key_suffix(index);
     if !index.unique || (any_null && !index.nulls_equal) {
         for id in &suffix {
-            keyenc::encode(&value_of(*id)?, column_type(table, *id)?, &mut key)?;
+            keyenc::encode(&value_of(*id)?, key_type(table, index, *id)?, &mut key)?;
         }
         suffix.clear();
     }
@@ -96,7 +97,9 @@ pub fn primary_key_of_entry(
         let ty = column_type(table, part.column)?;
         // Of some types a key has only what the value is sorted by.
         let sorted = (all_in_key || at < key_length) && keyenc::has_sort_bytes(ty);
-        keyenc::encode(&values[at].1, if sorted { PgType::Bytea } else { ty }, &mut primary)?;
+        let ty =
+            if sorted { PgType::Bytea } else { key_type(table, table.primary(), part.column)? };
+        keyenc::encode(&values[at].1, ty, &mut primary)?;
     }
     table.stored_key(IndexId::PRIMARY, primary.into())
 }
@@ -113,7 +116,7 @@ pub fn index_columns<'a>(
         plain(key).strip_prefix(prefix.as_ref()).ok_or_else(|| corrupt("another index"))?;
     let mut out = Vec::new();
     for part in &index.columns {
-        let (value, after) = keyenc::decode(rest, column_type(table, part.column)?)?;
+        let (value, after) = keyenc::decode(rest, key_type(table, index, part.column)?)?;
         out.push((part.column, value));
         rest = after;
     }
@@ -121,7 +124,7 @@ pub fn index_columns<'a>(
     let in_key = !rest.is_empty();
     if in_key {
         for id in &suffix {
-            let (value, after) = keyenc::decode(rest, column_type(table, *id)?)?;
+            let (value, after) = keyenc::decode(rest, key_type(table, index, *id)?)?;
             out.push((*id, value));
             rest = after;
         }
@@ -167,11 +170,17 @@ pub(crate) fn written_text(
     quorate_types::text::to_text(&value_from(found?, ty).ok()?, ty).ok()?
 }
 
+fn part(table: &TableDef, id: ColumnId) -> SqlResult<&ColumnDef> {
+    let missing = || SqlError::internal(format!("table {} has no column {id:?}", table.name));
+    table.part(id).ok_or_else(missing)
+}
+
 fn column_type(table: &TableDef, id: ColumnId) -> SqlResult<PgType> {
-    table
-        .part(id)
-        .map(|c| c.ty)
-        .ok_or_else(|| SqlError::internal(format!("table {} has no column {id:?}", table.name)))
+    part(table, id).map(|column| column.ty)
+}
+
+fn key_type(table: &TableDef, index: &IndexDef, id: ColumnId) -> SqlResult<PgType> {
+    part(table, id).map(|column| table.key_type(index, column))
 }
 
 fn put_varint(mut n: u64, out: &mut Vec<u8>) {
@@ -280,7 +289,8 @@ impl Encoding {
             let place = place.ok_or_else(|| SqlError::internal("a key without its column"))?;
             Ok::<_, SqlError>((place, table.columns[place].ty))
         };
-        let key = table.primary().columns.iter().map(|part| known(part.column));
+        let key = table.key_columns(table.primary()).into_iter();
+        let key = key.map(|(id, ty)| Ok((known(id)?.0, ty)));
         let value = value_columns(table).into_iter().map(|id| {
             let (place, ty) = known(id)?;
             Ok((id, place, ty))

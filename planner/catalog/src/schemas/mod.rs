@@ -2,6 +2,7 @@
 
 pub mod lookup;
 
+use quorate_types::locale::Locale;
 use quorate_types::names::{PUBLIC, SchemaName};
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,16 @@ pub struct SchemaDef {
     /// `COMMENT ON SCHEMA`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// For the schema `public`, which stands for its database: that one's locale.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locale: Option<Locale>,
+}
+
+impl SchemaDef {
+    /// A new schema.
+    pub fn new(id: ObjectId, name: SchemaName) -> Self {
+        Self { id, name, comment: None, locale: None }
+    }
 }
 
 /// Schemas of the system.

@@ -36,8 +36,8 @@ impl TableDef {
     pub fn bucket_in<'k>(&self, index: IndexId, key: &'k [u8]) -> Option<(Bucket, &'k [u8])> {
         let (group, place) = self.group_of(index)?;
         let (.., columns) = split_table_key(key)?;
-        let parts = &self.index(index)?.columns;
-        let ty = |place: usize| Some(self.part(parts[place].column)?.ty);
+        let index = self.index(index)?;
+        let ty = |place: usize| Some(self.key_type(index, self.part(index.columns[place].column)?));
         let skip = |rest, place| Some(keyenc::decode(rest, ty(place)?).ok()?.1);
         let from = (0..place).try_fold(columns, skip)?;
         let ty = ty(place)?;

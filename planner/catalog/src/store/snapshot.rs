@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use quorate_types::RowType;
 use quorate_types::enums::name_domain;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::locale::Locale;
 use quorate_types::names::QualifiedName;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -69,6 +70,8 @@ pub struct CatalogSnapshot {
     pub(crate) home_id: ObjectId,
     /// The databases beside the first with their ids, where this is the catalog of one.
     pub other_databases: Arc<[(String, ObjectId)]>,
+    /// The locales of the databases that have one, where this is the catalog of a database.
+    pub(crate) locales: Arc<BTreeMap<ObjectId, Locale>>,
     /// The catalogs of databases that were asked for.
     pub(crate) seen_from: Arc<Mutex<BTreeMap<DatabaseName, Arc<CatalogSnapshot>>>>,
 }

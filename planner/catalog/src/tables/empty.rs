@@ -45,6 +45,7 @@ pub fn bare_table(id: ObjectId, name: &QualifiedName, defs: Vec<ColumnDef>) -> T
         sharding: None,
         reference: None,
         rules: Default::default(),
+        locale: None,
         recorded: Default::default(),
         damage: None,
     }

@@ -4,6 +4,7 @@ pub(crate) mod columns;
 pub mod deferrals;
 pub mod empty;
 pub mod foreign_keys;
+mod key_order;
 pub mod key_types;
 pub mod options;
 pub mod recorded;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use quorate_functions::terms::Scheme;
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
+use quorate_types::collation::Collated;
 use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
@@ -164,6 +166,9 @@ pub struct TableDef {
     /// The triggers and policies.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
+    /// The collation of the database in which it was created, which orders the texts in its keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locale: Option<Collated>,
     /// What is only shown.
     #[serde(default, skip_serializing_if = "recorded::is_empty")]
     pub recorded: RecordedTable,

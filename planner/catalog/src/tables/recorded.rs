@@ -50,7 +50,7 @@ pub struct RecordedTable {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RecordedColumn {
-    /// A collation that orders by bytes, as a column without one does.
+    /// A collation that orders by bytes. It has an effect in a database with a locale.
     pub collation: Option<String>,
     /// `SET STATISTICS`
     pub statistics: Option<u16>,

@@ -2,7 +2,7 @@
 
 use quorate_catalog::names::reader::{DropOptions, ReadObjects, Reader};
 use quorate_syntax::tokens::is_word;
-use quorate_types::collation::BYTEWISE;
+use quorate_types::collation::{BYTEWISE, Collation};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
@@ -62,8 +62,11 @@ fn options(given: &[(String, Option<String>)]) -> SqlResult<NewCollation> {
         Some(locale) if is_deterministic && BYTEWISE.contains(&locale) => {
             Ok(NewCollation::Of(None, true))
         }
-        Some(_) => Err(SqlError::unsupported("a collation of the operating system")
-            .with_hint("Use provider = icu.")),
+        Some(locale) => match Collation::of_system(locale).filter(|_| is_deterministic) {
+            Some(collation) => Ok(NewCollation::Of(collation.locale, true)),
+            None => Err(SqlError::unsupported("this collation of the operating system")
+                .with_hint("Use provider = icu.")),
+        },
     }
 }
 

@@ -25,14 +25,20 @@ impl DatabaseOp {
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
-            Self::Create { name, warnings, .. } => {
+            Self::Create { name, template, locale, warnings, .. } => {
                 if whole.databases().any(|known| known == name) {
                     return Err(exists(name));
                 }
                 let warning = |text: &String| SqlError::new(SqlState::WARNING, text.as_str());
                 change.notices.extend(warnings.iter().map(warning));
-                let name = SchemaName::in_database(Some(name), PUBLIC);
-                change.writes.push(codec::put_schema(&SchemaDef { id, name, comment: None })?);
+                let of_template = |name: &String| whole.locale_of(whole.database_id(Some(name)));
+                let kept = template.as_ref().map_or(locale.as_ref(), of_template).cloned();
+                if locale.is_some() && kept != *locale {
+                    let text = "the locale is ignored: the database has that of its template";
+                    change.notices.push(SqlError::new(SqlState::WARNING, text));
+                }
+                let public = SchemaDef::new(id, SchemaName::in_database(Some(name), PUBLIC));
+                change.writes.push(codec::put_schema(&SchemaDef { locale: kept, ..public })?);
                 Ok(())
             }
             Self::Rename { name, .. } if whole.databases().all(|known| known != name) => {

@@ -1,8 +1,11 @@
 //! Databases: `CREATE`, `RENAME` and `DROP`.
 
 mod change;
+mod locale;
 mod rights;
 pub mod syntax;
+
+use quorate_types::locale::Locale;
 
 /// A change of databases.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -15,6 +18,8 @@ pub enum DatabaseOp {
         template: Option<String>,
         /// The owner.
         owner: Option<String>,
+        /// The locale; `None` for that of the template, or else the order of bytes.
+        locale: Option<Locale>,
         /// The warnings about options that are not obeyed.
         warnings: Vec<String>,
     },

@@ -31,7 +31,7 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     Ok(Some(DdlOp::Database(op)))
 }
 
-/// The options of a `CREATE DATABASE`. Only the template and the owner have an effect.
+/// The options of a `CREATE DATABASE`. Only the template, the owner and the locale have an effect.
 fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
     let mut template = None;
     let mut owner = None;
@@ -60,9 +60,13 @@ fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
             "encoding" if !["UTF8", "UTF-8", "DEFAULT"].contains(&&*value.to_uppercase()) => {
                 return Err(SqlError::unsupported(format_args!("the encoding {value}")));
             }
-            "encoding" | "lc_ctype" | "strategy" | "collation_version" | "tablespace" | "oid" => {}
-            "locale" | "lc_collate" | "icu_locale" | "locale_provider" | "allow_connections"
-            | "connection limit" | "is_template" => others.push((option, value.to_lowercase())),
+            "encoding" | "strategy" | "collation_version" | "tablespace" | "oid" => {}
+            "locale" | "lc_collate" | "lc_ctype" | "icu_locale" | "builtin_locale"
+            | "locale_provider" => others.push((option, value)),
+            "allow_connections" | "connection limit" | "is_template" => {
+                others.push((option, value.to_lowercase()));
+            }
+            "icu_rules" => return Err(SqlError::unsupported("ICU_RULES")),
             _ => {
                 let message = format!("option \"{option}\" not recognized");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -71,17 +75,20 @@ fn create(name: String, r: &mut Reader<'_>) -> SqlResult<DatabaseOp> {
     }
     let begun = |name: &String| !matches!(&**name, "template0" | "template1" | "default");
     let template = template.filter(begun);
-    let warnings = warnings(&others)?;
-    Ok(DatabaseOp::Create { name, template, owner, warnings })
+    let given = |name: &str| {
+        let found = others.iter().find(|(option, value)| option == name && value != "default");
+        found.map(|(_, value)| value.as_str())
+    };
+    let mut warnings = warnings(given)?;
+    let locale = super::locale::of(given).unwrap_or_else(|unknown| {
+        warnings.push(format!("the locale \"{unknown}\" is unknown, and is ignored"));
+        None
+    });
+    Ok(DatabaseOp::Create { name, template, owner, locale, warnings })
 }
 
 /// The warnings about options that are not obeyed. Those that would keep everybody out are refused.
-fn warnings(options: &[(String, String)]) -> SqlResult<Vec<String>> {
-    const BYTE_ORDERS: [&str; 4] = ["c", "posix", "c.utf-8", "c.utf8"];
-    let given = |name: &str| {
-        let found = options.iter().find(|(option, value)| option == name && value != "default");
-        found.map(|(_, value)| value.as_str())
-    };
+fn warnings<'a>(given: impl Fn(&str) -> Option<&'a str>) -> SqlResult<Vec<String>> {
     if matches!(given("allow_connections"), Some("false" | "off" | "0")) {
         return Err(SqlError::unsupported("ALLOW_CONNECTIONS false"));
     }
@@ -89,15 +96,10 @@ fn warnings(options: &[(String, String)]) -> SqlResult<Vec<String>> {
     if limit == Some(0) {
         return Err(SqlError::unsupported("CONNECTION LIMIT 0 for a database"));
     }
-    let locale = given("lc_collate").or(given("locale"));
-    let has_other_order = locale.is_some_and(|name| !BYTE_ORDERS.contains(&name))
-        || given("icu_locale").is_some()
-        || given("locale_provider") == Some("icu");
     let is_template = matches!(given("is_template"), Some("true" | "on" | "1"));
     let all = [
         (limit > Some(0), "CONNECTION LIMIT is ignored: the database has no limit of its own"),
         (is_template, "IS_TEMPLATE is ignored: the database is an ordinary one"),
-        (has_other_order, "the locale is ignored: the database sorts text by its bytes"),
     ];
     Ok(all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect())
 }

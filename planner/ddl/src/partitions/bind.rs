@@ -1,8 +1,8 @@
 //! The bounds of partitions as keys.
 
 use quorate_bind::tree::Kind;
-use quorate_catalog::expressions::quoted;
 use quorate_catalog::expressions::texts::Role;
+use quorate_catalog::expressions::{columns_of, quoted};
 use quorate_catalog::partitions::{Bound, Edge};
 use quorate_catalog::{DefaultExpr, TableDef};
 use quorate_rows::Formula;
@@ -11,7 +11,7 @@ use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 use quorate_types::text::to_text;
-use quorate_types::{FormatSettings, PgType, keyenc, style};
+use quorate_types::{FormatSettings, PgType, RowType, keyenc, style};
 
 use super::NewBound;
 use crate::bind;
@@ -20,12 +20,13 @@ use crate::bind::Build;
 /// Appends the key of a value, and rewrites its text so that every session reads the same value.
 /// Returns whether the value is NULL.
 fn key_of(build: &Build<'_>, sql: &mut String, ty: PgType, key: &mut Vec<u8>) -> SqlResult<bool> {
+    let (encoded, ty) = (ty, ty.without_locale());
     let expr = bind::settle_default(&mut DefaultExpr { sql: sql.clone() }, "bound", ty, build)?;
     if expr.needs_session() || expr.contains(&|part| matches!(part.kind, Kind::Session(_))) {
         return Err(SqlError::unsupported("a partition bound that depends on the session"));
     }
     let value = Formula::new(&expr, 0)?.value()?.clone();
-    keyenc::encode(&value, ty, key)?;
+    keyenc::encode(&value, encoded, key)?;
     if let Some(text) = style::with(FormatSettings::default(), || to_text(&value, ty))? {
         *sql = match ty.plain() {
             PgType::Bool => (text == "t").to_string(),
@@ -74,6 +75,21 @@ pub fn key_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<PgType>> 
     table.partitioning.iter().flat_map(|by| &by.keys).map(type_of).collect()
 }
 
+/// The types in which the bounds of a table's partitions are encoded.
+fn bound_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<PgType>> {
+    let keys = table.partitioning.iter().flat_map(|by| &by.keys);
+    let encoded = |(key, ty): (&String, PgType)| {
+        let text = table.bound_type(PgType::Text, false);
+        if text != PgType::Text && RowType::in_type(ty).is_some() {
+            return Err(SqlError::unsupported("a range of rows in a database with a locale"));
+        }
+        let is_bytewise = |name: &String| table.column_named(name).is_some_and(|c| c.is_bytewise());
+        let is_bytewise = key.contains(" COLLATE ") || columns_of(key).iter().any(is_bytewise);
+        Ok(table.bound_type(ty, is_bytewise))
+    };
+    keys.zip(key_types(table, build)?).map(encoded).collect()
+}
+
 /// Finds the keys of a bound, and writes its values as every session reads them.
 pub(crate) fn settle_bound(
     new: &mut NewBound,
@@ -84,7 +100,7 @@ pub(crate) fn settle_bound(
     let Some(parent) = build.catalog.table(parent) else { return Ok(()) };
     let Some(by) = &parent.partitioning else { return Ok(()) };
     new.bound.check(by)?;
-    let types = key_types(parent, build)?;
+    let types = bound_types(parent, build)?;
     match &mut new.bound {
         Bound::Default => {}
         Bound::Hash(..) => types.into_iter().try_for_each(quorate_types::hash::check)?,

@@ -65,7 +65,7 @@ impl SchemaOp {
                     change.writes.extend(dropped.map(WriteOp::delete));
                     return Ok(());
                 }
-                put(&SchemaDef { id, name: SchemaName::new(&name), comment: None }, change)
+                put(&SchemaDef::new(id, SchemaName::new(&name)), change)
             }
             Self::Drop { names, if_exists, cascade } => {
                 let is_dropped =
@@ -104,7 +104,7 @@ pub(crate) fn for_temporary(
     let schema = object.schema();
     match catalog.schema(schema) {
         Some(_) => Ok(()),
-        None => put(&SchemaDef { id, name: SchemaName::new(schema), comment: None }, change),
+        None => put(&SchemaDef::new(id, SchemaName::new(schema)), change),
     }
 }
 
@@ -166,9 +166,7 @@ pub(crate) fn drop(
         all.extend(inside);
         match catalog.schema(&stored) {
             Some(def) => change.writes.push(WriteOp::delete(codec::schema_key(def.id))),
-            None => {
-                put(&SchemaDef { id, name: SchemaName::new(NO_PUBLIC), comment: None }, change)?
-            }
+            None => put(&SchemaDef::new(id, SchemaName::new(NO_PUBLIC)), change)?,
         }
     }
     if all.is_empty() {

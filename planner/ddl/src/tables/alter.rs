@@ -660,7 +660,10 @@ fn set_type(
     let in_expression = from != ty && table.computed.iter().any(|part| used(&part.name));
     let free = domain.as_ref().is_none_or(|domain| !domain.has_constraints());
     let in_key = table.indexes.iter().flat_map(|i| &i.columns).any(|part| part.column == id);
-    if using.is_some() || !free || in_expression || !is_kept_alike(from, ty, in_key) {
+    let is_reordered =
+        table.locale.is_some() && table.columns[at].is_bytewise() != collation.is_some();
+    if using.is_some() || !free || in_expression || is_reordered || !is_kept_alike(from, ty, in_key)
+    {
         let same = || quoted(name);
         table.fills.retain(|(column, _)| *column != id);
         table.fills.push((id, using.map_or_else(same, str::to_owned)));

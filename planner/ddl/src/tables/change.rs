@@ -245,7 +245,7 @@ pub fn new_table(
         }
         defs.push(column_def(catalog, column, ColumnId(defs.len() as u32 + 1))?);
     }
-    let mut table = bare_table(id, name, defs);
+    let mut table = TableDef { locale: catalog.default_order(), ..bare_table(id, name, defs) };
     match primary_key {
         Some(key) => {
             add_constraint(catalog, &mut table, key, ("", "pkey"))?;

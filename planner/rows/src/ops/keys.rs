@@ -11,6 +11,7 @@ use quorate_functions::arrays::elements;
 use quorate_txn::keys::plain;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
+use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{self, Datum};
 
@@ -69,8 +70,7 @@ pub(super) struct KeyMaker {
 impl KeyMaker {
     fn new(
         (keys, is_points): (&[Keys], bool),
-        def: &TableDef,
-        (prefix, columns): (Bytes, &[ColumnId]),
+        (prefix, columns): (Bytes, &[(ColumnId, PgType)]),
         slots: &mut Slots,
     ) -> Self {
         let with_slots = |keys: &Keys| {
@@ -78,7 +78,7 @@ impl KeyMaker {
             keys.exprs(&mut exprs);
             (keys.clone(), slots.by_ref().take(exprs.len()).collect())
         };
-        let types = columns.iter().filter_map(|id| def.part(*id)).map(|part| part.ty).collect();
+        let types = columns.iter().map(|(_, ty)| *ty).collect();
         let alternatives = keys.iter().map(with_slots).collect();
         let (scratch, arena) = Default::default();
         Self { alternatives, is_points, is_grouped: false, prefix, types, scratch, arena }
@@ -88,10 +88,8 @@ impl KeyMaker {
     pub fn of_index(access: &Access, def: &TableDef, slots: &mut Slots) -> SqlResult<Self> {
         let index = def.index(access.index);
         let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
-        let key_columns = index.columns.iter().map(|part| part.column);
-        let columns: Vec<ColumnId> = key_columns.chain(def.key_suffix(index)).collect();
         let keys = (&access.keys[..], access.is_points);
-        let maker = Self::new(keys, def, (def.index_prefix(index.id), &columns), slots);
+        let maker = Self::new(keys, (def.index_prefix(index.id), &def.key_columns(index)), slots);
         Ok(Self { is_grouped: def.group_of(index.id).is_some(), ..maker })
     }
 
@@ -182,10 +180,13 @@ impl KeyMaker {
         Ok(match keys.prefix.as_ref().zip(values.last()) {
             None => Some(span),
             Some((_, Datum::Null)) => None,
-            Some(((syntax, _), pattern)) => spans::common(
-                &span,
-                &spans::starting_with(prefix, &syntax.prefix(pattern.bytes()?))?,
-            ),
+            Some(((syntax, _), pattern)) => {
+                let mut start = syntax.prefix(pattern.bytes()?);
+                if let Some(order) = Collated::in_type(self.types[keys.equal.len()]) {
+                    start = order.start_of_keys(&start);
+                }
+                spans::common(&span, &spans::starting_with(prefix, &start)?)
+            }
         })
     }
 }
@@ -226,10 +227,10 @@ impl Pruner {
     /// The keys need a prefix for their spans to have an end.
     const PREFIX: Bytes = Bytes::from_static(&[0]);
 
-    fn new(Pruning { columns, keys, holds }: &Pruning, def: &TableDef, slots: &mut Slots) -> Self {
+    fn new(Pruning { columns, keys, holds }: &Pruning, slots: &mut Slots) -> Self {
         let is_points = matches!(holds, Holds::Hash(..))
             && keys.iter().all(|keys| keys.equal.len() == columns.len());
-        Self(KeyMaker::new((keys, is_points), def, (Self::PREFIX, columns), slots), holds.clone())
+        Self(KeyMaker::new((keys, is_points), (Self::PREFIX, columns), slots), holds.clone())
     }
 
     /// Whether the partition has no wanted row.
@@ -293,7 +294,7 @@ pub(crate) fn is_always_pruned(scan: &Scan) -> bool {
         let slots: Option<Vec<Slot>> =
             exprs.into_iter().map(|expr| Some(frame.add(Some(expr.as_const()?.clone())))).collect();
         slots.is_some_and(|slots| {
-            let mut pruner = Pruner::new(pruning, &scan.table.def, &mut slots.into_iter());
+            let mut pruner = Pruner::new(pruning, &mut slots.into_iter());
             pruner.spares(&frame).unwrap_or(false)
         })
     })
@@ -307,8 +308,7 @@ impl ScanKeys {
         let (program, slots) = builder.program(exprs)?;
         let mut rest = slots.into_iter();
         let maker = KeyMaker::of_index(&scan.access, def, &mut rest)?;
-        let pruners =
-            scan.pruning.iter().map(|pruning| Pruner::new(pruning, def, &mut rest)).collect();
+        let pruners = scan.pruning.iter().map(|pruning| Pruner::new(pruning, &mut rest)).collect();
         Ok(Self { scan: Arc::clone(scan), program, maker, pruners, rest })
     }
 

@@ -64,7 +64,10 @@ impl Scan {
         // Each entry ends with the key of its row, and all keys share one buffer.
         let (prefix, mut buffer) = (def.index_prefix(IndexId::PRIMARY), BytesMut::new());
         let types = Vec::from_iter(
-            index.columns.iter().filter_map(|column| Some(def.part(column.column)?.ty)),
+            index
+                .columns
+                .iter()
+                .filter_map(|column| Some(def.key_type(index, def.part(column.column)?))),
         );
         let (entries, skipped) = (entries.into_iter(), def.index_prefix(index.id).len());
         let count = entries.size_hint().0;

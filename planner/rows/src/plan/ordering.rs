@@ -1,7 +1,7 @@
 //! The orders in which an index can return its rows.
 
 use quorate_bind::tree::SortKey;
-use quorate_catalog::{ColumnId, IndexDef, IndexId};
+use quorate_catalog::{IndexDef, IndexId};
 use quorate_types::order::Direction;
 
 use super::paths::Finder;
@@ -43,7 +43,7 @@ impl Finder<'_, '_> {
         };
         key.expr.as_const().is_some()
             || self.conditions.iter().any(|parsed| {
-                is_single(parsed.2) && *parsed.1 == key.expr && !key.expr.is_volatile()
+                is_single(parsed.2) && parsed.1 == key.expr.unordered() && !key.expr.is_volatile()
             })
     }
 
@@ -56,10 +56,10 @@ impl Finder<'_, '_> {
         may_mix: bool,
     ) -> Reading {
         let def = &self.table.def;
-        let key_columns = index.columns.iter().map(|part| part.column);
-        let columns: Vec<ColumnId> = key_columns.chain(def.key_suffix(index)).collect();
+        let columns = def.key_columns(index);
         let has_nulls = |at: usize| {
-            !access.excludes_null(at) && def.part(columns[at]).is_none_or(|column| column.nullable)
+            !access.excludes_null(at)
+                && def.part(columns[at].0).is_none_or(|column| column.nullable)
         };
         let is_unique = (index.unique || index.id == IndexId::PRIMARY)
             && !(0..index.columns.len()).any(has_nulls);
@@ -79,7 +79,7 @@ impl Finder<'_, '_> {
                 let direction = if has_nulls(at) { key.direction } else { natural };
                 let is_plain = direction == *directions.first().unwrap_or(&natural);
                 let is_part = self
-                    .part(columns[at])
+                    .ordered_part(columns[at])
                     .is_some_and(|expr| self.estimator.asker.is_part(&key.expr, &expr));
                 if !is_part || !is_plain && !may_mix {
                     break;

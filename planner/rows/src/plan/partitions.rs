@@ -23,9 +23,13 @@ impl Finder<'_, '_> {
             Bound::Hash(modulus, rest) => (level, Holds::Hash(modulus, rest)),
             _ => (level, Holds::Spans(of.spans.clone())),
         };
-        let of_partition =
-            |id: &ColumnId| Some(self.table.def.column_named(&keyed.column(*id)?.name)?.id);
-        let columns: Vec<ColumnId> =
+        let parent = catalog.table_by_id(of.parent)?;
+        let of_partition = |id: &ColumnId| {
+            let name = &keyed.column(*id)?.name;
+            let (column, key) = (self.table.def.column_named(name)?, parent.column_named(name)?);
+            Some((column.id, parent.bound_type(column.ty, key.is_bytewise())))
+        };
+        let columns: Vec<_> =
             keyed.partition_of.as_ref()?.columns.iter().map(of_partition).collect::<Option<_>>()?;
         let mut given = self.repeatable();
         given.retain(|parsed| {

@@ -7,8 +7,9 @@
 use quorate_bind::tree::{Cols, Expr, Kind, Table};
 use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState};
 use quorate_types::array::element_of;
+use quorate_types::collation::Collated;
 use quorate_types::order::Comparator;
-use quorate_types::watchdog;
+use quorate_types::{PgType, watchdog};
 
 use super::estimate::Estimator;
 use super::restrictions::{self, Restriction, under_cast};
@@ -18,6 +19,9 @@ use super::{Equal, Keys};
 const COMBINATIONS_MAX: f64 = 4096.0;
 /// The `OR`s of a filter that are tried for an index.
 const DISJUNCTIONS_MAX: usize = 4;
+
+/// A column of a key, with the type in which it is encoded.
+pub(super) type KeyColumn = (ColumnId, PgType);
 
 /// A condition with the expression that it is about, and what it says.
 pub(super) type Parsed<'e> = (&'e Expr, &'e Expr, Restriction<'e>);
@@ -98,10 +102,18 @@ impl<'a, 'e> Finder<'a, 'e> {
         }
     }
 
+    /// The expression by which a column of a key is ordered, if the query has it.
+    pub fn ordered_part(&self, (id, key_type): KeyColumn) -> Option<Expr> {
+        let part = self.part(id)?;
+        let order = Collated::in_type(element_of(key_type).unwrap_or(key_type));
+        Some(part.ordered_by(order.filter(|order| order.is_default())))
+    }
+
     /// The columns of an index's keys. A unique index ends after its own unless one is NULL.
-    pub fn columns(&self, index: &IndexDef) -> Vec<ColumnId> {
-        let suffix = if index.unique { Vec::new() } else { self.table.def.key_suffix(index) };
-        index.columns.iter().map(|part| part.column).chain(suffix).collect()
+    pub fn columns(&self, index: &IndexDef) -> Vec<KeyColumn> {
+        let mut columns = self.table.def.key_columns(index);
+        columns.truncate(if index.unique { index.columns.len() } else { usize::MAX });
+        columns
     }
 
     /// The predicate of an index, if the index has entries for all rows that meet some conditions.
@@ -135,11 +147,11 @@ impl<'a, 'e> Finder<'a, 'e> {
     }
 
     /// The keys for conditions that must all hold. Its share is not estimated yet.
-    pub fn plain_path(&self, columns: &[ColumnId], given: &[Parsed<'e>]) -> Path<'e> {
+    pub fn plain_path(&self, columns: &[KeyColumn], given: &[Parsed<'e>]) -> Path<'e> {
         let mut keys = Keys::default();
         let mut used = Vec::new();
         let mut combinations = 1.0;
-        for (id, part) in columns.iter().map_while(|id| Some((id, self.part(*id)?))) {
+        for (column, part) in columns.iter().map_while(|key| Some((*key, self.part(key.0)?))) {
             let found = given.iter().filter(|parsed| self.estimator.asker.is_part(parsed.1, &part));
             let equal = found.filter_map(|parsed| Some((parsed.0, self.equal(parsed.2, &part)?)));
             let best = equal
@@ -148,11 +160,15 @@ impl<'a, 'e> Finder<'a, 'e> {
                 })
                 .min_by(|a, b| a.1.1.total_cmp(&b.1.1));
             let Some((condition, (equal, count))) = best else {
-                given
-                    .iter()
-                    .for_each(|parsed| self.add_limit(*parsed, &part, &mut keys, &mut used));
+                let ordered = self.ordered_part(column).unwrap_or_default();
+                for parsed in given {
+                    // Only a bound depends on the order of the keys.
+                    let is_bound = matches!(parsed.2, Restriction::Bound(..));
+                    let part = if is_bound { &ordered } else { &part };
+                    self.add_limit(*parsed, part, &mut keys, &mut used);
+                }
                 // Without NULLs there is no gap to leave, and the spans of alternatives can touch.
-                keys.not_null &= self.table.def.part(*id).is_none_or(|column| column.nullable);
+                keys.not_null &= self.table.def.part(column.0).is_none_or(|def| def.nullable);
                 break;
             };
             combinations *= count;
@@ -224,7 +240,7 @@ impl<'a, 'e> Finder<'a, 'e> {
     }
 
     /// The paths through some columns: one without the `OR`s, and one for each that narrows it.
-    pub fn paths(&self, columns: &[ColumnId], given: &[Parsed<'e>]) -> Vec<Path<'e>> {
+    pub fn paths(&self, columns: &[KeyColumn], given: &[Parsed<'e>]) -> Vec<Path<'e>> {
         let disjunctions =
             given.iter().filter(|parsed| parsed.0.kind == Kind::Or && !parsed.0.is_volatile());
         let unions =
@@ -233,7 +249,7 @@ impl<'a, 'e> Finder<'a, 'e> {
     }
 
     /// The keys for each alternative of a condition, if each of them narrows the keys.
-    fn union(&self, columns: &[ColumnId], condition: &'e Expr) -> Option<Path<'e>> {
+    fn union(&self, columns: &[KeyColumn], condition: &'e Expr) -> Option<Path<'e>> {
         let mut base = self.repeatable();
         let mut union = Path::default();
         base.retain(|other| !std::ptr::eq(other.0, condition));

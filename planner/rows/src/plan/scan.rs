@@ -7,8 +7,8 @@ use quorate_catalog::partitions::KeySpan;
 use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::terms::{Relation, Scheme};
 use quorate_functions::text::prefixes::Syntax;
-use quorate_types::keyenc;
 use quorate_types::order::Direction;
+use quorate_types::{PgType, keyenc};
 
 use crate::actual::Actual;
 
@@ -134,8 +134,8 @@ pub struct Terms {
 /// The test whether a partition can have any of the wanted rows.
 #[derive(Debug, Clone)]
 pub struct Pruning {
-    /// The columns of the partition key.
-    pub columns: Vec<ColumnId>,
+    /// The columns of the partition key, with the types in which the bounds have them.
+    pub columns: Vec<(ColumnId, PgType)>,
     /// The values that the conditions permit for them.
     pub keys: Vec<Keys>,
     /// The values that the partition has.

@@ -176,7 +176,7 @@ pub(super) fn index_prefix(
         let (Some(place), Some(column)) = (place, table.column(part.column)) else {
             return Err(SqlError::internal("an index lacks a column of its key"));
         };
-        keyenc::encode(&values[place], column.ty, &mut prefix)?;
+        keyenc::encode(&values[place], table.key_type(index, column), &mut prefix)?;
     }
     Ok(prefix)
 }

@@ -39,7 +39,7 @@ impl Route {
             return Ok(Some(self));
         }
         let Some(first) = self.partitions.first() else { return Ok(None) };
-        let parts = first.partition_key(values)?;
+        let parts = first.partition_key(&self.table, values)?;
         let mut key = Vec::new();
         parts.iter().try_for_each(|(value, ty)| keyenc::encode(value, *ty, &mut key))?;
         for partition in &self.partitions {
@@ -61,11 +61,13 @@ impl Route {
     /// The values of the key by which this table's parent is partitioned, with their types.
     fn partition_key<'v>(
         &self,
+        parent: &TableDef,
         values: &'v [Datum<'static>],
     ) -> SqlResult<Vec<(&'v Datum<'static>, quorate_types::PgType)>> {
         let part = |id: &ColumnId| {
             let place = self.columns.iter().position(|column| column == id)?;
-            Some((&values[place], self.table.column(*id)?.ty))
+            let column = parent.column_named(&self.table.column(*id)?.name)?;
+            Some((&values[place], parent.bound_type(column.ty, column.is_bytewise())))
         };
         let ids = self.table.partition_of.iter().flat_map(|of| &of.columns);
         let parts: Option<Vec<_>> = ids.map(part).collect();

@@ -14,6 +14,7 @@ fn options_of_other_systems_are_read() {
         name: String::from("shop"),
         template: template.map(str::to_owned),
         owner: owner.map(str::to_owned),
+        locale: None,
         warnings: Vec::new(),
     };
     assert_eq!(op("CREATE DATABASE shop"), create(None, None));
@@ -34,8 +35,9 @@ fn options_that_are_not_obeyed_give_warnings() {
     for (options, count) in [
         ("LOCALE_PROVIDER libc LOCALE 'C.UTF-8' IS_TEMPLATE false ALLOW_CONNECTIONS true", 0),
         ("LOCALE 'en_US.UTF-8' LC_COLLATE 'POSIX'", 0),
-        ("LOCALE 'en_US.UTF-8'", 1),
-        ("LOCALE_PROVIDER icu ICU_LOCALE 'de'", 1),
+        ("LOCALE 'en_US.UTF-8'", 0),
+        ("LOCALE_PROVIDER icu ICU_LOCALE 'de'", 0),
+        ("LOCALE 'English_United States.1252'", 1),
         ("CONNECTION LIMIT 5 IS_TEMPLATE true", 2),
     ] {
         let kind = parse(&format!("CREATE DATABASE shop {options}")).expect(options).remove(0).kind;

@@ -506,7 +506,7 @@ impl Simple {
             Self::Bit(_) => Self::Bit(length),
             Self::VarBit(_) => Self::VarBit(length),
             Self::Vector(_) => Self::Vector(length),
-            Self::Collated(text) if text.base() != PgType::Text => {
+            Self::Collated(text) if matches!(text.base(), PgType::Varchar(_)) => {
                 Self::Collated(text.with_base(PgType::Varchar(length)))
             }
             other => other,

@@ -1,0 +1,91 @@
+//! Databases with a locale.
+
+use quorate_tests::cluster::Demo;
+use quorate_tests::generator::paths;
+use quorate_tests::postgres::Postgres;
+use quorate_tests::wire::Url;
+use quorate_tests::{bank, permit, root, slt};
+
+const ICU: &str = "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US' LOCALE 'C.UTF-8'";
+
+fn url_of(server: &str, database: &str) -> String {
+    format!("{}/{database}", server.rsplit_once('/').expect("it names a database").0)
+}
+
+/// Creates a database, and returns its URL.
+async fn database(url: &str, name: &str, options: &str) -> String {
+    let client = bank::connect(url).await.expect("it answers");
+    client.batch_execute(&format!("CREATE DATABASE {name} {options}")).await.expect(options);
+    url_of(url, name)
+}
+
+async fn text_of(url: &str, sql: &str) -> String {
+    let rows = bank::connect(url).await.expect("it answers").query(sql, &[]).await.expect(sql);
+    Vec::from_iter(rows.iter().map(|row| row.get::<_, String>(0))).join("|")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn texts_are_ordered_as_in_postgresql() {
+    let _permit = permit::busy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let files = [root().join("tests/slt/locale/orders.slt")];
+    for (url, engine) in [(&*server.url(), "postgresql"), (demo.url(), "quorate")] {
+        let url = database(url, "ordered", ICU).await;
+        let outcome = slt::run_files(&files, &url, engine).await.expect("the file can be run");
+        assert_eq!(outcome.failed, 0, "{}", outcome.report());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_change_no_answer_under_a_locale() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let url = database(demo.url(), "ordered", "LOCALE 'en_US.UTF-8'").await;
+    let url = Url::parse(&url).expect("it is a URL");
+    let found = paths::compare([&url, &url], 92, 0..2, 100).await.expect("it answers");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_serve_a_locale_and_copies_keep_it() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let url = database(demo.url(), "shop", "LOCALE 'en_US.UTF-8'").await;
+    let client = bank::connect(&url).await.expect("it answers");
+    let setup = "CREATE TABLE item (code text PRIMARY KEY, name varchar(40));
+        CREATE INDEX ON item (name);
+        INSERT INTO item SELECT 'n' || g, md5(g::text) FROM generate_series(1, 2000) g;
+        INSERT INTO item SELECT n, n FROM unnest('{_b,C,a c,ab}'::text[]) n; ANALYZE item";
+    client.batch_execute(setup).await.expect("it is made");
+    for query in [
+        "SELECT * FROM item WHERE code = 'n77'",
+        "SELECT * FROM item WHERE name IN ('C', 'ab')",
+        "SELECT * FROM item WHERE name LIKE 'abc%'",
+        "SELECT * FROM item WHERE code LIKE 'n199%'",
+        "SELECT * FROM item WHERE code > 'N5' ORDER BY code LIMIT 5",
+        "SELECT * FROM item ORDER BY name DESC LIMIT 5",
+        "SELECT max(name), min(code) FROM item",
+    ] {
+        client.batch_execute(query).await.expect(query);
+        let read = "SELECT sum(rows_read)::int8 FROM (SHOW LAST TRANSACTION)";
+        let read: i64 = client.query_one(read, &[]).await.expect(read).get(0);
+        assert!(read < 50, "{query} has read {read} rows");
+    }
+
+    // Like the C library, this locale looks at the letters first.
+    let first = "SELECT code FROM item WHERE code < 'n' ORDER BY code";
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let place = format!("'file://{}'", folder.path().display());
+    client.batch_execute(&format!("BACKUP DATABASE shop INTO {place}")).await.expect(&place);
+    let copy = database(demo.url(), "copy", "TEMPLATE shop").await;
+    let other = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let restorer = bank::connect(other.url()).await.expect("it answers");
+    restorer.batch_execute(&format!("RESTORE DATABASE shop FROM {place}")).await.expect(&place);
+    for url in [url, copy, url_of(other.url(), "shop")] {
+        assert_eq!(text_of(&url, first).await, "ab|a c|_b|C", "{url}");
+        assert_eq!(text_of(&url, "SHOW lc_collate").await, "en_US.UTF-8", "{url}");
+    }
+    let named = "SELECT unnest('{C,_b,ab}'::text[]) COLLATE \"en_US\" ORDER BY 1";
+    assert_eq!(text_of(demo.url(), named).await, "ab|_b|C");
+}
