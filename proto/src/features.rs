@@ -92,6 +92,7 @@ features! {
     LargeCommits = 26, "commits that ingest their rows, and check their parents before the seal";
     CatalogTypes = 27, "aclitem, xid, pg_lsn, regproc and its kin, and their functions";
     Locales = 28, "databases with a locale, and collations such as en_US";
+    TextSearch = 28, "text search in other languages, and configurations of users";
 }
 
 /// The format of the first release.

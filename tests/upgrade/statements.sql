@@ -238,6 +238,13 @@ CREATE EXTENSION pgcrypto SCHEMA added
 CREATE DATABASE ordered LOCALE 'en_US.UTF-8'
 CREATE VIEW ordered AS SELECT t COLLATE "en_US" FROM plain
 
+-- format 28: TextSearch
+CREATE TEXT SEARCH CONFIGURATION without_accents (COPY = french)
+ALTER TEXT SEARCH CONFIGURATION without_accents ALTER MAPPING FOR word WITH unaccent, french_stem
+
+-- format 28: TextSearch
+CREATE INDEX ON plain USING gin (to_tsvector('german', t))
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC

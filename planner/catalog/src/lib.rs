@@ -22,6 +22,7 @@ pub mod features;
 mod ids;
 pub mod indexes;
 pub mod kv;
+pub mod listed;
 pub mod names;
 pub mod partitions;
 pub mod policies;

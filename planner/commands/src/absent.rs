@@ -28,8 +28,6 @@ const KINDS: &[(&str, SqlState)] = &[
     ("foreign data wrapper", SqlState::UNDEFINED_OBJECT),
     ("statistics", SqlState::UNDEFINED_OBJECT),
     ("tablespace", SqlState::UNDEFINED_OBJECT),
-    ("text search configuration", SqlState::UNDEFINED_OBJECT),
-    ("text search dictionary", SqlState::UNDEFINED_OBJECT),
 ];
 
 /// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.

@@ -8,7 +8,7 @@ use quorate_types::error::SqlResult;
 
 use crate::statement::DdlOp;
 use crate::types::reshaping::follow_row_types;
-use crate::{comments, extensions, messages, policies, renames, schemas, texts};
+use crate::{comments, extensions, listed, messages, policies, renames, schemas, texts};
 
 impl DdlOp {
     /// Computes the whole effect of the statement on a catalog: its direct change, and the texts
@@ -46,6 +46,7 @@ impl DdlOp {
             Self::Type(op) => op.apply(catalog, ids, &mut change),
             Self::Collation(op) => op.apply(catalog, ids, &mut change),
             Self::Extension(op) => op.apply(catalog, &mut change),
+            Self::Listed(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Schema(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Routine(op) => op.apply(catalog, ObjectId(ids()).unmarked(), &mut change),
             Self::Trigger(op) => op.apply(catalog, &mut change),
@@ -65,6 +66,9 @@ impl DdlOp {
         }
         change.notices.extend(self.deferral_warning().filter(|_| !change.writes.is_empty()));
         self.drop_dependents(catalog, &mut change)?;
+        if !self.is_of_all() && (self.cascades().is_some() || matches!(self, Self::Access(_))) {
+            listed::change::follow_drops(catalog, &mut change)?;
+        }
         follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;
         if self.changes_meaning() {

@@ -140,6 +140,10 @@ impl DdlOp {
                 op.bind(build);
                 Ok(())
             }
+            Self::Listed(op) => {
+                op.bind(build);
+                Ok(())
+            }
             _ => Ok(()),
         }?;
         match op {

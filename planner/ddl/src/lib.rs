@@ -26,6 +26,7 @@ mod dependents;
 pub mod extensions;
 pub mod grants;
 pub mod indexes;
+pub mod listed;
 pub mod locks;
 pub mod messages;
 mod names;

@@ -135,6 +135,7 @@ impl<'a> Needs<'a> {
             DdlOp::Type(op) => self.user_type(op),
             DdlOp::Collation(op) => self.collation(op),
             DdlOp::Extension(op) => self.extension(op),
+            DdlOp::Listed(op) => self.listed(op),
             DdlOp::Schema(op) => self.schema(op),
             DdlOp::Routine(op) => self.routine(op),
             DdlOp::Trigger(op) => self.trigger(op),

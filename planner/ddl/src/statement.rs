@@ -11,6 +11,7 @@ use crate::databases::DatabaseOp;
 use crate::extensions::ExtensionOp;
 use crate::grants::AccessOp;
 use crate::indexes::IndexOp;
+use crate::listed::{ListedAction, ListedOp};
 use crate::names::Name;
 use crate::policies::PolicyOp;
 use crate::roles::{CURRENT, RoleOp, SESSION};
@@ -40,6 +41,8 @@ pub enum DdlOp {
     Collation(CollationOp),
     /// A statement on extensions.
     Extension(ExtensionOp),
+    /// A statement on the objects that a database lists.
+    Listed(ListedOp),
     /// `CREATE SCHEMA` and related statements
     Schema(SchemaOp),
     /// `CREATE FUNCTION` and related statements
@@ -80,7 +83,11 @@ impl DdlOp {
             }
             Self::Access(op) => op.names(),
             Self::Comment { on, .. } => on.names(),
-            Self::Extension(_) | Self::Schema(_) | Self::Database(_) | Self::Role(_) => Vec::new(),
+            Self::Extension(_)
+            | Self::Listed(_)
+            | Self::Schema(_)
+            | Self::Database(_)
+            | Self::Role(_) => Vec::new(),
         }
     }
 
@@ -89,6 +96,9 @@ impl DdlOp {
     /// # Errors
     /// `3F000` for a schema that does not exist; the errors of a type's name.
     pub fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
+        if let Self::Listed(op) = self {
+            return op.resolve_names(names);
+        }
         self.names().into_iter().try_for_each(|name| name.resolve(names))
     }
 
@@ -116,6 +126,7 @@ impl DdlOp {
             DdlOp::Type(op) => op.tag(),
             DdlOp::Collation(op) => op.tag(),
             DdlOp::Extension(op) => op.tag(),
+            DdlOp::Listed(op) => op.tag(),
             DdlOp::Schema(op) => op.tag(),
             DdlOp::Routine(op) => op.tag(),
             DdlOp::Trigger(op) => op.tag(),
@@ -157,6 +168,7 @@ impl DdlOp {
                 std::iter::once(name).chain(owner).collect()
             }
             Self::Database(DatabaseOp::Create { owner, .. }) => owner.iter_mut().collect(),
+            Self::Listed(ListedOp { action: ListedAction::Owner(role), .. }) => vec![role],
             _ => Vec::new(),
         };
         for name in named {

@@ -18,8 +18,8 @@ use crate::tables::{TableOp, like};
 use crate::types::syntax::create_domain;
 use crate::types::{NewKind, TypeOp};
 use crate::{
-    collations, comments, databases, extensions, grants, indexes, policies, roles, routines,
-    schemas, sequences, tables, triggers, types, views,
+    collations, comments, databases, extensions, grants, indexes, listed, policies, roles,
+    routines, schemas, sequences, tables, triggers, types, views,
 };
 
 /// The DDL operation of a statement; `None` if it is no DDL of ours.
@@ -98,7 +98,7 @@ pub fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>>
 type Parser = fn(&str, &mut Reader<'_>) -> SqlResult<Option<DdlOp>>;
 
 /// The parsers that read `CREATE`, `ALTER` and `DROP` from their tokens.
-const PARSERS: [Parser; 11] = [
+const PARSERS: [Parser; 12] = [
     views::syntax::statement,
     sequences::syntax::statement,
     schemas::syntax::statement,
@@ -110,6 +110,7 @@ const PARSERS: [Parser; 11] = [
     policies::syntax::statement,
     collations::syntax::statement,
     extensions::syntax::statement,
+    listed::syntax::statement,
 ];
 
 /// The statement that begins with a word, unless it is one for [`from_tree`] or no schema change.

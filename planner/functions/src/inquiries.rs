@@ -48,7 +48,7 @@ pub const OF_SERVER: [&str; 8] = [
 const TEXTS: PgType = PgType::Array(Element::Text);
 const XID: PgType = PgType::Simple(Simple::Xid);
 
-fn record(fields: &[(&str, PgType)]) -> PgType {
+pub(crate) fn record(fields: &[(&str, PgType)]) -> PgType {
     RowType::anonymous(fields.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect()).ty()
 }
 

@@ -28,7 +28,7 @@ pub mod ranges;
 mod records;
 pub mod registry;
 pub mod resolve;
-mod search;
+pub mod search;
 pub mod session;
 pub mod sets;
 pub mod terms;

@@ -17,7 +17,7 @@ pub use crate::call::{Generator, Rows};
 use crate::cast::{number, of_number, of_string, string};
 use crate::registry::{Code, Registry};
 use crate::text::patterns;
-use crate::{arrays, json};
+use crate::{arrays, json, search};
 
 fn rows(values: Vec<Datum<'static>>) -> SqlResult<Rows> {
     Ok(Box::new(values.into_iter().map(Ok)))
@@ -33,7 +33,10 @@ pub(crate) fn define(all: &mut Registry) {
     }
     set(&["generate_series(timestamp, timestamp, interval) timestamp"], None, times);
     set(&["generate_series(timestamptz, timestamptz, interval) timestamptz stable"], None, times);
-    set(&["unnest"], Some(of_arrays), |call, v| rows(arrays::elements(&v[0], call.ret)?));
+    set(&["unnest"], Some(of_arrays), |call, v| match element_of(call.types[0]) {
+        Some(_) => rows(arrays::elements(&v[0], call.ret)?),
+        None => search::sets::entries(call, v),
+    });
     set(&["generate_subscripts"], Some(of_arrays), subscripts);
     set(&["information_schema._pg_expandarray"], Some(of_arrays), expand_array);
     let split =
@@ -70,6 +73,7 @@ fn of_arrays(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     let Some(element) = element_of(first.ty) else {
         return match (first.ty, name) {
             (PgType::Unknown, "unnest") => Err(crate::resolve::not_unique(name, args)),
+            (_, "unnest") => search::sets::of_document(args),
             _ => Ok(None),
         };
     };

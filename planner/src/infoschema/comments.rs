@@ -51,6 +51,9 @@ pub(super) fn pg_description(about: &About<'_>, out: &mut Relation) {
     } else if let Some(plpgsql) = Extension::named(PLPGSQL) {
         add(out, ("pg_extension", plpgsql.oid()), Some(plpgsql.comment));
     }
+    for def in catalog.listed() {
+        add(out, (def.kind().table(), def.oid), def.comment.as_ref());
+    }
     for def in catalog.collations() {
         add(out, ("pg_collation", def.collation().oid()), of_object(def.id));
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_catalog::built_in::Row;
 use quorate_catalog::expressions::{may_contain, mentions};
+use quorate_catalog::listed::{Listed, ListedDef};
 use quorate_catalog::names::public_alone;
 use quorate_catalog::policies::PolicyDef;
 use quorate_catalog::references::{Part, Referrer, Target};
@@ -55,7 +56,7 @@ const INTERNAL: char = 'i';
 const MEMBER: char = 'e';
 
 /// The catalogs whose objects belong to extensions.
-const MEMBERS: [&str; 8] = [
+const MEMBERS: [&str; 10] = [
     "pg_type",
     "pg_proc",
     "pg_operator",
@@ -64,6 +65,8 @@ const MEMBERS: [&str; 8] = [
     "pg_cast",
     "pg_am",
     "pg_class",
+    "pg_ts_dict",
+    "pg_ts_template",
 ];
 
 struct Dependencies<'a> {
@@ -333,6 +336,17 @@ impl Dependencies<'_> {
         }
     }
 
+    fn listed(&mut self, def: &ListedDef) {
+        let dependent = Object(def.kind().table(), def.oid, 0);
+        self.add_schema(dependent, &def.name);
+        if let Listed::Configuration(mapping) = &def.body {
+            for name in mapping.iter().flatten() {
+                let oid = self.about.catalog.dictionary_oid(name);
+                self.add(dependent, Object("pg_ts_dict", oid, 0), NORMAL);
+            }
+        }
+    }
+
     /// Adds an extension's members.
     fn extension(&mut self, installed: &Installed<'_>) {
         let extension = Object("pg_extension", installed.extension.oid(), 0);
@@ -403,6 +417,7 @@ pub(super) fn pg_depend(about: &About<'_>, out: &mut Relation) {
     for def in catalog.collations() {
         all.add_schema(Object("pg_collation", def.collation().oid(), 0), &def.name);
     }
+    catalog.listed().iter().for_each(|def| all.listed(def));
     for (table, def) in policies::all(about) {
         all.policy(table, def);
     }

@@ -14,6 +14,7 @@ mod extensions;
 mod indexes;
 mod keys;
 mod layout;
+mod listed;
 pub(crate) mod lookup;
 mod partitions;
 mod policies;
@@ -148,6 +149,9 @@ const SOURCES: &[Source] = &[
     whole("pg_shdescription", comments::pg_shdescription),
     whole("pg_statio_all_tables", classes::uncounted),
     whole("pg_statio_user_tables", classes::uncounted),
+    whole("pg_ts_config", listed::pg_ts_config),
+    whole("pg_ts_config_map", listed::pg_ts_config_map),
+    whole("pg_ts_dict", listed::pg_ts_dict),
     whole("pg_user", roles::pg_user),
     whole("pg_views", views::pg_views),
     whole("quorate_partitions", partitions::within),

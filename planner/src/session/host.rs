@@ -282,7 +282,9 @@ impl Host for SessionValues {
         }
         let (compiled, dependencies) = Dependencies::record(catalog, || {
             // A command in the caller's statement may have changed the routine.
-            let def = catalog.routine_by_id(call.def.id).cloned().ok_or_else(|| {
+            let built_in = Some(&call.def).filter(|def| def.is_built_in());
+            let def = built_in.or_else(|| catalog.routine_by_id(call.def.id));
+            let def = def.cloned().ok_or_else(|| {
                 let message = format!("function {} does not exist", call.def.name.local());
                 SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
             })?;

@@ -28,6 +28,7 @@ const OWN: &[&str] = &[
     "pg_collat",
     "pg_fit_numeric",
     "pg_sample_",
+    "pg_search_",
     "pg_rows_of_",
 ];
 
@@ -100,6 +101,7 @@ fn words(name: &str, i: usize) -> Option<&'static [&'static str]> {
         ("to_date" | "to_timestamp", 0) => Some(&["'2024-02-29'", "'1999-12-31 10:11:12'"]),
         ("to_date" | "to_timestamp", 1) => Some(&["'YYYY-MM-DD'", "'YYYY-MM-DD HH24:MI:SS'"]),
         ("timezone", 0) => Some(&["'Europe/Berlin'", "'EST'", "'x'", "'-03:30'"]),
+        ("ts_lexize", 0) => Some(&["'english_stem'", "'simple'", "'x'"]),
         ("normalize", 1) => Some(&["NFC", "NFKD"]),
         ("is_normalized", 1) => Some(&["'NFC'", "'nfkd'", "'x'"]),
         ("format_type", 1) => Some(&["-1", "null"]),

@@ -417,7 +417,7 @@ impl SettingDef {
             },
             Kind::Words => match Config::named(value) {
                 Some(config) => Ok(format!("pg_catalog.{}", config.name())),
-                None => Err(refused(self, value, "english or simple")),
+                None => Err(refused(self, value, "a built-in configuration")),
             },
             Kind::Role => Ok(value.to_owned()),
         }

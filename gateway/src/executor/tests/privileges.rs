@@ -88,6 +88,7 @@ const DENIED: &str = "SELECT * FROM t
     ALTER TABLE t DISABLE ROW LEVEL SECURITY
     CREATE EXTENSION citext
     ALTER EXTENSION citext SET SCHEMA public
+    CREATE TEXT SEARCH CONFIGURATION n (COPY = simple)
     CREATE SCHEMA n
     CREATE DATABASE n
     ALTER ROLE nobody SUPERUSER
@@ -99,7 +100,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 40;
+const GUARDED: usize = 41;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -124,6 +125,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Policy(_) => 36,
             D::Collation(CollationOp::Create { .. }) => 37,
             D::Collation(CollationOp::Drop { .. }) => 38, D::Extension(_) => 39,
+            D::Listed(_) => 40,
             D::Comment { .. } => GUARDED,
             D::Index(IndexOp::Rebuild { .. }) => return None,
         },

@@ -29,6 +29,7 @@ use super::expr::name_parts;
 use super::literals::unknown;
 use super::overloads::Arguments;
 use super::parts::Call;
+use super::search::CONFIG;
 use super::sharing::share;
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Function, Kind, SetCall, SubqueryKind, WindowFunction};
@@ -135,6 +136,7 @@ pub fn has_function(name: &str) -> bool {
         || PgType::by_name(name).is_some()
         || name.starts_with("json") && name.contains("_record")
         || OF_THE_BINDER.contains(&name)
+        || quorate_catalog::routines::built_in::named(name).next().is_some()
         || quorate_syntax::names::TXN_STATUS_FUNCTIONS.contains(&name)
 }
 
@@ -379,6 +381,7 @@ impl Binder<'_> {
                 args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
                 self.call(name, args)
             }
+            ("ts_lexize", [_, _]) => self.lexize(args),
             ("current_schemas", [_]) => self.current_schemas(args.remove(0)),
             ("format_type", [_, _]) if !self.reader.is_fixed => {
                 let (_, args, _) = self.resolve(name, args)?;
@@ -465,6 +468,9 @@ impl Binder<'_> {
         }
         let args = self.shown_by(name, args)?;
         let (function, mut args, ty) = self.resolve(name, args)?;
+        if function.0.overload().is_some_and(|types| types.args.first() == Some(&CONFIG)) {
+            self.define_config(&mut args[0])?;
+        }
         if matches!(name, "greatest" | "least") && self.locale.is_some() {
             let plain = args[0].ty;
             self.ordered_together(&mut args)?;
@@ -532,7 +538,10 @@ impl Binder<'_> {
                 .collect::<SqlResult<_>>()?;
         }
         let is_of_array = name == "unnest"
-            && args.iter().any(|arg| element_of(arg.ty).is_some() || arg.ty == PgType::Unknown);
+            && args.iter().any(|arg| {
+                element_of(arg.ty).is_some()
+                    || matches!(arg.ty, PgType::Unknown | PgType::Simple(Simple::TsVector))
+            });
         self.take_collation(name, &mut args)?;
         let mut function = name;
         if !is_of_array && !REGISTRY.named(&as_array).is_empty() {

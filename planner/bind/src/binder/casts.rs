@@ -17,6 +17,7 @@ use sqlparser::ast;
 
 use super::literals::{signed_number, unknown};
 use super::object_names::needs_names;
+use super::search::CONFIG;
 use super::{Binder, error};
 use crate::tree::{Expr, Kind};
 
@@ -92,6 +93,7 @@ impl Binder<'_> {
                 let oid = self.call(OBJECT_OID, vec![expr, Expr::text(to.typname())])?;
                 Ok(cast(oid, to, is_explicit))
             }
+            (_, CONFIG) if from.is_string() && self.has_configurations() => self.config_named(expr),
             (_, PgType::RegClass) if from.is_string() => through(self, RELATION_OID, expr),
             (_, PgType::RegType) if from.is_string() => through(self, TYPE_OID, expr),
             _ if keeps_value(from, to) => Ok(expr),
@@ -110,7 +112,8 @@ impl Binder<'_> {
                 .inspect(|value| self.note_literal(&expr, Some(value))),
             Kind::Param(place) => {
                 // An object's name needs the catalog, which only a function has.
-                let is_name = matches!(ty, PgType::RegClass | PgType::Simple(Simple::Reg(_)));
+                let is_name = matches!(ty, PgType::RegClass | PgType::Simple(Simple::Reg(_)))
+                    || ty == CONFIG && self.has_configurations();
                 let param_type = if is_name { PgType::Text } else { ty };
                 let known = *self.params[*place].get_or_insert(param_type);
                 if allowed(known, ty) != Some(Context::Implicit)
@@ -155,6 +158,7 @@ impl Binder<'_> {
                 let objects = Objects { catalog: self.context.catalog, path: &self.reader.path };
                 object_ids::bytes_of(objects.oid(kind, text)?).into()
             }
+            CONFIG => self.config_literal(text)?,
             _ if is_moment(text, ty) => {
                 self.has_moments = true;
                 return Ok(cast(Expr::text(text), ty, true));

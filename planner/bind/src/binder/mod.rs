@@ -39,6 +39,7 @@ mod query;
 mod relations;
 mod routines;
 mod scope;
+mod search;
 mod select;
 mod sharing;
 mod stored;

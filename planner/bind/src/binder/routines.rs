@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::lookup::marked_overload;
-use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType};
+use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType, built_in};
 use quorate_functions::resolve::{self, postgres};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
@@ -102,6 +102,16 @@ impl Binder<'_> {
         Ok(Some(found))
     }
 
+    /// The built-in function in PL/pgSQL that a call means.
+    fn built_in_routine(
+        &self,
+        name: &ast::ObjectName,
+        written: &Arguments,
+    ) -> SqlResult<Option<Candidate>> {
+        let name = self.function_name(name)?;
+        chosen(&Vec::from_iter(built_in::named(&name)), (&name, written), self.context.catalog)
+    }
+
     /// The call of a user's function; `None` if the name means none.
     pub(super) fn routine_call(
         &mut self,
@@ -109,7 +119,11 @@ impl Binder<'_> {
         written: &Arguments,
         columns: Columns<'_>,
     ) -> SqlResult<Option<Expr>> {
-        let Some(found) = self.routine(name, written)? else { return Ok(None) };
+        let found = match self.routine(name, written)? {
+            None => self.built_in_routine(name, written)?,
+            found => found,
+        };
+        let Some(found) = found else { return Ok(None) };
         if found.def.kind == RoutineKind::Procedure {
             let message = format!("{} is a procedure", written.shown(&name_parts(name).join(".")));
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)

@@ -176,7 +176,7 @@ impl Copier<'_> {
     }
 
     /// Copies the owner and the privileges of an object, unless the target has its own. A database
-    /// also gains the settings, default privileges and extensions that it lacks.
+    /// also gains the settings, default privileges, extensions and listed objects that it lacks.
     fn access(&mut self, def: &AccessDef) {
         let mut copy = def.clone();
         if !self.renumbering.apply(&mut copy) {
@@ -193,6 +193,7 @@ impl Copier<'_> {
         });
         copy.defaults.retain(|new| !known.defaults.iter().any(|old| old.is_for_same(new)));
         copy.extensions.retain(|new| known.extensions.iter().all(|old| old.name != new.name));
+        copy.listed.retain(|new| !known.listed.iter().any(|old| old.is(new.kind(), &new.name)));
         let mut merged = known.clone();
         let is_new = self.new.schemas.iter().any(|public| On::Database(public.id) == copy.on);
         let is_first = copy.on == On::Database(ObjectId(0));
@@ -204,6 +205,12 @@ impl Copier<'_> {
         merged.settings.extend(copy.settings);
         merged.defaults.extend(copy.defaults);
         merged.extensions.extend(copy.extensions);
+        for mut def in copy.listed {
+            while merged.listed.iter().any(|old| old.oid == def.oid) {
+                def.oid += 1;
+            }
+            merged.listed.push(def);
+        }
         self.new.access.extend((merged != known).then_some(merged));
     }
 }

@@ -5,6 +5,7 @@ use quorate_types::pseudo::Pseudo;
 use super::{Feature, Needs};
 use crate::collations::CollationDef;
 use crate::extensions::{ExtensionDef, Home};
+use crate::listed::{Listed, ListedDef};
 use crate::roles::{
     AccessDef, Attributes, DatabaseSetting, DefaultGrant, DefaultPrivileges, Grant, Membership, On,
     RoleDef, Scope, Sort, predefined,
@@ -168,6 +169,7 @@ impl Needs<'_> {
             settings,
             defaults,
             extensions,
+            listed,
             comment: _,
         } = access;
         let (On::Object(_) | On::Database(_) | On::Public(_)) = on;
@@ -180,6 +182,11 @@ impl Needs<'_> {
         for DefaultPrivileges { maker: _, scope, sort: _, grants: _ } in defaults {
             let (Scope::Database | Scope::Public | Scope::Schema(_)) = scope;
             self.add(Feature::DatabaseDefaults);
+        }
+        for ListedDef { oid: _, name: _, owner: _, comment: _, body } in listed {
+            self.add(match body {
+                Listed::Configuration(_) | Listed::Dictionary(..) => Feature::TextSearch,
+            });
         }
         // An older release may drop the record, which leaves the extension in `public`.
         for ExtensionDef { name: _, home, owner: _, comment: _ } in extensions {

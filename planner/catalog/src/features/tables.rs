@@ -132,6 +132,8 @@ impl Needs<'_> {
                 table.part(*column).is_some_and(|column| sorts_anew(column.ty)),
                 Feature::MoreKeys,
             );
+            let config = PgType::Simple(Simple::RegConfig);
+            self.add_if(table.part(*column).is_some_and(|of| of.ty == config), Feature::TextSearch);
         }
         match state {
             IndexState::Building | IndexState::Public | IndexState::Unread => {}

@@ -16,7 +16,7 @@ use crate::names::{Names, public_alone};
 use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
-const FUNCTIONS: [(Feature, &str); 5] = [
+const FUNCTIONS: [(Feature, &str); 6] = [
     (
         Feature::InvertedIndexes,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
@@ -43,6 +43,7 @@ const FUNCTIONS: [(Feature, &str); 5] = [
          timestamp_hash_extended to_regcollation to_regnamespace to_regoper to_regoperator \
          to_regrole uuid_hash uuid_hash_extended",
     ),
+    (Feature::TextSearch, "ts_filter ts_headline ts_lexize ts_stat"),
 ];
 
 /// Nodes could compute with the types before this one before they could store them.
@@ -100,6 +101,13 @@ impl Visitor for Needs<'_> {
             Expr::AnyOp { compare_op, .. } | Expr::AllOp { compare_op, .. } => {
                 let is_custom = matches!(compare_op, BinaryOperator::Custom(_));
                 self.add_if(is_custom, Feature::ResolvedDefinitions);
+            }
+            Expr::Cast { data_type, expr, .. }
+                if let Expr::Value(literal) = &**expr
+                    && let Value::SingleQuotedString(name) = &literal.value
+                    && data_type.to_string().ends_with("regconfig") =>
+            {
+                self.add_if(!matches!(&**name, "english" | "simple"), Feature::TextSearch);
             }
             Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
                 self.cast(data_type);

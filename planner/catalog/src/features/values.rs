@@ -85,6 +85,9 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
             let bounds = spans.iter().flat_map(|(lower, upper)| [&lower.value, &upper.value]);
             newest(bounds.map(|bound| (bound, Subtype::Numeric.ty())))
         }
+        Simple::RegConfig => {
+            Ok((!matches!(bytes, b"english" | b"simple")).then_some(Feature::TextSearch))
+        }
         Simple::Citext
         | Simple::Inet
         | Simple::Cidr
@@ -93,7 +96,6 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::TimeTz
         | Simple::TsVector
         | Simple::TsQuery
-        | Simple::RegConfig
         | Simple::Bit(_)
         | Simple::VarBit(_)
         | Simple::Money

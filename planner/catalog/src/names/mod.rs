@@ -59,6 +59,11 @@ impl<'a> Names<'a> {
         self.catalog
     }
 
+    /// The search path.
+    pub fn path(self) -> &'a [String] {
+        self.path
+    }
+
     /// The existing relation or type that these parts name.
     ///
     /// # Errors

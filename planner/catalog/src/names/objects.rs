@@ -13,6 +13,7 @@ use super::{Names, is_temporary};
 use crate::built_in::{self, PG_COLLATION, PG_OPERATOR, PG_PROC, PG_TS_DICT, PG_TYPE, Row};
 use crate::expressions::parts_of_name;
 use crate::ids::ObjectId;
+use crate::listed::ListedKind;
 use crate::roles::DATABASE_OWNER;
 use crate::routines::syntax::routine_named;
 use crate::schemas::PG_CATALOG;
@@ -230,7 +231,10 @@ impl Objects<'_> {
             }
             Named::Object(Reg::Collation) => self.collation(oid),
             Named::Object(Reg::Dictionary) => {
-                PG_TS_DICT.get(oid).map(|row| row.text("dictname").to_owned())
+                let mut named = self.catalog.search_names(ListedKind::Dictionary, self.path);
+                named.retain(|(_, def)| def.oid == oid);
+                let built_in = |row: Row| self.qualified(row, row.text("dictname"));
+                named.pop().map(|(name, _)| name).or_else(|| PG_TS_DICT.get(oid).map(built_in))
             }
         }
     }
@@ -327,8 +331,10 @@ impl Objects<'_> {
                 Ok(collation.as_ref().map_or(built_in::collation_oid(name.local()), Collation::oid))
             }
             Reg::Dictionary => {
-                let found = self.built_in(&PG_TS_DICT, &parts_of_name(text)?).pop();
-                found.map(Row::oid).ok_or_else(|| undefined("text search dictionary", text))
+                let written = super::syntax::written(&parts_of_name(text)?)?;
+                let name = self.catalog.dictionary_name(&written, self.path);
+                let found = name.map(|name| self.catalog.dictionary_oid(&name));
+                found.ok_or_else(|| undefined(ListedKind::Dictionary.words(), text))
             }
         }
     }

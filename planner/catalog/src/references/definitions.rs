@@ -11,6 +11,7 @@ use crate::expressions::{parse, quoted};
 use crate::extensions::{ExtensionDef, Home};
 use crate::ids::ColumnId;
 use crate::indexes::IndexDef;
+use crate::listed::{Listed, ListedDef};
 use crate::partitions::key_sql;
 use crate::policies::PolicyDef;
 use crate::roles::{AccessDef, DefaultPrivileges, Grant, On, RoleDef, Scope};
@@ -307,6 +308,7 @@ impl Referrer for AccessDef {
             settings,
             defaults,
             extensions,
+            listed,
             comment: _,
         } = self;
         let (On::Object(id) | On::Database(id) | On::Public(id)) = on;
@@ -331,6 +333,12 @@ impl Referrer for AccessDef {
             match home {
                 Home::Schema(id) => visit(Part::Extension, Target::Object(id)),
                 Home::Public | Home::Catalog => true,
+            }
+        });
+        listed.retain_mut(|ListedDef { owner, body, oid: _, name: _, comment: _ }| {
+            owner.take_if(|role| !visit(Part::Membership, Target::Role(role)));
+            match body {
+                Listed::Configuration(_) | Listed::Dictionary(..) => true,
             }
         });
     }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use self::predefined::ROLES;
 use crate::extensions::record::ExtensionDef;
 use crate::ids::{ColumnId, ObjectId};
+use crate::listed::ListedDef;
 
 /// The id of the first role.
 pub const FIRST: ObjectId = ObjectId(0);
@@ -218,6 +219,9 @@ pub struct AccessDef {
     /// For a database: the extensions that were created in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<ExtensionDef>,
+    /// For a database: its text search objects and event triggers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listed: Vec<ListedDef>,
     /// The comment on a sequence, a type, a collation or a database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -431,6 +435,7 @@ impl Access {
             settings: Vec::new(),
             defaults: Vec::new(),
             extensions: Vec::new(),
+            listed: Vec::new(),
             comment: None,
         };
         self.of(on).map_or_else(new, |def| AccessDef::clone(def))

@@ -2,6 +2,7 @@
 //! by the names and types that a statement writes, and [`syntax`] reads those.
 
 pub mod aggregates;
+pub mod built_in;
 pub mod lookup;
 pub mod syntax;
 

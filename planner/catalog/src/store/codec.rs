@@ -361,7 +361,8 @@ impl RowChange {
             _ => return None,
         };
         let grants = Some(Vec::new());
-        let (columns, settings, defaults, extensions, comment, was_given) = Default::default();
+        let (columns, settings, defaults, extensions, listed, comment, was_given) =
+            Default::default();
         let owner = FIRST;
         let def = AccessDef {
             on,
@@ -372,6 +373,7 @@ impl RowChange {
             settings,
             defaults,
             extensions,
+            listed,
             comment,
         };
         Some(Self::Rights(on, Some(def)))

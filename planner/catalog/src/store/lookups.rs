@@ -31,6 +31,8 @@ pub(super) enum Lookup {
     Linked(Link),
     /// Whether there is any routine.
     AnyRoutine,
+    /// The objects that the database lists.
+    Listed,
 }
 
 thread_local! {

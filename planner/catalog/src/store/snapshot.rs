@@ -18,6 +18,7 @@ use crate::collations::CollationDef;
 use crate::databases::DatabaseName;
 use crate::ids::{IndexId, ObjectId};
 use crate::indexes::{IndexDef, IndexState};
+use crate::listed::ListedDef;
 use crate::roles::{Access, On};
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaDef;
@@ -258,7 +259,14 @@ impl CatalogSnapshot {
             Lookup::Schema(name) => self.schema_names.get(name) == other.schema_names.get(name),
             Lookup::Linked(link) => self.linked(*link).eq(other.linked(*link)),
             Lookup::AnyRoutine => self.has_routines() == other.has_routines(),
+            Lookup::Listed => self.listed() == other.listed(),
         }
+    }
+
+    /// The objects that the database lists.
+    pub fn listed(&self) -> &[ListedDef] {
+        note(|| Lookup::Listed);
+        self.access.of(self.database()).map_or(&[], |def| &def.listed)
     }
 
     pub(crate) fn schema_id(&self, name: &str) -> Option<ObjectId> {

@@ -8,12 +8,13 @@ use sqlparser::tokenizer::Token;
 
 use super::Commented;
 use crate::extensions::ExtensionOp;
+use crate::listed::ListedAction;
 use crate::policies::{PolicyAction, PolicyOp};
 use crate::routines::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::statement::DdlOp;
 use crate::triggers::{TriggerAction, TriggerOp};
-use crate::{routines, triggers};
+use crate::{listed, routines, triggers};
 
 /// The statement after `COMMENT`.
 pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
@@ -35,6 +36,11 @@ pub fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
             if_exists: false,
             action: TriggerAction::Comment(name, text),
         }));
+    }
+    if let Some(kind) = listed::syntax::kind(r) {
+        let name = r.object()?;
+        let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
+        return Ok(listed::syntax::on(kind, name, ListedAction::Comment(text)));
     }
     if r.take("policy") {
         let (name, table) = triggers::syntax::named(r)?;

@@ -125,7 +125,9 @@ fn contents(catalog: &CatalogSnapshot, schema: &SchemaName) -> Vec<String> {
     let is_here = |home| catalog.name_of_home(home) == Some(&schema.stored());
     let extensions = catalog.extensions().filter(|def| is_here(def.home));
     let extensions = extensions.map(|def| format!("extension {}", def.name));
+    let listed = catalog.listed().iter().filter(|def| is_inside(&def.name));
     extensions
+        .chain(listed.map(|def| def.described()))
         .chain(tables)
         .chain(others)
         .chain(routines.map(|def| def.described(catalog)))
@@ -244,6 +246,9 @@ fn rename(
     }
     if catalog.collations().any(|def| is_inside(&def.name)) {
         return Err(SqlError::unsupported("renaming a schema that has collations"));
+    }
+    if catalog.listed().iter().any(|def| is_inside(&def.name)) {
+        return Err(SqlError::unsupported("renaming a schema that has text search objects"));
     }
     for view in catalog.views().filter(|view| is_inside(&view.name)) {
         let name = view.name.with_schema(to);

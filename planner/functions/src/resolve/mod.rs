@@ -521,10 +521,7 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     Ok(match (a.ty, b.ty) {
         (Unknown, Unknown) => Text,
         _ if let Some(collated) = comparable_by_collation(a, b)? => collated,
-        (l, r)
-            if [l, r].iter().any(|ty| *ty != Unknown && !keyenc::can_be_key(*ty))
-                && l != PgType::Simple(Simple::RegConfig) =>
-        {
+        (l, r) if [l, r].iter().any(|ty| *ty != Unknown && !keyenc::can_be_key(*ty)) => {
             return Err(undefined_operator(op, &[a.clone(), b.clone()]));
         }
         (Unknown, t) | (t, Unknown) if t != Void => match t {
@@ -565,9 +562,6 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
             PgType::Simple(Simple::Inet | Simple::Cidr),
             PgType::Simple(Simple::Inet | Simple::Cidr),
         ) => PgType::Simple(Simple::Inet),
-        (PgType::Simple(Simple::RegConfig), _) => {
-            return Err(undefined_operator(op, &[a.clone(), b.clone()]));
-        }
         (l, r) if l == r && l != Void => l,
         (PgType::Array(l), PgType::Array(r)) if same_type(l.ty(), r.ty()) => {
             a.ty.without_modifier()

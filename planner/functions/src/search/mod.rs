@@ -1,19 +1,23 @@
 //! Full text search: documents, queries, ranks ([`quorate_types::fulltext`]).
 
+pub mod catalog;
+mod headlines;
+pub(crate) mod sets;
 pub(crate) mod vectors;
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
 use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::fulltext::Weight;
-use quorate_types::fulltext::config::Config;
+use quorate_types::fulltext::config::Analyzer;
 use quorate_types::fulltext::query::{Node, Query};
 use quorate_types::fulltext::rank::{WEIGHTS, Weights, rank, rank_covers};
 use quorate_types::fulltext::vector::{Entry, Vector};
 use quorate_types::json::{Json, parse};
 use quorate_types::keyenc::Datum;
-use quorate_types::simple::search::{query, vector};
+use quorate_types::simple::search::{missing_config, query, vector};
 use quorate_types::{PgType, Simple, style};
 
 use crate::arrays;
@@ -71,6 +75,9 @@ pub(crate) fn define(all: &mut Registry) {
         phrase,
     );
     define_ranks_and_lexemes(all);
+    headlines::define(all);
+    catalog::define(all);
+    sets::define(all);
 }
 
 fn define_ranks_and_lexemes(all: &mut Registry) {
@@ -102,6 +109,7 @@ fn define_ranks_and_lexemes(all: &mut Registry) {
         ["ts_delete(tsvector, text) tsvector", "ts_delete(tsvector, text[]) tsvector"],
         removed,
     );
+    all.add(r#"ts_filter(tsvector, "char"[]) tsvector"#, filtered);
     all.add("get_current_ts_config() regconfig stable", |_, _| {
         Ok(of_string(style::current().words.name()))
     });
@@ -130,14 +138,19 @@ fn texts(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<String>> 
     items.map(|item| string(item).map(str::to_owned)).collect()
 }
 
+fn analyzer(config: &str) -> SqlResult<Rc<Analyzer>> {
+    Analyzer::of(config).ok_or_else(|| missing_config(config))
+}
+
 /// The configuration of a call that may name one first, and what follows it.
-fn configured<'a, 'b>(call: &Call<'_>, v: &'a [Datum<'b>]) -> SqlResult<(Config, &'a Datum<'b>)> {
-    if call.types.first() != Some(&PgType::Simple(Simple::RegConfig)) {
-        return Ok((style::current().words, &v[0]));
-    }
-    let config = Config::named(string(&v[0])?);
-    let config = config.ok_or_else(|| SqlError::corrupt("an unknown text search configuration"))?;
-    Ok((config, &v[1]))
+fn configured<'a, 'b>(
+    call: &Call<'_>,
+    v: &'a [Datum<'b>],
+) -> SqlResult<(Rc<Analyzer>, &'a [Datum<'b>])> {
+    Ok(match call.types.first() {
+        Some(PgType::Simple(Simple::RegConfig)) => (analyzer(string(&v[0])?)?, &v[1..]),
+        _ => (analyzer(style::current().words.name())?, v),
+    })
 }
 
 /// Texts within a JSON value, in their order.
@@ -151,24 +164,25 @@ fn strings<'a>(value: &'a Json, out: &mut Vec<&'a str>) {
 }
 
 fn document(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (config, value) = configured(call, v)?;
+    let (config, rest) = configured(call, v)?;
+    let value = &rest[0];
     if !matches!(call.types.last(), Some(PgType::Json | PgType::Jsonb)) {
-        return Ok(shown(&Vector::of(Vector::of_text(config, string(value)?, 0).0)));
+        return Ok(shown(&Vector::of(Vector::of_text(&config, string(value)?, 0).0)));
     }
     let json = parse(string(value)?)?.value;
     let mut texts = Vec::new();
     strings(&json, &mut texts);
-    Ok(shown(&Vector::of_texts(config, texts)))
+    Ok(shown(&Vector::of_texts(&config, texts)))
 }
 
 fn asked(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (config, text) = configured(call, v)?;
-    let text = string(text)?;
+    let (config, rest) = configured(call, v)?;
+    let text = string(&rest[0])?;
     Ok(shown(&match call.name {
-        "plainto_tsquery" => Query::of_words(config, text),
-        "phraseto_tsquery" => Query::of_phrase(config, text),
-        "websearch_to_tsquery" => Query::of_web(config, text),
-        _ => Query::parse(text, Some(config))?,
+        "plainto_tsquery" => Query::of_words(&config, text),
+        "phraseto_tsquery" => Query::of_phrase(&config, text),
+        "websearch_to_tsquery" => Query::of_web(&config, text),
+        _ => Query::parse(text, Some(&config))?,
     }))
 }
 
@@ -177,11 +191,11 @@ fn matches(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (PgType::Simple(Simple::TsQuery), _) => (vector_of(&v[1])?, query_of(&v[0])?),
         (PgType::Simple(_), _) => (vector_of(&v[0])?, query_of(&v[1])?),
         (_, other) => {
-            let config = style::current().words;
-            let document = Vector::of(Vector::of_text(config, string(&v[0])?, 0).0);
+            let config = analyzer(style::current().words.name())?;
+            let document = Vector::of(Vector::of_text(&config, string(&v[0])?, 0).0);
             let query = match other {
                 PgType::Simple(_) => query_of(&v[1])?,
-                _ => Query::of_words(config, string(&v[1])?),
+                _ => Query::of_words(&config, string(&v[1])?),
             };
             (document, query)
         }
@@ -276,4 +290,26 @@ fn removed(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let document = vector_of(&v[0])?;
     let left = document.entries().iter().filter(|entry| !gone.contains(&entry.lexeme)).cloned();
     Ok(shown(&Vector::of(left.collect())))
+}
+
+/// The positions of a document that have one of some weights.
+fn filtered(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let weight = |letter: &Datum<'_>| {
+        if letter.is_null() {
+            let message = "weight array may not contain nulls";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        let letter = string(letter)?;
+        let message = || format!("unrecognized weight: \"{letter}\"");
+        let weight = letter.chars().next().filter(|c| *c != '*').and_then(Weight::of);
+        weight.ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message()))
+    };
+    let letters = arrays::array(&v[1], call.types[1])?.items;
+    let weights = letters.iter().map(weight).collect::<SqlResult<Vec<_>>>()?;
+    let mut entries = vector_of(&v[0])?.entries().to_vec();
+    entries.retain_mut(|entry| {
+        entry.places.retain(|(_, weight)| weights.contains(weight));
+        !entry.places.is_empty()
+    });
+    Ok(shown(&Vector::of(entries)))
 }

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::fulltext::config::Config;
 use quorate_types::fulltext::query::{Node, Query};
 use quorate_types::fulltext::vector::Vector;
 use quorate_types::json::{self, Json};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::search::query;
-use quorate_types::style;
 
 use crate::call::Call;
 use crate::registry::Registry;
@@ -82,9 +80,9 @@ fn parts(value: &Json, out: &mut Vec<(&'static str, String)>) {
     }
 }
 
-fn document(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+fn document(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let text = |at: usize| v[at].bytes().map(String::from_utf8_lossy);
-    let named = Config::named(&text(0)?).filter(|_| v.len() == 3);
+    let (config, _) = super::configured(call, v)?;
     let (mut found, mut flags) = (Vec::new(), Vec::new());
     parts(&json::parse(&text(v.len() - 2)?)?.value, &mut found);
     parts(&json::parse(&text(v.len() - 1)?.to_lowercase())?.value, &mut flags);
@@ -97,8 +95,5 @@ fn document(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
     found.retain(|(kind, _)| flags.iter().any(|(_, flag)| flag == kind || flag == "all"));
     let texts = found.iter().map(|(_, text)| text.as_str());
-    Ok(Vector::of_texts(named.unwrap_or(style::current().words), texts)
-        .to_string()
-        .into_bytes()
-        .into())
+    Ok(Vector::of_texts(&config, texts).to_string().into_bytes().into())
 }

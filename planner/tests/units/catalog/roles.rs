@@ -32,6 +32,7 @@ fn rights_come_with_memberships_unless_they_are_not_inherited() {
         settings: vec![],
         defaults: vec![],
         extensions: vec![],
+        listed: vec![],
         comment: None,
     };
     let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];

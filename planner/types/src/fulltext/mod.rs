@@ -1,10 +1,15 @@
 //! Full text search as PostgreSQL has it: documents ([`vector`]), queries ([`query`]), and ranking
-//! ([`rank`]). [`words`] tokenizes text, [`config`] makes lexemes of words.
+//! ([`rank`]). [`words`] tokenizes text, and [`config`] makes lexemes of words with the
+//! [`dictionary`] of a [`language`]. [`headline`] makes excerpts.
 //!
 //! This module is independent of SQL: its errors only describe malformed text.
 
+pub mod accents;
 mod child;
 pub mod config;
+pub mod dictionary;
+pub mod headline;
+pub mod language;
 pub mod query;
 pub mod rank;
 pub mod vector;

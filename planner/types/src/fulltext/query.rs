@@ -3,7 +3,7 @@
 use std::fmt;
 
 pub use super::child::Child;
-use super::config::Config;
+use super::config::Analyzer;
 use super::vector::Vector;
 use super::{Malformed, POSITION_MAX, Weight, quote, take_lexeme};
 use crate::watchdog;
@@ -262,7 +262,7 @@ struct Parser<'a> {
     whole: &'a str,
     rest: &'a str,
     /// The configuration that turns operands into lexemes; without one they are lexemes already.
-    config: Option<Config>,
+    config: Option<&'a Analyzer>,
     depth: usize,
 }
 
@@ -374,7 +374,7 @@ impl Parser<'_> {
 }
 
 /// The words of a text, joined; places of words that are left out stay.
-fn words(config: Config, text: &str, join: Join, weights: u8, prefix: bool) -> Node {
+fn words(config: &Analyzer, text: &str, join: Join, weights: u8, prefix: bool) -> Node {
     let mut node: Option<Node> = None;
     let mut last = 0;
     for (lexeme, position) in config.lexemes(text).0 {
@@ -402,7 +402,7 @@ impl Query {
     ///
     /// # Errors
     /// The text is malformed.
-    pub fn parse(text: &str, config: Option<Config>) -> Result<Self, Malformed> {
+    pub fn parse(text: &str, config: Option<&Analyzer>) -> Result<Self, Malformed> {
         if text.trim().is_empty() {
             return Ok(Self(None));
         }
@@ -415,17 +415,17 @@ impl Query {
     }
 
     /// All words of a text: `plainto_tsquery`.
-    pub fn of_words(config: Config, text: &str) -> Self {
+    pub fn of_words(config: &Analyzer, text: &str) -> Self {
         Self::of(words(config, text, Join::And, 0, false))
     }
 
     /// The words of a text one after another: `phraseto_tsquery`.
-    pub fn of_phrase(config: Config, text: &str) -> Self {
+    pub fn of_phrase(config: &Analyzer, text: &str) -> Self {
         Self::of(words(config, text, Join::Phrase, 0, false))
     }
 
     /// What people type into a search box: `websearch_to_tsquery`.
-    pub fn of_web(config: Config, text: &str) -> Self {
+    pub fn of_web(config: &Analyzer, text: &str) -> Self {
         let (mut any, mut all): (Option<Node>, Option<Node>) = (None, None);
         let join_or = |any: Option<Node>, all: Option<Node>| match (any, all) {
             (Some(any), Some(all)) => Some(Node::Or(any.into(), all.into())),

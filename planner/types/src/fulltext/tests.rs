@@ -10,7 +10,7 @@ use super::vector::Vector;
 use super::words::{Kind, tokens};
 
 fn document(text: &str) -> Vector {
-    Vector::of(Vector::of_text(Config::English, text, 0).0)
+    Vector::of(Vector::of_text(&Config::English.analyzer(), text, 0).0)
 }
 
 fn query(text: &str) -> Query {
@@ -56,9 +56,9 @@ fn queries_are_written_as_they_are_read() {
     ] {
         assert_eq!(query(text).to_string(), shown);
     }
-    let web = Query::of_web(Config::English, "\"fat cats\" or -rats the");
+    let web = Query::of_web(&Config::English.analyzer(), "\"fat cats\" or -rats the");
     assert_eq!(web.to_string(), "'fat' <-> 'cat' | !'rat'");
-    let phrase = Query::of_phrase(Config::English, "the cats of the rat");
+    let phrase = Query::of_phrase(&Config::English.analyzer(), "the cats of the rat");
     assert_eq!(phrase.to_string(), "'cat' <3> 'rat'");
     for wrong in ["a b", "a &", "(a", "a <-", "!", "a <99999> b"] {
         assert!(Query::parse(wrong, None).is_err(), "{wrong}");
@@ -115,7 +115,7 @@ proptest! {
 
     #[test]
     fn a_document_is_the_same_from_its_text_and_bytes(text in "[a-d' é:@./-]{0,30}") {
-        let document = Vector::of(Vector::of_text(Config::Simple, &text, 0).0)
+        let document = Vector::of(Vector::of_text(&Config::Simple.analyzer(), &text, 0).0)
             .weighted(Weight::B, None);
         let shown = document.to_string();
         let again = Vector::parse(&shown).map_err(|e| TestCaseError::fail(e.0))?;

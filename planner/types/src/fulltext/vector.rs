@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::config::Config;
+use super::config::Analyzer;
 use super::{Malformed, POSITION_MAX, Weight, quote, take_lexeme};
 
 /// Places that a lexeme may have.
@@ -46,7 +46,7 @@ impl Vector {
     }
 
     /// The document that a text is, its positions after `after`; and its last position.
-    pub fn of_text(config: Config, text: &str, after: u16) -> (Vec<Entry>, u16) {
+    pub fn of_text(config: &Analyzer, text: &str, after: u16) -> (Vec<Entry>, u16) {
         let (lexemes, last) = config.lexemes(text);
         let place = |position: u16| (POSITION_MAX.min(position + after), Weight::D);
         let entries = lexemes
@@ -56,7 +56,7 @@ impl Vector {
     }
 
     /// The document of several texts; words of two of them are no neighbours.
-    pub fn of_texts<'a>(config: Config, texts: impl IntoIterator<Item = &'a str>) -> Self {
+    pub fn of_texts<'a>(config: &Analyzer, texts: impl IntoIterator<Item = &'a str>) -> Self {
         let (mut entries, mut last) = (Vec::new(), 0);
         for text in texts {
             let (words, end) = Self::of_text(config, text, last);

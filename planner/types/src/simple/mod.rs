@@ -322,7 +322,7 @@ pub const RECORDS: &[Record] = &[
         oids: (3734, 3735),
         length: 4,
         kind: Kind::Own,
-        order: Order::None,
+        order: Order::ByBytes,
         io: Io::Own(Functions {
             parse: search::parse_config,
             write: text,

@@ -22,22 +22,27 @@ pub(super) fn parse_query(text: &str) -> SqlResult<Vec<u8>> {
 }
 
 /// Configurations of PostgreSQL that Quorate does not have.
-const OTHERS: &str = "arabic armenian basque catalan danish dutch finnish french german greek \
-    hindi hungarian indonesian irish italian lithuanian nepali norwegian portuguese romanian \
-    russian serbian spanish swedish tamil turkish yiddish";
+const OTHERS: &str =
+    "armenian basque catalan hindi indonesian irish lithuanian nepali serbian yiddish";
 
+/// The error for a configuration that does not exist.
+pub fn missing_config(name: &str) -> SqlError {
+    let bare = name.strip_prefix("pg_catalog.").unwrap_or(name);
+    if OTHERS.split(' ').any(|known| known == bare) {
+        return SqlError::unsupported(format_args!("the text search configuration {bare}"));
+    }
+    let message = format!("text search configuration \"{name}\" does not exist");
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+}
+
+/// A user's configuration is kept with its schema. Only a plan can tell whether it exists.
 pub(super) fn parse_config(text: &str) -> SqlResult<Vec<u8>> {
     let text = text.trim();
-    if let Some(config) = Config::named(text) {
-        return Ok(config.name().as_bytes().to_vec());
+    match Config::named(&text.to_lowercase()) {
+        Some(config) => Ok(config.name().into()),
+        None if text.contains('.') && !text.starts_with("pg_catalog.") => Ok(text.into()),
+        None => Err(missing_config(text)),
     }
-    let bare = text.strip_prefix("pg_catalog.").unwrap_or(text);
-    if OTHERS.split(' ').any(|known| known == bare) {
-        let what = format_args!("the text search configuration {bare}");
-        return Err(SqlError::unsupported(what).with_hint("There are \"english\" and \"simple\"."));
-    }
-    let message = format!("text search configuration \"{text}\" does not exist");
-    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
 }
 
 fn text_of(bytes: &[u8], ty: Simple) -> SqlResult<&str> {

@@ -1,0 +1,77 @@
+//! Gives the functions of text search the configurations and dictionaries that users have made.
+
+use quorate_catalog::listed::{ListedDef, ListedKind};
+use quorate_functions::search::catalog::{FIND_CONFIG, LEXIZE};
+use quorate_types::array::PgArray;
+use quorate_types::error::SqlResult;
+use quorate_types::fulltext::config::Config;
+use quorate_types::keyenc::Datum;
+use quorate_types::simple::search::missing_config;
+use quorate_types::text::from_text;
+use quorate_types::{Element, PgType, Simple};
+
+use super::Binder;
+use crate::tree::Expr;
+
+pub(super) const CONFIG: PgType = PgType::Simple(Simple::RegConfig);
+
+fn array(pairs: Vec<(String, String)>) -> SqlResult<Expr> {
+    let items = pairs.into_iter().flat_map(|(name, value)| [Datum::from(name), value.into()]);
+    let value = PgArray::of(items.collect()).datum(PgType::Text)?;
+    Ok(Expr::constant(value, PgType::Array(Element::Text)))
+}
+
+impl Binder<'_> {
+    /// The names by which the session finds objects, each with something about its object.
+    fn named(
+        &self,
+        kind: ListedKind,
+        about: impl Fn(&ListedDef) -> String,
+    ) -> Vec<(String, String)> {
+        let all = self.context.catalog.search_names(kind, &self.reader.path);
+        all.into_iter().map(|(name, def)| (name, about(def))).collect()
+    }
+
+    pub(super) fn has_configurations(&self) -> bool {
+        self.context.catalog.listed_of(ListedKind::Configuration).next().is_some()
+    }
+
+    /// The value of a `regconfig` literal. That of a user's configuration has its schema.
+    pub(super) fn config_literal(&self, text: &str) -> SqlResult<Datum<'static>> {
+        let name = if text.contains('"') { text.to_owned() } else { text.to_lowercase() };
+        let mut all = self.named(ListedKind::Configuration, |def| def.name.sql_with_schema());
+        all.retain(|(known, _)| known == name.trim());
+        match all.pop() {
+            Some((_, stored)) => Ok(stored.into()),
+            None if Config::named(name.trim()).is_some() => from_text(text, CONFIG),
+            None => Err(missing_config(text)),
+        }
+    }
+
+    /// A text as a `regconfig`.
+    pub(super) fn config_named(&mut self, name: Expr) -> SqlResult<Expr> {
+        let all = self.named(ListedKind::Configuration, |def| def.name.sql_with_schema());
+        self.call(FIND_CONFIG, vec![name, array(all)?])
+    }
+
+    /// Replaces the configuration that a function gets by its definition, unless it is built in.
+    pub(super) fn define_config(&mut self, config: &mut Expr) -> SqlResult<()> {
+        let is_built_in = |value: &Datum<'_>| value.bytes().is_ok_and(|name| !name.contains(&b'.'));
+        if config.as_const().is_some_and(is_built_in) || !self.has_configurations() {
+            return Ok(());
+        }
+        let catalog = self.context.catalog;
+        let all = catalog.listed_of(ListedKind::Configuration);
+        let all = all.map(|def| (def.name.sql_with_schema(), catalog.planned_form(def)));
+        let name = self.convert(std::mem::take(config), PgType::Text, false)?;
+        *config = self.call(FIND_CONFIG, vec![name, array(all.collect())?])?;
+        Ok(())
+    }
+
+    /// `ts_lexize`
+    pub(super) fn lexize(&mut self, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        let catalog = self.context.catalog;
+        args.push(array(self.named(ListedKind::Dictionary, |def| catalog.planned_form(def)))?);
+        self.call(LEXIZE, args)
+    }
+}

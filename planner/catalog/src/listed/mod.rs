@@ -1,0 +1,111 @@
+//! The objects that are listed in the row of their database, in the
+//! [`AccessDef`](crate::roles::AccessDef). They are few, and nothing refers to one by an id.
+
+pub mod search;
+
+use quorate_types::fulltext::config::Mapping;
+use quorate_types::fulltext::dictionary::Dictionary;
+use quorate_types::names::QualifiedName;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::ObjectId;
+use crate::store::snapshot::CatalogSnapshot;
+
+/// A kind of listed object. Each kind has its own names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum ListedKind {
+    /// `TEXT SEARCH CONFIGURATION`
+    Configuration,
+    /// `TEXT SEARCH DICTIONARY`
+    Dictionary,
+}
+
+impl ListedKind {
+    /// All kinds.
+    pub const ALL: [Self; 2] = [Self::Configuration, Self::Dictionary];
+
+    /// The kind's name in statements and messages.
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Configuration => "text search configuration",
+            Self::Dictionary => "text search dictionary",
+        }
+    }
+
+    /// The system table of the kind.
+    pub fn table(self) -> &'static str {
+        match self {
+            Self::Configuration => "pg_ts_config",
+            Self::Dictionary => "pg_ts_dict",
+        }
+    }
+}
+
+/// What a listed object is.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Listed {
+    /// A text search configuration. A built-in dictionary is named in `pg_catalog`.
+    Configuration(Box<Mapping<QualifiedName>>),
+    /// A text search dictionary, with its options as they were given.
+    Dictionary(Dictionary, Vec<(String, String)>),
+}
+
+/// A listed object.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ListedDef {
+    /// The oid, which a copy of the database keeps.
+    pub oid: u32,
+    /// The name.
+    pub name: QualifiedName,
+    /// The owner. The database's owner follows a role that is dropped.
+    pub owner: Option<ObjectId>,
+    /// The comment.
+    pub comment: Option<String>,
+    /// The definition.
+    pub body: Listed,
+}
+
+impl ListedDef {
+    /// The kind.
+    pub fn kind(&self) -> ListedKind {
+        match self.body {
+            Listed::Configuration(_) => ListedKind::Configuration,
+            Listed::Dictionary(..) => ListedKind::Dictionary,
+        }
+    }
+
+    /// Whether the object has a kind and a name.
+    pub fn is(&self, kind: ListedKind, name: &QualifiedName) -> bool {
+        self.kind() == kind && self.name == *name
+    }
+
+    /// The object as messages name it.
+    pub fn described(&self) -> String {
+        format!("{} {}", self.kind().words(), self.name.sql())
+    }
+}
+
+impl CatalogSnapshot {
+    /// The listed objects of a kind.
+    pub fn listed_of(&self, kind: ListedKind) -> impl Iterator<Item = &ListedDef> {
+        self.listed().iter().filter(move |def| def.kind() == kind)
+    }
+
+    /// The listed object that a written name stands for along a search path.
+    pub fn find_listed(
+        &self,
+        kind: ListedKind,
+        name: &QualifiedName,
+        path: &[String],
+    ) -> Option<&ListedDef> {
+        let named = |name: &QualifiedName| self.listed().iter().find(|def| def.is(kind, name));
+        let in_path = || path.iter().find_map(|schema| named(&name.with_schema(schema)));
+        named(name).or_else(|| in_path().filter(|_| name.is_unqualified()))
+    }
+
+    /// The role that owns a listed object.
+    pub fn owner_of_listed(&self, def: &ListedDef) -> ObjectId {
+        let owner = def.owner.filter(|role| self.access().role(*role).is_some());
+        owner.unwrap_or_else(|| self.access().owner(self.database()))
+    }
+}

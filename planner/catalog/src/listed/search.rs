@@ -1,0 +1,83 @@
+//! Finds the configurations and dictionaries of text search.
+
+use quorate_types::fulltext::config::{Analyzer, Config, Mapping};
+use quorate_types::fulltext::dictionary::Dictionary;
+use quorate_types::names::{QualifiedName, identifier_sql};
+
+use super::{Listed, ListedDef, ListedKind};
+use crate::built_in::{PG_TS_DICT, Row};
+use crate::schemas::PG_CATALOG;
+use crate::store::snapshot::CatalogSnapshot;
+
+/// Whether a written name may be that of a built-in object.
+fn may_be_built_in(name: &QualifiedName) -> bool {
+    name.is_unqualified() || name.schema() == PG_CATALOG
+}
+
+/// The built-in configuration that a written name stands for.
+pub fn built_in_config(name: &QualifiedName) -> Option<Config> {
+    Config::named(name.local()).filter(|_| may_be_built_in(name))
+}
+
+/// The dictionaries of a built-in configuration, by their names.
+pub fn mapping_of(config: Config) -> Mapping<QualifiedName> {
+    let name = |dictionary: Dictionary| QualifiedName::new(PG_CATALOG, &dictionary.built_in_name());
+    config.analyzer().0.map(|all| all.into_iter().map(name).collect())
+}
+
+impl CatalogSnapshot {
+    /// The dictionary that a written name stands for, as a configuration names it.
+    pub fn dictionary_name(&self, name: &QualifiedName, path: &[String]) -> Option<QualifiedName> {
+        let made = self.find_listed(ListedKind::Dictionary, name, path).map(|def| def.name.clone());
+        let built_in = Some(name.with_schema(PG_CATALOG));
+        match Dictionary::named(name.local()) {
+            Some(Dictionary::Unaccent) => made.or(built_in.filter(|_| {
+                may_be_built_in(name) || self.qualifies(name.schema(), Some("unaccent"))
+            })),
+            Some(_) if may_be_built_in(name) => built_in,
+            _ => made,
+        }
+    }
+
+    /// The oid of a dictionary that a configuration names.
+    pub fn dictionary_oid(&self, name: &QualifiedName) -> u32 {
+        let made = self.find_listed(ListedKind::Dictionary, name, &[]).map(|def| def.oid);
+        made.or_else(|| PG_TS_DICT.named(name.local()).next().map(Row::oid)).unwrap_or(0)
+    }
+
+    fn dictionary(&self, name: &QualifiedName) -> Option<Dictionary> {
+        match self.find_listed(ListedKind::Dictionary, name, &[]).map(|def| &def.body) {
+            Some(Listed::Dictionary(dictionary, _)) => Some(*dictionary),
+            _ => Dictionary::named(name.local()),
+        }
+    }
+
+    /// The form in which a plan has a configuration or a dictionary.
+    pub fn planned_form(&self, def: &ListedDef) -> String {
+        match &def.body {
+            Listed::Configuration(mapping) => {
+                let found =
+                    |names: &Vec<_>| names.iter().filter_map(|of| self.dictionary(of)).collect();
+                Analyzer(mapping.each_ref().map(found)).to_string()
+            }
+            Listed::Dictionary(dictionary, _) => dictionary.to_string(),
+        }
+    }
+
+    /// The objects of a kind under each name by which a session may write them.
+    pub fn search_names(&self, kind: ListedKind, path: &[String]) -> Vec<(String, &ListedDef)> {
+        let mut all = Vec::new();
+        for def in self.listed_of(kind) {
+            all.push((def.name.sql_with_schema(), def));
+            let bare = QualifiedName::unqualified(def.name.local());
+            let is_hidden = match kind {
+                ListedKind::Configuration => built_in_config(&bare).is_some(),
+                _ => self.dictionary_name(&bare, path).is_none_or(|found| found != def.name),
+            };
+            if !is_hidden && self.find_listed(kind, &bare, path) == Some(def) {
+                all.push((identifier_sql(bare.local()), def));
+            }
+        }
+        all
+    }
+}

@@ -1,0 +1,117 @@
+//! The objects that a database lists: configurations and dictionaries of text search.
+
+pub(crate) mod change;
+mod rights;
+mod search;
+pub mod syntax;
+
+use quorate_catalog::ObjectId;
+use quorate_catalog::listed::ListedKind;
+use quorate_catalog::names::{Names, Path};
+use quorate_types::error::SqlResult;
+use quorate_types::names::QualifiedName;
+
+use crate::bind::Build;
+
+/// Options with their values. One without a value is removed.
+pub type Options = Vec<(String, Option<String>)>;
+
+/// A change of a configuration's dictionaries.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Remapping {
+    /// `ADD MAPPING`
+    Add(Vec<QualifiedName>),
+    /// `ALTER MAPPING … WITH`
+    Alter(Vec<QualifiedName>),
+    /// `ALTER MAPPING … REPLACE`
+    Replace(QualifiedName, QualifiedName),
+    /// `DROP MAPPING`
+    Drop {
+        /// `IF EXISTS`
+        if_exists: bool,
+    },
+}
+
+/// What a statement does with a listed object.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum ListedAction {
+    /// `CREATE TEXT SEARCH CONFIGURATION`, with the one that it copies.
+    CreateConfiguration(Option<QualifiedName>),
+    /// `CREATE TEXT SEARCH DICTIONARY`, with its template.
+    CreateDictionary(String, Options),
+    /// `ALTER TEXT SEARCH CONFIGURATION`, for some types of tokens or else for all.
+    Remap(Vec<String>, Remapping),
+    /// `ALTER TEXT SEARCH DICTIONARY`
+    SetOptions(Options),
+    /// `OWNER TO`
+    Owner(String),
+    /// `COMMENT`
+    Comment(Option<String>),
+    /// `DROP`
+    Drop {
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+}
+
+/// A statement on listed objects.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct ListedOp {
+    /// The kind of the objects.
+    pub kind: ListedKind,
+    /// The objects' names. Only `DROP` has several.
+    pub names: Vec<QualifiedName>,
+    /// What is done.
+    pub action: ListedAction,
+    /// The role that runs the statement, once it is bound.
+    author: Option<ObjectId>,
+    /// The search path, once the names are resolved.
+    path: Path,
+}
+
+impl ListedOp {
+    fn new(kind: ListedKind, names: Vec<QualifiedName>, action: ListedAction) -> Self {
+        Self { kind, names, action, author: None, path: Path::default() }
+    }
+
+    fn creates(&self) -> bool {
+        use ListedAction::{CreateConfiguration, CreateDictionary};
+        matches!(self.action, CreateConfiguration(_) | CreateDictionary(..))
+    }
+
+    pub(crate) fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
+        self.path = names.path().into();
+        if self.creates() {
+            self.names[0] = names.created(&self.names[0])?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn bind(&mut self, build: &Build<'_>) {
+        self.author = build.author;
+    }
+
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        let [create, alter, drop] = match self.kind {
+            ListedKind::Configuration => [
+                "CREATE TEXT SEARCH CONFIGURATION",
+                "ALTER TEXT SEARCH CONFIGURATION",
+                "DROP TEXT SEARCH CONFIGURATION",
+            ],
+            ListedKind::Dictionary => [
+                "CREATE TEXT SEARCH DICTIONARY",
+                "ALTER TEXT SEARCH DICTIONARY",
+                "DROP TEXT SEARCH DICTIONARY",
+            ],
+        };
+        match self.action {
+            _ if self.creates() => create,
+            ListedAction::Drop { .. } => drop,
+            ListedAction::Comment(_) => "COMMENT",
+            _ => alter,
+        }
+    }
+}

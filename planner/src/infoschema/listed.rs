@@ -1,0 +1,58 @@
+//! The objects that a database lists, in `pg_catalog`.
+
+use quorate_catalog::built_in::{PG_TS_PARSER, PG_TS_TEMPLATE, Row};
+use quorate_catalog::listed::Listed;
+use quorate_catalog::roles::role_oid;
+use quorate_syntax::print::literal;
+use quorate_types::names::identifier_sql;
+
+use super::about::About;
+use super::relation::{Relation, row};
+
+pub(super) fn pg_ts_config(about: &About<'_>, out: &mut Relation) {
+    for def in about.catalog.listed() {
+        if let Listed::Configuration(_) = def.body {
+            out.add(row! {
+                oid: def.oid,
+                cfgname: def.name.local(),
+                cfgnamespace: about.namespace(&def.name),
+                cfgowner: role_oid(about.catalog.owner_of_listed(def)),
+                cfgparser: PG_TS_PARSER.rows().next().map(Row::oid),
+            });
+        }
+    }
+}
+
+pub(super) fn pg_ts_config_map(about: &About<'_>, out: &mut Relation) {
+    for def in about.catalog.listed() {
+        let Listed::Configuration(mapping) = &def.body else { continue };
+        for (token_type, dictionaries) in (1..).zip(mapping.iter()) {
+            for (number, name) in (1..).zip(dictionaries) {
+                out.add(row! {
+                    mapcfg: def.oid,
+                    maptokentype: token_type,
+                    mapseqno: number,
+                    mapdict: about.catalog.dictionary_oid(name),
+                });
+            }
+        }
+    }
+}
+
+pub(super) fn pg_ts_dict(about: &About<'_>, out: &mut Relation) {
+    for def in about.catalog.listed() {
+        let Listed::Dictionary(dictionary, options) = &def.body else { continue };
+        let option = |(name, value): &(String, String)| {
+            format!("{} = {}", identifier_sql(name), literal(value))
+        };
+        let options = Vec::from_iter(options.iter().map(option)).join(", ");
+        out.add(row! {
+            oid: def.oid,
+            dictname: def.name.local(),
+            dictnamespace: about.namespace(&def.name),
+            dictowner: role_oid(about.catalog.owner_of_listed(def)),
+            dicttemplate: PG_TS_TEMPLATE.named(dictionary.template()).next().map(Row::oid),
+            dictinitoption: Some(options).filter(|options| !options.is_empty()),
+        });
+    }
+}
