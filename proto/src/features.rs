@@ -93,6 +93,11 @@ features! {
     CatalogTypes = 27, "aclitem, xid, pg_lsn, regproc and its kin, and their functions";
     Locales = 28, "databases with a locale, and collations such as en_US";
     TextSearch = 28, "text search in other languages, and configurations of users";
+    TransactionIds = 28, "xid8, snapshots of transactions, and the column xmin";
+    LargeObjects = 28, "large objects";
+    EventTriggers = 28, "event triggers";
+    SearchTrees = 28, "indexes for the operators of ranges, ltree and hstore";
+    NewerSql = 28, "interval fields, SQL/JSON, and other SQL of this release";
 }
 
 /// The format of the first release.

@@ -69,6 +69,8 @@ pub enum SystemClass {
     Catalog = 0x10,
     /// Commit tokens.
     CommitTokens = 0x20,
+    /// The register of the ids that transactions have asked for (rule R9).
+    TransactionIds = 0x24,
     /// Keys that advisory locks and table locks take. This release stores nothing under them, but
     /// releases up to fe8622e store their restore markers here.
     AdvisoryLocks = 0x30,
@@ -442,6 +444,7 @@ mod tests {
         for (class, byte) in [
             (SystemClass::Catalog, 0x10),
             (SystemClass::CommitTokens, 0x20),
+            (SystemClass::TransactionIds, 0x24),
             (SystemClass::AdvisoryLocks, 0x30),
             (SystemClass::RestoreMarkers, 0x34),
             (SystemClass::Schedules, 0x38),

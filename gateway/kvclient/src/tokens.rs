@@ -24,6 +24,7 @@ use super::statement_info::StatementInfo;
 use super::{KvClient, Txn};
 use crate::config::COMMIT_TOKEN_TTL;
 use crate::runtime;
+use crate::transaction_ids::sign_of_life;
 
 /// The longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 200;
@@ -87,8 +88,12 @@ pub fn token_of(key: &[u8]) -> Option<String> {
     Some(String::from_utf8_lossy(token).into_owned())
 }
 
-/// `23505`: the token was used before.
+/// `23505`: the token was used before. `40001` for an id, which others took to have aborted.
 pub fn used(token: &str) -> SqlError {
+    if sign_of_life(token).is_some() {
+        let message = "could not serialize access: the lock on the transaction's id was lost";
+        return SqlError::new(SqlState::SERIALIZATION_FAILURE, message);
+    }
     let message = format!("commit token \"{token}\" was used before");
     SqlError::new(SqlState::UNIQUE_VIOLATION, message)
         .with_detail("Nothing of this transaction was committed.")
@@ -158,8 +163,15 @@ impl KvClient {
             if let Some((status, _)) = row.as_deref().and_then(read) {
                 return Ok(status);
             }
-            let how = RowLock::of_query(LockStrength::Update, LockWait::NoWait);
-            match txn.lock(vec![key.clone()], how).await {
+            let probe = async {
+                // Those who only ask for an open transaction do not exclude each other.
+                let at_once = |strength| RowLock::of_query(strength, LockWait::NoWait);
+                if let Some(sign) = sign_of_life(token) {
+                    txn.lock_key(sign, at_once(LockStrength::Share)).await?;
+                }
+                txn.lock(vec![key.clone()], at_once(LockStrength::Update)).await
+            };
+            match probe.await {
                 Ok(_) => {}
                 Err(e) if e.sqlstate == SqlState::LOCK_NOT_AVAILABLE => {
                     return Ok(TokenStatus::InProgress);

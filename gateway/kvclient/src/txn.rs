@@ -25,6 +25,7 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::memory::{Charge, Ledger};
+use quorate_types::simple::transactions;
 pub use reuse::Ended;
 use reuse::renew;
 
@@ -131,6 +132,10 @@ pub(super) struct Own {
     assumed: Option<Box<assumed::Assumed>>,
     /// What the commit of a forwarded statement stores.
     receipt: Option<Box<crate::tickets::Receipt>>,
+    /// The id that SQL has asked for.
+    pub(super) assigned: Option<Box<crate::transaction_ids::Assigned>>,
+    /// The last snapshot of such ids, with its timestamp.
+    pub(super) ids: Option<Box<(Timestamp, transactions::Snapshot)>>,
     charge: Charge,
 }
 
@@ -141,6 +146,8 @@ impl Own {
             added_keys: 0,
             assumed: None,
             receipt: None,
+            assigned: None,
+            ids: None,
             isolation,
             is_level_chosen: false,
             grants: None,
@@ -366,6 +373,7 @@ impl Txn {
     /// Ends the transaction and releases its row locks.
     pub fn end(&self) {
         self.locks.release();
+        self.state.lock().assigned.iter().for_each(|assigned| assigned.end());
     }
 
     /// Locks the rows written so far, because the transaction can no longer be retried

@@ -62,11 +62,6 @@ impl RowSource {
         Self::of_rows(typed_columns(columns), rows)
     }
 
-    /// A result of one number, or NULL.
-    pub fn of_number(name: &str, number: Option<i64>) -> Self {
-        Self::of_rows(columns_of(&[name], PgType::Int8), [[number.map_or(Datum::Null, Datum::Int)]])
-    }
-
     /// Takes rows until there are so many, or they have about so many bytes.
     pub async fn take(&mut self, rows: usize, bytes: usize) -> Result<RowBuffer, SqlError> {
         let mut taken = RowBuffer::default();

@@ -1,10 +1,10 @@
-//! `SELECT txn_status('token')` and related functions, which report the outcome of transactions.
-//! They need more than table reads, so each must be alone in its `SELECT` and is unknown elsewhere.
+//! `SELECT txn_status('token')`, which must be alone in its `SELECT`. The status of an id is an
+//! ordinary function, but alone it also takes a `bigint`, as in earlier releases.
 
 use quorate_catalog::names::reader::Reader;
-use quorate_syntax::names::TXN_STATUS_FUNCTIONS;
+use quorate_syntax::names::TXN_STATUS;
 use quorate_syntax::tokens::{is_word, word};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -24,12 +24,6 @@ pub enum TxnStatusQuery {
     TxnStatus(TokenSource),
     /// `pg_xact_status(id)`, `txid_status(id)`
     XactStatus(TokenSource),
-    /// `pg_current_xact_id()`, and `pg_current_xact_id_if_assigned()`, which does not give an id to
-    /// a transaction that has written nothing.
-    XactId {
-        /// Whether to assign an id if the transaction has none.
-        assign: bool,
-    },
 }
 
 /// Where the token of `txn_status`, or the id of `pg_xact_status`, comes from.
@@ -49,26 +43,22 @@ const NUMBERS: [&str; 3] = ["xid8", "bigint", "int8"];
 /// Parses the tokens after `SELECT`, if they are one of these functions and nothing else.
 ///
 /// # Errors
-/// `0A000` for an argument that is computed, `42883` for one where none is taken.
+/// `0A000` for a token that is computed.
 pub(crate) fn fate(r: &mut Reader<'_>) -> SqlResult<Option<TxnStatusCall>> {
-    let named =
-        r.advance().and_then(word).filter(|name| TXN_STATUS_FUNCTIONS.contains(&name.as_str()));
+    let is_one = |name: &String| [TXN_STATUS, "pg_xact_status", "txid_status"].contains(&&**name);
+    let named = r.advance().and_then(word).filter(is_one);
     let Some(name) = named else { return Ok(None) };
     if !r.take_token(&Token::LParen) {
         return Ok(None);
     }
     let Some(arguments) = r.until_closed() else { return Ok(None) };
     let Some(alias) = alias(r) else { return Ok(None) };
-    let given = |types| source(arguments, types).ok_or_else(|| not_given(&name, r, arguments));
     let query = match name.as_str() {
-        "txn_status" => TxnStatusQuery::TxnStatus(given(&TEXTS)?),
-        "pg_xact_status" | "txid_status" => TxnStatusQuery::XactStatus(given(&NUMBERS)?),
-        _ if !arguments.is_empty() => {
-            let message = format!("function {name} with arguments does not exist");
-            let error = SqlError::new(SqlState::UNDEFINED_FUNCTION, message);
-            return Err(error.with_hint(format!("It has none: SELECT {name}()")));
-        }
-        name => TxnStatusQuery::XactId { assign: !name.ends_with("_if_assigned") },
+        TXN_STATUS => TxnStatusQuery::TxnStatus(
+            source(arguments, &TEXTS).ok_or_else(|| not_given(&name, r, arguments))?,
+        ),
+        _ if let Some(id) = source(arguments, &NUMBERS) => TxnStatusQuery::XactStatus(id),
+        _ => return Ok(None),
     };
     Ok(Some(TxnStatusCall { query, column: alias.unwrap_or(name) }))
 }

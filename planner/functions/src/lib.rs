@@ -34,6 +34,7 @@ pub mod sets;
 pub mod terms;
 pub mod text;
 pub mod time;
+pub mod transactions;
 
 pub use registry::REGISTRY;
 
@@ -76,4 +77,5 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     hashes::define,
     positions::define,
     inquiries::define,
+    transactions::define,
 ];

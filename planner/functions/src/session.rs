@@ -348,6 +348,8 @@ pub enum SessionValue {
     BackendPid,
     /// `current_schema()`
     Schema,
+    /// The `xmin` of the rows that the transaction updates
+    RowVersion,
 }
 
 /// The values that `set_config` can change, with the functions that read them afterwards.

@@ -106,6 +106,12 @@ pub trait Session: Debug + Send + Sync {
     /// Calls a function that reads or changes the session.
     fn call(&self, call: &Call<'_>, args: &[Datum<'_>]) -> SqlResult<Reply>;
 
+    /// The stamp of the rows that the transaction updates.
+    fn row_version(&self) -> [u8; 4];
+
+    /// Fails if the statement runs for a session of another node, which must then run it itself.
+    fn check_is_own(&self) -> SqlResult<()>;
+
     /// Calls a user's routine from a statement.
     fn call_routine(
         self: Arc<Self>,

@@ -223,6 +223,7 @@ impl Session for SessionValues {
             SessionValue::SessionUser => text(&self.context.session_user),
             SessionValue::Database => text(&self.database),
             SessionValue::BackendPid => Datum::Int(self.backend_pid.into()),
+            SessionValue::RowVersion => self.row_version().to_vec().into(),
             SessionValue::Schema => {
                 let mut path = self.context.path.iter();
                 path.find(|schema| !quorate_catalog::names::is_temporary(schema))
@@ -290,6 +291,15 @@ impl Session for SessionValues {
         value.map(Reply::Ready)
     }
 
+    fn row_version(&self) -> [u8; 4] {
+        let (time, pid) = (self.txn_time_us.to_be_bytes(), self.backend_pid.to_be_bytes());
+        quorate_catalog::row::version::hash(time.iter().chain(&pid)).to_be_bytes()
+    }
+
+    fn check_is_own(&self) -> SqlResult<()> {
+        self.guest.iter().try_for_each(|guest| Err(guest.refusal()))
+    }
+
     fn call_routine(
         self: Arc<Self>,
         call: Arc<RoutineCall>,
@@ -351,7 +361,7 @@ impl Session for SessionValues {
         Box::pin(async move {
             let session = &*self;
             let table = &*table;
-            session.guest.iter().try_for_each(|guest| Err(guest.refusal()))?;
+            session.check_is_own()?;
             Ok(match table.name.as_str() {
                 "pg_settings" => settings::all(session, table),
                 "pg_stats" => statistics::all(session, table)?,

@@ -174,8 +174,6 @@ fn txn_status_takes_a_literal_or_a_parameter() {
         ("select txn_status($2)", Some(19)),
         ("select txn_status(1)", Some(19)),
         ("select txn_status((select 'a'))", Some(19)),
-        ("select pg_xact_status('7'::text)", Some(23)),
-        ("select txid_status()", None),
     ] {
         let error = parse(text).expect_err(text);
         assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED, "{text}");
@@ -183,17 +181,10 @@ fn txn_status_takes_a_literal_or_a_parameter() {
         assert!(error.message.ends_with(what), "{text}: {}", error.message);
         assert_eq!(error.position, place, "{text}");
     }
-    let error = parse("select pg_current_xact_id(1)").expect_err("it has no arguments");
-    assert_eq!(error.sqlstate, SqlState::UNDEFINED_FUNCTION);
 }
 
 #[test]
-fn ids_of_transactions_are_asked_for_alone() {
-    let id = |assign, column: &str| (TxnStatusQuery::XactId { assign }, column.to_owned());
-    assert_eq!(fate("select pg_current_xact_id()"), id(true, "pg_current_xact_id"));
-    assert_eq!(fate("select txid_current() as id"), id(true, "id"));
-    let if_assigned = "pg_current_xact_id_if_assigned";
-    assert_eq!(fate(&format!("select {if_assigned}()")), id(false, if_assigned));
+fn the_status_of_an_id_alone_takes_a_bigint() {
     let status = |source, column: &str| (TxnStatusQuery::XactStatus(source), column.to_owned());
     let seven = TokenSource::Text("7".into());
     assert_eq!(fate("select pg_xact_status(7)"), status(seven.clone(), "pg_xact_status"));

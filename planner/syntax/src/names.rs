@@ -5,16 +5,8 @@ use sqlparser::ast::{self, Expr as SqlExpr, Ident, SelectItem, SetExpr};
 
 /// A schema that nothing is in but the table of a statement's own rows.
 pub const OWN_SCHEMA: &str = "quorate_own";
-/// The names of the functions that report transaction status.
-pub const TXN_STATUS_FUNCTIONS: &[&str] = &[
-    "txn_status",
-    "pg_xact_status",
-    "txid_status",
-    "pg_current_xact_id",
-    "txid_current",
-    "pg_current_xact_id_if_assigned",
-    "txid_current_if_assigned",
-];
+/// The function that reports the outcome of a commit token.
+pub const TXN_STATUS: &str = "txn_status";
 
 /// What PostgreSQL calls a result column of an expression without alias.
 pub fn column_name(expr: &SqlExpr) -> String {

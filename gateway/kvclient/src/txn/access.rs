@@ -17,6 +17,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_txn::keys::next_key;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::transactions;
 
 use super::{Own, Txn};
 use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
@@ -240,6 +241,21 @@ impl Txn {
 
 #[async_trait]
 impl KvTxn for Txn {
+    async fn transaction_id(&self, assigns: bool) -> SqlResult<Option<u64>> {
+        match assigns || self.has_writes() {
+            true => self.id_for_sql().await.map(Some),
+            false => Ok(self.assigned_id()),
+        }
+    }
+
+    async fn ended_transactions(&self) -> SqlResult<transactions::Snapshot> {
+        self.snapshot_of_ids().await
+    }
+
+    async fn transaction_status(&self, id: u64) -> SqlResult<&'static str> {
+        Ok(self.kv.token_status(&crate::transaction_ids::token(id)).await?.word())
+    }
+
     fn try_get(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {
         let count = values.len();
         let is_copied = keys.first().is_some_and(|key| self.is_copied(key));

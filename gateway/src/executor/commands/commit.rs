@@ -208,6 +208,7 @@ impl Executor {
                 && !open.schema.has_changes()
                 && !open.usage.locks.has_lease()
                 && open.token.is_none()
+                && open.txn.assigned_id().is_none()
                 && open.deferred.is_empty()
                 && open.notifications.is_unused()
         };

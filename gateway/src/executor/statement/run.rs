@@ -55,7 +55,7 @@ impl Executor {
         }
         self.update_plan_settings(statement);
         if let StatementKind::TxnStatus(call) = &statement.kind {
-            let rows = self.txn.txn_status(&self.settings, call, &params);
+            let rows = self.txn.txn_status(call, &params);
             return Box::pin(rows).await.map(Outcome::Rows);
         }
         if let (StatementKind::Declare(declare), Some(query)) = (&statement.kind, &prepared.query) {

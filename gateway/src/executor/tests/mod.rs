@@ -180,18 +180,42 @@ async fn a_transaction_is_known_by_its_id() {
     let id = value(&mut one, "SELECT txid_current()").await.unwrap().expect("it gets one");
     let asked = format!("SELECT txid_status('{id}')");
     assert_eq!(value(&mut other, &asked).await, Ok(Some("committed".into())));
-    for beside in ["SELECT txn_status('a'), 1", "SELECT 1 WHERE pg_current_xact_id() > 0"] {
-        let error = value(&mut one, beside).await.unwrap_err();
-        assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED, "{beside}: {error}");
-    }
+    let error = value(&mut one, "SELECT txn_status('a'), 1").await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED, "{error}");
     let error = value(&mut one, "SELECT lengthh('a')").await.unwrap_err();
     assert_eq!(error.message, "function lengthh(unknown) does not exist");
     assert_eq!((error.sqlstate, error.position), (SqlState::UNDEFINED_FUNCTION, Some(8)));
     let error = value(&mut one, "SELECT pg_xact_status('x')").await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::INVALID_TEXT_REPRESENTATION);
     let text = "BEGIN; SET LOCAL quorate.commit_token = 'mine'; SELECT pg_current_xact_id()";
-    let error = value(&mut one, text).await.unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::ACTIVE_SQL_TRANSACTION);
+    assert!(value(&mut one, text).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_snapshot_waits_for_the_oldest_open_id() {
+    let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
+    let clock = Arc::new(clock);
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    let gateway = gateway(&node, &clock);
+    let [mut slow, mut fast, mut relay] = [(); 3].map(|()| session(&gateway));
+    let table = "CREATE TABLE outbox (n int, txn xid8 DEFAULT pg_current_xact_id())";
+    run(&mut relay, table).await.unwrap();
+    let settled = "SELECT array_agg(n ORDER BY txn)::text FROM outbox \
+        WHERE txn < pg_snapshot_xmin(pg_current_snapshot())";
+    // The id outlives the savepoint before it.
+    let begun = "BEGIN; SAVEPOINT a; SELECT txid_current(); ROLLBACK TO a";
+    run(&mut slow, begun).await.unwrap();
+    run(&mut fast, "INSERT INTO outbox VALUES (2)").await.unwrap();
+    assert_eq!(value(&mut relay, settled).await, Ok(None));
+    run(&mut slow, "INSERT INTO outbox VALUES (1); COMMIT").await.unwrap();
+    assert_eq!(value(&mut relay, settled).await, Ok(Some("{1,2}".into())));
+    run(&mut slow, "BEGIN; INSERT INTO outbox VALUES (3)").await.unwrap();
+    run(&mut fast, "INSERT INTO outbox VALUES (4)").await.unwrap();
+    assert_eq!(value(&mut relay, settled).await, Ok(Some("{1,2}".into())));
+    drop(slow);
+    while value(&mut relay, settled).await != Ok(Some("{1,2,4}".into())) {
+        runtime::pause(Duration::from_millis(1)).await;
+    }
 }
 
 /// A session with a table, for running several transactions in turn.

@@ -137,7 +137,7 @@ pub fn has_function(name: &str) -> bool {
         || name.starts_with("json") && name.contains("_record")
         || OF_THE_BINDER.contains(&name)
         || quorate_catalog::routines::built_in::named(name).next().is_some()
-        || quorate_syntax::names::TXN_STATUS_FUNCTIONS.contains(&name)
+        || name == quorate_syntax::names::TXN_STATUS
 }
 
 impl Binder<'_> {
@@ -415,7 +415,7 @@ impl Binder<'_> {
                 args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
                 self.call(name, args)
             }
-            _ if quorate_syntax::names::TXN_STATUS_FUNCTIONS.contains(&name) => {
+            (quorate_syntax::names::TXN_STATUS, _) => {
                 Err(SqlError::unsupported(format_args!("{name} beside anything else"))
                     .with_hint(format!("Call it alone: SELECT {name}(…)")))
             }
@@ -479,6 +479,7 @@ impl Binder<'_> {
             }
         }
         self.calls.configures |= name == SET_CONFIG;
+        self.note_use_of_ids(name, &args)?;
         self.waits |= quorate_functions::advisory::Function::named(name).is_some();
         match &function.0.code {
             Code::Row(_) | Code::Session => Ok(Expr::new(Kind::Call(function), ty, args)),

@@ -83,6 +83,8 @@ pub(super) struct Item {
     pub columns: Vec<Attribute>,
     /// Columns that `*` does not show, such as `tableoid`.
     pub system: Vec<Attribute>,
+    /// `xmin`
+    pub version: Option<Attribute>,
     /// Whether its columns need a qualifier, because a join shows them.
     pub is_joined: bool,
     /// The type of its whole row, if that has a name.

@@ -47,6 +47,7 @@ mod table_functions;
 mod triggers;
 mod updatable;
 mod variables;
+mod versions;
 mod views;
 mod violations;
 mod walks;
@@ -185,6 +186,7 @@ pub struct Binder<'a> {
     shows_statistics: bool,
     /// What the statement has called so far.
     calls: Calls,
+    versions: versions::Versions,
     /// The variables of the routine whose body is being bound.
     variables: Option<&'a dyn Variables>,
     inputs: Vec<Input>,
@@ -234,6 +236,7 @@ impl<'a> Binder<'a> {
             waits: false,
             shows_statistics: false,
             calls: Calls::default(),
+            versions: versions::Versions::default(),
             variables: None,
             inputs: Vec::new(),
             input_places: Vec::new(),

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use quorate_catalog::roles::Rights;
+use quorate_catalog::row::version;
 use quorate_catalog::tables::key_types::KeyTypes;
 use quorate_catalog::tables::{Action as Referential, ForeignKeyDef};
 use quorate_catalog::triggers::TriggerEvent;
 use quorate_catalog::views::lookup::refuse_write;
 use quorate_catalog::{ColumnDef, TableDef};
+use quorate_functions::session::SessionValue;
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::CURRENT_OF;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
@@ -216,6 +218,7 @@ impl Binder<'_> {
             taken: self.new_column("action", PgType::Text),
             leaf: self.new_column("tableoid", PgType::Oid),
             returning: None,
+            stamps_new_rows: false,
             triggers: Vec::new(),
             instead: None,
             guards: Vec::new(),
@@ -418,6 +421,9 @@ impl Binder<'_> {
             items[0].columns.clone_from(&new.columns);
             // The key that was read may not be the key of the new row.
             items[0].system.retain(|column| column.name != "ctid");
+            let stamp =
+                Expr::new(Kind::Session(SessionValue::RowVersion), version::TYPE, Vec::new());
+            items[0].version = has_leaf.then(|| Attribute::new(super::versions::NAME, stamp));
         }
         items[0].system.extend(xmax);
 
@@ -427,8 +433,10 @@ impl Binder<'_> {
                 items.push(Item { name: Some(name.to_owned()), is_joined: true, ..item });
             }
         }
+        let versions_read = self.versions.reads;
         let mut outputs =
             self.in_place(Place::list("RETURNING"), |binder| binder.select_list(list))?.outputs;
+        modify.stamps_new_rows = self.versions.reads > versions_read;
         for output in &mut outputs {
             output.expr = self.known(std::mem::take(&mut output.expr))?;
         }

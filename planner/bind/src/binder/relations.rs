@@ -7,6 +7,7 @@ use quorate_catalog::names::{TEMPORARY, is_temporary, public_alone};
 use quorate_catalog::policies::PolicyCommand;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::{Need, SECRET_TABLES};
+use quorate_catalog::row::version;
 use quorate_catalog::views::ViewDef;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, SequenceDef, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
@@ -21,6 +22,7 @@ use sqlparser::ast;
 use super::access::{Access, Reader};
 use super::expr::name_parts;
 use super::items::{Attribute, Item, Stored, StoredRow};
+use super::versions;
 use super::{Binder, error};
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable, Table};
 
@@ -259,9 +261,10 @@ impl<'a> Binder<'a> {
         let columns = self.row_columns(&def, name);
         let key = self.new_column("key", ROW_KEY);
         let oid = self.new_column("tableoid", PgType::Oid);
+        let version = self.new_column(versions::NAME, version::TYPE);
         let rel = match def.partitioning {
-            Some(_) => self.partitions(&def, &columns, [key, oid])?,
-            None => self.scan(&def, alias, &columns, [key, oid])?,
+            Some(_) => self.partitions(&def, &columns, [key, oid, version])?,
+            None => self.scan(&def, alias, &columns, [key, oid, version])?,
         };
         let mut rel = self.behind_barrier(rel, (&def, &columns), [key, oid])?;
         if rights == Rights::SELECT {
@@ -276,6 +279,8 @@ impl<'a> Binder<'a> {
         let guard = Some((access, WHOLE_TABLE));
         item.system.push(Attribute { guard, ..Attribute::new("tableoid", self.column(oid)) });
         item.system.push(Attribute { guard, ..Attribute::new("ctid", self.column(key)) });
+        item.version =
+            Some(Attribute { guard, ..Attribute::new(versions::NAME, self.column(version)) });
         item.stored =
             Stored { rows: vec![StoredRow { table: def.id, key, access }], obstacle: None };
         Ok(Opened { rel, item, columns, key })
@@ -340,7 +345,7 @@ impl<'a> Binder<'a> {
         def: &Arc<TableDef>,
         alias: Option<&str>,
         columns: &[Col],
-        [key, oid]: [Col; 2],
+        [key, oid, version]: [Col; 3],
     ) -> SqlResult<Rel> {
         if def.materialized.as_ref().is_some_and(|materialized| !materialized.populated)
             && !self.purpose.fills
@@ -359,7 +364,7 @@ impl<'a> Binder<'a> {
         let table = Table {
             def,
             alias: alias.map(str::to_owned),
-            columns: columns.iter().copied().enumerate().collect(),
+            columns: columns.iter().copied().chain([version]).enumerate().collect(),
             key: Some(key),
             parts,
         };
@@ -378,15 +383,18 @@ impl<'a> Binder<'a> {
         &mut self,
         def: &Arc<TableDef>,
         columns: &[Col],
-        extra: [Col; 2],
+        extra: [Col; 3],
     ) -> SqlResult<Rel> {
         let mut inputs = Vec::new();
         let mut lists = Vec::new();
         for leaf in self.leaves(def).iter().map(TableDef::readable) {
             leaf.check_usable()?;
             let leaf_columns = self.row_columns(&leaf, leaf.name.local());
-            let own_extra =
-                [self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid)];
+            let own_extra = [
+                self.new_column("key", ROW_KEY),
+                self.new_column("tableoid", PgType::Oid),
+                self.new_column(versions::NAME, version::TYPE),
+            ];
             let value = |column: &ColumnDef| {
                 let place = leaf.columns.iter().position(|other| other.name == column.name);
                 place.map_or(Expr::null(column.ty), |place| self.column(leaf_columns[place]))

@@ -63,7 +63,7 @@ impl Binder<'_> {
         attribute.expr.clone()
     }
 
-    fn open_levels(&self) -> impl Iterator<Item = &Level> {
+    pub(super) fn open_levels(&self) -> impl Iterator<Item = &Level> {
         self.levels[self.reader.first_level..].iter().rev().filter(|level| !level.is_sealed)
     }
 
@@ -142,6 +142,11 @@ impl Binder<'_> {
         };
         if let Some(column) = found {
             return Ok(self.read(&column));
+        }
+        if last == super::versions::NAME
+            && let Some(version) = self.row_version(qualifier)?
+        {
+            return Ok(version);
         }
         if ["ctid", "xmin", "xmax", "cmin", "cmax"].contains(&last.as_str())
             && self.open_levels().any(|level| !level.items.is_empty())

@@ -187,6 +187,8 @@ pub struct Modify {
     pub leaf: Col,
     /// `RETURNING`
     pub returning: Option<Vec<Expr>>,
+    /// It returns `xmin`, so inserted rows get the transaction's stamp as updated ones do.
+    pub stamps_new_rows: bool,
     /// The statement triggers that it fires.
     pub triggers: Vec<super::BoundTrigger>,
     /// The row triggers of a view, which take the place of the writes.

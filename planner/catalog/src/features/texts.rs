@@ -16,7 +16,7 @@ use crate::names::{Names, public_alone};
 use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
-const FUNCTIONS: [(Feature, &str); 6] = [
+const FUNCTIONS: [(Feature, &str); 7] = [
     (
         Feature::InvertedIndexes,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
@@ -44,6 +44,11 @@ const FUNCTIONS: [(Feature, &str); 6] = [
          to_regrole uuid_hash uuid_hash_extended",
     ),
     (Feature::TextSearch, "ts_filter ts_headline ts_lexize ts_stat"),
+    (
+        Feature::TransactionIds,
+        "txid_current txid_current_if_assigned txid_status txid_current_snapshot \
+         pg_current_xact_id pg_current_xact_id_if_assigned pg_xact_status pg_current_snapshot",
+    ),
 ];
 
 /// Nodes could compute with the types before this one before they could store them.

@@ -110,6 +110,7 @@ impl Needs<'_> {
             Simple::Reg(_) | Simple::AclItem | Simple::Xid | Simple::Lsn | Simple::RefCursor => {
                 Feature::CatalogTypes
             }
+            Simple::Xid8 | Simple::Snapshot | Simple::TxidSnapshot => Feature::TransactionIds,
             // No definition can store it.
             Simple::Tid => return,
         };

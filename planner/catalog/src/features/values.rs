@@ -112,6 +112,9 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::AclItem
         | Simple::Xid
         | Simple::Lsn
+        | Simple::Xid8
+        | Simple::Snapshot
+        | Simple::TxidSnapshot
         | Simple::Tid => Ok(None),
     }
 }

@@ -15,6 +15,7 @@ use quorate_proto::Timestamp;
 pub use quorate_syntax::locking::{LockStrength, LockWait};
 pub use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::simple::transactions::Snapshot;
 
 /// An open transaction, as SQL sees it: reads at one timestamp that also show the transaction's own
 /// buffered writes.
@@ -84,6 +85,22 @@ pub trait KvTxn: Send + Sync + Debug {
 
     /// Adds rows that other nodes have read to the [`KvStats`].
     fn count_shared_rows(&self, _rows: u64) {}
+
+    /// The id by which SQL knows the transaction. Unless `assigns`, one that has not written or
+    /// asked before has none.
+    async fn transaction_id(&self, _assigns: bool) -> SqlResult<Option<u64>> {
+        Err(SqlError::unsupported("the id of a transaction here"))
+    }
+
+    /// The ids whose transactions have ended for this handle's reads.
+    async fn ended_transactions(&self) -> SqlResult<Snapshot> {
+        Err(SqlError::unsupported("a snapshot of transactions here"))
+    }
+
+    /// `committed`, `aborted` or `in progress`
+    async fn transaction_status(&self, _id: u64) -> SqlResult<&'static str> {
+        Err(SqlError::unsupported("the status of a transaction here"))
+    }
 
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;

@@ -10,7 +10,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::value::value_from;
 
-use super::{column_type, corrupt, read_columns};
+use super::{column_type, corrupt, read_columns, version};
 use crate::{ColumnId, IndexId, TableDef};
 
 /// Where a decoded column comes from.
@@ -20,6 +20,8 @@ enum Source {
     Key(usize),
     /// The value.
     Value,
+    /// The value's [`version`].
+    Version,
 }
 
 /// What a [`TableDecoder`] needs of a table: small, and sent along with scan programs.
@@ -100,6 +102,8 @@ pub struct Decoding {
     in_value: Vec<(ColumnId, usize)>,
     /// Whether any column comes from the key.
     reads_key: bool,
+    /// The place of the version.
+    version: Option<usize>,
 }
 
 impl Decoding {
@@ -109,6 +113,7 @@ impl Decoding {
             let at = layout.key.iter().position(|(key, _)| key == id);
             match at.filter(|_| !layout.in_both.contains(id)) {
                 Some(i) => Source::Key(i),
+                None if *id == version::COLUMN => Source::Version,
                 None => Source::Value,
             }
         };
@@ -119,8 +124,9 @@ impl Decoding {
             .map(|(at, ((id, ..), _))| (*id, at))
             .collect();
         in_value.sort_unstable();
-        let reads_key = in_value.len() < sources.len();
-        Self { schema: layout.schema(), sources, in_value, reads_key, layout }
+        let reads_key = sources.iter().any(|source| matches!(source, Source::Key(_)));
+        let version = sources.iter().position(|source| *source == Source::Version);
+        Self { schema: layout.schema(), sources, in_value, reads_key, version, layout }
     }
 
     /// The schema of the batches.
@@ -142,6 +148,9 @@ impl Decoding {
     ) -> SqlResult<()> {
         if self.reads_key {
             self.decode_key(key, value, &mut each)?;
+        }
+        if let Some(at) = self.version {
+            each(at, &value_from(&version::of_value(value)?, version::TYPE)?)?;
         }
         if self.in_value.is_empty() {
             return Ok(());

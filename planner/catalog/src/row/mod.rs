@@ -13,6 +13,7 @@ mod decoder;
 pub mod describe;
 mod entry_layout;
 pub mod inverted;
+pub mod version;
 
 use bytes::Bytes;
 use quorate_txn::keys::plain;
@@ -309,21 +310,41 @@ impl Encoding {
         self.key.iter().try_for_each(|(place, ty)| keyenc::encode(&row[*place], *ty, out))
     }
 
+    /// Begins a value, with the stamp of its [`version`] if there is one.
+    fn begin<'o>(&self, stamp: Option<&[u8]>, out: &'o mut Vec<u8>) -> ValueWriter<'o> {
+        let mut writer = ValueWriter::begin(self.value.len() + usize::from(stamp.is_some()), out);
+        if stamp.is_some() {
+            writer.copy(version::COLUMN, stamp);
+        }
+        writer
+    }
+
     /// Appends the value of a row.
     pub fn append_value(&self, row: &[Datum<'_>], out: &mut Vec<u8>) -> SqlResult<()> {
-        let mut writer = ValueWriter::begin(self.value.len(), out);
+        self.append_stamped_value(row, None, out)
+    }
+
+    /// Like [`Self::append_value`], with the stamp of a [`version`].
+    pub fn append_stamped_value(
+        &self,
+        row: &[Datum<'_>],
+        stamp: Option<&[u8]>,
+        out: &mut Vec<u8>,
+    ) -> SqlResult<()> {
+        let mut writer = self.begin(stamp, out);
         self.value.iter().try_for_each(|(id, place, ty)| writer.encode(*id, &row[*place], *ty))
     }
 
-    /// Like [`Self::append_value`], but copies the columns at the places that are `kept` from a
+    /// Like [`Self::append_stamped_value`], but copies the columns at the places that are `kept` from a
     /// stored value. One that the stored value lacks becomes NULL.
     pub fn append_changed_value(
         &self,
         row: &[Datum<'_>],
         (stored, kept): (&[u8], &[bool]),
+        stamp: Option<&[u8]>,
         out: &mut Vec<u8>,
     ) -> SqlResult<()> {
-        let mut writer = ValueWriter::begin(self.value.len(), out);
+        let mut writer = self.begin(stamp, out);
         let mut append = |&(id, place, ty): &(ColumnId, usize, PgType), bytes| {
             if !kept[place] {
                 return writer.encode(id, &row[place], ty);

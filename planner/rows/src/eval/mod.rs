@@ -10,6 +10,7 @@ mod members;
 mod routine;
 mod row_set;
 mod subquery;
+mod transactions;
 
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
@@ -19,6 +20,7 @@ use quorate_bind::tree::{CompareOp, Function};
 use quorate_functions::call::Call;
 use quorate_functions::cast::convert;
 use quorate_functions::registry::Code;
+use quorate_functions::transactions::Question;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
@@ -179,6 +181,9 @@ impl Invocation {
             }
             Code::Session if function.0.name == quorate_functions::session::TRIGGER_DEPTH => {
                 Ok(Reply::Ready(Datum::Int(frame.run()?.nesting.triggers.into())))
+            }
+            Code::Session if let Some(question) = Question::of(function.0.name) => {
+                transactions::ask(frame.run()?, question, args, *ret)
             }
             Code::Session => {
                 frame.run()?.session.call(&Call { name: function.0.name, types, ret: *ret }, args)

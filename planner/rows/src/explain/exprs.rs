@@ -195,5 +195,6 @@ fn session_value(value: SessionValue) -> &'static str {
         SessionValue::Database => "current_database()",
         SessionValue::BackendPid => "pg_backend_pid()",
         SessionValue::Schema => "current_schema()",
+        SessionValue::RowVersion => "xmin",
     }
 }

@@ -115,7 +115,8 @@ impl Names<'_> {
                 format!("({} IN ({}))", name(at), self.each(values).join(", "))
             }
             Equal::Elements(array) => format!("({} = ANY ({}))", name(at), self.expr(array)),
-            Equal::Key(_) => String::from("CURRENT OF"),
+            Equal::Key(key) if equal.is_single() => format!("(ctid = {})", self.expr(key)),
+            Equal::Key(keys) => format!("(ctid = ANY ({}))", self.expr(keys)),
         };
         let (mut all, next): (Vec<String>, _) =
             (keys.equal.iter().enumerate().map(equal).collect(), name(keys.equal.len()));

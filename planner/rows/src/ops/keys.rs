@@ -135,11 +135,16 @@ impl KeyMaker {
     ) -> SqlResult<()> {
         let mut prefixes = vec![self.prefix.to_vec()];
         for (equal, ty) in keys.equal.iter().zip(&self.types) {
-            if let Equal::Key(_) = equal {
-                let key = values.next().and_then(|value| value.bytes().ok()).map(plain);
-                set.points.extend(
-                    key.filter(|key| key.starts_with(&self.prefix)).map(Bytes::copy_from_slice),
-                );
+            if let Equal::Key(given) = equal {
+                let all = match (values.next(), element_of(given.ty)) {
+                    (Some(array), Some(element)) if !array.is_null() => elements(array, element)?,
+                    (value, _) => Vec::from_iter(value.cloned()),
+                };
+                let all = all.iter().filter_map(|value| value.bytes().ok()).map(plain);
+                let all = all.filter(|key| key.starts_with(&self.prefix));
+                set.points.extend(all.map(Bytes::copy_from_slice));
+                set.points.sort_unstable();
+                set.points.dedup();
                 return Ok(());
             }
             let tails = tails(equal, *ty, values)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_bind::tree::{Cols, CompareOp, Expr, Kind, Table};
+use quorate_bind::tree::{Cols, Expr, Table};
 use quorate_catalog::{CatalogSnapshot, IndexDef, IndexId};
 
 use super::cost::{BATCH, CALL, Cost, ENTRY, GET, SEEK, WORK, Want};
@@ -10,6 +10,7 @@ use super::estimate::{Estimator, UNKNOWN_ROWS};
 use super::ordering::Reading;
 use super::paths::{Finder, Path};
 use super::reports::{LONG_SCAN_ROWS, LOOKUP_WEIGHT};
+use super::restrictions::Restriction;
 use super::{Access, Equal, Keys, Node, Plan, Scan};
 
 /// The rows that reading a whole table is taken to cost at least. A table may have grown, and a
@@ -61,18 +62,25 @@ impl<'e> Chooser<'_, 'e> {
         self.setting.estimator.price(plan.estimates(), want)
     }
 
-    /// `WHERE CURRENT OF` names the stored key itself.
+    /// `WHERE CURRENT OF` and conditions on `ctid` name the stored keys themselves.
     fn by_stored_key(&self) -> Option<Path<'e>> {
         let key = self.finder.table.key?;
-        let is_it = |expr: &&Expr| {
-            expr.kind == Kind::Compare(CompareOp::Eq) && expr.args[0].as_column() == Some(key)
-        };
-        let condition = self.finder.conditions.iter().map(|parsed| parsed.0).find(is_it)?;
-        let keys = Keys { equal: vec![Equal::Key(condition.args[1].clone())], ..Keys::default() };
-        Some(Path { keys: vec![keys], used: vec![(condition, true)], share: 0.0, pieces: 1.0 })
+        let mut on_key =
+            self.finder.conditions.iter().filter(|parsed| parsed.1.as_column() == Some(key));
+        on_key.find_map(|(condition, _, restriction)| {
+            let (values, pieces) = match restriction {
+                Restriction::Values(values) => (*values, values.len() as f64),
+                Restriction::Elements(array) => (std::slice::from_ref(*array), BATCH),
+                _ => return None,
+            };
+            let keys =
+                |value: &Expr| Keys { equal: vec![Equal::Key(value.clone())], ..Keys::default() };
+            let keys = values.iter().map(keys).collect();
+            Some(Path { keys, used: vec![(*condition, true)], share: 0.0, pieces })
+        })
     }
 
-    /// The scan for conditions that name one row. Nothing is cheaper, whatever the values are.
+    /// The scan for conditions that name one row, or stored keys. Nothing is cheaper, whatever the values are.
     fn single_row(&self) -> Option<Plan> {
         let (finder, def) = (&self.finder, &self.finder.table.def);
         let is_key =
@@ -86,8 +94,10 @@ impl<'e> Chooser<'_, 'e> {
         let stored = self.by_stored_key().map(|path| (def.primary(), path));
         let (index, path) =
             stored.or_else(|| def.indexes.iter().filter(is_key).find_map(by_key))?;
-        let plan = self.plan(index, &[], (path, true), 1.0);
-        Some(Plan { ordered: usize::MAX, ..plan })
+        let is_several = path.keys.len() > 1 || !path.keys[0].equal.iter().all(Equal::is_single);
+        let rows = if is_several { path.pieces } else { 1.0 };
+        let plan = self.plan(index, &[], (path, true), rows);
+        Some(Plan { ordered: if is_several { 0 } else { usize::MAX }, ..plan })
     }
 
     /// The scans through an ordered index that are of any use.

@@ -121,7 +121,8 @@ impl<'a> Estimator<'a> {
             }
         };
         for (place, col) in &table.columns {
-            self.columns.insert(*col, subject(def.columns[*place].id, def.columns[*place].ty));
+            let Some(column) = def.columns.get(*place) else { continue };
+            self.columns.insert(*col, subject(column.id, column.ty));
         }
         let mut parts: BTreeMap<Col, Vec<_>> = BTreeMap::new();
         for (id, part) in &table.parts {

@@ -121,7 +121,7 @@ fn is_idle_join(rel: &Rel, needed: &Cols) -> bool {
     let (Op::Table(table), defined) = (&inner.op, right.defined()) else { return false };
     let is_given = |part: &IndexColumn| {
         let found =
-            table.columns.iter().find(|(place, _)| table.def.columns[*place].id == part.column);
+            table.columns.iter().find(|(place, _)| table.def.position(part.column) == Some(*place));
         let gives = |a: &Expr, b: &Expr| {
             a.as_column() == found.map(|column| column.1) && b.columns().is_disjoint(&defined)
         };
@@ -157,6 +157,9 @@ fn prune(rel: &mut Rel, needed: &mut Cols) {
     match &mut rel.op {
         Op::Table(table) => {
             table.columns.retain(|(_, col)| needed.contains(col));
+            if table.columns.iter().any(|(place, _)| *place == table.def.columns.len()) {
+                std::sync::Arc::make_mut(&mut table.def).add_version_column();
+            }
             table.key = table.key.filter(|col| needed.contains(col));
         }
         Op::System(_, columns) => columns.retain(|(_, col)| needed.contains(col)),

@@ -83,7 +83,7 @@ pub enum Equal {
     Values(Vec<Expr>),
     /// An element of this array.
     Elements(Expr),
-    /// Not a column's value, but the whole stored key.
+    /// Not a column's value, but the whole stored key, or an array of such keys.
     Key(Expr),
 }
 
@@ -214,6 +214,7 @@ impl Equal {
     pub(crate) fn is_single(&self) -> bool {
         match self {
             Self::Values(values) => values.len() == 1,
+            Self::Key(keys) => quorate_types::array::element_of(keys.ty).is_none(),
             other => !matches!(other, Self::Elements(_)),
         }
     }

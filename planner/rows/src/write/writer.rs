@@ -107,6 +107,7 @@ pub(crate) struct Writer {
     result: (u64, Spool),
     /// The statement itself reads the rows of `RETURNING`, so they stay in memory.
     pub is_read_back: bool,
+    stamps_new_rows: bool,
     spare: SpareRows,
 }
 
@@ -159,14 +160,18 @@ impl Leaf {
         }
     }
 
-    /// The entries of a row that an update has changed.
-    fn entries_after(&self, row: &Row, frame: &mut Frame) -> SqlResult<Entries> {
-        let Some(untouched) = &self.shape.untouched else {
-            return entries_of(&self.target, row, &mut frame.arena);
+    /// The entries of a row that an update has changed, or whose version the statement returns.
+    fn stamped_entries(&self, row: &Row, frame: &mut Frame) -> SqlResult<Entries> {
+        let stamp = frame.run()?.session.row_version();
+        let (stamp, encoding) = (Some(&stamp[..]), &self.target.encoding);
+        let value = match &self.shape.untouched {
+            None => frame.arena.build(|out| encoding.append_stamped_value(row, stamp, out))?,
+            Some(untouched) => {
+                let (stored, arena) = frame.with_arena(untouched.stored.into());
+                let kept = (stored.bytes()?, &untouched.by_place[..]);
+                arena.build(|out| encoding.append_changed_value(row, kept, stamp, out))?
+            }
         };
-        let (stored, arena) = frame.with_arena(untouched.stored.into());
-        let kept = (stored.bytes()?, &untouched.by_place[..]);
-        let value = arena.build(|out| self.target.encoding.append_changed_value(row, kept, out))?;
         entries_with(&self.target, row, (key_of(&self.target, row, &mut frame.arena)?, value))
     }
 
@@ -257,6 +262,7 @@ impl Writer {
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
             result: Default::default(),
             is_read_back: false,
+            stamps_new_rows: modify.stamps_new_rows,
             spare: SpareRows::default(),
         })
     }
@@ -326,7 +332,10 @@ impl Writer {
                 let Some((leaf, row)) = self.completed(row, None, frame).await? else {
                     return Ok(());
                 };
-                let entries = entries_of(&self.leaves[leaf].target, &row, &mut frame.arena)?;
+                let entries = match self.stamps_new_rows {
+                    true => self.leaves[leaf].stamped_entries(&row, frame)?,
+                    false => entries_of(&self.leaves[leaf].target, &row, &mut frame.arena)?,
+                };
                 if self.conflict.is_some() {
                     proposed.push(Proposed { leaf, row, entries });
                     return Ok(());
@@ -537,7 +546,7 @@ impl Writer {
         pending.events.replaced(target.enforced(frame)?, (&target.def, &old), stored)?;
         match (stays, &new) {
             (Some(row), _) => {
-                let after = self.leaves[leaf].entries_after(row, frame)?;
+                let after = self.leaves[leaf].stamped_entries(row, frame)?;
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
@@ -548,7 +557,7 @@ impl Writer {
             (None, Some((other, row))) => {
                 pending.writes.delete(before);
                 let target = &self.leaves[*other].target;
-                let entries = entries_of(target, row, &mut frame.arena)?;
+                let entries = self.leaves[*other].stamped_entries(row, frame)?;
                 pending.insert(target, row, entries, frame)?;
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }

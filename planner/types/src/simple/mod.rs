@@ -17,6 +17,7 @@ pub mod range;
 mod row_key;
 pub mod search;
 pub mod system;
+pub mod transactions;
 pub mod vector;
 pub mod zoned_time;
 
@@ -87,6 +88,12 @@ pub enum Simple {
     Lsn,
     /// `refcursor`: the name of a cursor
     RefCursor,
+    /// `xid8`
+    Xid8,
+    /// `pg_snapshot`
+    Snapshot,
+    /// `txid_snapshot`
+    TxidSnapshot,
     /// `tid`: the key of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
@@ -429,6 +436,9 @@ pub const RECORDS: &[Record] = &[
     system::XID,
     system::LSN,
     system::REF_CURSOR,
+    transactions::XID8,
+    transactions::SNAPSHOT,
+    transactions::TXID_SNAPSHOT,
 ];
 
 const BITS: Io = Io::Own(Functions {

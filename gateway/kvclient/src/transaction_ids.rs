@@ -1,0 +1,182 @@
+//! The ids that transactions get when they ask for one, and snapshots of these ids (rule R9 in
+//! docs/protocol.md).
+//!
+//! One row, the register, holds the last id and the ids that may be open. An id is also a commit
+//! token, whose row the transaction writes with its commit.
+//!
+//! # Invariants
+//! * An id is in the register before its transaction learns it, and ids ascend in that order.
+//! * An id leaves the register only after its token has a row.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use quorate_catalog::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};
+use quorate_syntax::locking::IsolationLevel;
+use quorate_txn::keys::{self, SystemClass};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::transactions::Snapshot;
+
+use crate::tokens::{self, TokenStatus};
+use crate::{KvClient, Txn, runtime};
+
+/// The prefix of the tokens that are ids.
+const TOKEN_PREFIX: &str = "xid:";
+/// One in this many assignments closes the ids of transactions that have rolled back.
+const SETTLE_ONE_IN: u128 = 32;
+/// How often an assignment is tried.
+const ATTEMPTS_MAX: usize = 8;
+
+/// The commit token of an id.
+pub fn token(id: u64) -> String {
+    format!("{TOKEN_PREFIX}{id}")
+}
+
+/// The key that is locked while the transaction of an id is open. It is not the token's key,
+/// because a rollback to a savepoint releases the locks of the transaction itself.
+pub(crate) fn sign_of_life(token: &str) -> Option<Bytes> {
+    Some(keys::system_key(
+        SystemClass::TransactionIds,
+        token.strip_prefix(TOKEN_PREFIX)?.as_bytes(),
+    ))
+}
+
+/// The id of a transaction.
+pub(crate) struct Assigned {
+    id: u64,
+    /// Holds the lock on the [`sign_of_life`].
+    holder: Txn,
+}
+
+impl Assigned {
+    pub(crate) fn end(&self) {
+        self.holder.end();
+    }
+}
+
+#[derive(Debug, Default)]
+struct Register {
+    last: u64,
+    open: Vec<u64>,
+}
+
+impl Register {
+    fn key() -> Bytes {
+        keys::system_prefix(SystemClass::TransactionIds)
+    }
+
+    /// The register as a transaction sees it, without the ids whose tokens have a row.
+    async fn read(txn: &Txn) -> SqlResult<Self> {
+        let Some(value) = txn.get(vec![Self::key()]).await?.pop().flatten() else {
+            return Ok(Self::default());
+        };
+        let ([last, listed @ ..], []) = value.as_chunks() else {
+            return Err(SqlError::corrupt("the register of transaction ids is damaged"));
+        };
+        let listed = Vec::from_iter(listed.iter().copied().map(u64::from_be_bytes));
+        let keys = listed.iter().map(|id| tokens::key_of(&token(*id)));
+        let rows = txn.get(keys.collect::<SqlResult<_>>()?).await?;
+        let open = listed.into_iter().zip(rows).filter(|(_, row)| row.is_none());
+        Ok(Self { last: u64::from_be_bytes(*last), open: open.map(|(id, _)| id).collect() })
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        [self.last].iter().chain(&self.open).flat_map(|id| id.to_be_bytes()).collect()
+    }
+
+    /// The ids that have not aborted. An id whose transaction is gone is closed for good.
+    async fn not_aborted(&self, kv: &Arc<KvClient>) -> SqlResult<Vec<u64>> {
+        let status = async |id: u64| kv.token_status(&token(id)).await;
+        let all = try_join_all(self.open.iter().copied().map(status)).await?;
+        let left = self.open.iter().zip(all).filter(|(_, status)| *status != TokenStatus::Aborted);
+        Ok(left.map(|(id, _)| *id).collect())
+    }
+}
+
+impl Txn {
+    /// Enters a new id into the register, in a transaction of its own.
+    async fn assign(&self) -> SqlResult<Assigned> {
+        let (kv, info) = (self.kv(), &self.current.info);
+        let exclusive = RowLock::of_write(LockStrength::Update);
+        let txn = Txn::begin_at(kv.clone(), true, IsolationLevel::ReadCommitted);
+        txn.with_info(info.clone()).lock_key(Register::key(), exclusive).await?;
+        let txn = txn.statement(info.clone());
+        let mut register = Register::read(&txn).await?;
+        // Ids follow the clock, so they also ascend from a backup or a dump to the new cluster.
+        let id = (register.last + 1).max(kv.clock().physical().to_micros().cast_unsigned());
+        let holder = Txn::begin(kv.clone(), true);
+        holder.lock_key(sign_of_life(&token(id)).unwrap_or_default(), exclusive).await?;
+        register.last = id;
+        register.open.push(id);
+        txn.write(WriteOp::put(Register::key(), register.to_bytes()))?;
+        txn.commit_writes().await?;
+        if runtime::random_u128().is_multiple_of(SETTLE_ONE_IN) {
+            let kv = kv.clone();
+            // A later assignment closes what this one leaves.
+            runtime::spawn_if_running(async move { drop(register.not_aborted(&kv).await) });
+        }
+        Ok(Assigned { id, holder })
+    }
+
+    /// The transaction's id, if it has one.
+    pub fn assigned_id(&self) -> Option<u64> {
+        self.state.lock().assigned.as_ref().map(|assigned| assigned.id)
+    }
+
+    /// The transaction's id, which is assigned on the first call.
+    pub(crate) async fn id_for_sql(&self) -> SqlResult<u64> {
+        let mut attempts = 0;
+        loop {
+            if let Some(id) = self.assigned_id() {
+                return Ok(id);
+            }
+            attempts += 1;
+            match self.assign().await {
+                Ok(assigned) => {
+                    self.state.lock().assigned.get_or_insert(Box::new(assigned));
+                }
+                // An id whose entry has an unknown outcome is not used.
+                Err(error) if error.sqlstate.code().starts_with("40") => {
+                    if attempts == ATTEMPTS_MAX {
+                        let message =
+                            format!("could not assign a transaction id: {}", error.message);
+                        return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Adds the token of the transaction's id, if it has one, to the writes that are committed.
+    ///
+    /// # Errors
+    /// As for any write.
+    pub fn write_id(&self) -> SqlResult<()> {
+        let Some(id) = self.assigned_id() else { return Ok(()) };
+        self.kv().sweep_tokens_sometimes();
+        self.write_token(&token(id))
+    }
+
+    /// The ids that have ended at this handle's timestamp. Another transaction reads them, so that
+    /// later assignments do not conflict with this one. If the timestamp moves afterwards, the
+    /// statement sees more than the snapshot promises, and never less.
+    pub(crate) async fn snapshot_of_ids(&self) -> SqlResult<Snapshot> {
+        let read_ts = self.read_ts();
+        if let Some((_, known)) = self.state.lock().ids.as_deref().filter(|ids| ids.0 == read_ts) {
+            return Ok(known.clone());
+        }
+        let reader = Txn::begin(self.kv().clone(), false);
+        reader.set_as_of(read_ts)?;
+        let register = Register::read(&reader.statement(self.current.info.clone())).await?;
+        let mut open = register.not_aborted(self.kv()).await?;
+        let xmax = register.last + 1;
+        let xmin = open.first().copied().unwrap_or(xmax);
+        // As in PostgreSQL, the list lacks the transaction itself.
+        open.retain(|id| Some(*id) != self.assigned_id());
+        let snapshot = Snapshot { xmin, xmax, open };
+        self.state.lock().ids = Some(Box::new((read_ts, snapshot.clone())));
+        Ok(snapshot)
+    }
+}
