@@ -19,6 +19,7 @@ pub mod guests;
 pub mod local;
 pub mod output;
 mod pipeline;
+mod portal_cursors;
 pub mod portals;
 pub mod retry;
 mod simple;
@@ -481,6 +482,9 @@ impl Session {
     ) -> Result<Outcome, SqlError> {
         if !matches!(prepared.kind(), StatementKind::Plan) {
             Box::pin(self.name_statement(prepared)).await?;
+            if let Some(outcome) = Box::pin(self.use_portal(prepared, out)).await? {
+                return Ok(outcome);
+            }
         }
         let asked_at = self.retried_since.take().filter(|_| self.can_repeat);
         let situation = Situation {

@@ -238,6 +238,10 @@ pub fn convert(
 ) -> SqlResult<Datum<'static>> {
     use PgType::{Byte, Char, Date, Int4, Name, Text, Timestamp, TimestampTz, Unknown, Varchar};
     if let PgType::Rounded(moment, digits) = to {
+        if from == Unknown && !value.is_null() {
+            // The fields of an interval decide the units of a literal.
+            return quorate_types::text::from_text(string(value)?, to);
+        }
         let value = convert(value, from, moment.ty(), explicit)?;
         return moment.round(value, digits);
     }

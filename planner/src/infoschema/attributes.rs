@@ -160,7 +160,11 @@ pub(super) fn pg_attribute(about: &About<'_>, out: &mut Relation) {
         add_fixed(
             out,
             table.id.oid(),
-            &[(-6, "tableoid", Oid), (-1, "ctid", PgType::Simple(Simple::Tid))],
+            &[
+                (-6, "tableoid", Oid),
+                (-2, "xmin", PgType::Simple(Simple::Xid)),
+                (-1, "ctid", PgType::Simple(Simple::Tid)),
+            ],
         );
         table.shown_indexes().for_each(|index| add_index(out, table, index));
     }
@@ -174,10 +178,12 @@ pub(super) fn pg_attribute(about: &About<'_>, out: &mut Relation) {
 }
 
 pub(super) fn pg_attrdef(about: &About<'_>, out: &mut Relation) {
-    for table in about.tables() {
+    let views =
+        about.views().filter(|view| view.columns.iter().any(|column| column.default.is_some()));
+    for table in about.tables().cloned().chain(views.map(|view| view.as_table().into())) {
         for (place, column) in table.visible_columns().enumerate() {
             if let Some(sql) = expression_of(about, column) {
-                let oid = default_oid(table, place);
+                let oid = default_oid(&table, place);
                 out.add(row! { oid: oid, adrelid: table.id.oid(), adnum: place + 1, adbin: sql });
             }
         }

@@ -153,6 +153,9 @@ fn add_foreign_key(about: &About<'_>, out: &mut Relation, table: &TableDef, plac
         conppeqop: each(1),
         conffeqop: each(2),
     });
+    if !key.set_on_delete.is_empty() {
+        out.amend(row! { confdelsetcols: numbers(table, key.columns_set_on_delete()) });
+    }
 }
 
 fn add_check(

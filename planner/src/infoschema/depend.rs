@@ -264,10 +264,6 @@ impl Dependencies<'_> {
         self.add(ty(array), ty(row_type), INTERNAL);
         self.column_types(table.id, table.visible_columns());
         self.triggers(table);
-    }
-
-    fn table(&mut self, table: &TableDef) {
-        self.relation(table);
         for (place, column) in table.visible_columns().enumerate() {
             let Some(sql) = expression_of(self.about, column) else { continue };
             let default = Object("pg_attrdef", default_oid(table, place), 0);
@@ -275,6 +271,10 @@ impl Dependencies<'_> {
             self.add_columns(default, table.id, vec![table.column_number(column)], how);
             self.add_columns(default, table.id, numbers_in(table, sql), NORMAL);
         }
+    }
+
+    fn table(&mut self, table: &TableDef) {
+        self.relation(table);
         table.shown_indexes().for_each(|index| self.index(table, index));
         self.constraints(table);
         if let Some(of) = &table.partition_of {

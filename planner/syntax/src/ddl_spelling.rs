@@ -12,6 +12,9 @@ pub const INCLUDED: &str = "quorate_included";
 /// As a column's comment: its `UNIQUE` is `NULLS NOT DISTINCT`.
 pub const NULLS_EQUAL: &str = "quorate_nulls_equal";
 
+/// Before a name among the referenced columns: `ON DELETE` sets this column of the child.
+pub const SET_ON_DELETE: &str = "quorate sets ";
+
 /// The tokens of DDL as sqlparser reads them.
 pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     let creates = is_word(tokens.first(), "create");
@@ -93,7 +96,25 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
     } else if opens(3)
         && (r.take_all(&["delete", "set", "null"]) || r.take_all(&["delete", "set", "default"]))
     {
-        return Err(SqlError::unsupported("an action on some columns of a foreign key"));
+        let mut marks = Vec::new();
+        while r.take_token(if marks.is_empty() { &Token::LParen } else { &Token::Comma }) {
+            let mark = Token::make_word(&format!("{SET_ON_DELETE}{}", r.name()?), Some('"'));
+            marks.extend([mark, Token::Comma].map(placed));
+        }
+        let start = out.iter().rposition(|token| is_word(Some(token), "references"));
+        let Some(start) = start.filter(|_| r.take_token(&Token::RParen)) else {
+            return Err(r.error());
+        };
+        let periods = out[start..].iter().skip(2).step_by(2);
+        let end = start + 2 + 2 * periods.take_while(|next| next.token == Token::Period).count();
+        if out.get(end).is_none_or(|next| next.token != Token::LParen) {
+            let end = end.min(out.len());
+            out.splice(end..end, [Token::LParen, Token::RParen].map(placed));
+            marks.pop();
+        }
+        let first = (end + 1).min(out.len());
+        out.splice(first..first, marks);
+        out.extend_from_slice(&r.tokens[from..from + 3]);
     } else if !opens(3) && r.take_all(&["nulls", "not", "distinct"]) {
         let mark = Token::SingleQuotedString(NULLS_EQUAL.to_owned());
         out.extend([Token::make_keyword("COMMENT"), mark].map(placed));

@@ -8,7 +8,6 @@ use crate::tokens::{position, word};
 
 /// Tokens that follow one another, each one of those between bars, and what they are.
 const LACKING: &[(&str, &str)] = &[
-    ("row|following|preceding exclude current|group|ties|no", "EXCLUDE in the frame of a window"),
     ("(|, variadic", "VARIADIC in a call"),
     ("from|join|lateral|, rows from (", "ROWS FROM"),
     ("(|, grouping sets (", "GROUPING SETS within others"),

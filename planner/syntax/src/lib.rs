@@ -26,6 +26,7 @@ pub mod deparse;
 pub mod dialect;
 mod escapes;
 pub mod fingerprint;
+pub mod frames;
 pub mod grammar;
 pub mod inference;
 pub mod keywords;

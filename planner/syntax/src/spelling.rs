@@ -257,6 +257,9 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
                 None => return Ok(None),
             }
         }
+        Some("exclude") if matches!(before, Some("row" | "following" | "preceding")) => {
+            return Ok(crate::frames::spell(tokens, out));
+        }
         Some("using") => using(token, next, out),
         Some("similar") if !is_word(next, "to") => similar(tokens, out),
         _ => return call_or_insert(tokens, out),

@@ -47,6 +47,7 @@ pub mod error;
 mod fields;
 pub mod fulltext;
 pub mod hash;
+pub mod interval_fields;
 pub mod intervals;
 pub mod json;
 pub mod jsonpath;
@@ -81,6 +82,7 @@ use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 pub use cell::{Format, encode_cell, parse_value};
 pub use element::Element;
 pub use enums::EnumType;
+use interval_fields::Fields;
 pub use relations::Reg;
 pub use simple::Simple;
 pub use simple::composite::RowType;
@@ -101,6 +103,9 @@ pub const CHARACTERS_MAX: u32 = 10_485_760;
 /// Digits that a second has at most.
 pub const DIGITS_MAX: u8 = 6;
 
+/// The digits of an interval that has fields and no precision.
+pub const DIGITS_UNSTATED: u8 = u8::MAX;
+
 /// A type that accepts a fractional-second precision.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
@@ -116,6 +121,8 @@ pub enum Moment {
     TimestampTz,
     /// `interval`
     Interval,
+    /// `interval` with fields
+    Fields(Fields),
 }
 
 impl Moment {
@@ -126,7 +133,7 @@ impl Moment {
             Self::TimeTz => PgType::Simple(Simple::TimeTz),
             Self::Timestamp => PgType::Timestamp,
             Self::TimestampTz => PgType::TimestampTz,
-            Self::Interval => PgType::Interval,
+            Self::Interval | Self::Fields(_) => PgType::Interval,
         }
     }
 
@@ -141,6 +148,8 @@ impl Moment {
         match self {
             // All fields, from years to seconds.
             Self::Interval => 0x7FFF << 16 | i32::from(digits),
+            Self::Fields(fields) if digits == DIGITS_UNSTATED => fields.mask() << 16 | 0xFFFF,
+            Self::Fields(fields) => fields.mask() << 16 | i32::from(digits),
             _ => i32::from(digits),
         }
     }
@@ -559,7 +568,7 @@ impl PgType {
         let Some((name, rest)) = text.split_once('(') else {
             return match text {
                 "character" => Some(PgType::Char(None)),
-                _ => Self::by_name(text),
+                _ => Self::with_modifiers(text, &[]).ok()?,
             };
         };
         // `time(3) with time zone`
@@ -571,6 +580,13 @@ impl PgType {
 
     /// The type of a name with modifiers in brackets; `Ok(None)` if there is no such type.
     pub fn with_modifiers(name: &str, modifiers: &[i64]) -> SqlResult<Option<PgType>> {
+        if let Some(fields) = name.strip_prefix("interval ").and_then(Fields::named) {
+            let digits = match Self::with_modifiers("interval", modifiers)? {
+                Some(PgType::Rounded(_, digits)) => digits,
+                _ => DIGITS_UNSTATED,
+            };
+            return Ok(Some(PgType::Rounded(Moment::Fields(fields), digits)));
+        }
         let Some(ty) = Self::by_name(name) else { return Ok(None) };
         let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
         Ok(Some(match (ty, modifiers) {
@@ -677,6 +693,9 @@ impl PgType {
             (PgType::Simple(simple), None) => {
                 Some(PgType::Simple(simple.with_length(typmod.try_into().ok())))
             }
+            (PgType::Interval, _) if let Some(fields) = Fields::in_modifier(typmod) => {
+                Some(PgType::Rounded(Moment::Fields(fields), digits.unwrap_or(DIGITS_UNSTATED)))
+            }
             (_, moment) => Some(PgType::Rounded(moment?, digits?)),
         };
         let found = match self {
@@ -740,6 +759,12 @@ impl fmt::Display for PgType {
                 write!(f, "{}({n})", self.sql_name())
             }
             PgType::Array(element) if !element.is_vector() => write!(f, "{}[]", element.ty()),
+            PgType::Rounded(Moment::Fields(fields), DIGITS_UNSTATED) => {
+                write!(f, "interval {}", fields.words())
+            }
+            PgType::Rounded(Moment::Fields(fields), digits) => {
+                write!(f, "interval {}({digits})", fields.words())
+            }
             PgType::Rounded(moment, digits) => {
                 let name = moment.ty().sql_name();
                 let (word, rest) = name.split_once(' ').unwrap_or((name, ""));

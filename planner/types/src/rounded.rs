@@ -21,6 +21,8 @@ impl Moment {
         Ok(match value {
             Datum::Int(micros) => Datum::Int(near(micros)),
             Datum::Interval(span) => {
+                let span =
+                    if let Self::Fields(fields) = self { fields.truncated(span) } else { span };
                 cell::interval_datum(Interval { micros: near(span.micros), ..span })?
             }
             Datum::Bytes(bytes) => {
@@ -54,6 +56,10 @@ mod tests {
             ("time(1)", "03:04:05.65", "03:04:05.7"),
             ("time(0)", "23:59:59.9", "24:00:00"),
             ("interval(2)", "-1.005 sec", "-00:00:01.01"),
+            ("interval day to minute", "1 02:03:04", "1 day 02:03:00"),
+            ("interval day to hour", "1 2", "1 day 02:00:00"),
+            ("interval minute to second(1)", "1:02.55", "00:01:02.6"),
+            ("interval year", "14 months 3 days", "1 year"),
             ("time(2) with time zone", "03:04:05.678+02", "03:04:05.68+02"),
         ] {
             let ty = PgType::parse_display(ty).expect(ty);

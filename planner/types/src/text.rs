@@ -48,6 +48,9 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::Time => Datum::Int(crate::clock_time::parse_time(text)?),
         PgType::Enum(enum_type) => Datum::Int(enum_type.parse(text)?),
         PgType::Simple(simple) => Datum::from(simple.parse(text)?),
+        PgType::Rounded(moment @ crate::Moment::Fields(fields), digits) => {
+            moment.round(from_text(&fields.with_units(text), moment.ty())?, digits)?
+        }
         PgType::Rounded(moment, digits) => moment.round(from_text(text, moment.ty())?, digits)?,
         PgType::Array(of) => {
             let element = of.ty();
@@ -83,7 +86,8 @@ pub fn cut_name(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-pub(super) fn no_zero(text: &str) -> SqlResult<&str> {
+/// Refuses a text with a zero byte.
+pub fn no_zero(text: &str) -> SqlResult<&str> {
     if text.contains('\0') {
         return Err(SqlError::new(
             SqlState::CHARACTER_NOT_IN_REPERTOIRE,

@@ -297,6 +297,11 @@ impl Binder<'_> {
             {
                 self.populated_row(name, args)
             }
+            ("populate_record", [base, _])
+                if quorate_types::RowType::in_type(base.ty).is_some() =>
+            {
+                self.populated_from_pairs(args.remove(0), args.remove(0))
+            }
             ("concat" | "concat_ws" | "num_nulls" | "num_nonnulls", []) => {
                 Err(resolve::undefined_function(name, &[]))
             }

@@ -113,14 +113,20 @@ impl Binder<'_> {
         let ast::Interval {
             value: written,
             leading_field,
-            last_field: None,
-            leading_precision: None,
-            fractional_seconds_precision: None,
-        } = interval
-        else {
-            return Err(SqlError::unsupported("an interval literal with a range of fields"));
-        };
+            last_field,
+            leading_precision,
+            fractional_seconds_precision,
+        } = interval;
         let value = self.expr(written)?;
+        let words = Vec::from_iter(leading_field.iter().chain(last_field).map(ToString::to_string));
+        let digits =
+            Vec::from_iter(fractional_seconds_precision.or(*leading_precision).map(|p| p as i64));
+        let ty = PgType::with_modifiers(&format!("interval {}", words.join(" to ")), &digits)?;
+        if let Some(ty) = ty.filter(|_| value.ty == PgType::Unknown) {
+            return self.cast(value, ty);
+        } else if last_field.is_some() || !digits.is_empty() {
+            return Err(SqlError::syntax(format!("syntax error at or near \"{written}\"")));
+        }
         let arg = value.as_arg();
         let value = match (arg.text(), leading_field) {
             (Some(text), Some(unit)) => {
@@ -289,7 +295,14 @@ impl Binder<'_> {
         {
             value = match &run[0] {
                 step if is_star(step) => value,
-                AccessExpr::Dot(ast::Expr::Identifier(name)) => field(value, &folded(name))?,
+                AccessExpr::Dot(ast::Expr::Identifier(name)) => {
+                    match field(value.clone(), &folded(name)) {
+                        Err(error) if error.sqlstate == SqlState::UNDEFINED_COLUMN => {
+                            self.called_as_column(&folded(name), value)?.ok_or(error)?
+                        }
+                        found => found?,
+                    }
+                }
                 AccessExpr::Dot(other) => {
                     return Err(SqlError::syntax(format!("syntax error at or near \"{other}\"")));
                 }

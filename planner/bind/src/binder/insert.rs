@@ -262,9 +262,11 @@ impl Binder<'_> {
             Some(places.iter().map(|place| def.columns[*place].id).collect()),
         );
         let mut values: Vec<(usize, Expr)> = places.iter().copied().zip(given).collect();
+        let view = def.is_view().then(|| self.context.catalog.view_by_id(def.id)).flatten();
         for (place, column) in def.columns.iter().enumerate() {
-            // The defaults of an updatable view are those of its base, which adds them.
-            let is_of_base = def.is_view() && !def.has_instead_trigger(TriggerEvent::Insert);
+            // The base of an updatable view adds its own defaults.
+            let is_of_base = view.is_some_and(|view| view.columns[place].default.is_none())
+                && !def.has_instead_trigger(TriggerEvent::Insert);
             if column.default.is_some() && !is_of_base && !places.contains(&place) {
                 values.push((place, self.default_of(column)?));
             }

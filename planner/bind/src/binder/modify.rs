@@ -475,6 +475,10 @@ impl Binder<'_> {
         for (place, types) in places.into_iter().zip(types) {
             let column = &table.columns[place];
             let new = self.extra_parameter(types.parent);
+            let sets_all = is_update || key.set_on_delete.is_empty();
+            if !sets_all && key.columns_set_on_delete().all(|id| id != column.id) {
+                continue;
+            }
             values.push((
                 place,
                 match action {

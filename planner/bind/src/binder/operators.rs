@@ -167,6 +167,9 @@ impl Binder<'_> {
             return self.call(name, vec![left, right]);
         }
         match operator_function(symbol) {
+            _ if symbol == "#=" && RowType::in_type(left.ty).is_some() => {
+                self.populated_from_pairs(left, right)
+            }
             Some(name) => self.call(name, vec![left, right]),
             None => Err(no_operator(symbol, &[left, right])),
         }

@@ -143,6 +143,18 @@ impl Binder<'_> {
         Ok(Some(inlined.unwrap_or_else(|| self.invocation(call, args))))
     }
 
+    /// `row.name` as the call `name(row)`, if a user's function takes the row.
+    pub(super) fn called_as_column(&mut self, name: &str, row: Expr) -> SqlResult<Option<Expr>> {
+        let written = Arguments { positional: vec![row], named: Vec::new(), is_variadic: false };
+        let function = ast::ObjectName::from(vec![ast::Ident::with_quote('"', name)]);
+        let Ok(Some(found)) = self.routine(&function, &written) else { return Ok(None) };
+        if found.def.returns_set || self.notes.is_some() {
+            let what = "a function as a column in a definition, or one that returns a set";
+            return Err(SqlError::unsupported(what).with_hint(format!("Write {name}(…).")));
+        }
+        self.routine_call(&function, &written, None)
+    }
+
     /// `CALL`
     pub(super) fn call_statement(mut self, written: &ast::Function) -> SqlResult<Bound> {
         let (call, args, outputs) = self.in_level(Place::stored("CALL arguments"), |binder| {

@@ -154,6 +154,12 @@ impl Binder<'_> {
             return Err(SqlError::unsupported(format_args!("the system column {last}")));
         }
         if !qualifier.is_empty() {
+            if self.context.catalog.has_routines() {
+                let row = self.whole_row(&self.item(qualifier)?.clone())?;
+                if let Some(call) = self.called_as_column(last, row)? {
+                    return Ok(call);
+                }
+            }
             let table = &qualifier[qualifier.len() - 1];
             return Err(SqlError::new(
                 SqlState::UNDEFINED_COLUMN,

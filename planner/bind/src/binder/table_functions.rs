@@ -255,6 +255,30 @@ impl Binder<'_> {
         })
     }
 
+    /// `row #= hstore`: the row with the values that have the names of its fields.
+    pub(super) fn populated_from_pairs(&mut self, row: Expr, pairs: Expr) -> SqlResult<Expr> {
+        let pairs = self.argument(pairs, PgType::Simple(quorate_types::Simple::Hstore), "#=")?;
+        let (ty, row_type) = (row.ty, RowType::in_type(row.ty));
+        super::sharing::share(vec![row, pairs], |shared| {
+            let (def, mut fields) = (row_type.map(RowType::def), Vec::new());
+            for (place, (name, ty)) in def.iter().flat_map(|def| &def.fields).enumerate() {
+                let args = vec![shared[1].clone(), Expr::text(name)];
+                let (is_given, text) =
+                    (self.call("exist", args.clone())?, self.call("pg_json_get", args)?);
+                let kept = Expr::new(Kind::Field(place), *ty, vec![shared[0].clone()]);
+                let case = Expr::new(
+                    Kind::Case,
+                    *ty,
+                    vec![is_given, self.convert(text, *ty, false)?, kept],
+                );
+                fields.push(self.cast(case, *ty)?);
+            }
+            let domains = row_type.map(|ty| self.domains_of_fields(ty)).unwrap_or_default();
+            let row = Expr::new(Kind::Row, ty, self.in_domains(fields, &domains)?);
+            Ok(Expr::new(Kind::Case, ty, vec![shared[1].clone().is_null(), shared[0].clone(), row]))
+        })
+    }
+
     /// The fields of a row from the members of an object. One that it lacks comes from `base`.
     pub(super) fn populated(
         &mut self,

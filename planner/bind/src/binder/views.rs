@@ -80,12 +80,13 @@ fn base_of(binder: &Binder<'_>, view: &ViewDef, event: TriggerEvent) -> SqlResul
 }
 
 impl Layer {
-    /// The view as a table whose columns have the defaults of the base's.
+    /// The view as a table whose columns have their own defaults, or those of the base's.
     fn as_table(&self) -> TableDef {
         let mut def = self.view.as_table();
         for (column, place) in def.columns.iter_mut().zip(&self.base.places) {
             if let Some(below) = place.map(|place| self.base.def.columns[place].clone()) {
-                *column = ColumnDef { id: column.id, name: column.name.clone(), ..below };
+                let default = column.default.take().or_else(|| below.default.clone());
+                *column = ColumnDef { id: column.id, name: column.name.clone(), default, ..below };
             }
         }
         def

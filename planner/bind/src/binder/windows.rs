@@ -4,6 +4,7 @@ use quorate_functions::aggregates;
 use quorate_functions::call::Arg;
 use quorate_functions::cast::{Context, allowed};
 use quorate_functions::resolve::{postgres, undefined_function};
+use quorate_syntax::frames::Excluded;
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
@@ -75,7 +76,7 @@ impl Binder<'_> {
         if !spec.partition_by.is_empty() {
             return windowing(format!("cannot override PARTITION BY clause of window \"{name}\""));
         }
-        if !spec.order_by.is_empty() && !base.order_by.is_empty() {
+        if !Excluded::in_keys(&spec.order_by).0.is_empty() && !base.order_by.is_empty() {
             return windowing(format!("cannot override ORDER BY clause of window \"{name}\""));
         }
         if base.window_frame.is_some() {
@@ -90,6 +91,7 @@ impl Binder<'_> {
     fn window(&mut self, spec: &WindowSpec) -> SqlResult<(Window, Frame)> {
         // `completed` has copied the clauses of the named window.
         let ast::WindowSpec { partition_by, order_by, window_frame, window_name: _ } = spec;
+        let (order_by, excluded) = Excluded::in_keys(order_by);
         let place = Place {
             name: "window definitions",
             has_windows: false,
@@ -107,8 +109,10 @@ impl Binder<'_> {
             *key = self.window_key(std::mem::take(key));
         }
         let frame = match window_frame {
-            Some(frame) => self.frame(frame, &window.order)?,
-            None => Frame { units: Units::Range, edges: [Edge::Unbounded, Edge::Current] },
+            Some(frame) => Frame { excluded, ..self.frame(frame, &window.order)? },
+            None => {
+                Frame { units: Units::Range, edges: [Edge::Unbounded, Edge::Current], excluded }
+            }
         };
         window.order = self.ordered_keys(window.order)?;
         Ok((window, frame))
@@ -164,7 +168,7 @@ impl Binder<'_> {
             };
             Ok(Edge::Offset { is_before, values })
         };
-        Ok(Frame { units, edges: [edge(start)?, edge(end)?] })
+        Ok(Frame { units, edges: [edge(start)?, edge(end)?], excluded: None })
     }
 
     /// Refuses the columns of the current query in a value that is computed once.
@@ -269,6 +273,9 @@ impl Binder<'_> {
             Some(_) => result,
             None => self.ordered_extreme(name, &mut args, result)?,
         };
+        if fold.is_some() && frame.excluded.is_some() {
+            return Err(SqlError::unsupported("EXCLUDE in the frame of a user's aggregate"));
+        }
         let call =
             WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame, fold };
         let value = self.column_of_window(name, window, call);

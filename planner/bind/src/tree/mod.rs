@@ -18,8 +18,8 @@ pub use expr::{
     CompareOp, Expr, Function, Kind, Offset, RoutineCall, Scope, Subquery, SubqueryKind,
 };
 pub use rel::{
-    AggregateCall, Edge, Fold, Frame, InputRows, JoinKind, KeyedRows, Op, Rel, Rows, SetCall,
-    SetOperator, SortKey, SystemRows, SystemTable, Table, Units, Window, WindowCall,
+    AggregateCall, Edge, Excluded, Fold, Frame, InputRows, JoinKind, KeyedRows, Op, Rel, Rows,
+    SetCall, SetOperator, SortKey, SystemRows, SystemTable, Table, Units, Window, WindowCall,
     WindowFunction,
 };
 pub use statement::{

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_catalog::kv::RowLock;
 use quorate_catalog::{ColumnId, TableDef};
+pub use quorate_syntax::frames::Excluded;
 use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Direction;
@@ -379,6 +380,8 @@ pub struct Frame {
     pub units: Units,
     /// The first row, and the last.
     pub edges: [Edge; 2],
+    /// `EXCLUDE`
+    pub excluded: Option<Excluded>,
 }
 
 /// What the offsets of a frame count.

@@ -66,6 +66,7 @@ impl Needs<'_> {
             security_barrier, check_option, rules,
         } = view;
         self.add(Feature::Views);
+        self.add_if(columns.iter().any(|column| column.default.is_some()), Feature::NewerSql);
         columns.iter().for_each(|column| self.column(column));
         self.text(sql);
         self.add_if(*security_invoker, Feature::InvokerViews);

@@ -155,8 +155,11 @@ impl Needs<'_> {
         let is_rebuilt = replaces.is_some() || oid_number.is_some() || *stale;
         self.add_if(is_rebuilt, Feature::ResolvedDefinitions);
         if let Some(Exclusion { method: _, parts }) = exclusion {
-            for (Operator::Equal | Operator::Overlaps | Operator::Differs, _) in parts {
-                self.add(Feature::Exclusions);
+            for (operator, _) in parts {
+                self.add(match operator {
+                    Operator::Equal | Operator::Overlaps | Operator::Differs => Feature::Exclusions,
+                    Operator::Adjacent => Feature::NewerSql,
+                });
             }
         }
     }
@@ -167,8 +170,9 @@ impl Needs<'_> {
         let ForeignKeyDef {
             name: _, position: _, columns: _, parent, parent_columns: _,
             on_delete: NoAction | Restrict | Cascade | SetNull | SetDefault, on_update: _, full: _,
-            valid: _, deferrable: _, deferred: _, comment: _,
+            valid: _, deferrable: _, deferred: _, comment: _, set_on_delete,
         } = key;
+        self.add_if(!set_on_delete.is_empty(), Feature::NewerSql);
         self.add(Feature::Constraints);
         let Some(parent) = self.catalog.table_by_id(*parent) else { return };
         self.add_if(parent.partitioning.is_some(), Feature::PartitionedParents);

@@ -107,6 +107,9 @@ impl Visitor for Needs<'_> {
                 let is_custom = matches!(compare_op, BinaryOperator::Custom(_));
                 self.add_if(is_custom, Feature::ResolvedDefinitions);
             }
+            Expr::Identifier(name) if name.value.starts_with(quorate_syntax::frames::MARK) => {
+                self.add(Feature::NewerSql)
+            }
             Expr::Cast { data_type, expr, .. }
                 if let Expr::Value(literal) = &**expr
                     && let Value::SingleQuotedString(name) = &literal.value

@@ -38,6 +38,7 @@ impl Needs<'_> {
             PgType::Rounded(Time | TimeTz | Timestamp | TimestampTz | Interval, _) => {
                 self.add(Feature::RoundedTimes);
             }
+            PgType::Rounded(Moment::Fields(_), _) => self.add(Feature::NewerSql),
             PgType::RegClass => self.add(Feature::RegClass),
             PgType::Wide(..) => self.add(Feature::LongNumerics),
         }

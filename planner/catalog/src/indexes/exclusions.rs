@@ -1,5 +1,5 @@
 //! Exclusion constraints. Each is an index whose columns are those under `=`, then those under
-//! `&&`, then those under `<>`. With `=` alone it is a unique key; otherwise rule K5 applies.
+//! `&&`, then those under `<>` and `-|-`. With `=` alone it is a unique key; otherwise rule K5 applies.
 
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::names::QualifiedName;
@@ -10,11 +10,11 @@ use crate::tables::TableDef;
 
 impl Operator {
     /// All operators.
-    pub const ALL: [Self; 3] = [Self::Equal, Self::Overlaps, Self::Differs];
+    pub const ALL: [Self; 4] = [Self::Equal, Self::Overlaps, Self::Differs, Self::Adjacent];
 
     /// The operator in SQL.
     pub fn sign(self) -> &'static str {
-        ["=", "&&", "<>"][self as usize]
+        ["=", "&&", "<>", "-|-"][self as usize]
     }
 }
 

@@ -249,4 +249,6 @@ pub enum Operator {
     Overlaps,
     /// `<>`
     Differs,
+    /// `-|-` of ranges or multiranges
+    Adjacent,
 }

@@ -129,5 +129,8 @@ pub fn acts_alike(a: &ForeignKeyDef, b: &ForeignKeyDef) -> bool {
     let rules = |key: &ForeignKeyDef| {
         (key.parent, key.on_delete, key.on_update, key.full, key.deferrable, key.deferred)
     };
-    a.columns == b.columns && a.parent_columns == b.parent_columns && rules(a) == rules(b)
+    a.columns == b.columns
+        && a.parent_columns == b.parent_columns
+        && rules(a) == rules(b)
+        && a.set_on_delete == b.set_on_delete
 }

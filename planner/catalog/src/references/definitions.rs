@@ -202,6 +202,7 @@ impl Referrer for ViewDef {
             id: _, name: _, comment: _, security_invoker: _, security_barrier: _, check_option: _,
         } = self;
         query(sql, reads, uses, visit);
+        defaults(all_columns, visit);
         columns(all_columns, visit);
         rules.references(visit);
     }

@@ -62,6 +62,9 @@ pub struct ForeignKeyDef {
     pub parent_columns: Vec<ColumnId>,
     /// `ON DELETE`
     pub on_delete: Action,
+    /// The places in `columns` of those that `ON DELETE` sets; none: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_on_delete: Vec<usize>,
     /// `ON UPDATE`
     pub on_update: Action,
     /// `MATCH FULL`: all columns are NULL or none.
@@ -77,6 +80,13 @@ pub struct ForeignKeyDef {
     /// `COMMENT ON CONSTRAINT`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+}
+
+impl ForeignKeyDef {
+    /// The columns that `ON DELETE SET …` names.
+    pub fn columns_set_on_delete(&self) -> impl Iterator<Item = ColumnId> {
+        self.set_on_delete.iter().filter_map(|place| self.columns.get(*place).copied())
+    }
 }
 
 /// A table.

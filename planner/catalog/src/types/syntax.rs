@@ -9,7 +9,6 @@ use quorate_types::names::{PUBLIC, QualifiedName};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::is_of_extension;
 use quorate_types::{PgType, Simple};
-use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
 };
@@ -55,11 +54,14 @@ pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
             ("timestamptz", p.iter().map(|p| *p as i64).collect())
         }
         DataType::Uuid => ("uuid", vec![]),
-        // Fields before the last one limit no value.
-        DataType::Interval {
-            fields: None | Some(Second | HourToSecond | DayToSecond),
-            precision,
-        } => ("interval", precision.iter().map(|p| *p as i64).collect()),
+        DataType::Interval { fields: Some(fields), precision } => {
+            let digits = Vec::from_iter(precision.iter().map(|p| *p as i64));
+            let ty = PgType::with_modifiers(&format!("interval {fields}"), &digits)?;
+            return ty.ok_or_else(|| SqlError::internal("unknown fields of an interval"));
+        }
+        DataType::Interval { fields: None, precision } => {
+            ("interval", precision.iter().map(|p| *p as i64).collect())
+        }
         DataType::JSON => ("json", vec![]),
         DataType::JSONB => ("jsonb", vec![]),
         DataType::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {

@@ -41,8 +41,8 @@ impl NewExclusion {
         for (part, (operator, _)) in columns.iter().zip(&parts) {
             let ty = table.part(part.column).map_or(PgType::Unknown, |column| column.ty);
             let is_range = matches!(ty, PgType::Simple(Simple::Range(_) | Simple::Multirange(_)));
-            if *operator == Operator::Overlaps && !is_range {
-                return refuse("an exclusion constraint with && on other types than ranges");
+            if matches!(operator, Operator::Overlaps | Operator::Adjacent) && !is_range {
+                return refuse("an exclusion constraint with && or -|- on other types than ranges");
             }
         }
         let include =

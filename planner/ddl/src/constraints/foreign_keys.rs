@@ -27,6 +27,8 @@ pub struct NewForeignKey {
     pub parent_columns: Vec<String>,
     /// `ON DELETE`
     pub on_delete: Action,
+    /// The columns that `ON DELETE` sets; none: all.
+    pub set_on_delete: Vec<String>,
     /// `ON UPDATE`
     pub on_update: Action,
     /// `MATCH FULL`
@@ -137,6 +139,16 @@ impl NewForeignKey {
         let name = self.named(table);
         check_types(&name, (table, &columns), (parent, &parent_columns))?;
         let Self { on_delete, on_update, full, deferrable, deferred, .. } = *self;
+        let place = |name: &String| {
+            let id = find(table, name)?;
+            columns.iter().position(|known| *known == id).ok_or_else(|| {
+                let message = format!(
+                    "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
+                );
+                SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+            })
+        };
+        let set_on_delete = self.set_on_delete.iter().map(place).collect::<SqlResult<_>>()?;
         let parent = parent.id;
         let valid = true;
         let comment = None;
@@ -147,6 +159,7 @@ impl NewForeignKey {
             parent,
             parent_columns,
             on_delete,
+            set_on_delete,
             on_update,
             full,
             valid,

@@ -70,6 +70,9 @@ impl Shown<'_> {
             };
             text.push_str(&format!(" ON {on} {action}"));
         }
+        if !key.set_on_delete.is_empty() {
+            text.push_str(&format!(" ({})", columns(table, key.columns_set_on_delete())));
+        }
         text.push_str(deferral(key.deferrable.then_some(key.deferred)));
         Some(text + if key.valid { "" } else { " NOT VALID" })
     }

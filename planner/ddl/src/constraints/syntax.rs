@@ -4,7 +4,7 @@ use quorate_catalog::expressions::columns_in;
 use quorate_catalog::names::reader::Reader;
 use quorate_catalog::names::syntax::{folded, written_name};
 use quorate_catalog::tables::Action;
-use quorate_syntax::ddl_spelling::INCLUDED;
+use quorate_syntax::ddl_spelling::{INCLUDED, SET_ON_DELETE};
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_types::error::{SqlError, SqlResult};
@@ -77,11 +77,16 @@ pub(crate) fn foreign_key(
     }
     let listed = columns.iter().map(folded);
     let deferred = deferral(characteristics.as_ref())?;
+    let parent_columns =
+        referred_columns.iter().filter(|name| !name.value.starts_with(SET_ON_DELETE));
+    let set_on_delete =
+        referred_columns.iter().filter_map(|name| name.value.strip_prefix(SET_ON_DELETE));
     Ok(NewForeignKey {
         name: name.as_ref().map(folded),
         columns: column.map_or_else(|| listed.collect(), |column| vec![column.to_owned()]),
         parent: written_name(foreign_table)?,
-        parent_columns: referred_columns.iter().map(folded).collect(),
+        parent_columns: parent_columns.map(folded).collect(),
+        set_on_delete: set_on_delete.map(str::to_owned).collect(),
         on_delete: action(on_delete),
         on_update: action(on_update),
         full: *match_kind == Some(ast::ConstraintReferenceMatchKind::Full),

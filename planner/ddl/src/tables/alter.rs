@@ -621,6 +621,7 @@ fn is_kept_alike(from: PgType, to: PgType, in_key: bool) -> bool {
         (Numeric(Some((p, s))), Numeric(Some((q, t)))) => s == t && p <= q,
         (Int2, Int4 | Int8) | (Int4, Int8) => !in_key,
         (from, to) if from.plain() == to.plain() => match (from, to) {
+            (_, PgType::Rounded(quorate_types::Moment::Fields(_), _)) => false,
             (_, PgType::Rounded(_, DIGITS_MAX)) => true,
             (PgType::Rounded(_, from), PgType::Rounded(_, to)) => from <= to,
             (PgType::Wide(p, s), PgType::Wide(q, t)) => s == t && p <= q,

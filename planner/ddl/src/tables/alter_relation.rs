@@ -52,11 +52,27 @@ pub(crate) fn alter(
             change.writes.push(codec::put_view(&view)?);
             Ok(())
         }
-        Alteration::SetDefault(..) if catalog.view(name).is_some() => {
-            Err(SqlError::unsupported("a default in a view"))
+        // The last of them writes what all of them change.
+        Alteration::SetDefault(..) if let Some(view) = catalog.view(name) => {
+            set_defaults(view, alterations, change)
         }
         _ => Err(wrong_kind(name, "table")),
     })
+}
+
+fn set_defaults(
+    view: &ViewDef,
+    alterations: &[Alteration],
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let (mut view, table) = (view.clone(), view.as_table());
+    for alteration in alterations {
+        if let Alteration::SetDefault(column, default) = alteration {
+            view.columns[alter::expect_column(&table, column)?].default.clone_from(default);
+        }
+    }
+    change.writes.push(codec::put_view(&view)?);
+    Ok(())
 }
 
 fn wrong_kind(name: &QualifiedName, kind: &str) -> SqlError {

@@ -44,6 +44,13 @@ impl TableOp {
                 }
                 columns.iter_mut().try_for_each(|column| settle_column(column, build).map(drop))
             }
+            Self::Alter { table: name, alterations, .. }
+            | Self::AlterRelation { name, alterations, .. }
+                if let Some(view) = build.catalog.view(name)
+                    && alterations.iter().any(|one| matches!(one, Alteration::SetDefault(..))) =>
+            {
+                settle_alterations(alterations, Some(&view.as_table()), build)
+            }
             Self::Alter { table, alterations, .. } => {
                 for alteration in alterations.iter_mut() {
                     if let Alteration::Attach(parent, bound) = alteration {

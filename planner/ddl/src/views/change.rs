@@ -135,11 +135,12 @@ impl NewRelation {
 
     /// `CREATE OR REPLACE VIEW`: columns may be added at the end.
     fn replace(&self, old: &ViewDef, change: &mut CatalogChange) -> SqlResult<()> {
-        let columns = view_columns(&self.columns()?)?;
+        let mut columns = view_columns(&self.columns()?)?;
         if columns.len() < old.columns.len() {
             return Err(invalid(String::from("cannot drop columns from view")));
         }
-        for (old, new) in old.columns.iter().zip(&columns) {
+        for (old, new) in old.columns.iter().zip(&mut columns) {
+            new.default.clone_from(&old.default);
             let name = &old.name;
             let to = &new.name;
             if name != to {

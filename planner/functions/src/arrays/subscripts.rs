@@ -9,6 +9,7 @@ use quorate_types::keyenc::{Datum, owned};
 use super::array;
 use crate::call::{Arg, Call, Resolved};
 use crate::cast::{of_string, to_string};
+use crate::extensions::hstore::{self, HSTORE};
 use crate::json::read;
 use crate::records::assigned;
 use crate::registry::Registry;
@@ -26,13 +27,15 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     };
     let part = match (name, whole.ty) {
         ("pg_set_element", PgType::Array(element)) => element.ty(),
+        ("pg_set_element", HSTORE) if places.len() == 1 => PgType::Text,
         ("pg_set_element", ty @ PgType::Jsonb) | (_, ty @ PgType::Array(_)) => ty,
         (_, ty) => {
             let message = format!("cannot subscript type {} in this way", ty.sql_name());
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
     };
-    let is_key = |place: &Arg| whole.ty == PgType::Jsonb && !place.ty.is_integer();
+    let is_key =
+        |place: &Arg| whole.ty == HSTORE || whole.ty == PgType::Jsonb && !place.ty.is_integer();
     let places = places.iter().map(|place| if is_key(place) { PgType::Text } else { PgType::Int4 });
     let args = [whole.ty, assigned(value, part)?].into_iter().chain(places).collect();
     Ok(Some(Resolved { args, ret: whole.ty }))
@@ -90,6 +93,9 @@ fn assign(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if v[2..].contains(&Datum::Null) {
         let message = "subscript in assignment must not be null";
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+    }
+    if call.ret == HSTORE {
+        return hstore::assign(v);
     }
     let Some(element) = element_of(call.ret) else { return assign_json(call, v) };
     let old = if v[0] == Datum::Null { PgArray::of(vec![]) } else { array(&v[0], call.ret)? };

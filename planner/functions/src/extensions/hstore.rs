@@ -12,7 +12,7 @@ use crate::call::{Arg, Call, Resolved, Rows, of_string, string};
 use crate::names::ROWS_OF;
 use crate::registry::{Code, Registry};
 
-const HSTORE: PgType = PgType::Simple(Simple::Hstore);
+pub(crate) const HSTORE: PgType = PgType::Simple(Simple::Hstore);
 
 pub(super) fn define(all: &mut Registry) {
     all.rule("hstore", of_row, fields);
@@ -63,6 +63,20 @@ pub(super) fn define(all: &mut Registry) {
     all.add(
         format!("akeys|avals|hstore_to_array|{ROWS_OF}skeys|{ROWS_OF}svals(hstore) text[]"),
         parts,
+    );
+    all.add("hstore_to_matrix(hstore) text[]", |_, v| {
+        let items = pairs(&v[0])?
+            .into_iter()
+            .flat_map(|(key, value)| [of_string(key), datum(value.as_ref())]);
+        let mut matrix = PgArray::of(items.collect());
+        if let [(length, _)] = matrix.dimensions[..] {
+            matrix.dimensions = vec![(length / 2, 1), (2, 1)];
+        }
+        matrix.datum(PgType::Text)
+    });
+    all.add(
+        ["hstore_to_json_loose(hstore) json", "hstore_to_jsonb_loose(hstore) jsonb"],
+        |call, v| from_text(&json_of(&v[0], write_loosely)?, call.ret),
     );
     all.add(["hstore_to_json(hstore) json", "hstore_to_jsonb(hstore) jsonb"], |call, v| {
         from_text(&to_json(&v[0])?, call.ret)
@@ -171,13 +185,35 @@ fn parts(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 /// The pairs as a JSON object.
 pub(crate) fn to_json(value: &Datum<'_>) -> SqlResult<String> {
+    json_of(value, write_string)
+}
+
+/// Writes numbers and the truth values `t` and `f` without quotes.
+fn write_loosely(value: &str, out: &mut String) {
+    let is_number = value.bytes().all(|byte| b"0123456789+-.eE".contains(&byte))
+        && from_text(value, PgType::Json).is_ok();
+    match value {
+        "t" => out.push_str("true"),
+        "f" => out.push_str("false"),
+        _ if is_number => out.push_str(value),
+        _ => write_string(value, out),
+    }
+}
+
+/// `pairs[key] = value`
+pub(crate) fn assign(v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let others = if v[0].is_null() { Vec::new() } else { pairs(&v[0])? };
+    Ok(pack([vec![(string(&v[2])?.to_owned(), optional(&v[1])?)], others].concat()).into())
+}
+
+fn json_of(value: &Datum<'_>, write_value: fn(&str, &mut String)) -> SqlResult<String> {
     let mut out = String::from("{");
     for (key, value) in pairs(value)? {
         out.push_str(if out.len() > 1 { ", " } else { "" });
         write_string(&key, &mut out);
         out.push_str(": ");
         match value {
-            Some(value) => write_string(&value, &mut out),
+            Some(value) => write_value(&value, &mut out),
             None => out.push_str("null"),
         }
     }

@@ -1,7 +1,9 @@
-//! Functions and operators of the extensions `hstore`, `ltree`, `unaccent` and `vector`.
+//! Functions and operators of the extensions `hstore`, `ltree`, `pgcrypto`, `unaccent` and `vector`.
 
+mod ciphers;
 pub(crate) mod hstore;
 mod ltree;
+mod pgp;
 mod unaccent;
 pub(crate) mod vector;
 
@@ -11,7 +13,7 @@ use quorate_types::{PgType, Simple};
 use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {
-    [hstore::define, ltree::define, unaccent::define, vector::define]
+    [ciphers::define, hstore::define, ltree::define, pgp::define, unaccent::define, vector::define]
         .iter()
         .for_each(|define| define(all));
 }

@@ -61,7 +61,7 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn random<const N: usize>() -> SqlResult<[u8; N]> {
+pub(crate) fn random<const N: usize>() -> SqlResult<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| SqlError::internal("no random bytes"))?;
     Ok(bytes)

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
 
-use quorate_bind::tree::{self, Col, Edge, Expr, Units, WindowCall, WindowFunction};
+use quorate_bind::tree::{self, Col, Edge, Excluded, Expr, Units, WindowCall, WindowFunction};
 use quorate_functions::aggregates::{self, Accumulator};
+
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -106,6 +107,42 @@ impl Call {
         Ok(start..self.edge(1, all, at)?.max(start))
     }
 
+    /// The parts of that frame which `EXCLUDE` leaves, in their order.
+    fn parts(&self, all: &Partition, at: (usize, usize)) -> SqlResult<[Range<usize>; 3]> {
+        let frame = self.frame(all, at)?;
+        let (itself, peers) = (at.0..at.0 + 1, all.peers(at.1 as i64));
+        let (gap, kept) = match self.called.frame.excluded {
+            None => return Ok([frame, 0..0, 0..0]),
+            Some(Excluded::CurrentRow) => (itself, 0..0),
+            Some(Excluded::Group) => (peers, 0..0),
+            Some(Excluded::Ties) => (peers, itself),
+        };
+        let within = |place: usize| place.clamp(frame.start, frame.end);
+        Ok([0..gap.start, kept, gap.end..usize::MAX]
+            .map(|rows| within(rows.start)..within(rows.end)))
+    }
+
+    /// Like [`Self::nth_row`], for the rows in the frame of a row.
+    fn nth_in_frame(
+        &self,
+        all: &Partition,
+        at: (usize, usize),
+        mut n: i64,
+    ) -> SqlResult<Option<usize>> {
+        let mut parts = self.parts(all, at)?;
+        if n < 0 {
+            parts.reverse();
+        }
+        let place = |row| {
+            self.present.as_ref().map_or(row, |rows| rows.partition_point(|other| *other < row))
+        };
+        Ok(parts.into_iter().find_map(|rows| {
+            let found = self.nth_row(rows.clone(), n);
+            n -= n.signum() * (place(rows.end) - place(rows.start)) as i64;
+            found
+        }))
+    }
+
     /// The `n`th row of a range from its start, or from its end if `n` is negative.
     fn nth_row(&self, rows: Range<usize>, n: i64) -> Option<usize> {
         let pick = |mut range: Range<usize>| {
@@ -179,8 +216,10 @@ impl Call {
         &mut self,
         name: &'static str,
         all: &Partition,
-        frame: Range<usize>,
+        [frame, middle, last]: [Range<usize>; 3],
     ) -> SqlResult<Datum<'static>> {
+        // A frame with a gap is aggregated anew for each row.
+        self.state.take_if(|_| self.called.frame.excluded.is_some());
         let args = |place: usize| {
             let row = all.rows.row(place);
             let values = &row[self.args.clone()];
@@ -212,7 +251,7 @@ impl Call {
         }
         let (mut accumulator, held) = state
             .unwrap_or_else(|| (new(name, &self.types, self.called.ty), frame.start..frame.start));
-        for values in (held.end..frame.end).filter_map(args) {
+        for values in (held.end..frame.end).chain(middle).chain(last).filter_map(args) {
             quorate_types::watchdog::step();
             if self.called.is_distinct {
                 let mut key = Vec::new();
@@ -238,7 +277,6 @@ impl Call {
         let args = &all.rows.row(at)[self.args.clone()];
         let count = |n: usize| Datum::Int(n as i64);
         let value_at = |place: usize| all.rows.row(place)[self.args.start].clone();
-        let frame = || self.frame(all, (at, group));
         Ok(match self.called.function {
             W::RowNumber => count(at + 1),
             W::Rank => count(peers.start + 1),
@@ -259,10 +297,10 @@ impl Call {
                 };
                 place.map_or_else(|| args.get(2).cloned().unwrap_or(Datum::Null), value_at)
             }
-            W::FirstValue => self.nth_row(frame()?, 1).map_or(Datum::Null, value_at),
-            W::LastValue => self.nth_row(frame()?, -1).map_or(Datum::Null, value_at),
+            W::FirstValue => self.nth_in_frame(all, (at, group), 1)?.map_or(Datum::Null, value_at),
+            W::LastValue => self.nth_in_frame(all, (at, group), -1)?.map_or(Datum::Null, value_at),
             W::NthValue => match args[1].int()? {
-                n @ 1.. => self.nth_row(frame()?, n).map_or(Datum::Null, value_at),
+                n @ 1.. => self.nth_in_frame(all, (at, group), n)?.map_or(Datum::Null, value_at),
                 _ => {
                     return Err(SqlError::new(
                         SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE,
@@ -270,10 +308,7 @@ impl Call {
                     ));
                 }
             },
-            W::Aggregate(name) => {
-                let frame = frame()?;
-                self.aggregate(name, all, frame)?
-            }
+            W::Aggregate(name) => self.aggregate(name, all, self.parts(all, (at, group))?)?,
         })
     }
 }

@@ -84,6 +84,11 @@ impl<'a> Search<'a> {
                     let set = RangeSet::from_bytes(of, self.values[place].bytes()?)?;
                     !set.intersection(&RangeSet::from_key(of, keys[place])?).0.is_empty()
                 }
+                (Operator::Adjacent, Some(of)) => {
+                    let hull = RangeSet::from_bytes(of, self.values[place].bytes()?)?.hull();
+                    let both = hull.zip(RangeSet::from_key(of, keys[place])?.hull());
+                    both.is_some_and(|(new, old)| new.1 == old.0 || old.1 == new.0)
+                }
                 (Operator::Differs, _) => keys[place] != self.keys[place],
                 _ => true,
             };

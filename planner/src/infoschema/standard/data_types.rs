@@ -44,12 +44,18 @@ pub(super) fn limits(oid: u32, modifier: i32) -> impl Iterator<Item = Cell> {
     };
     let digits = match ty {
         PgType::Date => Some(0),
-        _ => Moment::of(ty).map(|_| given.map_or(DIGITS_MAX.into(), |modifier| modifier & 0xFFFF)),
+        _ => Moment::of(ty).map(|_| {
+            given.map_or(DIGITS_MAX.into(), |modifier| (modifier & 0xFFFF).min(DIGITS_MAX.into()))
+        }),
     };
     let lengths = row! {
         character_maximum_length: length,
         character_octet_length: bytes,
         datetime_precision: digits,
+        interval_type: given.filter(|_| ty == PgType::Interval).and_then(|modifier| {
+            let shown = ty.with_digits(modifier.into()).to_string();
+            shown.strip_prefix("interval ").map(str::to_uppercase)
+        }),
     };
     lengths.into_iter().chain(precision(oid, modifier))
 }

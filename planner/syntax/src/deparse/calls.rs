@@ -160,9 +160,10 @@ impl Printer {
             self.push("PARTITION BY ");
             self.list(&window.partition_by, Self::key);
         }
-        if !window.order_by.is_empty() {
+        let (keys, excluded) = crate::frames::Excluded::in_keys(&window.order_by);
+        if !keys.is_empty() {
             space(self);
-            self.order("ORDER BY ", &window.order_by);
+            self.order("ORDER BY ", keys);
         }
         if let Some(ast::WindowFrame { units, start_bound, end_bound }) = &window.window_frame {
             space(self);
@@ -173,6 +174,7 @@ impl Printer {
                 self.frame_bound(end);
             }
         }
+        excluded.iter().for_each(|rows| self.push(&format!(" EXCLUDE {}", rows.words())));
         self.push(")");
     }
 

@@ -6,6 +6,7 @@
 
 mod parse;
 mod program;
+mod references;
 mod set;
 mod tree;
 
@@ -37,6 +38,8 @@ pub struct Pattern {
     /// The tree that finds the groups, if there are any.
     tree: Option<Node>,
     groups: usize,
+    /// Whether it has back references, which only the tree can match.
+    refers: bool,
     /// The pattern compiled by the `regex` crate, to find whether and where a match begins.
     fast: Option<regex::Regex>,
 }
@@ -76,6 +79,7 @@ impl Pattern {
                 _ => Some(Node::new(&parsed.branches)?),
             },
             groups: parsed.groups,
+            refers: parsed.branches.iter().flatten().any(Piece::refers),
             fast: fast.flatten(),
         })
     }
@@ -89,6 +93,7 @@ impl Pattern {
     pub fn is_match(&self, text: &str) -> bool {
         match &self.fast {
             Some(fast) => fast.is_match(text),
+            None if self.refers => self.find(text, 0).is_some(),
             None => self.whole.first(text, 0).is_some(),
         }
     }
@@ -99,6 +104,10 @@ impl Pattern {
             Some(fast) => fast.find_at(text, from)?.start(),
             None => self.whole.first(text, from)?,
         };
+        if let Some(tree) = self.tree.as_ref().filter(|_| self.refers) {
+            let mut places = (begin..=text.len()).filter(|place| text.is_char_boundary(*place));
+            return places.find_map(|begin| tree.best_match(text, begin, self.groups));
+        }
         let end = match self.short {
             true => self.whole.shortest(text, begin, text.len())?,
             false => self.whole.longest(text, begin, text.len())?,
@@ -128,7 +137,7 @@ fn write_piece(piece: &Piece, out: &mut String) -> bool {
         Piece::At(Place::Begin(lines)) => out.push_str(if *lines { "(?m:^)" } else { r"\A" }),
         Piece::At(Place::End(lines)) => out.push_str(if *lines { "(?m:$)" } else { r"\z" }),
         // The `regex` crate defines words differently and has no look-around.
-        Piece::At(_) | Piece::Look { .. } => return false,
+        Piece::At(_) | Piece::Look { .. } | Piece::Reference { .. } => return false,
         Piece::Group(branches, _) => {
             out.push_str("(?:");
             let done = write_branches(branches, out);

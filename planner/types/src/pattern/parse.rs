@@ -99,6 +99,13 @@ pub enum Piece {
     },
     /// Alternatives in parentheses, and the number of those that capture.
     Group(Vec<Vec<Piece>>, Option<usize>),
+    /// What a group has matched, once more.
+    Reference {
+        /// The group's number.
+        group: usize,
+        /// Whether capitals and small letters are the same.
+        ignores_case: bool,
+    },
     /// A piece several times.
     Repeat {
         /// The repeated piece.
@@ -110,6 +117,17 @@ pub enum Piece {
         /// Whether the repetition is non-greedy; `None`: as the piece itself prefers.
         short: Option<bool>,
     },
+}
+
+impl Piece {
+    /// Whether the piece is a back reference, or has one within.
+    pub fn refers(&self) -> bool {
+        match self {
+            Self::Group(branches, _) => branches.iter().flatten().any(Self::refers),
+            Self::Repeat { piece, .. } => piece.refers(),
+            other => matches!(other, Self::Reference { .. }),
+        }
+    }
 }
 
 /// A pattern as a tree.
@@ -152,6 +170,7 @@ enum Escape {
     Char(u32),
     Class(&'static str, bool),
     At(Place),
+    Reference(usize),
 }
 
 struct Parser {
@@ -370,6 +389,9 @@ impl Parser {
                     Piece::One(Arc::new(if negated { set.complement() } else { set.clone() }))
                 }
                 Escape::At(place) => Piece::At(place),
+                Escape::Reference(group) => {
+                    Piece::Reference { group, ignores_case: self.options.fold }
+                }
             },
             other => self.one(other),
         })
@@ -478,7 +500,7 @@ impl Parser {
                 if self.looking || !self.closed.contains(&number) {
                     return Err(invalid("invalid backreference number"));
                 }
-                return Err(SqlError::unsupported("a back reference in a regular expression"));
+                return Ok(Escape::Reference(number));
             }
             self.at = start;
         }
@@ -540,7 +562,7 @@ impl Parser {
                     continue;
                 }
                 Escape::Char(code) => code,
-                Escape::At(_) => return Err(invalid(ESCAPE)),
+                Escape::At(_) | Escape::Reference(_) => return Err(invalid(ESCAPE)),
             };
             if self.peek() == Some('-') && self.text.get(self.at + 1) != Some(&']') {
                 self.at += 1;

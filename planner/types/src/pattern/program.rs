@@ -141,6 +141,10 @@ impl Program {
                     self.push(Step::Look { inside, ahead, negated })?;
                 }
                 Piece::Group(branches, _) => self.branches(branches)?,
+                // Any text may be the one that it refers to.
+                Piece::Reference { .. } => {
+                    self.repeat(&[Piece::One(Arc::new(Set::any(false)))], 0, None)?
+                }
                 Piece::Repeat { piece, least, most, .. } => {
                     self.repeat(std::slice::from_ref(piece), *least, *most)?;
                 }

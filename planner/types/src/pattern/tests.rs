@@ -54,7 +54,5 @@ fn what_is_no_pattern_is_refused() {
     for pattern in ["(", ")", "[a", "a{2,1}", "a**", "*", r"\", r"\q", "[b-a]", "[[:no:]]", r"\1"] {
         assert_eq!(state(pattern), SqlState::INVALID_REGULAR_EXPRESSION, "{pattern}");
     }
-    for pattern in [r"(a)\1", "(?b)a"] {
-        assert_eq!(state(pattern), SqlState::FEATURE_NOT_SUPPORTED, "{pattern}");
-    }
+    assert_eq!(state("(?b)a"), SqlState::FEATURE_NOT_SUPPORTED);
 }

@@ -41,6 +41,7 @@ impl Wish {
 fn wish_of(piece: &Piece) -> Wish {
     match piece {
         Piece::One(_) | Piece::At(_) | Piece::Look { .. } => Wish::default(),
+        Piece::Reference { .. } => Wish { captures: true, ..Wish::default() },
         Piece::Group(branches, number) => {
             let inside = wish_of_branches(branches);
             Wish { captures: inside.captures || number.is_some(), ..inside }
@@ -71,22 +72,26 @@ pub fn is_short(branches: &[Vec<Piece>]) -> bool {
 /// A part of a pattern that has groups within.
 #[derive(Debug)]
 pub struct Node {
-    program: Program,
-    short: bool,
+    pub(super) program: Program,
+    pub(super) short: bool,
     /// The groups that are this part.
-    groups: Vec<usize>,
-    kind: Kind,
+    pub(super) groups: Vec<usize>,
+    pub(super) kind: Kind,
 }
 
 #[derive(Debug)]
-enum Kind {
+pub(super) enum Kind {
     /// Without groups.
     Plain,
     /// One part after another.
     Pair(Box<Node>, Box<Node>),
     Either(Vec<Node>),
-    /// A part some times or never.
-    Many(Box<Node>, Option<u32>),
+    /// A part at least and at most so often. Without back references the least is 0.
+    Many(Box<Node>, u32, Option<u32>),
+    Reference {
+        group: usize,
+        ignores_case: bool,
+    },
 }
 
 /// The places between which each group matched.
@@ -157,8 +162,8 @@ impl Node {
                     return Self::piece(inner);
                 }
                 let each = Box::new(Self::piece(inner)?);
-                let Some(before) = least.checked_sub(1) else {
-                    return Self::made(program()?, wish, Kind::Many(each, *most));
+                let Some(before) = least.checked_sub(1).filter(|_| !inner.refers()) else {
+                    return Self::made(program()?, wish, Kind::Many(each, *least, *most));
                 };
                 // What a group matched is what it matched the last time.
                 let before = Piece::Repeat {
@@ -170,6 +175,9 @@ impl Node {
                 let others = Program::row(std::slice::from_ref(&before))?;
                 let others = Box::new(Self::made(others, wish, Kind::Plain)?);
                 Self::made(program()?, wish, Kind::Pair(others, each))
+            }
+            &Piece::Reference { group, ignores_case } => {
+                Self::made(program()?, wish, Kind::Reference { group, ignores_case })
             }
             _ => Self::made(program()?, wish, Kind::Plain),
         }
@@ -183,7 +191,7 @@ impl Node {
             }
         }
         match &self.kind {
-            Kind::Plain => {}
+            Kind::Plain | Kind::Reference { .. } => {}
             Kind::Pair(first, second) => {
                 let fits = |end: &usize| second.program.covers(text, *end, to);
                 let ends = first.program.ends(text, from, to);
@@ -201,7 +209,7 @@ impl Node {
                     branch.divide(text, (from, to), groups);
                 }
             }
-            Kind::Many(each, most) => {
+            Kind::Many(each, _, most) => {
                 if let Some(last) = each.last_time(text, (from, to), *most) {
                     each.divide(text, last, groups);
                 }
