@@ -11,7 +11,7 @@ use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::triggers::Timing;
 use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::ddl::grants::{AccessOp, Objects};
-use quorate_planner::ddl::indexes::reindex;
+use quorate_planner::ddl::indexes::{IndexOp, reindex};
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::partitions::attach::missing_indexes;
 use quorate_planner::ddl::rights::{check_creates, check_owner};
@@ -95,6 +95,19 @@ impl Executor {
     }
 
     async fn run_parts(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
+        let for_older_nodes;
+        let op = match op {
+            DdlOp::Index(IndexOp::Create(new))
+                if new.inverted.is_some()
+                    && !self.gateway.cluster.has(Feature::SearchTrees).await? =>
+            {
+                let mut new = new.clone();
+                new.is_for_older_nodes = true;
+                for_older_nodes = Box::new(DdlOp::Index(IndexOp::Create(new)));
+                &*for_older_nodes
+            }
+            other => other,
+        };
         let is_new_format =
             matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
                 && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;

@@ -123,7 +123,7 @@ impl Needs<'_> {
         let IndexDef {
             id: _, name: _, columns, unique: _, constraint: _, state, primary: _, comment,
             predicate, include, nulls_equal, deferred, hash, noted, inverted, replaces, oid_number,
-            stale, exclusion, recorded: _,
+            stale, exclusion, ordered_as, recorded: _,
         } = index;
         for IndexColumn { column, descending: _, nulls_first, class, collation: _ } in columns {
             self.add_if(nulls_first.is_some() || class.is_some(), Feature::Expressions);
@@ -151,7 +151,12 @@ impl Needs<'_> {
         match inverted {
             None => {}
             Some(Method::Gin | Method::Gist) => self.add(Feature::InvertedIndexes),
+            Some(Method::SpGist | Method::Brin) => self.add(Feature::SearchTrees),
         }
+        let mut schemes = columns.iter().filter_map(|column| table.scheme(column));
+        let has_new_terms =
+            inverted.is_some() && schemes.any(|(of, _)| !of.is_of_earlier_formats());
+        self.add_if(has_new_terms || ordered_as.is_some(), Feature::SearchTrees);
         let is_rebuilt = replaces.is_some() || oid_number.is_some() || *stale;
         self.add_if(is_rebuilt, Feature::ResolvedDefinitions);
         if let Some(Exclusion { method: _, parts }) = exclusion {

@@ -61,13 +61,18 @@ impl IndexColumn {
     }
 }
 
-/// The access method that an inverted index was created with. Both are stored alike.
+/// The access method that an index was created with, other than `btree` and `hash`. It does not say
+/// how the index is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Method {
     /// `USING gin`
     Gin,
     /// `USING gist`
     Gist,
+    /// `USING spgist`
+    SpGist,
+    /// `USING brin`
+    Brin,
 }
 
 /// An index that is only recorded: it is shown, and has no entries.
@@ -123,6 +128,9 @@ pub struct IndexDef {
     /// Set for an index whose entries are those of [`crate::row::inverted`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inverted: Option<Method>,
+    /// The method that an ordered index stands in for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ordered_as: Option<Method>,
     /// Set for the copy that `REINDEX` builds: the index whose place it takes. It is also set for
     /// that index afterwards, until it is dropped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -178,6 +186,7 @@ impl IndexDef {
             hash: false,
             noted: None,
             inverted: None,
+            ordered_as: None,
             replaces: None,
             oid_number: None,
             stale: false,
@@ -201,7 +210,7 @@ impl IndexDef {
 
     /// Whether writers keep entries in the index.
     pub fn has_entries(&self) -> bool {
-        self.noted.is_none() || self.inverted.is_some()
+        self.noted.is_none() || self.inverted.or(self.ordered_as).is_some()
     }
 
     /// For an index that `REINDEX` is building: the index as it was recorded before.
@@ -220,9 +229,11 @@ impl IndexDef {
 
     /// The name of the access method.
     pub fn method(&self) -> &str {
-        match (self.inverted, &self.noted) {
+        match (self.inverted.or(self.ordered_as), &self.noted) {
             (Some(Method::Gin), _) => "gin",
             (Some(Method::Gist), _) => "gist",
+            (Some(Method::SpGist), _) => "spgist",
+            (Some(Method::Brin), _) => "brin",
             (None, Some(noted)) => noted.sql.split(' ').nth(1).unwrap_or_default(),
             _ if let Some(exclusion) = &self.exclusion => &exclusion.method,
             (None, None) if self.hash => "hash",

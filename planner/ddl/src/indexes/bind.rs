@@ -40,7 +40,8 @@ pub(crate) fn settle_index(
     match settle_index_expressions(new, table, build) {
         // An index on a function that Quorate lacks is recorded, so that a schema still loads.
         Err(error)
-            if error.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE
+            if ![SqlState::INSUFFICIENT_PRIVILEGE, SqlState::UNDEFINED_FUNCTION]
+                .contains(&error.sqlstate)
                 && new.inverted.take().is_some() =>
         {
             Ok(())

@@ -1,5 +1,6 @@
 //! Indexes: `CREATE INDEX`, `DROP INDEX`, and the keys of constraints.
 
+use quorate_catalog::indexes::Method;
 use quorate_catalog::indexes::Noted;
 use quorate_catalog::names::generated::{free_name, taken};
 use quorate_catalog::store::change::changed;
@@ -58,9 +59,28 @@ impl NewIndex {
     /// Whether the index can be built as an inverted one.
     fn is_inverted(&self, table: &TableDef) -> bool {
         let has_terms = |part: &NewPart| {
-            part.ty(table).is_some_and(|ty| Scheme::of(ty, part.class.as_deref()).is_some())
+            let scheme = part.ty(table).and_then(|ty| Scheme::of(ty, part.class.as_deref()));
+            scheme.is_some_and(|scheme| !self.is_for_older_nodes || scheme.is_of_earlier_formats())
         };
-        self.inverted.is_some() && !self.unique && self.parts.iter().all(has_terms)
+        let is_known =
+            |method| !self.is_for_older_nodes || matches!(method, Method::Gin | Method::Gist);
+        self.inverted.is_some_and(is_known) && !self.unique && self.parts.iter().all(has_terms)
+    }
+
+    /// Whether an ordered index stands in for the method: all parts are numbers, times or the like.
+    fn is_ordered(&self, table: &TableDef) -> bool {
+        use PgType::{Date, Interval, Time, Timestamp, TimestampTz, Uuid};
+        let is_scalar = |ty: PgType| {
+            ty.is_number()
+                || matches!(ty.plain(), Date | Interval | Time | Timestamp | TimestampTz | Uuid)
+        };
+        let fits = match self.inverted {
+            Some(Method::Brin) => true,
+            Some(Method::Gist) => self.parts.len() == 1,
+            _ => false,
+        };
+        fits && !self.is_for_older_nodes
+            && self.parts.iter().all(|part| part.ty(table).is_some_and(is_scalar))
     }
 
     pub(crate) fn create(
@@ -84,7 +104,9 @@ impl NewIndex {
         }
         let id = IndexId(table.next_index_id);
         table.next_index_id += 1;
-        if let Some(sql) = self.noted.as_ref().filter(|_| !self.is_inverted(&table)) {
+        let ordered_as = self.inverted.filter(|_| self.is_ordered(&table));
+        let is_built = ordered_as.is_some() || self.is_inverted(&table);
+        if let Some(sql) = self.noted.as_ref().filter(|_| !is_built) {
             return self.record(table, self.empty(id, name), sql, change);
         }
         let new = self.empty(id, name);
@@ -106,7 +128,8 @@ impl NewIndex {
             include,
             nulls_equal: self.nulls_equal,
             hash: self.hash,
-            inverted: self.inverted,
+            inverted: self.inverted.filter(|_| ordered_as.is_none()),
+            ordered_as,
             noted,
             comment,
             recorded,
@@ -140,7 +163,7 @@ impl NewIndex {
         let noted = Noted { sql: sql.to_owned(), columns: columns.collect::<SqlResult<_>>()? };
         let name = &index.name;
         let message = format!("index \"{name}\" is recorded but not built, so no query uses it");
-        let hint = "gin and gist indexes are built for jsonb, arrays, tsvector and trigrams, once \
+        let hint = "Indexes on ranges, hstore and ltree, and those of brin and spgist, are built once \
                     all nodes are upgraded. REINDEX builds one that was recorded earlier.";
         change
             .notices

@@ -120,8 +120,10 @@ pub struct NewIndex {
     /// What follows the table's name, unless the method is `btree` or `hash`. If such an index
     /// cannot be built, this is recorded.
     pub noted: Option<String>,
-    /// The method, if it is that of an inverted index and the cluster can store one.
+    /// The method, if an index can be built for it.
     pub inverted: Option<Method>,
+    /// Only what nodes before format 28 can maintain is built.
+    pub is_for_older_nodes: bool,
     /// `REINDEX`: the index takes the place of the recorded one of its name.
     pub rebuilds: bool,
     /// Others write to the table meanwhile (rule D1).

@@ -89,8 +89,11 @@ pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
         inverted: match using {
             Some(IndexType::GIN) => Some(Method::Gin),
             Some(IndexType::GiST) => Some(Method::Gist),
+            Some(IndexType::SPGiST) => Some(Method::SpGist),
+            Some(IndexType::BRIN) => Some(Method::Brin),
             _ => None,
         },
+        is_for_older_nodes: false,
         rebuilds: false,
     })
 }

@@ -7,6 +7,8 @@
 //! * Terms are stored. A change to how they are made needs a new storage format.
 
 mod documents;
+mod extensions;
+mod ranges;
 
 use quorate_types::array::element_of;
 use quorate_types::error::SqlResult;
@@ -43,6 +45,12 @@ pub enum Scheme {
     Trigrams,
     /// The value itself, as with `btree_gin`.
     Scalar,
+    /// The width and the lower bound of a range or a multirange.
+    Ranges,
+    /// The keys and the pairs of an `hstore`.
+    Pairs,
+    /// The labels of an `ltree`, as one term.
+    Path,
 }
 
 /// How a condition relates an indexed value to another value.
@@ -78,6 +86,8 @@ pub enum Query {
     Term(Vec<u8>),
     /// The value has a term with this prefix.
     Prefix(Vec<u8>),
+    /// The value has one of these two terms, or one between them.
+    Between(Vec<u8>, Vec<u8>),
     /// At least so many of these hold.
     AtLeast(usize, Vec<Query>),
 }
@@ -148,10 +158,18 @@ impl Scheme {
             (PgType::Jsonb, Some("jsonb_path_ops")) => Self::JsonPaths,
             (PgType::Array(_), None | Some("array_ops" | "gin__int_ops")) => Self::Elements,
             (PgType::Simple(Simple::TsVector), None | Some("tsvector_ops")) => Self::Lexemes,
-            // Such types have operators that terms cannot answer, as `&&` of ranges.
+            (PgType::Simple(Simple::Range(_) | Simple::Multirange(_)), _) => Self::Ranges,
+            (PgType::Simple(Simple::Hstore), _) => Self::Pairs,
+            (PgType::Simple(Simple::Ltree), _) => Self::Path,
+            // Such types have operators that terms cannot answer, as `<<` of addresses.
             (PgType::Simple(_), _) | (_, Some(_)) => return None,
             (ty, None) => keyenc::can_be_key(ty).then_some(Self::Scalar)?,
         })
+    }
+
+    /// Whether nodes before format 28 know the scheme.
+    pub fn is_of_earlier_formats(self) -> bool {
+        !matches!(self, Self::Ranges | Self::Pairs | Self::Path)
     }
 
     /// The terms of a value, ascending and without repeats.
@@ -171,6 +189,9 @@ impl Scheme {
                 trigrams::trigrams(string(value)?).into_iter().map(trigram_term).collect()
             }
             Self::Scalar => vec![scalar_term(value, ty)?],
+            Self::Ranges => vec![ranges::term(value, ty)?],
+            Self::Pairs => extensions::of_pairs(value)?,
+            Self::Path => vec![extensions::of_path(value)?],
         };
         let mut terms: Vec<Vec<u8>> = terms.into_iter().map(shortened).collect();
         terms.sort_unstable();
@@ -181,18 +202,21 @@ impl Scheme {
     /// The relation that a call states for its argument at `place`, if the scheme can answer it.
     pub fn relation(self, function: &str, place: usize) -> Option<Relation> {
         let is_json = matches!(self, Self::Json | Self::JsonPaths);
+        let has_parts = matches!(self, Self::Elements | Self::Ranges | Self::Path);
         Some(match (function, place, self) {
             ("pg_contains", 0, _) | ("pg_contained", 1, _) if is_json => Relation::Contains,
-            ("pg_json_has", 0, Self::Json) => Relation::Has,
-            ("pg_json_has_any", 0, Self::Json) => Relation::Overlaps,
-            ("pg_json_has_all", 0, Self::Json) => Relation::Contains,
+            ("pg_json_has" | "exist" | "defined", 0, Self::Json | Self::Pairs) => Relation::Has,
+            ("pg_json_has_any", 0, Self::Json | Self::Pairs) => Relation::Overlaps,
+            ("pg_json_has_all", 0, Self::Json | Self::Pairs) => Relation::Contains,
             ("pg_path_exists", 0, _) if is_json => Relation::HasPath,
             ("pg_ts_match", ..) if is_json || self == Self::Lexemes => Relation::Matches,
-            ("pg_contains", 0, Self::Elements) | ("pg_contained", 1, Self::Elements) => {
+            ("pg_contains", 0, _) | ("pg_contained", 1, _) if has_parts || self == Self::Pairs => {
                 Relation::Contains
             }
-            ("pg_contains" | "pg_contained", _, Self::Elements) => Relation::Within,
-            ("pg_overlaps", _, Self::Elements) => Relation::Overlaps,
+            ("pg_contains" | "pg_contained", ..) if has_parts => Relation::Within,
+            ("pg_overlaps", _, Self::Elements | Self::Ranges)
+            | ("pg_adjacent", _, Self::Ranges) => Relation::Overlaps,
+            ("pg_match", _, Self::Path) => Relation::Matches,
             ("similarity_op", _, Self::Trigrams)
             | ("word_similarity_op" | "strict_word_similarity_op", 1, Self::Trigrams)
             | (
@@ -207,7 +231,7 @@ impl Scheme {
 
     /// Whether the scheme can answer an equality of two types. One may be that of array elements.
     pub fn compares(self, ty: PgType, other: PgType) -> bool {
-        matches!(self, Self::Elements | Self::Scalar | Self::Trigrams)
+        matches!(self, Self::Elements | Self::Scalar | Self::Trigrams | Self::Ranges | Self::Path)
             && Comparator::of(ty, other).is_some()
     }
 
@@ -222,6 +246,9 @@ impl Scheme {
             (Self::Lexemes, _) => {
                 search::query(value.bytes()?)?.0.as_ref().map_or(Query::NEVER, lexemes_of)
             }
+            (Self::Ranges, _) => ranges::query(relation, value, ty)?,
+            (Self::Pairs, _) => extensions::pairs_query(relation, value, ty)?,
+            (Self::Path, _) => extensions::path_query(relation, value, ty)?,
             (Self::Trigrams, _) => trigrams_of(relation, string(value)?),
             (Self::Scalar, Relation::Equals) | (_, Relation::Has) => {
                 Query::term(scalar_term(value, ty)?)

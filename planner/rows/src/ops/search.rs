@@ -204,6 +204,11 @@ impl Finding {
                     .map(|query| self.add_terms(query, column))
                     .collect::<SqlResult<_>>()?,
             ),
+            Query::Between(first, last) => {
+                let span = |term| inverted::span(&self.def, column, term, false);
+                let spans = vec![Span::new(span(first)?.start, span(last)?.end)];
+                self.add(column.0, KeySet { points: Vec::new(), spans }, false)
+            }
             Query::Term(term) | Query::Prefix(term) => {
                 let is_prefix = matches!(query, Query::Prefix(_));
                 let spans = vec![inverted::span(&self.def, column, term, is_prefix)?];

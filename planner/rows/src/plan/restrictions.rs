@@ -123,6 +123,8 @@ pub(super) fn relation<'e>(
         _ => return None,
     };
     let relation = match (&condition.kind, place, scheme) {
+        // An array of `ltree` has operators with a single path.
+        (Kind::Call(_), _, Scheme::Elements) if element_of(value.ty).is_none() => return None,
         (Kind::Call(function), ..) => scheme.relation(function.0.name, place)?,
         (Kind::Compare(CompareOp::Eq), ..) if scheme.compares(subject.ty, value.ty) => {
             Relation::Equals

@@ -6,6 +6,9 @@ use quorate_catalog::{ColumnId, TableDef};
 use quorate_functions::terms::Query;
 use serde::{Deserialize, Serialize};
 
+/// The share of rows that a span of terms is taken to have. A search for ranges reads up to 17.
+const BETWEEN_SHARE: f64 = 0.000_3;
+
 /// Values whose frequencies differ by less than this factor give the same plans, more or less.
 const ALIKE: f64 = 4.0;
 
@@ -157,6 +160,7 @@ impl TermStatistics {
                 let found = later.take_while(|(term, _)| term.starts_with(&start));
                 (found.map(|(_, share)| share).sum::<f64>() + 10.0 * self.usual).min(1.0)
             }
+            Query::Between(..) => BETWEEN_SHARE,
             Query::AtLeast(0, _) => 1.0,
             Query::AtLeast(least, all) => {
                 let mut shares: Vec<f64> = all.iter().map(|query| self.share(query)).collect();

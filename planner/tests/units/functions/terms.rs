@@ -13,6 +13,7 @@ fn holds(query: &Query, terms: &[Vec<u8>]) -> bool {
     match query {
         Query::Term(term) => terms.contains(term),
         Query::Prefix(start) => terms.iter().any(|term| term.starts_with(start)),
+        Query::Between(first, last) => terms.iter().any(|term| (first..=last).contains(&term)),
         Query::AtLeast(least, all) => {
             all.iter().filter(|query| holds(query, terms)).count() >= *least
         }
@@ -75,6 +76,30 @@ proptest! {
         for name in ["pg_contains", "pg_contained", "pg_overlaps"] {
             check(Scheme::Elements, name, [(&a, ty), (&b, ty)]);
         }
+    }
+
+    #[test]
+    fn ranges_are_found(bounds in [r"empty|[\[(](-[1-9][0-9]{0,3}|[01])?,([2-9][0-9]{0,3}|1)?[\])]"; 2]) {
+        for ty in ["int8range", "numrange"].map(|name| PgType::by_name(name).unwrap()) {
+            for name in ["pg_contains", "pg_contained", "pg_overlaps", "pg_adjacent"] {
+                check(Scheme::Ranges, name, [(&bounds[0], ty), (&bounds[1], ty)]);
+            }
+        }
+    }
+
+    #[test]
+    fn paths_and_pairs_are_found(
+        paths in [r"((a|ab|b{70})(\.(a|b)){0,2})?"; 2],
+        pattern in r"(a|a\*|\*|!a|a\|b)(\.(a|\*)){0,2}",
+        pairs in ["(a=>(1|NULL),)?(ab=>1,)?b=>[12]"; 2],
+    ) {
+        let [path, query, store] = [Simple::Ltree, Simple::Lquery, Simple::Hstore].map(PgType::Simple);
+        for name in ["pg_contains", "pg_contained"] {
+            check(Scheme::Path, name, [(&paths[0], path), (&paths[1], path)]);
+            check(Scheme::Pairs, name, [(&pairs[0], store), (&pairs[1], store)]);
+        }
+        check(Scheme::Path, "pg_match", [(&paths[0], path), (&pattern, query)]);
+        check(Scheme::Pairs, "pg_json_has", [(&pairs[0], store), ("a", PgType::Text)]);
     }
 
     #[test]
