@@ -166,6 +166,12 @@ impl Connection {
         let request = match frequent::request(&frame, self.wire.encoding()) {
             Some(request) if self.skipping_to_sync && !matches!(request, Request::Sync) => None,
             Some(request) => Some(request),
+            None if frame[0] == b'F' && self.skipping_to_sync => None,
+            None if frame[0] == b'F' => {
+                let call =
+                    super::function_call::answer(&frame[5..], &mut self.session, &mut self.wire);
+                return Ok(Box::pin(call).await);
+            }
             None => {
                 message = decode(frame, Phase::Running)?;
                 match &message {

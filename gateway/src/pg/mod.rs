@@ -7,6 +7,7 @@
 pub mod connection;
 mod encoding;
 mod frequent;
+mod function_call;
 mod lobby;
 pub mod login;
 pub mod reply;

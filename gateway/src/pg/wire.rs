@@ -82,6 +82,8 @@ pub struct Wire {
     scratch: Vec<u8>,
     /// The client's encoding, if it is not UTF-8.
     encoding: Option<TextEncoding>,
+    /// The answers are those to a `FunctionCall` message, of which only the value is sent.
+    pub(super) answers_call: bool,
 }
 
 impl Wire {
@@ -93,6 +95,7 @@ impl Wire {
             has_grown: false,
             output: BytesMut::new(),
             flushes: 0,
+            answers_call: false,
             scratch: Vec::new(),
             encoding: None,
         }
@@ -276,6 +279,10 @@ impl Wire {
 
 impl Output for Wire {
     fn put(&mut self, answer: Answer<'_>) -> io::Result<()> {
+        use Answer::{Bound, Closed, Complete, Parsed};
+        if self.answers_call && matches!(answer, Parsed | Bound | Closed | Complete(_)) {
+            return Ok(());
+        }
         let start = self.output.len();
         if !frequent::put(&mut self.output, &answer) {
             return Wire::put(self, &reply::message(answer)).map_err(io::Error::from);
@@ -292,7 +299,16 @@ impl Output for Wire {
         (columns, formats): (&[OutColumn], &[Format]),
     ) -> Result<(), SqlError> {
         let cells = reply::Cells { columns, formats, encoding: self.encoding };
-        reply::data_row(&mut self.output, values, &cells, &mut self.scratch)
+        let start = self.output.len();
+        reply::data_row(&mut self.output, values, &cells, &mut self.scratch)?;
+        if self.answers_call {
+            // `FunctionCallResponse` is a row without its count of columns.
+            let row = self.output.split_off(start);
+            self.output.put_u8(b'V');
+            self.output.put_u32(row.len() as u32 - 3);
+            self.output.put_slice(&row[7..]);
+        }
+        Ok(())
     }
 
     fn copy(&mut self, bytes: &[u8]) {

@@ -48,6 +48,9 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         return Ok(Some(found));
     }
     r.at = 1;
+    if let Some(found) = crate::large_objects::command(&first, &mut r)? {
+        return Ok(Some(found));
+    }
     match from_tokens(&first, &mut r)? {
         Some(Parsed::Change(op)) => return Ok(Some(StatementKind::Ddl(op))),
         Some(Parsed::Skipped(tag, None)) => return Ok(Some(StatementKind::Nothing(tag))),
@@ -76,7 +79,7 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         "with" => {
             return Ok(views::syntax::select_into(tokens, text)?.map(StatementKind::Ddl));
         }
-        "do" => StatementKind::Do(routines::syntax::block(&mut r)?.into()),
+        "do" => StatementKind::Do(routines::syntax::block(&mut r)?.into(), "DO"),
         "copy" => StatementKind::Copy(copying::copy(&mut r)?.into()),
         "backup" => StatementKind::Backup(backups::backup(&mut r)?),
         "restore" => StatementKind::Backup(backups::restore(&mut r)?),

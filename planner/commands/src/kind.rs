@@ -100,8 +100,8 @@ pub enum StatementKind {
     UnsplitAt(SplitTarget, Option<Vec<Vec<Option<String>>>>),
     /// `BACKUP`, `RESTORE`, `SHOW BACKUPS`
     Backup(BackupCommand),
-    /// `DO`, with its body. It is planned as the call of a procedure.
-    Do(Arc<str>),
+    /// `DO`, or a statement that a block carries out: the block's body, and the command tag.
+    Do(Arc<str>, &'static str),
     /// A schedule of backups.
     Schedule(ScheduleCommand),
     /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and so on

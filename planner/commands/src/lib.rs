@@ -13,6 +13,7 @@ pub mod copy;
 mod copying;
 mod cursors;
 mod kind;
+mod large_objects;
 mod maintenance;
 mod names;
 pub mod reports;

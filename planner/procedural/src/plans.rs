@@ -187,7 +187,7 @@ impl Plan {
             _ if statement.as_of.is_some() => {
                 return Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine"));
             }
-            StatementKind::Do(body) => binder.block(body)?,
+            StatementKind::Do(body, tag) => binder.block(body, tag)?,
             StatementKind::Plan if !explains => {
                 binder.leasing_row_types().statement(&statement.tree_with_literals()?)?
             }

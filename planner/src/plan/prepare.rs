@@ -195,9 +195,9 @@ impl Planner {
         settings: &Settings,
         params: &[Option<PgType>],
     ) -> SqlResult<Arc<Prepared>> {
-        if let StatementKind::Do(body) = &statement.kind {
+        if let StatementKind::Do(body, tag) = &statement.kind {
             let bound =
-                settings.build(catalog).binder(settings.purpose(), Vec::new()).block(body)?;
+                settings.build(catalog).binder(settings.purpose(), Vec::new()).block(body, tag)?;
             return Prepared::of(bound, self.planning(catalog, settings), None, (0..0, &[]))
                 .map(Arc::new);
         } else if statement.kind != StatementKind::Plan {

@@ -11,9 +11,9 @@ use quorate_catalog::kv::KvTxn;
 use quorate_catalog::names::search_path::SearchPath;
 use quorate_catalog::names::{Path, is_temporary, public_alone};
 use quorate_catalog::policies::Viewer;
-use quorate_catalog::roles::On;
 use quorate_catalog::roles::privileges::check_needs;
-use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::roles::{FIRST, On, role_oid};
+use quorate_catalog::routines::{RoutineDef, built_in};
 use quorate_catalog::store::lookups::Dependencies;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_procedural::{Compiled, Host, Request, Response, Undo};
@@ -314,9 +314,15 @@ impl Host for SessionValues {
                 _ => {}
             }
         }
-        let owner =
-            properties.is_security_definer.then(|| catalog.access().owner(On::Object(def.id)));
+        let owner = properties.is_security_definer.then(|| match def.is_built_in() {
+            true => FIRST,
+            false => catalog.access().owner(On::Object(def.id)),
+        });
         let mut session = self.overridden(owner, &properties.settings);
+        if def.is_built_in() && owner.is_some() {
+            let caller = (built_in::CALLER.to_owned(), role_oid(self.context.role).to_string());
+            session = session.overridden(None, &[caller]);
+        }
         if session.hosting().0.is_background {
             session.context.path = [schema, PUBLIC].map(String::from).into();
         }

@@ -41,7 +41,7 @@ impl Executor {
         use StatementKind as Kind;
         let prepared = &self.resolved_now(prepared).await?;
         match &prepared.statement.kind {
-            Kind::Empty | Kind::Plan | Kind::Do(_) | Kind::Execute { .. } => Ok(Outcome::Empty),
+            Kind::Empty | Kind::Plan | Kind::Do(..) | Kind::Execute { .. } => Ok(Outcome::Empty),
             // The session stores prepared statements.
             Kind::Prepare { .. } => Ok(tag("PREPARE")),
             Kind::Ddl(_) => Box::pin(self.prepared_ddl(prepared)).await,

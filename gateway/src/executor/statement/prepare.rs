@@ -58,7 +58,7 @@ impl Executor {
         self.txn.refuse_when_failed(&statement)?;
         if matches!(
             statement.kind,
-            StatementKind::Plan | StatementKind::Begin(_) | StatementKind::Do(_)
+            StatementKind::Plan | StatementKind::Begin(_) | StatementKind::Do(..)
         ) {
             self.gateway.ready().await?;
         }
@@ -83,7 +83,7 @@ impl Executor {
         let param_types = param_types.to_vec();
         let mut latest = None;
         let (plan, columns) = match &statement.kind {
-            StatementKind::Plan | StatementKind::Do(_) => {
+            StatementKind::Plan | StatementKind::Do(..) => {
                 let (plan, catalog) = self.described(&statement, &param_types).await?;
                 latest = Some(self.planner().planned(&plan, &catalog));
                 let columns = plan.columns.clone();

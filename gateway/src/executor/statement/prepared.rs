@@ -131,7 +131,7 @@ impl PreparedStatement {
                 | StatementKind::TxnStatus(_)
                 | StatementKind::Backup(_)
                 | StatementKind::Schedule(_)
-                | StatementKind::Do(_)
+                | StatementKind::Do(..)
                 | StatementKind::Cluster(_)
                 | StatementKind::Copy(_)
                 | StatementKind::Declare(_)

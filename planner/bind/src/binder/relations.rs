@@ -153,7 +153,8 @@ impl<'a> Binder<'a> {
             }
             let extension = || built_in::relation("pg_catalog", table)?.extension();
             let schema = if catalog.qualifies(schema, extension()) { "pg_catalog" } else { schema };
-            if let Some(query) = self.context.system.view(schema, table) {
+            let view = self.large_objects(schema, table);
+            if let Some(query) = view.or_else(|| self.context.system.view(schema, table)) {
                 let schema = schema.to_owned();
                 let name = table.to_owned();
                 return Ok(Relation::SystemView { schema, name, query });
@@ -522,6 +523,19 @@ impl<'a> Binder<'a> {
         let col = self.column_for(&item.columns[rows].name, &value);
         item.columns[rows].expr = self.column(col);
         Ok(rel.compute(vec![(col, value)]))
+    }
+
+    /// The query for a system table of large objects, once the database has their tables.
+    fn large_objects(&self, schema: &str, table: &str) -> Option<String> {
+        let query = match (schema, table) {
+            ("pg_catalog", "pg_largeobject_metadata") => "SELECT * FROM pg_list_large_objects()",
+            ("pg_catalog", "pg_largeobject") => {
+                "SELECT id AS loid, page AS pageno, data FROM pg_large_objects.pages"
+            }
+            _ => return None,
+        };
+        let pages = QualifiedName::new(quorate_catalog::routines::built_in::LARGE_OBJECTS, "pages");
+        self.context.catalog.table(&pages).map(|_| query.to_owned())
     }
 
     fn open_system_view(&mut self, query: &str) -> SqlResult<(Rel, Item)> {

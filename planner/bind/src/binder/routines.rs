@@ -195,10 +195,10 @@ impl Binder<'_> {
     }
 
     /// Binds a `DO` block.
-    pub fn block(self, body: &str) -> SqlResult<Bound> {
+    pub fn block(self, body: &str, tag: &'static str) -> SqlResult<Bound> {
         let call =
             RoutineCall::new(Arc::new(RoutineDef::anonymous(body)), Arc::default(), PgType::Void)?;
-        self.procedure(call, Vec::new(), Procedure { tag: "DO", outputs: Vec::new() })
+        self.procedure(call, Vec::new(), Procedure { tag, outputs: Vec::new() })
     }
 
     /// A query whose only row has the outputs of a procedure.

@@ -16,7 +16,7 @@ use crate::names::{Names, public_alone};
 use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
-const FUNCTIONS: [(Feature, &str); 7] = [
+const FUNCTIONS: [(Feature, &str); 8] = [
     (
         Feature::InvertedIndexes,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
@@ -44,6 +44,7 @@ const FUNCTIONS: [(Feature, &str); 7] = [
          to_regrole uuid_hash uuid_hash_extended",
     ),
     (Feature::TextSearch, "ts_filter ts_headline ts_lexize ts_stat"),
+    (Feature::LargeObjects, "lo_creat lo_create lo_from_bytea lo_get lo_put lo_unlink lo_open"),
     (
         Feature::TransactionIds,
         "txid_current txid_current_if_assigned txid_status txid_current_snapshot \

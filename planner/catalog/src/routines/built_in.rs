@@ -12,7 +12,14 @@ use crate::schemas::PG_CATALOG;
 
 /// Each definition is a line `name(argument type, …) result flag…`, and the body in the lines up to
 /// an empty one. A result `table` has the `OUT` arguments as its columns.
-const SOURCES: [&str; 1] = [include_str!("built_in/search.sql")];
+const SOURCES: [&str; 2] =
+    [include_str!("built_in/search.sql"), include_str!("built_in/large_objects.sql")];
+
+/// The schema of the tables that hold large objects.
+pub const LARGE_OBJECTS: &str = "pg_large_objects";
+
+/// The setting in which a built-in `SECURITY DEFINER` routine finds the oid of its caller.
+pub const CALLER: &str = "large_objects.caller";
 
 /// The id of the first one. No object of a catalog has such an id.
 const FIRST_ID: u64 = u64::MAX - 1_000;
@@ -21,7 +28,7 @@ fn argument(text: &str) -> Option<Argument> {
     let (mode, text) =
         text.strip_prefix("OUT ").map_or((Mode::In, text), |rest| (Mode::Table, rest));
     let (name, ty) = text.split_once(' ')?;
-    let ty = RoutineType::BuiltIn(PgType::by_name(ty)?);
+    let ty = RoutineType::BuiltIn(PgType::parse_display(ty)?);
     Some(Argument { name: Some(name.to_owned()), mode, ty, default: None })
 }
 
@@ -35,7 +42,7 @@ fn definition(id: u64, text: &str) -> Option<RoutineDef> {
         name: QualifiedName::new(PG_CATALOG, name),
         kind: RoutineKind::Function,
         arguments: arguments.split_terminator(", ").map(argument).collect::<Option<_>>()?,
-        result: PgType::by_name(result)
+        result: PgType::parse_display(result)
             .map_or(RoutineType::Pseudo(Pseudo::Record), RoutineType::BuiltIn),
         returns_set: result == "table",
         ..RoutineDef::anonymous(body)
@@ -44,6 +51,10 @@ fn definition(id: u64, text: &str) -> Option<RoutineDef> {
     for flag in flags.split_terminator(' ') {
         match flag {
             "stable" => def.properties.volatility = Volatility::Stable,
+            "definer" => {
+                def.properties.is_security_definer = true;
+                def.properties.settings.push(("search_path".into(), "pg_catalog, pg_temp".into()));
+            }
             _ => return None,
         }
     }

@@ -6,6 +6,7 @@ use quorate_catalog::kv::WriteOp;
 use quorate_catalog::names::moved_name;
 use quorate_catalog::names::reader::DropOptions;
 use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 use quorate_catalog::schemas::lookup::NO_PUBLIC;
 use quorate_catalog::schemas::{SYSTEM_SCHEMAS, SchemaDef};
 use quorate_catalog::store::change::changed;
@@ -59,7 +60,10 @@ impl SchemaOp {
                     change.notices.push(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
                     return Ok(());
                 }
-                check_new(catalog, &name)?;
+                // Only a superuser gets this far with that name.
+                if name != LARGE_OBJECTS || catalog.has_schema(&name) {
+                    check_new(catalog, &name)?;
+                }
                 if name == PUBLIC {
                     let dropped = catalog.schema(NO_PUBLIC).map(|def| codec::schema_key(def.id));
                     change.writes.extend(dropped.map(WriteOp::delete));

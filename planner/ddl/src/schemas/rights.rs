@@ -2,6 +2,7 @@
 
 use quorate_catalog::databases::MAIN;
 use quorate_catalog::roles::{Rights, Sort, denied};
+use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 
 use super::SchemaOp;
 use crate::rights::{Needs, Right};
@@ -9,6 +10,9 @@ use crate::rights::{Needs, Right};
 impl Needs<'_> {
     pub(crate) fn schema(&mut self, op: &SchemaOp) {
         match op {
+            SchemaOp::Create { name, .. } if name == LARGE_OBJECTS => {
+                self.superuser("the schema of large objects is reserved")
+            }
             SchemaOp::Create { owner, .. } => {
                 owner.iter().for_each(|name| self.gives_to(name));
                 let right =
