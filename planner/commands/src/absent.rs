@@ -13,7 +13,6 @@ use crate::kind::StatementKind;
 /// The name of each kind, and the SQLSTATE for a missing object of that kind.
 const KINDS: &[(&str, SqlState)] = &[
     ("operator", SqlState::UNDEFINED_FUNCTION),
-    ("event trigger", SqlState::UNDEFINED_OBJECT),
     ("rule", SqlState::UNDEFINED_OBJECT),
     ("user mapping", SqlState::UNDEFINED_OBJECT),
     ("database", SqlState::INVALID_CATALOG_NAME),

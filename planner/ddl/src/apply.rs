@@ -67,7 +67,7 @@ impl DdlOp {
         change.notices.extend(self.deferral_warning().filter(|_| !change.writes.is_empty()));
         self.drop_dependents(catalog, &mut change)?;
         if !self.is_of_all() && (self.cascades().is_some() || matches!(self, Self::Access(_))) {
-            listed::change::follow_drops(catalog, &mut change)?;
+            listed::change::follow_drops(catalog, self.cascades() != Some(false), &mut change)?;
         }
         follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;

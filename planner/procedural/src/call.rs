@@ -121,10 +121,11 @@ pub fn call(
     let outer = caller.nesting;
     nested(async move {
         let mut activation = Activation::new(host, &call, txn, outer)?;
-        let arguments = call.def.arguments.iter().zip(&mut activation.values);
-        for ((_, variable), value) in
-            arguments.filter(|(argument, _)| argument.mode.is_input()).zip(args)
-        {
+        // The inputs of an event trigger's function are `TG_EVENT` and `TG_TAG`.
+        let is_input =
+            |place: usize| call.def.arguments.get(place).is_none_or(|of| of.mode.is_input());
+        let variables = activation.values.iter_mut().enumerate();
+        for ((_, variable), value) in variables.filter(|(place, _)| is_input(*place)).zip(args) {
             *variable = Value::new(value, variable.ty)?;
         }
         activation.interpret().await?;

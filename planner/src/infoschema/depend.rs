@@ -338,6 +338,9 @@ impl Dependencies<'_> {
 
     fn listed(&mut self, def: &ListedDef) {
         let dependent = Object(def.kind().table(), def.oid, 0);
+        if let Listed::EventTrigger(trigger) = &def.body {
+            return self.add(dependent, Object("pg_proc", trigger.function.oid(), 0), NORMAL);
+        }
         self.add_schema(dependent, &def.name);
         if let Listed::Configuration(mapping) = &def.body {
             for name in mapping.iter().flatten() {

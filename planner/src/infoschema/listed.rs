@@ -56,3 +56,17 @@ pub(super) fn pg_ts_dict(about: &About<'_>, out: &mut Relation) {
         });
     }
 }
+
+pub(super) fn pg_event_trigger(about: &About<'_>, out: &mut Relation) {
+    for (def, trigger) in about.catalog.event_triggers() {
+        out.add(row! {
+            oid: def.oid,
+            evtname: def.name.local(),
+            evtevent: trigger.event.name(),
+            evtowner: role_oid(about.catalog.owner_of_listed(def)),
+            evtfoid: trigger.function.oid(),
+            evtenabled: ["O", "R", "A", "D"][trigger.enabled as usize],
+            evttags: Some(trigger.tags.clone()).filter(|tags| !tags.is_empty()),
+        });
+    }
+}

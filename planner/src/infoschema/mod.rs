@@ -149,6 +149,7 @@ const SOURCES: &[Source] = &[
     whole("pg_shdescription", comments::pg_shdescription),
     whole("pg_statio_all_tables", classes::uncounted),
     whole("pg_statio_user_tables", classes::uncounted),
+    whole("pg_event_trigger", listed::pg_event_trigger),
     whole("pg_ts_config", listed::pg_ts_config),
     whole("pg_ts_config_map", listed::pg_ts_config_map),
     whole("pg_ts_dict", listed::pg_ts_dict),

@@ -23,7 +23,7 @@ pub(super) fn all<'a>(
 }
 
 /// The oid of a trigger, by its place among those of its table.
-pub(super) fn trigger_oid(table: &TableDef, place: usize) -> u32 {
+pub(crate) fn trigger_oid(table: &TableDef, place: usize) -> u32 {
     check_oid(table.id, place)
 }
 

@@ -56,22 +56,22 @@ const SQL_TYPES: &str = "bit boolean character real double smallint integer bigi
 
 /// An object as the functions show it.
 #[derive(Default)]
-struct Identity {
-    kind: String,
-    schema: Option<String>,
+pub(super) struct Identity {
+    pub kind: String,
+    pub schema: Option<String>,
     /// The name, if it identifies the object within its schema.
-    name: Option<String>,
+    pub name: Option<String>,
     /// The full name, whatever the search path is.
-    identity: String,
+    pub identity: String,
     /// The kind and the name as the session sees it.
-    description: String,
-    names: Vec<String>,
-    arguments: Vec<String>,
+    pub description: String,
+    pub names: Vec<String>,
+    pub arguments: Vec<String>,
 }
 
-struct Finder<'a> {
-    context: Context<'a>,
-    objects: Objects<'a>,
+pub(super) struct Finder<'a> {
+    pub context: Context<'a>,
+    pub objects: Objects<'a>,
 }
 
 fn dotted(names: &[String]) -> String {
@@ -152,7 +152,7 @@ impl Finder<'_> {
         })
     }
 
-    fn identity(&self, class: &str, oid: u32, column: u32) -> SqlResult<Option<Identity>> {
+    pub fn identity(&self, class: &str, oid: u32, column: u32) -> SqlResult<Option<Identity>> {
         let Some(entry) = Entry::of(&self.context, class, oid) else { return Ok(None) };
         let name = entry.text("name").to_owned();
         Ok(match class {

@@ -12,6 +12,7 @@ pub mod activity;
 pub mod advisory;
 mod built_in;
 pub mod context;
+pub mod events;
 pub mod guest;
 pub mod host;
 mod identities;

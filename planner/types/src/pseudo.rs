@@ -23,10 +23,12 @@ pub enum Pseudo {
     AnyCompatible,
     /// An array of the type that `anycompatible` stands for.
     AnyCompatibleArray,
+    /// The result of an event trigger's function.
+    EventTrigger,
 }
 
 /// Each pseudo-type with its name and oid, in the order of the variants.
-const ALL: [(Pseudo, &str, u32); 9] = [
+const ALL: [(Pseudo, &str, u32); 10] = [
     (Pseudo::Trigger, "trigger", 2279),
     (Pseudo::Record, "record", 2249),
     (Pseudo::RefCursor, "refcursor", 1790),
@@ -36,6 +38,7 @@ const ALL: [(Pseudo, &str, u32); 9] = [
     (Pseudo::AnyEnum, "anyenum", 3500),
     (Pseudo::AnyCompatible, "anycompatible", 5077),
     (Pseudo::AnyCompatibleArray, "anycompatiblearray", 5078),
+    (Pseudo::EventTrigger, "event_trigger", 3838),
 ];
 
 impl Pseudo {
@@ -61,6 +64,6 @@ impl Pseudo {
 
     /// Whether the arguments of a call decide which type it stands for.
     pub fn is_polymorphic(self) -> bool {
-        !matches!(self, Self::Trigger | Self::Record | Self::RefCursor)
+        !matches!(self, Self::Trigger | Self::EventTrigger | Self::Record | Self::RefCursor)
     }
 }

@@ -80,13 +80,17 @@ impl Executor {
                 return Err(SqlError::internal("a schema change that is not prepared"));
             };
             if !self.lock_for(op, &settled.objects, &prepared.statement.text).await? {
-                return self.ddl(op).await;
+                let (triggers, text) = (self.event_triggers(op), &prepared.statement.text);
+                return match triggers.is_empty() {
+                    true => self.ddl(op).await,
+                    false => Box::pin(self.ddl_with_events((op, text), &triggers)).await,
+                };
             }
         }
     }
 
     /// Runs a schema change that has its locks, and releases them unless a transaction is open.
-    async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
+    pub(super) async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
         let done = Box::pin(self.run_parts(op)).await;
         if self.txn.is_idle() {
             self.txn.locks.back_to(0);

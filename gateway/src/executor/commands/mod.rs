@@ -3,6 +3,7 @@
 mod commit;
 mod ddl;
 mod declare;
+mod events;
 mod locks;
 
 mod set;

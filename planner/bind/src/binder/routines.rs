@@ -131,7 +131,7 @@ impl Binder<'_> {
         } else if found.def.aggregate.is_some() {
             let message = "aggregate functions are not allowed in functions in FROM";
             return error(SqlState::GROUPING_ERROR, message);
-        } else if found.def.is_trigger() {
+        } else if found.def.is_trigger() || found.def.is_event_trigger() {
             return error(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "trigger functions can only be called as triggers",

@@ -120,6 +120,7 @@ impl Needs<'_> {
     fn routine_type(&mut self, ty: &RoutineType) {
         match ty {
             RoutineType::BuiltIn(ty) => self.ty(*ty),
+            RoutineType::Pseudo(Pseudo::EventTrigger) => self.add(Feature::EventTriggers),
             RoutineType::Pseudo(
                 Pseudo::Trigger
                 | Pseudo::Record
@@ -187,6 +188,7 @@ impl Needs<'_> {
         for ListedDef { oid: _, name: _, owner: _, comment: _, body } in listed {
             self.add(match body {
                 Listed::Configuration(_) | Listed::Dictionary(..) => Feature::TextSearch,
+                Listed::EventTrigger(_) => Feature::EventTriggers,
             });
         }
         // An older release may drop the record, which leaves the extension in `public`.

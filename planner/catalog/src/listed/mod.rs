@@ -1,6 +1,7 @@
 //! The objects that are listed in the row of their database, in the
 //! [`AccessDef`](crate::roles::AccessDef). They are few, and nothing refers to one by an id.
 
+pub mod events;
 pub mod search;
 
 use quorate_types::fulltext::config::Mapping;
@@ -18,17 +19,20 @@ pub enum ListedKind {
     Configuration,
     /// `TEXT SEARCH DICTIONARY`
     Dictionary,
+    /// `EVENT TRIGGER`. It has no schema, and is named in `pg_catalog`.
+    EventTrigger,
 }
 
 impl ListedKind {
     /// All kinds.
-    pub const ALL: [Self; 2] = [Self::Configuration, Self::Dictionary];
+    pub const ALL: [Self; 3] = [Self::Configuration, Self::Dictionary, Self::EventTrigger];
 
     /// The kind's name in statements and messages.
     pub fn words(self) -> &'static str {
         match self {
             Self::Configuration => "text search configuration",
             Self::Dictionary => "text search dictionary",
+            Self::EventTrigger => "event trigger",
         }
     }
 
@@ -37,6 +41,7 @@ impl ListedKind {
         match self {
             Self::Configuration => "pg_ts_config",
             Self::Dictionary => "pg_ts_dict",
+            Self::EventTrigger => "pg_event_trigger",
         }
     }
 }
@@ -48,6 +53,8 @@ pub enum Listed {
     Configuration(Box<Mapping<QualifiedName>>),
     /// A text search dictionary, with its options as they were given.
     Dictionary(Dictionary, Vec<(String, String)>),
+    /// An event trigger.
+    EventTrigger(events::EventTrigger),
 }
 
 /// A listed object.
@@ -71,6 +78,7 @@ impl ListedDef {
         match self.body {
             Listed::Configuration(_) => ListedKind::Configuration,
             Listed::Dictionary(..) => ListedKind::Dictionary,
+            Listed::EventTrigger(_) => ListedKind::EventTrigger,
         }
     }
 
@@ -81,7 +89,7 @@ impl ListedDef {
 
     /// The object as messages name it.
     pub fn described(&self) -> String {
-        format!("{} {}", self.kind().words(), self.name.sql())
+        format!("{} {}", self.kind().words(), self.name.sql().trim_start_matches("pg_catalog."))
     }
 }
 

@@ -61,6 +61,7 @@ impl CatalogSnapshot {
                 Analyzer(mapping.each_ref().map(found)).to_string()
             }
             Listed::Dictionary(dictionary, _) => dictionary.to_string(),
+            Listed::EventTrigger(_) => String::new(),
         }
     }
 

@@ -340,6 +340,9 @@ impl Referrer for AccessDef {
             owner.take_if(|role| !visit(Part::Membership, Target::Role(role)));
             match body {
                 Listed::Configuration(_) | Listed::Dictionary(..) => true,
+                Listed::EventTrigger(trigger) => {
+                    visit(Part::EventTrigger, Target::Object(&mut trigger.function))
+                }
             }
         });
     }

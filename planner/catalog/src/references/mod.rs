@@ -67,6 +67,8 @@ pub enum Part {
     DefaultPrivileges,
     /// An extension, by its schema.
     Extension,
+    /// An event trigger, by its function.
+    EventTrigger,
 }
 
 /// What an SQL text of a definition is.

@@ -102,6 +102,7 @@ impl RoutineType {
         match self {
             Self::BuiltIn(ty) => Ok(Some(ty)),
             Self::Pseudo(Pseudo::RefCursor) => Ok(Some(PgType::Simple(Simple::RefCursor))),
+            Self::Pseudo(Pseudo::EventTrigger) => Ok(Some(PgType::Void)),
             Self::Pseudo(_) => Ok(None),
             Self::Defined { id, is_array } => {
                 let name = catalog

@@ -274,6 +274,11 @@ impl RoutineDef {
     pub fn is_trigger(&self) -> bool {
         self.result == RoutineType::Pseudo(Pseudo::Trigger)
     }
+
+    /// Whether the routine is the function of event triggers.
+    pub fn is_event_trigger(&self) -> bool {
+        self.result == RoutineType::Pseudo(Pseudo::EventTrigger)
+    }
 }
 
 /// The id of a routine that is not in the catalog.

@@ -110,8 +110,7 @@ pub fn written_type(r: &mut Reader<'_>) -> SqlResult<WrittenType> {
     }
     match parts.join(".").trim_start_matches("pg_catalog.") {
         "void" => return Ok(WrittenType::Plain(PgType::Void.into())),
-        name @ ("event_trigger"
-        | "internal"
+        name @ ("internal"
         | "cstring"
         | "any"
         | "anyrange"

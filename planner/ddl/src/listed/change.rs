@@ -73,14 +73,29 @@ fn remove<'a>(
     )
 }
 
-/// Adds to a change that drops schemas the objects in them.
-pub(crate) fn follow_drops(before: &CatalogSnapshot, change: &mut CatalogChange) -> SqlResult<()> {
+/// Adds to a change that drops schemas the objects in them, and to one that drops functions their
+/// event triggers.
+pub(crate) fn follow_drops(
+    before: &CatalogSnapshot,
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
     if before.listed().is_empty() || change.writes.is_empty() {
         return Ok(());
     }
     let left = after(before, change)?;
-    let is_homeless = |def: &&ListedDef| !left.has_schema(def.name.schema());
-    remove(&left, left.listed().iter().filter(is_homeless).collect(), true, change)
+    let mut gone = Vec::new();
+    for def in left.listed() {
+        match &def.body {
+            Listed::EventTrigger(trigger) if left.routine_by_id(trigger.function).is_some() => {}
+            Listed::EventTrigger(trigger) if !cascade => {
+                return Err(depended_on(&before.described(trigger.function), &def.described()));
+            }
+            Listed::EventTrigger(_) => gone.push(def),
+            _ => gone.extend(Some(def).filter(|def| !left.has_schema(def.name.schema()))),
+        }
+    }
+    remove(&left, gone, true, change)
 }
 
 impl ListedOp {
@@ -94,6 +109,7 @@ impl ListedOp {
             ListedKind::Dictionary => catalog
                 .dictionary_name(name, &self.path)
                 .is_some_and(|found| catalog.find_listed(self.kind, &found, &[]).is_none()),
+            ListedKind::EventTrigger => false,
         };
         match is_built_in {
             true => Err(SqlError::unsupported(format_args!(
@@ -117,7 +133,10 @@ impl ListedOp {
         if catalog.find_listed(self.kind, &name, &[]).is_some() {
             let message = format!("{} \"{}\" already exists", self.kind.words(), name.local());
             // PostgreSQL finds this by the index of its catalog, and migrations catch that error.
-            return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, message));
+            let is_search = self.kind != ListedKind::EventTrigger;
+            let state =
+                if is_search { SqlState::UNIQUE_VIOLATION } else { SqlState::DUPLICATE_OBJECT };
+            return Err(SqlError::new(state, message));
         }
         let mut all = catalog.listed().to_vec();
         // A restore may have brought oids that this cluster has yet to give out.
@@ -141,6 +160,16 @@ impl ListedOp {
             }
             (ListedAction::SetOptions(changes), Listed::Dictionary(dictionary, options)) => {
                 new.body = search::dictionary(dictionary.template(), options.clone(), changes)?;
+            }
+            (ListedAction::Switch(enabled), Listed::EventTrigger(trigger)) => {
+                trigger.enabled = *enabled
+            }
+            (ListedAction::Rename(to), _) => {
+                new.name = name.with_local(to);
+                if catalog.find_listed(self.kind, &new.name, &[]).is_some() {
+                    let message = format!("{} \"{to}\" already exists", self.kind.words());
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
             }
             (ListedAction::Owner(role), _) => {
                 new.owner = Some(catalog.access().expect_role(role)?.id)
@@ -177,6 +206,9 @@ impl ListedOp {
             )?,
             ListedAction::CreateDictionary(template, options) => {
                 self.create(catalog, id, search::dictionary(template, Vec::new(), options)?)?
+            }
+            ListedAction::CreateEventTrigger(new) => {
+                self.create(catalog, id, new.definition(catalog)?)?
             }
             ListedAction::Drop { if_exists, cascade } => {
                 let mut gone = Vec::new();

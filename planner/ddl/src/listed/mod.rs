@@ -1,6 +1,8 @@
-//! The objects that a database lists: configurations and dictionaries of text search.
+//! The objects that a database lists: configurations and dictionaries of text search, and event
+//! triggers.
 
 pub(crate) mod change;
+mod events;
 mod rights;
 mod search;
 pub mod syntax;
@@ -8,6 +10,8 @@ pub mod syntax;
 use quorate_catalog::ObjectId;
 use quorate_catalog::listed::ListedKind;
 use quorate_catalog::names::{Names, Path};
+use quorate_catalog::schemas::PG_CATALOG;
+use quorate_catalog::triggers::Enabled;
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 
@@ -43,6 +47,12 @@ pub enum ListedAction {
     Remap(Vec<String>, Remapping),
     /// `ALTER TEXT SEARCH DICTIONARY`
     SetOptions(Options),
+    /// `CREATE EVENT TRIGGER`
+    CreateEventTrigger(Box<events::NewEventTrigger>),
+    /// `ENABLE` and `DISABLE` of an event trigger
+    Switch(Enabled),
+    /// `RENAME TO` of an event trigger
+    Rename(String),
     /// `OWNER TO`
     Owner(String),
     /// `COMMENT`
@@ -72,18 +82,23 @@ pub struct ListedOp {
 }
 
 impl ListedOp {
-    fn new(kind: ListedKind, names: Vec<QualifiedName>, action: ListedAction) -> Self {
+    fn new(kind: ListedKind, mut names: Vec<QualifiedName>, action: ListedAction) -> Self {
+        if kind == ListedKind::EventTrigger {
+            names.iter_mut().for_each(|name| *name = QualifiedName::new(PG_CATALOG, name.local()));
+        }
         Self { kind, names, action, author: None, path: Path::default() }
     }
 
     fn creates(&self) -> bool {
-        use ListedAction::{CreateConfiguration, CreateDictionary};
-        matches!(self.action, CreateConfiguration(_) | CreateDictionary(..))
+        use ListedAction::{CreateConfiguration, CreateDictionary, CreateEventTrigger};
+        matches!(self.action, CreateConfiguration(_) | CreateDictionary(..) | CreateEventTrigger(_))
     }
 
     pub(crate) fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
         self.path = names.path().into();
-        if self.creates() {
+        if let ListedAction::CreateEventTrigger(new) = &mut self.action {
+            new.function.resolve_names(names, false)?;
+        } else if self.creates() {
             self.names[0] = names.created(&self.names[0])?;
         }
         Ok(())
@@ -106,6 +121,9 @@ impl ListedOp {
                 "ALTER TEXT SEARCH DICTIONARY",
                 "DROP TEXT SEARCH DICTIONARY",
             ],
+            ListedKind::EventTrigger => {
+                ["CREATE EVENT TRIGGER", "ALTER EVENT TRIGGER", "DROP EVENT TRIGGER"]
+            }
         };
         match self.action {
             _ if self.creates() => create,

@@ -1,5 +1,6 @@
 //! The rights that statements on listed objects need.
 
+use quorate_catalog::listed::ListedKind;
 use quorate_catalog::roles::not_owner;
 
 use super::{ListedAction, ListedOp};
@@ -7,7 +8,9 @@ use crate::rights::{Needs, Right};
 
 impl Needs<'_> {
     pub(crate) fn listed(&mut self, op: &ListedOp) {
-        if op.creates() {
+        if op.kind == ListedKind::EventTrigger {
+            return self.superuser("must be superuser to create, alter or drop an event trigger");
+        } else if op.creates() {
             return self.creates(&op.names[0]);
         }
         let catalog = self.catalog;

@@ -6,7 +6,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
-use super::{ListedAction, ListedOp, Options, Remapping};
+use super::{ListedAction, ListedOp, Options, Remapping, events};
 use crate::roles;
 use crate::statement::DdlOp;
 
@@ -20,11 +20,11 @@ pub(crate) fn on(kind: ListedKind, name: QualifiedName, action: ListedAction) ->
     DdlOp::Listed(ListedOp::new(kind, vec![name], action))
 }
 
-fn expect(r: &mut Reader<'_>, word: &str) -> SqlResult<()> {
+pub(super) fn expect(r: &mut Reader<'_>, word: &str) -> SqlResult<()> {
     if r.take(word) { Ok(()) } else { Err(r.error()) }
 }
 
-fn separated<'a, T>(
+pub(super) fn separated<'a, T>(
     r: &mut Reader<'a>,
     read: impl Fn(&mut Reader<'a>) -> SqlResult<T>,
 ) -> SqlResult<Vec<T>> {
@@ -115,6 +115,8 @@ pub fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let action = match (first, kind) {
         ("create", ListedKind::Configuration) => new_configuration(r)?,
         ("create", ListedKind::Dictionary) => new_dictionary(r)?,
+        ("create", ListedKind::EventTrigger) => events::create(r)?,
+        (_, ListedKind::EventTrigger) => events::alter(r)?,
         _ if r.take_all(&["owner", "to"]) => ListedAction::Owner(roles::syntax::role(r)?),
         // Stored values and definitions have the name.
         _ if r.take("rename") || r.take("set") => {

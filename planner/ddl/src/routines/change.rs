@@ -120,6 +120,12 @@ fn check_pseudo_types(def: &RoutineDef) -> SqlResult<()> {
         |pseudo| def.arguments.iter().any(|argument| argument.ty == RoutineType::Pseudo(pseudo));
     match def.language {
         Language::Sql if def.is_trigger() => invalid("SQL functions cannot return type trigger"),
+        Language::Sql if def.is_event_trigger() => {
+            invalid("SQL functions cannot return type event_trigger")
+        }
+        _ if takes(Pseudo::EventTrigger) => {
+            Err(SqlError::unsupported("an argument of type event_trigger"))
+        }
         Language::Sql if takes(Pseudo::Trigger) || takes(Pseudo::Record) => {
             invalid("SQL functions cannot have arguments of a pseudo-type")
         }
@@ -129,7 +135,7 @@ fn check_pseudo_types(def: &RoutineDef) -> SqlResult<()> {
             invalid("SQL function with unquoted function body cannot have polymorphic arguments")
         }
         _ if takes(Pseudo::Trigger) => Err(SqlError::unsupported("an argument of type trigger")),
-        _ if def.is_trigger() && !def.arguments.is_empty() => {
+        _ if (def.is_trigger() || def.is_event_trigger()) && !def.arguments.is_empty() => {
             invalid("trigger functions cannot have declared arguments")
         }
         _ => Ok(()),

@@ -96,7 +96,7 @@ fn events(r: &mut Reader<'_>) -> SqlResult<(Vec<TriggerEvent>, Vec<String>)> {
 }
 
 /// The function, and the texts that it is given.
-fn function(r: &mut Reader<'_>) -> SqlResult<(RoutineName, Vec<String>)> {
+pub(crate) fn function(r: &mut Reader<'_>) -> SqlResult<(RoutineName, Vec<String>)> {
     if !r.take_all(&["execute", "function"]) {
         expect(r, &["execute", "procedure"])?;
     }

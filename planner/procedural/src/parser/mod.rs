@@ -39,6 +39,11 @@ pub(crate) fn compile(def: &RoutineDef) -> SqlResult<Program> {
     if def.result.is_polymorphic() {
         parser.declare("$0", TypeSource::Result);
     }
+    if def.is_event_trigger() {
+        // The function has no arguments, so these are its first variables.
+        parser.declare("tg_event", TypeSource::Known(PgType::Text));
+        parser.declare("tg_tag", TypeSource::Known(PgType::Text));
+    }
     if def.is_trigger() {
         parser.program.first_of_trigger = Some(parser.declare("new", TypeSource::Record));
         parser.declare("old", TypeSource::Record);

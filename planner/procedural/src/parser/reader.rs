@@ -79,6 +79,7 @@ impl<'a> Parser<'a> {
         let def = self.def;
         !def.returns_set
             && def.kind == RoutineKind::Function
+            && !def.is_event_trigger()
             && def.outputs().next().is_none()
             && def.result != RoutineType::BuiltIn(PgType::Void)
     }
