@@ -65,6 +65,7 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     text::crypto::define,
     math::money::define,
     json::paths::define,
+    json::standard::define,
     ranges::define,
     math::sampling::define,
     search::vectors::define,

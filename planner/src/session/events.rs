@@ -125,7 +125,7 @@ fn described(object: &Object, found: &Identity) -> Value {
         "column": object.column,
         "kind": found.kind,
         "schema": schema,
-        "name": found.name,
+        "name": found.name.as_ref().filter(|_| object.column == 0),
         "identity": found.identity,
         "names": found.names,
         "arguments": found.arguments,

@@ -141,11 +141,6 @@ impl Visitor for Check {
         match factor {
             TableFactor::Table { alias: Some(alias), .. }
             | TableFactor::Derived { alias: Some(alias), .. } => self.name(&alias.name),
-            TableFactor::Derived { alias: None, .. } => {
-                let message = "subquery in FROM must have an alias";
-                let hint = "For example, FROM (SELECT ...) [AS] foo.";
-                ControlFlow::Break(SqlError::syntax(message).with_hint(hint))
-            }
             _ => ControlFlow::Continue(()),
         }
     }

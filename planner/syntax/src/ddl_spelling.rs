@@ -19,6 +19,8 @@ pub const SET_ON_DELETE: &str = "quorate sets ";
 pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     let creates = is_word(tokens.first(), "create");
     let of_table = tokens.iter().take(4).any(|token| is_word(Some(token), "table"));
+    let newer = of_table.then(|| crate::newer_tables::spelled(tokens, creates)).flatten();
+    let tokens = newer.as_deref().unwrap_or(tokens);
     let (mut r, mut out) = (Reader::new(tokens, text), Vec::with_capacity(tokens.len()));
     let (mut depth, mut closed) = (0, false);
     while let Some(token) = r.peek() {

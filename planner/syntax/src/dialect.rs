@@ -3,7 +3,7 @@
 use std::any::TypeId;
 
 use quorate_types::watchdog;
-use sqlparser::ast::{BinaryOperator, CastKind, DescribeAlias, Expr, Statement};
+use sqlparser::ast::{self, BinaryOperator, CastKind, DescribeAlias, Expr, Statement};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -86,6 +86,33 @@ fn is_set_operation(parser: &Parser) -> bool {
         at += 1;
     }
     is_one(at, &[Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT])
+}
+
+/// Reads `IS JSON`, if it comes next, as a call.
+fn json_test(parser: &mut Parser, operand: &Expr) -> Option<Result<Expr, ParserError>> {
+    /// `IS NOT JSON OBJECT WITH UNIQUE KEYS`
+    const WORDS_MAX: usize = 7;
+    crate::tokens::is_word(Some(parser.peek_token_ref()), "is").then_some(())?;
+    let (length, is_negated, flags) =
+        crate::standard_json::predicate(&parser.peek_tokens_with_location::<WORDS_MAX>())?;
+    (0..length).for_each(|_| parser.advance_token());
+    let text = format!("pg_catalog.pg_is_json(operand, {flags})");
+    let call =
+        Parser::new(&Postgres).try_with_sql(&text).and_then(|mut parser| parser.parse_expr());
+    Some(call.map(|mut call| {
+        if let Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
+            &mut call
+        {
+            list.args[0] = ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(operand.clone()));
+        }
+        match is_negated {
+            true => Expr::Nested(Box::new(Expr::UnaryOp {
+                op: ast::UnaryOperator::Not,
+                expr: Box::new(call),
+            })),
+            false => call,
+        }
+    }))
 }
 
 fn is_isnull(parser: &Parser) -> bool {
@@ -259,6 +286,9 @@ impl Dialect for Postgres {
         if is_isnull(parser) {
             parser.advance_token();
             return Some(Ok(Expr::IsNull(Box::new(expr.clone()))));
+        }
+        if let Some(test) = json_test(parser, expr) {
+            return Some(test);
         }
         parser.parse_keyword(Keyword::COLLATE).then(|| {
             let collation = parser.parse_object_name(false)?;

@@ -22,7 +22,7 @@ fn figured(expr: &SqlExpr) -> Option<(String, bool)> {
         SqlExpr::CompoundIdentifier(idents) => idents.last().map(|ident| (folded(ident), true)),
         SqlExpr::Function(call) => {
             let last = call.name.0.last().and_then(|part| part.as_ident());
-            last.map(|ident| (folded(ident), true))
+            last.map(|ident| (folded(ident).trim_start_matches("pg_standard_").to_owned(), true))
         }
         SqlExpr::Cast { expr, data_type, .. } => match figured(expr) {
             Some((name, true)) => Some((name, true)),

@@ -229,7 +229,9 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         }
         Some("asymmetric") if before == Some("between") => 1,
         // `text ARRAY`
-        Some("array") if !out.is_empty() && before != Some("as") && !opens(next) => {
+        Some("array")
+            if !out.is_empty() && before != Some("as") && !opens(next) && !follows_is_json(out) =>
+        {
             let brackets = [Token::LBracket, Token::RBracket];
             out.extend(brackets.map(|bracket| TokenWithSpan::new(bracket, token.span)));
             1
@@ -274,6 +276,11 @@ fn defines(tokens: &[TokenWithSpan]) -> bool {
     open.token == Token::LParen
         && [name, ty].iter().all(|token| matches!(token.token, Token::Word(_)))
         && !STATEMENTS.iter().any(|first| is_word(Some(name), first))
+}
+
+fn follows_is_json(out: &[TokenWithSpan]) -> bool {
+    let back = |steps: usize| out.len().checked_sub(steps).and_then(|at| out.get(at));
+    is_word(back(1), "json") && (is_word(back(2), "is") || is_word(back(2), "not"))
 }
 
 fn opens(next: Option<&TokenWithSpan>) -> bool {

@@ -50,6 +50,7 @@ pub mod hash;
 pub mod interval_fields;
 pub mod intervals;
 pub mod json;
+pub mod json_flags;
 pub mod jsonpath;
 pub mod keyenc;
 pub mod keywords;

@@ -34,7 +34,8 @@ impl Executor {
             SetValue::Default => None,
             SetValue::Values(values) => Some(joined(name, values)?),
         };
-        let of_block = name.to_ascii_lowercase().starts_with("transaction_");
+        let lower = name.to_ascii_lowercase();
+        let of_block = lower.starts_with("transaction_") && lower != "transaction_timeout";
         if (local || of_block) && !self.situation.in_list && !self.txn.in_block() {
             let what = if local { "SET LOCAL" } else { name };
             let text = format!("{what} can only be used in transaction blocks");

@@ -89,6 +89,7 @@ const DENIED: &str = "SELECT * FROM t
     CREATE EXTENSION citext
     ALTER EXTENSION citext SET SCHEMA public
     CREATE TEXT SEARCH CONFIGURATION n (COPY = simple)
+    CREATE EVENT TRIGGER n ON sql_drop EXECUTE FUNCTION n()
     CREATE SCHEMA n
     CREATE DATABASE n
     ALTER ROLE nobody SUPERUSER
@@ -108,7 +109,7 @@ const GUARDED: usize = 41;
 fn guarded(kind: &StatementKind) -> Option<usize> {
     use {DdlOp as D, StatementKind as K, TableOp as T};
     Some(match kind {
-        K::Plan => 1, K::Copy(_) => 2, K::Declare(_) => 3, K::LockTable(_) => 4, K::Do(_) => 5,
+        K::Plan => 1, K::Copy(_) => 2, K::Declare(_) => 3, K::LockTable(_) => 4, K::Do(..) => 5,
         K::Show(_) => 6, K::Cluster(_) => 7, K::SplitAt(..) => 8, K::UnsplitAt(..) => 9,
         K::Backup(_) => 10, K::Schedule(_) => 11, K::Reindex(_) => 33,
         K::Ddl(op) => match op {

@@ -26,7 +26,9 @@ fn is_mergeable(call: &AggregateCall) -> bool {
 /// Other aggregates keep their rows. That pays if they need to in any case, and groups can spill.
 pub(super) fn runs(calls: &[(Col, AggregateCall)], has_groups: bool) -> bool {
     let keeps_rows = |call: &AggregateCall| {
-        call.is_distinct || !call.order.is_empty() || call.name.ends_with("_agg")
+        call.is_distinct
+            || !call.order.is_empty()
+            || quorate_functions::aggregates::collects(call.name)
     };
     let runs = |call: &AggregateCall| {
         call.fold.is_none() && (is_mergeable(call) || has_groups && keeps_rows(call))

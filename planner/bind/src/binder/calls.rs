@@ -278,6 +278,11 @@ impl Binder<'_> {
     pub(super) fn named_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
         match (name, args.as_slice()) {
             ("nullif", [_, _]) => self.nullif(args),
+            ("merge_action", []) => self.merge_action.clone().ok_or_else(|| {
+                SqlError::syntax(
+                    "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command",
+                )
+            }),
             (_, [_, _]) if let Some(function) = operator_of_function(name) => {
                 self.operator_function(name, function, args)
             }

@@ -12,7 +12,7 @@ use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::simple::object_ids;
 use quorate_types::text::from_text;
-use quorate_types::{PgType, RowType, Simple};
+use quorate_types::{Moment, PgType, RowType, Simple};
 use sqlparser::ast;
 
 use super::literals::{signed_number, unknown};
@@ -65,7 +65,11 @@ impl Binder<'_> {
             );
         }
         if from == PgType::Unknown {
-            let typed = self.typed(expr, to.without_modifier())?;
+            // The fields of an interval decide the units of a literal.
+            let has_fields = matches!(to, PgType::Rounded(Moment::Fields(_), _));
+            let read_as =
+                if has_fields && expr.as_const().is_some() { to } else { to.without_modifier() };
+            let typed = self.typed(expr, read_as)?;
             return self.convert(typed, to, is_explicit);
         }
         if let (Kind::Row, Some(row_type)) = (&expr.kind, RowType::in_type(to))

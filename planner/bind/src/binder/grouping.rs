@@ -192,7 +192,7 @@ impl Binder<'_> {
             }
             self.note_dependent(col);
             // All rows of a group have the same value, so any of them will do.
-            let call = AggregateCall::plain("any_value", vec![part.clone()], part.ty);
+            let call = AggregateCall::plain("pg_dependent", vec![part.clone()], part.ty);
             let known = calls.iter().find(|(_, known)| *known == call).map(|(col, _)| *col);
             let column = known.unwrap_or_else(|| self.key_column(part));
             calls.extend(known.is_none().then_some((column, call)));
@@ -211,7 +211,7 @@ impl Binder<'_> {
         // A `WITH` query in a subquery lists the outer columns that it reads, which were checked.
         for cte in self.ctes[first_cte..].iter_mut().flatten() {
             let mut renamed = |part: &Expr| {
-                let dependent = calls.iter().filter(|(_, call)| call.name == "any_value");
+                let dependent = calls.iter().filter(|(_, call)| call.name == "pg_dependent");
                 let dependent = dependent.map(|(col, call)| (col, &call.args[0]));
                 let mut all = keys.iter().map(|(col, key)| (col, key)).chain(dependent);
                 let found = all.find(|(_, key)| *key == part && part.as_column().is_some());

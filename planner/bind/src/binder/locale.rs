@@ -86,7 +86,9 @@ impl Binder<'_> {
 
     /// Orders what an aggregate sorts. With `DISTINCT`, a list comes out sorted.
     pub(super) fn ordered_aggregate(&mut self, call: &mut AggregateCall) -> SqlResult<()> {
-        let is_sorted = call.is_distinct && call.order.is_empty() && call.name.ends_with("_agg");
+        let is_sorted = call.is_distinct
+            && call.order.is_empty()
+            && quorate_functions::aggregates::collects(call.name);
         if let Some(value) = call.args.first().filter(|value| !value.is_volatile())
             && is_sorted
             && self.follows_locale(value.ty)

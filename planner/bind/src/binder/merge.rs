@@ -34,9 +34,12 @@ impl Binder<'_> {
     pub(super) fn merge(&mut self, merge: &ast::Merge) -> SqlResult<(Target, Writing)> {
         #[rustfmt::skip]
         let ast::Merge {
-            table, source, on, clauses, output: None, merge_token: _, optimizer_hints: _, into: _,
-        } = merge else {
-            return Err(SqlError::unsupported("RETURNING of MERGE"));
+            table, source, on, clauses, output, merge_token: _, optimizer_hints: _, into: _,
+        } = merge;
+        let returned = match output {
+            None => None,
+            Some(ast::OutputClause::Returning { select_items, .. }) => Some(&select_items[..]),
+            Some(_) => return Err(SqlError::syntax("syntax error at or near \"OUTPUT\"")),
         };
         let name = crate::places::table_name(table).map(name_parts).unwrap_or_default();
         if let Ok(Relation::View(view)) = self.find_relation(&name) {
@@ -88,7 +91,8 @@ impl Binder<'_> {
             (true, true) => source.join(JoinKind::Full, target.rel, on),
         };
         let modify = self.new_modify(Command::Merge, &written, (target.columns, target.key))?;
-        Ok((written, (Modify { source, actions, ..modify }, Vec::new())))
+        self.level().items = both;
+        Ok((written, self.returning(Modify { source, actions, ..modify }, returned)?))
     }
 
     fn merge_action(

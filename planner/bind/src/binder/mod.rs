@@ -187,6 +187,8 @@ pub struct Binder<'a> {
     /// What the statement has called so far.
     calls: Calls,
     versions: versions::Versions,
+    /// The value of `merge_action()`, within the `RETURNING` list of a `MERGE`.
+    merge_action: Option<Expr>,
     /// The variables of the routine whose body is being bound.
     variables: Option<&'a dyn Variables>,
     inputs: Vec<Input>,
@@ -237,6 +239,7 @@ impl<'a> Binder<'a> {
             shows_statistics: false,
             calls: Calls::default(),
             versions: versions::Versions::default(),
+            merge_action: None,
             variables: None,
             inputs: Vec::new(),
             input_places: Vec::new(),

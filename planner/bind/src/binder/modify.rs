@@ -412,13 +412,23 @@ impl Binder<'_> {
         let leaf = Attribute { guard: Some((access, WHOLE_TABLE)), ..leaf };
         let has_leaf =
             !def.is_view() && matches!(modify.command, Command::Insert | Command::Update);
+        let mut shown = new.columns.clone();
+        if modify.command == Command::Merge {
+            let action = self.column(modify.taken);
+            let is_deleted = self.compare(CompareOp::Eq, action.clone(), Expr::text("DELETE"))?;
+            for (column, old) in shown.iter_mut().zip(&old.columns) {
+                let branches = vec![is_deleted.clone(), old.expr.clone(), column.expr.clone()];
+                column.expr = Expr::new(Kind::Case, old.expr.ty, branches);
+            }
+            self.merge_action = Some(action);
+        }
         let items = &mut self.level().items;
         if has_leaf {
             items[0].system.retain(|column| column.name != leaf.name);
             items[0].system.push(leaf);
         }
         if modify.command != Command::Delete {
-            items[0].columns.clone_from(&new.columns);
+            items[0].columns = shown;
             // The key that was read may not be the key of the new row.
             items[0].system.retain(|column| column.name != "ctid");
             let stamp =
@@ -427,6 +437,10 @@ impl Binder<'_> {
         }
         items[0].system.extend(xmax);
 
+        if modify.command == Command::Merge {
+            // `*` shows the source first.
+            items.rotate_left(1);
+        }
         for (name, item, row) in [("old", old, &modify.old), ("new", new, &modify.new)] {
             let item = Item { presence: key.map(|place| row[place]), ..item };
             if items.iter().all(|item| item.name.as_deref() != Some(name)) {
@@ -436,6 +450,7 @@ impl Binder<'_> {
         let versions_read = self.versions.reads;
         let mut outputs =
             self.in_place(Place::list("RETURNING"), |binder| binder.select_list(list))?.outputs;
+        self.merge_action = None;
         modify.stamps_new_rows = self.versions.reads > versions_read;
         for output in &mut outputs {
             output.expr = self.known(std::mem::take(&mut output.expr))?;

@@ -17,7 +17,9 @@ use crate::tree::{Expr, Kind};
 /// The functions and aggregates that show an argument of any type.
 const SHOWING: &str = "concat concat_ws format quote_literal quote_nullable array_to_string \
     to_json to_jsonb row_to_json array_to_json json_build_object jsonb_build_object \
-    json_build_array jsonb_build_array json_agg jsonb_agg json_object_agg jsonb_object_agg hstore";
+    json_build_array jsonb_build_array json_agg jsonb_agg json_object_agg jsonb_object_agg hstore \
+    json_array pg_standard_json_array pg_standard_json_object json_scalar json_agg_strict \
+    jsonb_agg_strict json_object_agg_strict jsonb_object_agg_strict";
 
 /// PostgreSQL's own types have oids below this one.
 const FIRST_GENERATED_OID: i64 = 10_000;

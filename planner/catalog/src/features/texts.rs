@@ -16,7 +16,7 @@ use crate::names::{Names, public_alone};
 use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
-const FUNCTIONS: [(Feature, &str); 8] = [
+const FUNCTIONS: [(Feature, &str); 9] = [
     (
         Feature::InvertedIndexes,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
@@ -44,6 +44,12 @@ const FUNCTIONS: [(Feature, &str); 8] = [
          to_regrole uuid_hash uuid_hash_extended",
     ),
     (Feature::TextSearch, "ts_filter ts_headline ts_lexize ts_stat"),
+    (
+        Feature::NewerSql,
+        "any_value json_exists json_value json_query pg_json_column pg_is_json json_array \
+         pg_standard_json_array pg_standard_json_object json_scalar json_serialize json_arrayagg \
+         json_agg_strict jsonb_agg_strict uuid_extract_version uuid_extract_timestamp",
+    ),
     (Feature::LargeObjects, "lo_creat lo_create lo_from_bytea lo_get lo_put lo_unlink lo_open"),
     (
         Feature::TransactionIds,

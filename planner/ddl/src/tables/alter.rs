@@ -749,6 +749,18 @@ fn drop_constraint(
             table.indexes.remove(at);
             Ok(())
         }
+        // PostgreSQL 18 gives such a name to a `NOT NULL` that has none.
+        None if let Some(column) = name
+            .strip_prefix(table.name.local())
+            .and_then(|rest| rest.strip_prefix('_')?.strip_suffix("_not_null"))
+            && table
+                .column_named(column)
+                .is_some_and(|column| !column.nullable && column.identity.is_none())
+            && table.partitioning.is_none()
+            && table.partition_of.is_none() =>
+        {
+            set_nullable(table, column, true)
+        }
         None if if_exists => {
             let skipped = format!("{}, skipping", no_constraint(table, name).message);
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));

@@ -184,7 +184,11 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     r.end()?;
     if kind != ["table"] {
         let tag = format!("ALTER {}", kind.join(" ").to_uppercase());
-        if alterations.iter().any(|alteration| !alteration.is_for_any_relation()) {
+        let applies = |alteration: &Alteration| match alteration {
+            Alteration::SetDefault(..) => kind == ["view"],
+            _ => alteration.is_for_any_relation(),
+        };
+        if !alterations.iter().all(applies) {
             return Err(SqlError::unsupported(format_args!("this form of {tag}")));
         }
         return Ok(Some(DdlOp::Table(TableOp::AlterRelation {

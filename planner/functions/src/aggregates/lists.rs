@@ -39,11 +39,26 @@ pub(super) struct Listed {
     ret: PgType,
     values: Vec<Datum<'static>>,
     bytes: usize,
+    /// Rows whose value is NULL are left out.
+    is_strict: bool,
+    /// The keys so far, if they must be unique.
+    keys: Option<std::collections::HashSet<String>>,
+    has_rows: bool,
 }
 
 impl Listed {
-    pub(super) fn new(types: &[PgType], ret: PgType) -> Self {
-        Self { types: types.to_vec(), ret, values: Vec::new(), bytes: 0 }
+    pub(super) fn new(name: &str, types: &[PgType], ret: PgType) -> Self {
+        let (is_strict, keys) =
+            (name.ends_with("_strict"), name.contains("_unique").then(Default::default));
+        Self {
+            types: types.to_vec(),
+            ret,
+            values: Vec::new(),
+            bytes: 0,
+            is_strict,
+            keys,
+            has_rows: false,
+        }
     }
 
     fn json_array(&self, ty: PgType) -> SqlResult<String> {
@@ -78,6 +93,15 @@ impl Listed {
 
 impl Accumulator for Listed {
     fn add(&mut self, args: &[Datum<'_>]) -> SqlResult<()> {
+        self.has_rows = true;
+        if let Some(keys) = self.keys.as_mut().filter(|_| !args[0].is_null())
+            && let Some(key) = keys.replace(key_of(&args[0], self.types[0])?)
+        {
+            return Err(crate::json::standard::duplicate_key(&key));
+        }
+        if self.is_strict && args.last().is_some_and(Datum::is_null) {
+            return Ok(());
+        }
         self.bytes += args.iter().map(|arg| size_of::<Datum<'_>>() + arg.length()).sum::<usize>();
         self.values.extend(args.iter().map(|arg| owned(arg.borrowed())));
         Ok(())
@@ -85,7 +109,7 @@ impl Accumulator for Listed {
 
     fn result(&self) -> SqlResult<Datum<'static>> {
         let text = match (self.ret, self.types.as_slice()) {
-            _ if self.values.is_empty() => return Ok(Datum::Null),
+            _ if !self.has_rows => return Ok(Datum::Null),
             (PgType::Array(_), [ty]) => return array_of_values(self.values.clone(), *ty, self.ret),
             (_, [ty]) => self.json_array(*ty)?,
             (_, [key, value]) => self.json_object(*key, *value)?,

@@ -41,7 +41,13 @@ pub trait Accumulator: Debug + Send + Sync {
     }
 }
 
-const NAMES: [&str; 19] = [
+/// The aggregates of JSON that skip NULL values or refuse equal keys.
+const STRICT_NAMES: &str = "json_agg_strict jsonb_agg_strict json_object_agg_strict \
+    jsonb_object_agg_strict json_object_agg_unique jsonb_object_agg_unique \
+    json_object_agg_unique_strict jsonb_object_agg_unique_strict";
+
+const NAMES: [&str; 20] = [
+    "any_value",
     "array_agg",
     "avg",
     "bit_and",
@@ -65,7 +71,14 @@ const NAMES: [&str; 19] = [
 
 /// The aggregate of a name.
 pub fn named(name: &str) -> Option<&'static str> {
-    NAMES.into_iter().chain(statistics::names()).find(|known| *known == name)
+    let name = if name == "json_arrayagg" { "json_agg_strict" } else { name };
+    let others = statistics::names().chain(STRICT_NAMES.split(' '));
+    NAMES.into_iter().chain(others).find(|known| *known == name)
+}
+
+/// Whether an aggregate makes one value of all its rows, in their order.
+pub fn collects(name: &str) -> bool {
+    name.contains("_agg")
 }
 
 /// Whether a name is that of an aggregate.
@@ -83,7 +96,9 @@ pub fn resolve(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
     let known = |ty: &PgType| if *ty == Unknown { Text } else { *ty };
     let is_bytes = |ty: &PgType| matches!(ty, Bytea | Unknown);
     let to = |args, ret| Some(Resolved { args, ret });
-    let found = match (name, types.as_slice()) {
+    let plain = name.trim_end_matches("_strict").trim_end_matches("_unique");
+    let found = match (plain, types.as_slice()) {
+        ("any_value", [ty]) => to(vec![known(ty)], known(ty)),
         ("count", [] | [_]) => to(types.iter().map(known).collect(), PgType::Int8),
         ("string_agg", [a, b]) if is_text(*a) && is_text(*b) => to(vec![Text; 2], Text),
         ("string_agg", [a, b]) if is_bytes(a) && is_bytes(b) => to(vec![Bytea; 2], Bytea),
@@ -93,7 +108,7 @@ pub fn resolve(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
         ("sum" | "avg" | "bit_and" | "bit_or" | "bit_xor", [Unknown]) => {
             return Err(not_unique(name, args));
         }
-        (_, [ty]) => of_one(name, *ty)?.and_then(|(arg, ret)| to(vec![arg], ret)),
+        (_, [ty]) => of_one(plain, *ty)?.and_then(|(arg, ret)| to(vec![arg], ret)),
         _ => None,
     };
     found.ok_or_else(|| undefined_function(name, args))
@@ -149,7 +164,7 @@ fn extreme_type(ty: PgType) -> Option<PgType> {
 
 /// Whether an aggregate skips the rows in which an argument is NULL.
 pub fn skips_nulls(name: &str) -> bool {
-    !name.ends_with("_agg") || name.starts_with("range")
+    !collects(name) || name.starts_with("range")
 }
 
 /// An empty accumulator for a call whose types [`resolve`] has chosen.
@@ -158,7 +173,7 @@ pub fn accumulator(name: &'static str, args: &[PgType], ret: PgType) -> Box<dyn 
     let fold = |operator| Box::new(simple::Folded::new(operator, first, ret));
     match (name, ret) {
         ("count", _) => Box::new(simple::Count::default()),
-        ("any_value", _) => Box::new(simple::First(Datum::Null)),
+        ("any_value" | "pg_dependent", _) => Box::new(simple::First(Datum::Null)),
         ("sum", PgType::Simple(Simple::Money)) | ("range_agg", _) => fold("pg_add"),
         ("range_intersect_agg", _) => fold("pg_mul"),
         ("bit_and", _) => fold("pg_bitand"),
@@ -169,7 +184,7 @@ pub fn accumulator(name: &'static str, args: &[PgType], ret: PgType) -> Box<dyn 
         ("min" | "bool_and" | "every", _) => Box::new(Extreme::new(first, false)),
         ("max" | "bool_or", _) => Box::new(Extreme::new(first, true)),
         ("string_agg", _) => Box::new(lists::Joined::default()),
-        _ if name.ends_with("_agg") => Box::new(lists::Listed::new(args, ret)),
+        _ if collects(name) => Box::new(lists::Listed::new(name, args, ret)),
         _ => statistics::accumulator(name, first),
     }
 }

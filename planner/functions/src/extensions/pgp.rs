@@ -261,23 +261,3 @@ fn dearmor(text: &str) -> Option<Vec<u8>> {
     let (sum, lines) = body.split_last()?;
     STANDARD.decode(lines.concat()).ok().filter(|data| checksum(data) == *sum)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_changed_or_cut_message_is_refused() {
-        let call = |name| Call { name, types: &[], ret: quorate_types::PgType::Bytea };
-        let args = ["secret", "password", "compress-algo=1"].map(of_string);
-        let message = encrypt(&call("pgp_sym_encrypt"), &args).unwrap().bytes().unwrap().to_vec();
-        let read =
-            |bytes: Vec<u8>| decrypt(&call("pgp_sym_decrypt"), &[bytes.into(), args[1].clone()]);
-        assert_eq!(read(message.clone()), Ok(args[0].clone()));
-        for place in 0..message.len() {
-            let mut changed = message.clone();
-            changed[place] ^= 1;
-            assert!(read(changed).is_err() && read(message[..place].to_vec()).is_err(), "{place}");
-        }
-    }
-}

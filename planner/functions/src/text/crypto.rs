@@ -42,6 +42,18 @@ pub(crate) fn define(all: &mut Registry) {
         uuid(Builder::from_unix_timestamp_millis(millis, &random()?).into_uuid())
     });
     all.add("uuid_generate_v3|uuid_generate_v5(uuid, text) uuid", of_name);
+    all.add("uuid_extract_version(uuid) int2", |_, v| {
+        Ok(standard(&v[0])?.map_or(Datum::Null, |uuid| Datum::Int(uuid.get_version_num() as i64)))
+    });
+    all.add("uuid_extract_timestamp(uuid) timestamptz", |_, v| {
+        let uuid = standard(&v[0])?.filter(|uuid| matches!(uuid.get_version_num(), 1 | 7));
+        let time = uuid.and_then(|uuid| Some(uuid.get_timestamp()?.to_unix()));
+        Ok(time.map_or(Datum::Null, |(seconds, nanos)| {
+            Datum::Int(
+                (seconds as i64).saturating_mul(1_000_000).saturating_add(i64::from(nanos / 1_000)),
+            )
+        }))
+    });
     all.add("uuid_nil() uuid", |_, _| uuid(Uuid::nil()));
     all.add("uuid_ns_dns() uuid", |_, _| uuid(Uuid::NAMESPACE_DNS));
     all.add("uuid_ns_url() uuid", |_, _| uuid(Uuid::NAMESPACE_URL));
@@ -55,6 +67,13 @@ fn word(value: &Datum<'_>) -> SqlResult<String> {
 
 fn uuid(uuid: Uuid) -> SqlResult<Datum<'static>> {
     Ok(uuid.as_bytes().to_vec().into())
+}
+
+/// A uuid, if it is of the variant that has versions.
+fn standard(value: &Datum<'_>) -> SqlResult<Option<Uuid>> {
+    Ok(Uuid::from_slice(value.bytes()?)
+        .ok()
+        .filter(|uuid| uuid.get_variant() == uuid::Variant::RFC4122))
 }
 
 fn invalid(message: impl Into<String>) -> SqlError {

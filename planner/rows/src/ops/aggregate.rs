@@ -304,7 +304,9 @@ impl Builder<'_> {
             };
             let mut order: Vec<_> = call.order.iter().filter_map(&mut key).collect();
             // PostgreSQL sorts to find the distinct values, and a list shows that order.
-            if call.is_distinct && (call.name.ends_with("_agg") || call.fold.is_some()) {
+            if call.is_distinct
+                && (quorate_functions::aggregates::collects(call.name) || call.fold.is_some())
+            {
                 order.extend(args.iter().map(|(slot, ty)| (*slot, *ty, Direction::default())));
             }
             let (args, types) = args.into_iter().map(|(slot, ty)| (slot, ty.plain())).unzip();

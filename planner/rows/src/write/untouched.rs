@@ -52,6 +52,10 @@ pub(super) fn untouched(
     let (Some(shape), Some(scan)) = (plain_table(modify), point_scan(source, &mut read)) else {
         return Ok(None);
     };
+    // A scan of `xmin` has a column more than the stored rows.
+    if scan.table.def.columns.len() != shape.def.columns.len() {
+        return Ok(None);
+    }
     let assigned = modify.actions.iter().flat_map(|action| &action.values).chain(&shape.generated);
     let exprs = (assigned.clone().map(|(_, value)| value))
         .chain(modify.actions.iter().map(|action| &action.condition))

@@ -108,6 +108,8 @@ pub(crate) struct Writer {
     /// The statement itself reads the rows of `RETURNING`, so they stay in memory.
     pub is_read_back: bool,
     stamps_new_rows: bool,
+    /// Where `RETURNING` of a `MERGE` reads the action.
+    taken: Option<Slot>,
     spare: SpareRows,
 }
 
@@ -263,6 +265,7 @@ impl Writer {
             result: Default::default(),
             is_read_back: false,
             stamps_new_rows: modify.stamps_new_rows,
+            taken: (modify.command == Command::Merge).then(|| modify.taken.into()),
             spare: SpareRows::default(),
         })
     }
@@ -323,6 +326,14 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
+        if let Some(slot) = self.taken.filter(|_| self.returning.is_some()) {
+            let action = match self.actions[number].effect {
+                Effect::Insert => "INSERT",
+                Effect::Update => "UPDATE",
+                _ => "DELETE",
+            };
+            frame[slot] = action.to_owned().into();
+        }
         match self.actions[number].effect {
             Effect::Nothing => Ok(()),
             _ if self.instead.is_some() => Box::pin(self.delegate(number, frame)).await,

@@ -3,6 +3,7 @@
 mod base64;
 mod common_types;
 mod like;
+mod pgp;
 mod postgres;
 mod prefixes;
 mod registry;

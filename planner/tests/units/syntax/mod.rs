@@ -2,6 +2,7 @@
 
 mod chains;
 mod inference;
+mod newer;
 mod operators;
 mod print;
 mod table_modes;

@@ -176,11 +176,12 @@ BEGIN
     RETURN QUERY
     SELECT id, holder, CASE WHEN coalesce(readers, writers) IS NOT NULL THEN
         acldefault('L', holder) || ARRAY(
-            SELECT makeaclitem(role, holder, privilege, false)
-            FROM (SELECT unnest(readers::oid[]), 'SELECT' UNION SELECT unnest(writers::oid[]), 'UPDATE')
+            SELECT format('%s=%s/%s', nullif(role, 0)::regrole,
+                string_agg(privilege, '' ORDER BY privilege), holder::regrole)::aclitem
+            FROM (SELECT unnest(readers::oid[]), 'r' UNION SELECT unnest(writers::oid[]), 'w')
                 granted (role, privilege)
             WHERE role <> holder AND (role = 0 OR role IN (SELECT r.oid FROM pg_roles r))
-            ORDER BY role, privilege) END
+            GROUP BY role ORDER BY role) END
     FROM (SELECT id, readers, writers, coalesce(r.oid, 10::oid) AS holder
         FROM pg_large_objects.objects LEFT JOIN pg_roles r ON r.oid = owner::oid) listed;
 END
