@@ -245,6 +245,23 @@ ALTER TEXT SEARCH CONFIGURATION without_accents ALTER MAPPING FOR word WITH unac
 -- format 28: TextSearch
 CREATE INDEX ON plain USING gin (to_tsvector('german', t))
 
+-- format 28: TransactionIds
+CREATE TABLE outbox (id int PRIMARY KEY, txn xid8, seen pg_snapshot)
+INSERT INTO outbox VALUES (1, pg_current_xact_id(), pg_current_snapshot())
+
+-- format 28: SearchTrees
+CREATE INDEX ON plain USING brin (d)
+
+-- format 28: LargeObjects
+SELECT lo_from_bytea(4711, 'large')
+
+-- format 28: EventTriggers
+CREATE FUNCTION noticed() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN END $$
+CREATE EVENT TRIGGER noticed ON sql_drop EXECUTE FUNCTION noticed()
+
+-- format 28: NewerSql
+CREATE TABLE lap (id int PRIMARY KEY, took interval minute to second)
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC

@@ -33,6 +33,11 @@ pub fn token(id: u64) -> String {
     format!("{TOKEN_PREFIX}{id}")
 }
 
+/// Whether a token is that of an id. No transaction may choose such a token.
+pub fn is_id(token: &str) -> bool {
+    token.strip_prefix(TOKEN_PREFIX).is_some_and(|id| id.parse::<u64>().is_ok())
+}
+
 /// The key that is locked while the transaction of an id is open. It is not the token's key,
 /// because a rollback to a savepoint releases the locks of the transaction itself.
 pub(crate) fn sign_of_life(token: &str) -> Option<Bytes> {

@@ -15,10 +15,18 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 /// Words that are followed by the name of a relation, and never by a call.
 const BEFORE_RELATION: [&str; 5] = ["table", "into", "references", "copy", "view"];
 
+/// Our functions that clients may call. A dump has those of SQL/JSON in its definitions.
+const OPEN: [&str; 5] = [
+    RESET_STATEMENTS,
+    "pg_is_json",
+    "pg_json_column",
+    "pg_standard_json_array",
+    "pg_standard_json_object",
+];
+
 static INTERNAL: LazyLock<HashSet<&'static str>> = LazyLock::new(|| {
-    let is_internal = |name: &&str| {
-        name.starts_with("pg_") && !postgres::knows(name) && *name != RESET_STATEMENTS
-    };
+    let is_internal =
+        |name: &&str| name.starts_with("pg_") && !postgres::knows(name) && !OPEN.contains(name);
     REGISTRY.names().filter(is_internal).collect()
 });
 

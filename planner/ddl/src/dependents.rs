@@ -194,12 +194,19 @@ impl Search<'_> {
 
     fn view(&mut self, view: &ViewDef, change: &mut CatalogChange) -> SqlResult<()> {
         let mut left = view.clone();
-        for (part, needed) in self.remove_parts(&mut left, |part| matches!(part, Part::Trigger(_)))
-        {
-            let Part::Trigger(place) = part else { continue };
-            let trigger = &view.rules.triggers[place].name;
-            let of = self.before.described(view.id);
-            self.found.push((format!("trigger {trigger} on {of}"), needed));
+        let of = self.before.described(view.id);
+        let may_go = |part| matches!(part, Part::Trigger(_) | Part::Default(_));
+        for (part, needed) in self.remove_parts(&mut left, may_go) {
+            let name = match part {
+                Part::Trigger(place) => {
+                    format!("trigger {} on {of}", view.rules.triggers[place].name)
+                }
+                Part::Default(place) => {
+                    format!("default value for column {} of {of}", view.columns[place].name)
+                }
+                _ => continue,
+            };
+            self.found.push((name, needed));
         }
         change.writes.extend((left != *view).then(|| codec::put_view(&left)).transpose()?);
         Ok(())
@@ -230,8 +237,10 @@ impl Search<'_> {
     /// Drops the dependent parts of the views, types and tables that stay.
     fn parts(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
         let before = self.before;
-        for view in before.views().filter(|view| !view.rules.triggers.is_empty()) {
-            if !self.gone.contains(&view.id) {
+        for view in before.views() {
+            let has_parts = !view.rules.triggers.is_empty()
+                || view.columns.iter().any(|column| column.default.is_some());
+            if has_parts && !self.gone.contains(&view.id) {
                 self.view(view, change)?;
             }
         }

@@ -300,7 +300,10 @@ impl Planner {
         let (explain, tree) = explain::options_of(tree)?;
         let count = params.len();
         let build = settings.build(catalog);
-        let bound = build.binder(settings.purpose(), params).leasing_row_types().statement(tree)?;
+        let binder = build.binder(settings.purpose(), params).leasing_row_types();
+        let bound = binder
+            .with_lifted(if lifted.is_empty() { usize::MAX } else { declared })
+            .statement(tree)?;
         // The first plan is made for the literals at hand, unless the client's values come first.
         let literals =
             lifted.iter().zip(&bound.params[declared..count]).take_while(|_| declared == 0);

@@ -188,10 +188,10 @@ fn rows_can_be_counted_and_compared_with_null() {
 }
 
 #[test]
-fn a_row_is_a_value_and_system_columns_are_refused() {
+fn a_row_is_a_value_and_missing_system_columns_are_refused() {
     let db = db();
     assert_eq!(answer(&db, "select t from t"), "t: (1,10) (2,20)");
-    assert!(answer(&db, "select count(xmin) from t").starts_with("0A000"));
+    assert!(answer(&db, "select count(cmin) from t").starts_with("0A000"));
 }
 
 #[test]

@@ -16,8 +16,20 @@ use crate::testing::MemDb;
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
 /// Prefixes of functions that PostgreSQL has only with an extension.
-const OF_EXTENSIONS: &[&str] =
-    &["crypt", "digest", "hmac", "hstore", "text2ltree", "unaccent", "uuid_"];
+const OF_EXTENSIONS: &[&str] = &[
+    "armor",
+    "crypt",
+    "dearmor",
+    "decrypt",
+    "digest",
+    "encrypt",
+    "hmac",
+    "hstore",
+    "pgp_",
+    "text2ltree",
+    "unaccent",
+    "uuid_",
+];
 
 /// Prefixes of functions of ours that constructs of the grammar become.
 const OWN: &[&str] = &[
@@ -38,6 +50,8 @@ const DIFFERENT: &[&str] = &[
     "cbrt(",
     // The catalog does not list most built-in objects, so a type's oid passes for one of them.
     "_is_visible(",
+    // PostgreSQL looks the dictionary up before it sees that the word is NULL.
+    "ts_lexize('x', null",
     // `position` of bytes becomes `strpos`, which PostgreSQL has only for text.
     "strpos('\\x00ff41'::bytea",
     "strpos(''::bytea",

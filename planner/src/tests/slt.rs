@@ -37,6 +37,7 @@ fn files_agree(placement: Placement) {
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("the folder of the files")
         .map(|entry| entry.expect("a file").path())
+        .filter(|path| path.is_file())
         .collect();
     files.sort();
     let mut failures = BTreeMap::new();

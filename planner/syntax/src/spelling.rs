@@ -375,7 +375,9 @@ fn index_of_only(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) {
 fn do_nothing(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) -> SqlResult<()> {
     let matched = out.iter().rposition(|t| is_word(Some(t), "matched"));
     let not = matched.and_then(|at| at.checked_sub(1));
-    let text = match not.is_some_and(|at| is_word(out.get(at), "not")) {
+    let is_of_source = matched
+        .is_some_and(|at| is_word(out.get(at + 1), "by") && is_word(out.get(at + 2), "source"));
+    let text = match not.is_some_and(|at| is_word(out.get(at), "not")) && !is_of_source {
         true => format!("INSERT ({NOTHING}) VALUES (1)"),
         false => format!("UPDATE SET {NOTHING} = 1"),
     };

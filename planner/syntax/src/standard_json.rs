@@ -29,6 +29,11 @@ const CLAUSES: [&str; 15] = [
     "format",
 ];
 
+/// The most tokens of a type, and of the variables of a table. Both are copied, so nested calls in
+/// them would grow exponentially.
+const TYPE_TOKENS_MAX: usize = 12;
+const VARIABLE_TOKENS_MAX: usize = 256;
+
 /// The tokens of a text, with each `?` replaced by the next of `parts`.
 pub(crate) fn filled(text: &str, span: Span, parts: &[&[TokenWithSpan]]) -> Tokens {
     let mut parts = parts.iter();
@@ -176,6 +181,7 @@ impl<'t> Rest<'t> {
         fallback: &str,
     ) -> Option<Tokens> {
         let span = self.span;
+        (ty.len() <= TYPE_TOKENS_MAX).then_some(())?;
         let mut values = [filled("NULL", span, &[]), filled(fallback, span, &[])];
         while self.tokens.first().is_some_and(|next| next.token != Token::Comma) {
             let constants = [

@@ -79,28 +79,42 @@ fn refuse_reserved_characters(text: &str, tokens: &[TokenWithSpan]) -> SqlResult
     }
 }
 
-/// Where a colon may stand: once between the brackets after a value.
+/// Where a colon may stand: once between the brackets after a value, and in an object of SQL/JSON.
 #[derive(Debug, Default)]
 struct Slices {
-    /// For each bracket that is open, whether a colon may follow.
-    open: Vec<bool>,
+    /// For each bracket that is open, the colons that may follow.
+    open: Vec<Colons>,
     after_value: bool,
+    after_json_object: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Colons {
+    None,
+    One,
+    Many,
 }
 
 impl Slices {
     /// Takes the next token; `true` if it is a colon that does not belong there.
     fn is_wrong(&mut self, token: &Token) -> bool {
         match token {
-            Token::LBracket => self.open.push(self.after_value),
-            Token::LParen => self.open.push(false),
+            Token::LBracket if self.after_value => self.open.push(Colons::One),
+            Token::LParen if self.after_json_object => self.open.push(Colons::Many),
+            Token::LBracket | Token::LParen => self.open.push(Colons::None),
             Token::RBracket | Token::RParen => _ = self.open.pop(),
             Token::Colon => {
-                let allowed = self.open.last_mut().is_some_and(std::mem::take);
                 self.after_value = false;
-                return !allowed;
+                match self.open.last_mut() {
+                    Some(one @ Colons::One) => *one = Colons::None,
+                    Some(Colons::Many) => {}
+                    _ => return true,
+                }
             }
             _ => {}
         }
+        self.after_json_object = matches!(token, Token::Word(word)
+            if ["json_object", "json_objectagg"].iter().any(|name| word.value.eq_ignore_ascii_case(name)));
         self.after_value = match token {
             Token::Word(word) => word.keyword != Keyword::ARRAY,
             token => matches!(token, Token::RParen | Token::RBracket | Token::Placeholder(_)),

@@ -41,6 +41,10 @@ impl Transaction {
             SetValue::Values(values) => values.join(", "),
             SetValue::Default => return Err(not_now("a commit token cannot be taken back")),
         };
+        if transaction_ids::is_id(&token) {
+            let message = format!("the commit token \"{token}\" is reserved for a transaction id");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
         if open.token.as_ref().is_some_and(|before| *before != token) {
             return Err(not_now("the transaction has another commit token"));
         }

@@ -318,7 +318,7 @@ async fn copied_rows_name_the_copies_of_their_objects() {
     to.ok("CREATE TABLE other (a int)").await;
     to.ok(&format!("RESTORE FROM {url}")).await;
     for query in [
-        "SELECT concat_ws(' ', id, ty, who, f, places, links) FROM t ORDER BY 1",
+        "SELECT concat_ws(' ', id, ty, who, f, places, (links[1]).t) FROM t ORDER BY 1",
         "SELECT ty::text FROM t WHERE id = 't_pkey'::regclass",
         "SELECT id::text FROM t WHERE ty = 'mood[]'::regtype",
     ] {

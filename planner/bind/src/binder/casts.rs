@@ -30,6 +30,11 @@ fn cast(expr: Expr, to: PgType, is_explicit: bool) -> Expr {
     Expr::new(Kind::Cast { is_explicit }, to, vec![expr])
 }
 
+/// The type as which a text is read for a column. The fields of an interval decide the units.
+pub(super) fn input_type(ty: PgType) -> PgType {
+    if matches!(ty, PgType::Rounded(Moment::Fields(_), _)) { ty } else { ty.without_modifier() }
+}
+
 fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
@@ -65,10 +70,15 @@ impl Binder<'_> {
             );
         }
         if from == PgType::Unknown {
-            // The fields of an interval decide the units of a literal.
-            let has_fields = matches!(to, PgType::Rounded(Moment::Fields(_), _));
-            let read_as =
-                if has_fields && expr.as_const().is_some() { to } else { to.without_modifier() };
+            let read_as = match expr.kind {
+                Kind::Const(_) => input_type(to),
+                Kind::Param(place)
+                    if place >= self.first_lifted && input_type(to) != to.without_modifier() =>
+                {
+                    return Err(SqlError::unsupported("a parameter in place of this literal"));
+                }
+                _ => to.without_modifier(),
+            };
             let typed = self.typed(expr, read_as)?;
             return self.convert(typed, to, is_explicit);
         }

@@ -98,7 +98,7 @@ impl Binder<'_> {
                 let (rel, item) = self.with_distinct_columns(bound?).into_item();
                 (
                     rel,
-                    Item { name: Some(String::from("unnamed_subquery")), ..item }
+                    Item { name: Some(String::from(super::items::UNNAMED)), ..item }
                         .aliased(alias.as_ref())?,
                 )
             }

@@ -427,7 +427,7 @@ impl Binder<'_> {
         }
         let inputs: Vec<Col> = columns
             .iter()
-            .map(|column| self.new_column(&column.name, column.ty.without_modifier()))
+            .map(|column| self.new_column(&column.name, super::casts::input_type(column.ty)))
             .collect();
         let given = inputs.iter().map(|col| Some(self.column(*col))).collect();
         let given = self.insert_row(&targets, given)?;

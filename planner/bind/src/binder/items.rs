@@ -190,10 +190,15 @@ pub(super) fn ambiguous<T>(name: &str) -> SqlResult<T> {
     .about(Mention::Name, name))
 }
 
+/// The name of a subquery without an alias.
+pub(super) const UNNAMED: &str = "unnamed_subquery";
+
 /// Refuses two items of one name.
 pub(super) fn check_names(known: &[Item], more: &[Item]) -> SqlResult<()> {
     let clash = |a: &Item, b: &Item| {
-        a.name == b.name && (a.schema.is_none() || b.schema.is_none() || a.schema == b.schema)
+        a.name == b.name
+            && a.name.as_deref() != Some(UNNAMED)
+            && (a.schema.is_none() || b.schema.is_none() || a.schema == b.schema)
     };
     for item in more {
         if let Some(name) =

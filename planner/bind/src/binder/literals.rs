@@ -119,6 +119,12 @@ impl Binder<'_> {
         }
     }
 
+    /// Says that the parameters from this place on stand for literals.
+    #[must_use]
+    pub fn with_lifted(self, first_lifted: usize) -> Self {
+        Self { first_lifted, ..self }
+    }
+
     /// A new parameter after those of the statement's text.
     pub(super) fn extra_parameter(&mut self, ty: PgType) -> Expr {
         self.params.push(Some(ty));

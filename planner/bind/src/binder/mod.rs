@@ -187,6 +187,8 @@ pub struct Binder<'a> {
     /// What the statement has called so far.
     calls: Calls,
     versions: versions::Versions,
+    /// The first parameter that stands for a literal.
+    first_lifted: usize,
     /// The value of `merge_action()`, within the `RETURNING` list of a `MERGE`.
     merge_action: Option<Expr>,
     /// The variables of the routine whose body is being bound.
@@ -239,6 +241,7 @@ impl<'a> Binder<'a> {
             shows_statistics: false,
             calls: Calls::default(),
             versions: versions::Versions::default(),
+            first_lifted: usize::MAX,
             merge_action: None,
             variables: None,
             inputs: Vec::new(),

@@ -409,9 +409,8 @@ impl Binder<'_> {
             Attribute::new("xmax", Expr::new(Kind::Case, PgType::Oid, branches))
         });
         let leaf = Attribute::new("tableoid", self.column(modify.leaf));
-        let leaf = Attribute { guard: Some((access, WHOLE_TABLE)), ..leaf };
-        let has_leaf =
-            !def.is_view() && matches!(modify.command, Command::Insert | Command::Update);
+        let mut leaf = Attribute { guard: Some((access, WHOLE_TABLE)), ..leaf };
+        let has_leaf = !def.is_view() && modify.command != Command::Delete;
         let mut shown = new.columns.clone();
         if modify.command == Command::Merge {
             let action = self.column(modify.taken);
@@ -419,6 +418,12 @@ impl Binder<'_> {
             for (column, old) in shown.iter_mut().zip(&old.columns) {
                 let branches = vec![is_deleted.clone(), old.expr.clone(), column.expr.clone()];
                 column.expr = Expr::new(Kind::Case, old.expr.ty, branches);
+            }
+            if let Some(read) =
+                self.level().items[0].system.iter().find(|read| read.name == leaf.name)
+            {
+                let branches = vec![is_deleted, read.expr.clone(), leaf.expr];
+                leaf.expr = Expr::new(Kind::Case, read.expr.ty, branches);
             }
             self.merge_action = Some(action);
         }

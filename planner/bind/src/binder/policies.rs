@@ -179,7 +179,8 @@ impl Binder<'_> {
             modify.conflict.iter().any(|conflict| conflict.action.effect == Effect::Update);
         if has(Effect::Insert) {
             tests.push((Guarded::Proposed, Insert));
-            tests.extend((is_read && !is_merge).then_some((Guarded::Proposed, Select)));
+            let is_shown = is_read && (!is_merge || modify.returning.is_some());
+            tests.extend(is_shown.then_some((Guarded::Proposed, Select)));
         }
         if has(Effect::Update) || upserts {
             tests.extend((is_read && upserts).then_some((Guarded::Conflicting, Select)));

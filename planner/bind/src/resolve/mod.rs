@@ -127,7 +127,14 @@ impl<'a> Resolver<'a> {
     /// Those of binding the query.
     pub fn query(&self, sql: &str, known: &Reads, names: &[String]) -> SqlResult<ResolvedQuery> {
         let mut query = tree::query(sql)?;
-        rewrite::prepare(&mut *query, sql.len());
+        let mut length = sql.len();
+        if sql.to_ascii_lowercase().contains("json_") {
+            // The tokens that spell SQL/JSON share one place, and notes need one for each.
+            let spelled = query.to_sql();
+            query = tree::query(&spelled)?;
+            length = spelled.len();
+        }
+        rewrite::prepare(&mut *query, length);
         let (original, notes, _) = self.binder().within_view(known).noted_query(&query)?;
         self.check_schemas(notes.objects())?;
         self.check_types(notes.user_types.values().copied())?;

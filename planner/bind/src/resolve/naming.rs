@@ -95,7 +95,7 @@ pub(super) fn name_all(
         }
         // A subquery may repeat a name, which only `*` can read.
         let is_repeated =
-            |place: usize| natural.iter().filter(|n| **n == natural[place]).count() > 1;
+            |place: usize| natural.iter().filter(|n| Some(*n) == natural.get(place)).count() > 1;
         let is_ambiguous = |source: &Source| {
             source.item == note.at
                 && note.relation.is_none()

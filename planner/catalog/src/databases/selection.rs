@@ -9,6 +9,7 @@ use crate::expressions::{may_contain, mentions};
 use crate::ids::ObjectId;
 use crate::references::{Part, Referrer, Target};
 use crate::roles::{AccessDef, Attributes, FIRST, On, SystemSettings};
+use crate::routines::built_in::LARGE_OBJECTS;
 use crate::schemas::SchemaDef;
 use crate::tables::TableDef;
 use crate::views::ViewDef;
@@ -139,7 +140,9 @@ impl Definitions {
                 .filter(|(part, _)| *part != Part::Membership)
                 .map(|(_, role)| role),
         );
-        self.roles.retain(|role| named.contains(&role.id));
+        // The owners of large objects stand in rows, so any role may be one.
+        let has_large_objects = tables.iter().any(|table| table.name.schema() == LARGE_OBJECTS);
+        self.roles.retain(|role| has_large_objects || named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
     }

@@ -81,6 +81,7 @@ impl Needs<'_> {
     pub(super) fn schema(&mut self, schema: &SchemaDef) {
         let SchemaDef { id: _, name, comment: _, locale } = schema;
         self.add_if(locale.is_some(), Feature::Locales);
+        self.add_if(name.local == crate::routines::built_in::LARGE_OBJECTS, Feature::LargeObjects);
         self.add(if name.database.is_some() { Feature::Databases } else { Feature::Schemas });
     }
 

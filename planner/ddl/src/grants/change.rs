@@ -3,6 +3,7 @@
 use quorate_catalog::kv::WriteOp;
 use quorate_catalog::roles::grants::{add_grant, take_grant};
 use quorate_catalog::roles::{Access, AccessDef, FIRST, Grant, On, RIGHTS, Rights, Sort, denied};
+use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::store::codec::{self, Definition};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnId, ObjectId, SequenceDef};
@@ -405,8 +406,13 @@ fn new_access(
     let is_public = |name: &SchemaName| name.database.is_some() && name.local == PUBLIC;
     let is_database = matches!(definition, Definition::Schema(def) if is_public(&def.name));
     let schema = name.map(|name| name.parent().stored());
-    let grants =
-        (!is_database).then(|| catalog.default_grants(maker, sort, schema.as_deref())).flatten();
+    // Default privileges must not open the tables of large objects.
+    let is_reserved = match definition {
+        Definition::Schema(def) => def.name.local == LARGE_OBJECTS,
+        _ => name.is_some_and(|name| name.schema() == LARGE_OBJECTS),
+    };
+    let defaults = || catalog.default_grants(maker, sort, schema.as_deref());
+    let grants = (!is_database && !is_reserved).then(defaults).flatten();
     if maker == FIRST && grants.is_none() {
         return Ok(None);
     }

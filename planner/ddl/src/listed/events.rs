@@ -4,6 +4,7 @@ use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::listed::events::{Event, EventTrigger};
 use quorate_catalog::listed::{Listed, ListedKind};
 use quorate_catalog::names::reader::Reader;
+use quorate_catalog::routines::built_in::LARGE_OBJECTS;
 use quorate_catalog::routines::lookup::RoutineName;
 use quorate_catalog::triggers::Enabled;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -13,7 +14,10 @@ use sqlparser::tokenizer::Token;
 use super::syntax::{expect, separated};
 use super::{ListedAction, ListedOp};
 use crate::names::Name;
+use crate::schemas::SchemaOp;
+use crate::sequences::SequenceOp;
 use crate::statement::DdlOp;
+use crate::tables::TableOp;
 use crate::{roles, triggers};
 
 /// The first words of the tags that fire event triggers.
@@ -105,6 +109,14 @@ impl DdlOp {
         match self {
             Self::Database(_) | Self::Role(_) => false,
             Self::Listed(ListedOp { kind, .. }) => *kind != ListedKind::EventTrigger,
+            // Any role's first large object creates these as a superuser.
+            Self::Schema(SchemaOp::Create { name, .. }) if name == LARGE_OBJECTS => false,
+            Self::Table(TableOp::Create { name, .. })
+            | Self::Sequence(SequenceOp::Create { name, .. })
+                if name.schema() == LARGE_OBJECTS =>
+            {
+                false
+            }
             other => {
                 VERBS.iter().any(|verb| other.tag().starts_with(verb))
                     && !other.tag().ends_with("ROLE")

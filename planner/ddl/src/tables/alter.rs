@@ -749,13 +749,15 @@ fn drop_constraint(
             table.indexes.remove(at);
             Ok(())
         }
-        // PostgreSQL 18 gives such a name to a `NOT NULL` that has none.
+        // PostgreSQL 18 gives such a name to a `NOT NULL` that has none. With `IF EXISTS` it means
+        // the `CHECK` that migrations add on the way to a `NOT NULL`.
         None if let Some(column) = name
             .strip_prefix(table.name.local())
             .and_then(|rest| rest.strip_prefix('_')?.strip_suffix("_not_null"))
             && table
                 .column_named(column)
                 .is_some_and(|column| !column.nullable && column.identity.is_none())
+            && !if_exists
             && table.partitioning.is_none()
             && table.partition_of.is_none() =>
         {

@@ -50,6 +50,7 @@ fn lexize(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     };
     let lexemes = match dictionary.lexize(string(&v[1])?) {
+        Verdict::Lexeme(lexeme) if lexeme.is_empty() => Vec::new(),
         Verdict::Lexeme(lexeme) | Verdict::Filtered(lexeme) => vec![of_string(lexeme)],
         Verdict::StopWord => Vec::new(),
         Verdict::Unknown => return Ok(Datum::Null),

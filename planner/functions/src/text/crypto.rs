@@ -1,5 +1,7 @@
 //! The usual functions of `pgcrypto` and `uuid-ossp`, and uuids of version 7.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::watchdog;
@@ -38,8 +40,13 @@ pub(crate) fn define(all: &mut Registry) {
     all.add("uuidv4() uuid volatile", |_, _| uuid(Uuid::new_v4()));
     // `uuidv7()`, with the time of its statement.
     all.add("pg_uuid_at(timestamptz) uuid volatile", |_, v| {
-        let millis = v[0].int()?.max(0) as u64 / 1_000;
-        uuid(Builder::from_unix_timestamp_millis(millis, &random()?).into_uuid())
+        // The last milliseconds, and a counter of 12 bits that makes a node's ids ascend.
+        static LAST: AtomicU64 = AtomicU64::new(0);
+        LAST.fetch_max((v[0].int()?.max(0) as u64 / 1_000) << 12, Ordering::Relaxed);
+        let stamp = LAST.fetch_add(1, Ordering::Relaxed);
+        let mut rest: [u8; 10] = random()?;
+        rest[..2].copy_from_slice(&(stamp as u16 & 0xfff).to_be_bytes());
+        uuid(Builder::from_unix_timestamp_millis(stamp >> 12, &rest).into_uuid())
     });
     all.add("uuid_generate_v3|uuid_generate_v5(uuid, text) uuid", of_name);
     all.add("uuid_extract_version(uuid) int2", |_, v| {

@@ -3,7 +3,7 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::{Rest, Tokens, end_of, filled, joined};
+use super::{Rest, Tokens, VARIABLE_TOKENS_MAX, end_of, filled, joined};
 use crate::tokens::is_word;
 
 /// How deep `NESTED` may go.
@@ -20,7 +20,7 @@ impl<'t> Rest<'t> {
     pub(super) fn table(&mut self) -> Option<Tokens> {
         let document = filled("CAST(? AS jsonb)", self.span, &[&self.value(&[])?]);
         let path = self.take_token(&Token::Comma).then(|| self.path())??;
-        let variables = self.variables()?;
+        let variables = self.variables().filter(|all| all.len() <= VARIABLE_TOKENS_MAX)?;
         let columns = self.columns()?;
         let is_strict = self.take("error on error");
         let _ = is_strict || self.take("empty on error") || self.take("empty array on error");
@@ -83,7 +83,8 @@ impl<'t> Rest<'t> {
             }
         }
         let text = format!(
-            "SELECT ? FROM pg_catalog.jsonb_path_query(?, ?, ?, {}) WITH ORDINALITY AS {alias} (json_item, json_place)",
+            "SELECT ? FROM pg_catalog.jsonb_path_query(?, ?, ?, {}) \
+             WITH ORDINALITY AS {alias} (json_item, json_place)",
             !shared.is_strict
         );
         let mut rows =

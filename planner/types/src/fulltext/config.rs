@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dictionary::{Dictionary, Verdict};
 use super::language::Language;
-use super::words::{Kind, Token, tokens};
+use super::words::{Kind, Token, tamil_tokens, tokens};
 use super::{LEXEME_BYTES_MAX, POSITION_MAX};
 
 /// A built-in configuration.
@@ -136,6 +136,15 @@ impl Analyzer {
         })
     }
 
+    pub(super) fn tokens<'t>(&self, text: &'t str) -> Vec<Token<'t>> {
+        let is_tamil = |dictionary: &Dictionary| matches!(dictionary, Dictionary::Snowball { language, .. } if language.name() == "tamil");
+        if self.0[Kind::Word as usize].iter().any(is_tamil) {
+            tamil_tokens(text)
+        } else {
+            tokens(text)
+        }
+    }
+
     /// What the first dictionary that knows a token says: a lexeme, or that it is a stop word.
     pub(super) fn verdict(&self, token: Token<'_>) -> Verdict {
         let mut word = Cow::Borrowed(token.1);
@@ -156,7 +165,7 @@ impl Analyzer {
     pub fn lexemes(&self, text: &str) -> (Vec<(String, u16)>, u16) {
         let mut lexemes = Vec::new();
         let mut position = 0;
-        for verdict in tokens(text).into_iter().map(|token| self.verdict(token)) {
+        for verdict in self.tokens(text).into_iter().map(|token| self.verdict(token)) {
             position = POSITION_MAX.min(position + u16::from(verdict != Verdict::Unknown));
             if let Verdict::Lexeme(lexeme) = verdict {
                 lexemes.push((lexeme, position));

@@ -85,7 +85,14 @@ impl Dictionary {
             let plain = unaccented(word);
             return if plain == word { Verdict::Unknown } else { Verdict::Filtered(plain) };
         };
-        let lower = word.to_lowercase();
+        let lower = match self {
+            // As in PostgreSQL, `İ` becomes `i`. The stored lexemes of `english` and `simple` have
+            // a dot more.
+            Self::Snowball { language, .. } if language != Language::ENGLISH => {
+                word.chars().filter_map(|letter| letter.to_lowercase().next()).collect()
+            }
+            _ => word.to_lowercase(),
+        };
         match self {
             _ if stop.is_some_and(|of| of.stop_words().contains(&*lower)) => Verdict::StopWord,
             Self::Snowball { language, .. } => Verdict::Lexeme(language.stem(&lower)),

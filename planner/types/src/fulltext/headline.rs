@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use super::config::Analyzer;
 use super::dictionary::Verdict;
 use super::query::{Look, Node, Operand, Query};
-use super::words::{Kind, tokens};
+use super::words::Kind;
 use super::{LEXEME_BYTES_MAX, POSITION_MAX};
 use crate::watchdog;
 
@@ -88,7 +88,7 @@ fn pieces<'t>(analyzer: &Analyzer, text: &'t str, query: &Query) -> Vec<Piece<'t
     let mut all = Vec::new();
     let mut end = 0;
     let mut position = 0;
-    for token in tokens(text) {
+    for token in analyzer.tokens(text) {
         let start = token.1.as_ptr().addr() - text.as_ptr().addr();
         all.extend((end < start).then(|| blank(&text[end..start])));
         let verdict = analyzer.verdict(token);

@@ -66,6 +66,16 @@ pub fn tokens(text: &str) -> Vec<Token<'_>> {
     out
 }
 
+/// Like [`tokens`], but a Tamil word goes on after a virama. The stored lexemes of `english` and
+/// `simple` end there.
+pub fn tamil_tokens(text: &str) -> Vec<Token<'_>> {
+    // The two characters have the same length, and the second is a mark.
+    let marked = text.replace('\u{bcd}', "\u{20d0}");
+    let in_text =
+        |token: &str| &text[token.as_ptr().addr() - marked.as_ptr().addr()..][..token.len()];
+    tokens(&marked).into_iter().map(|(kind, token)| (kind, in_text(token))).collect()
+}
+
 /// The length of the longest start of `text` whose characters are all of a kind.
 fn run(text: &str, of: impl Fn(char) -> bool) -> usize {
     text.find(|c| !of(c)).unwrap_or(text.len())

@@ -3,8 +3,6 @@
 -- It calls no other definer. A page has 8,192 bytes; what a page lacks below the size is zeros.
 
 pg_prepare_large_objects() void
-DECLARE
-    role regrole;
 BEGIN
     CREATE SCHEMA pg_large_objects;
     CREATE SEQUENCE pg_large_objects.oids START 1000000000 MAXVALUE 4294967295 CYCLE;
@@ -12,13 +10,6 @@ BEGIN
         id oid PRIMARY KEY, size int8 NOT NULL, owner regrole NOT NULL,
         readers regrole[], writers regrole[]);
     CREATE TABLE pg_large_objects.pages (id oid, page int4, data bytea NOT NULL, PRIMARY KEY (id, page));
-    -- Default privileges may have opened the schema.
-    FOR role IN SELECT DISTINCT grantee FROM pg_namespace, aclexplode(nspacl)
-        WHERE nspname = 'pg_large_objects' AND grantee <> nspowner
-    LOOP
-        EXECUTE 'REVOKE ALL ON SCHEMA pg_large_objects FROM '
-            || CASE role::oid WHEN 0 THEN 'PUBLIC' ELSE role::text END;
-    END LOOP;
 END
 
 pg_check_large_object(object oid, action text) int8
