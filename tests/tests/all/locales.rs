@@ -5,21 +5,33 @@ use quorate_tests::generator::paths;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
 use quorate_tests::{bank, permit, root, slt};
+use tokio_postgres::{Client, SimpleQueryMessage};
 
 const ICU: &str = "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US' LOCALE 'C.UTF-8'";
 
-fn url_of(server: &str, database: &str) -> String {
+pub fn url_of(server: &str, database: &str) -> String {
     format!("{}/{database}", server.rsplit_once('/').expect("it names a database").0)
 }
 
 /// Creates a database, and returns its URL.
-async fn database(url: &str, name: &str, options: &str) -> String {
+pub async fn database(url: &str, name: &str, options: &str) -> String {
     let client = bank::connect(url).await.expect("it answers");
     client.batch_execute(&format!("CREATE DATABASE {name} {options}")).await.expect(options);
     url_of(url, name)
 }
 
-async fn text_of(url: &str, sql: &str) -> String {
+/// Runs a statement, and counts the rows that it reads.
+pub async fn rows_read(client: &Client, sql: &str) -> u64 {
+    client.batch_execute(sql).await.expect(sql);
+    let events = client.simple_query("SHOW LAST TRANSACTION").await.expect("it is shown");
+    let read = events.iter().filter_map(|event| match event {
+        SimpleQueryMessage::Row(row) => row.get("rows_read")?.parse::<u64>().ok(),
+        _ => None,
+    });
+    read.sum()
+}
+
+pub async fn text_of(url: &str, sql: &str) -> String {
     let rows = bank::connect(url).await.expect("it answers").query(sql, &[]).await.expect(sql);
     Vec::from_iter(rows.iter().map(|row| row.get::<_, String>(0))).join("|")
 }
@@ -67,9 +79,7 @@ async fn indexes_serve_a_locale_and_copies_keep_it() {
         "SELECT * FROM item ORDER BY name DESC LIMIT 5",
         "SELECT max(name), min(code) FROM item",
     ] {
-        client.batch_execute(query).await.expect(query);
-        let read = "SELECT sum(rows_read)::int8 FROM (SHOW LAST TRANSACTION)";
-        let read: i64 = client.query_one(read, &[]).await.expect(read).get(0);
+        let read = rows_read(&client, query).await;
         assert!(read < 50, "{query} has read {read} rows");
     }
 
@@ -77,7 +87,7 @@ async fn indexes_serve_a_locale_and_copies_keep_it() {
     let first = "SELECT code FROM item WHERE code < 'n' ORDER BY code";
     let folder = tempfile::tempdir().expect("a temporary folder");
     let place = format!("'file://{}'", folder.path().display());
-    client.batch_execute(&format!("BACKUP DATABASE shop INTO {place}")).await.expect(&place);
+    client.batch_execute(&format!("BACKUP INTO {place}")).await.expect(&place);
     let copy = database(demo.url(), "copy", "TEMPLATE shop").await;
     let other = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let restorer = bank::connect(other.url()).await.expect("it answers");

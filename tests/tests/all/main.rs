@@ -5,6 +5,7 @@
 mod advice;
 mod advisory;
 mod anomalies;
+mod applications;
 mod backup;
 mod browser;
 mod bundle;
