@@ -45,6 +45,8 @@ fn not_null(tokens: &mut Vec<TokenWithSpan>, at: usize, creates: bool) -> Option
         .and_then(|element| next(&element))
     {
         _ if end > tokens.len() => return None,
+        // The words stand within the column's own definition.
+        Some(after) if after > start => return None,
         Some(after) => {
             tokens.drain(start - 1..end);
             tokens.splice(after - 1..after - 1, filled("NOT NULL", span, &[]));

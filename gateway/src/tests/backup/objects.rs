@@ -328,8 +328,8 @@ async fn copied_rows_name_the_copies_of_their_objects() {
         assert_eq!(to.ok(query).await, expected, "{query}");
     }
 
-    from.ok("CREATE TABLE p (id regclass) PARTITION BY HASH (id);
-        CREATE TABLE p0 PARTITION OF p FOR VALUES WITH (MODULUS 2, REMAINDER 0)")
+    from.ok("CREATE TABLE p (id regclass) PARTITION BY LIST (id);
+        CREATE TABLE p0 PARTITION OF p DEFAULT")
         .await;
     let refused = from.refused("CREATE DATABASE other TEMPLATE quorate").await;
     assert_eq!(refused.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
