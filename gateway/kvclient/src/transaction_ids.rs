@@ -102,7 +102,8 @@ impl Register {
 impl Txn {
     /// Enters a new id into the register, in a transaction of its own.
     async fn assign(&self) -> SqlResult<Assigned> {
-        let (kv, info) = (self.kv(), &self.current.info);
+        let kv = self.kv();
+        let info = &self.current.info;
         let exclusive = RowLock::of_write(LockStrength::Update);
         let txn = Txn::begin_at(kv.clone(), true, IsolationLevel::ReadCommitted);
         txn.with_info(info.clone()).lock_key(Register::key(), exclusive).await?;

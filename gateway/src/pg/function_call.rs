@@ -18,7 +18,8 @@ fn read(body: &[u8]) -> Option<(u32, Binding<'_>)> {
     let mut body = Body(body);
     let function = u32::from_be_bytes(body.take(4)?.try_into().ok()?);
     let parameter_formats = body.array(2)?.as_chunks().0;
-    let (count, values) = (body.count()?, body.0);
+    let count = body.count()?;
+    let values = body.0;
     (0..count).try_for_each(|_| body.value())?;
     let binding = Binding {
         portal: "".into(),

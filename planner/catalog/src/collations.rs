@@ -121,7 +121,7 @@ impl CatalogSnapshot {
         Ok(None)
     }
 
-    /// The built-in collations of languages that the system tables list: the root, and those in use.
+    /// The built-in collations of languages that the system tables list: the root and those in use.
     pub fn collations_of_icu(&self) -> Vec<Collation> {
         let of_tables = self.tables().flat_map(|table| table.columns.iter().chain(&table.computed));
         let columns = of_tables.chain(self.views().flat_map(|view| &view.columns));

@@ -71,7 +71,8 @@ fn grant(r: &mut Reader<'_>, grants: bool) -> SqlResult<String> {
     let pairs = objects.iter().flat_map(|object| roles.iter().map(move |role| (object, role)));
     let call = |(object, role)| {
         format!(
-            "PERFORM pg_catalog.pg_grant_large_object({object}, {role}, {reads}, {writes}, {grants});"
+            "PERFORM pg_catalog.pg_grant_large_object({object}, {role}, \
+             {reads}, {writes}, {grants});"
         )
     };
     Ok(pairs.map(call).collect())

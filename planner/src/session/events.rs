@@ -152,7 +152,9 @@ impl Report {
     /// A definition is damaged.
     pub fn after(op: &DdlOp, [before, after]: [&Arc<CatalogSnapshot>; 2]) -> SqlResult<Self> {
         let mut report = Self::before(op);
-        let (old, new, named) = (Inventory::of(before), Inventory::of(after), op.named_objects());
+        let old = Inventory::of(before);
+        let new = Inventory::of(after);
+        let named = op.named_objects();
         for (key, object) in old.0.iter().filter(|(key, _)| !new.0.contains_key(key)) {
             let is_part = key.1 != Part::Whole && !new.0.contains_key(&(key.0, Part::Whole));
             let is_implied =

@@ -293,7 +293,8 @@ impl Session for SessionValues {
     }
 
     fn row_version(&self) -> [u8; 4] {
-        let (time, pid) = (self.txn_time_us.to_be_bytes(), self.backend_pid.to_be_bytes());
+        let time = self.txn_time_us.to_be_bytes();
+        let pid = self.backend_pid.to_be_bytes();
         quorate_catalog::row::version::hash(time.iter().chain(&pid)).to_be_bytes()
     }
 

@@ -20,13 +20,14 @@ fn store_generated(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     }
 }
 
-/// Spells the table constraint `NOT NULL column`, whose `NOT` is at a place. It becomes an option of
-/// its column, or a `CHECK` if it is not valid yet or the statement does not define the column.
+/// Spells the table constraint `NOT NULL column`, whose `NOT` is at a place. It becomes an option
+/// of its column, or a `CHECK` if it is not valid yet or the statement does not define the column.
 fn not_null(tokens: &mut Vec<TokenWithSpan>, at: usize, creates: bool) -> Option<()> {
     let start = if at > 2 && is_word(tokens.get(at - 2), "constraint") { at - 2 } else { at };
     let begins = |at: usize| matches!(tokens[at - 1].token, Token::Comma | Token::LParen);
     (if creates { begins(start) } else { is_word(tokens.get(start - 1), "add") }).then_some(())?;
-    let (span, column) = (tokens[at].span, [tokens.get(at + 2)?.clone()]);
+    let span = tokens[at].span;
+    let column = [tokens.get(at + 2)?.clone()];
     let name = name_of(&column[0])?;
     let end = at + 3 + if is_word(tokens.get(at + 3), "no") { 2 } else { 0 };
     let list = tokens.iter().position(|token| token.token == Token::LParen).filter(|_| creates);

@@ -55,7 +55,8 @@ fn joined(parts: &[Tokens], span: Span) -> Tokens {
 pub(crate) fn end_of(tokens: &[TokenWithSpan], ends: impl Fn(usize) -> bool) -> usize {
     let mut depth = 0;
     let found = (0..tokens.len()).find(|at| {
-        let (token, is_outside) = (&tokens[*at], depth == 0);
+        let token = &tokens[*at];
+        let is_outside = depth == 0;
         if matches!(token.token, Token::LParen | Token::LBracket) || is_word(Some(token), "case") {
             depth += 1;
         } else if matches!(token.token, Token::RParen | Token::RBracket)
@@ -173,7 +174,7 @@ impl<'t> Rest<'t> {
         found
     }
 
-    /// The flags and the values of `ON EMPTY` and `ON ERROR`, as the last three arguments of a call.
+    /// The flags and the values of `ON EMPTY` and `ON ERROR`, as a call's last three arguments.
     fn behaviors(
         &mut self,
         mut flags: i64,
@@ -232,7 +233,8 @@ impl<'t> Rest<'t> {
     }
 
     fn question(&mut self, name: &str) -> Option<Tokens> {
-        let (span, document) = (self.span, self.value(&[])?);
+        let span = self.span;
+        let document = self.value(&[])?;
         let path = self.take_token(&Token::Comma).then(|| self.part(&[]))??;
         let variables = self.variables()?;
         let (usual, fallback) = match name {
@@ -248,7 +250,8 @@ impl<'t> Rest<'t> {
     }
 
     fn constructor(&mut self, name: &str) -> Option<Tokens> {
-        let (span, mut args) = (self.span, Vec::new());
+        let span = self.span;
+        let mut args = Vec::new();
         let is_object = name == "json_object";
         let is_empty = self.tokens.is_empty() || is_word(self.tokens.first(), "returning");
         self.has_clause = is_empty && is_object;
@@ -351,7 +354,8 @@ pub(crate) fn spell(tokens: &mut Tokens, at: usize) {
     }
 }
 
-/// Reads `IS [NOT] JSON …` after an operand. Returns its length, whether it is negated, and its flags.
+/// Reads `IS [NOT] JSON …` after an operand. Returns its length, whether it is negated, and its
+/// flags.
 pub(crate) fn predicate(tokens: &[TokenWithSpan]) -> Option<(usize, bool, i64)> {
     let mut rest = Rest { tokens, span: Span::empty(), has_clause: false };
     let is_negated = rest.take("is not json");

@@ -114,7 +114,8 @@ impl Slices {
             _ => {}
         }
         self.after_json_object = matches!(token, Token::Word(word)
-            if ["json_object", "json_objectagg"].iter().any(|name| word.value.eq_ignore_ascii_case(name)));
+            if ["json_object", "json_objectagg"].iter()
+                .any(|name| word.value.eq_ignore_ascii_case(name)));
         self.after_value = match token {
             Token::Word(word) => word.keyword != Keyword::ARRAY,
             token => matches!(token, Token::RParen | Token::RBracket | Token::Placeholder(_)),

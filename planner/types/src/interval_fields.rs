@@ -109,7 +109,8 @@ impl Fields {
         }
     }
 
-    /// An input with the units that the fields imply: `1 2` is a day and two hours for `DAY TO HOUR`.
+    /// An input with the units that the fields imply: `1 2` is a day and two hours for
+    /// `DAY TO HOUR`.
     pub(crate) fn with_units(self, text: &str) -> String {
         let is_number = |word: &str| word.parse::<f64>().is_ok();
         let mut words = Vec::from_iter(text.split_whitespace().map(str::to_owned));

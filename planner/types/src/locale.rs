@@ -121,7 +121,8 @@ mod tests {
                 let [whole, other] = [&text, &rest].map(|text| order.key(text.as_bytes()));
                 prop_assert!(whole.starts_with(&order.start_of_keys(start.as_bytes())));
                 prop_assert_eq!(order.compare(text.as_bytes(), rest.as_bytes()), whole.cmp(&other));
-                let (value, mut key) = (Datum::from(text.clone()), Vec::new());
+                let value = Datum::from(text.clone());
+                let mut key = Vec::new();
                 keyenc::encode(&value, order.ty(), &mut key).unwrap();
                 prop_assert_eq!(keyenc::decode(&key, order.ty()).unwrap(), (value, &[][..]));
             }

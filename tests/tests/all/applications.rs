@@ -154,7 +154,8 @@ async fn an_outbox_relay_skips_no_message_of_other_gateways() {
     let read = async {
         let next = "SELECT txn::text FROM outbox WHERE txn > $1::text::xid8
             AND txn < pg_snapshot_xmin(pg_current_snapshot()) ORDER BY outbox.txn";
-        let (mut last, mut relayed) = (String::from("0"), 0);
+        let mut last = String::from("0");
+        let mut relayed = 0;
         loop {
             let all = "SELECT count(*) FROM outbox WHERE txn <= $1::text::xid8";
             let passed = relay.query_one(all, &[&last]).await.expect(all);

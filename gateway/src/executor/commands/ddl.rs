@@ -80,7 +80,8 @@ impl Executor {
                 return Err(SqlError::internal("a schema change that is not prepared"));
             };
             if !self.lock_for(op, &settled.objects, &prepared.statement.text).await? {
-                let (triggers, text) = (self.event_triggers(op), &prepared.statement.text);
+                let triggers = self.event_triggers(op);
+                let text = &prepared.statement.text;
                 return match triggers.is_empty() {
                     true => self.ddl(op).await,
                     false => Box::pin(self.ddl_with_events((op, text), &triggers)).await,

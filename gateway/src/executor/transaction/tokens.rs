@@ -70,7 +70,7 @@ impl Transaction {
         open.txn.with_info(info).open_token(token).await
     }
 
-    /// Adds the rows of the token and of the id, if any, to the writes that are about to be committed.
+    /// Adds the rows of the token and of the id, if any, to the writes of the commit.
     pub(crate) fn write_token(&self, open: &Open) -> Result<(), SqlError> {
         open.txn.write_id()?;
         let Some(token) = &open.token else { return Ok(()) };

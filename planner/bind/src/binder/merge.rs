@@ -38,7 +38,9 @@ impl Binder<'_> {
         } = merge;
         let returned = match output {
             None => None,
-            Some(ast::OutputClause::Returning { select_items, .. }) => Some(&select_items[..]),
+            Some(ast::OutputClause::Returning { select_items, returning_token: _ }) => {
+                Some(&select_items[..])
+            }
             Some(_) => return Err(SqlError::syntax("syntax error at or near \"OUTPUT\"")),
         };
         let name = crate::places::table_name(table).map(name_parts).unwrap_or_default();

@@ -258,13 +258,15 @@ impl Binder<'_> {
     /// `row #= hstore`: the row with the values that have the names of its fields.
     pub(super) fn populated_from_pairs(&mut self, row: Expr, pairs: Expr) -> SqlResult<Expr> {
         let pairs = self.argument(pairs, PgType::Simple(quorate_types::Simple::Hstore), "#=")?;
-        let (ty, row_type) = (row.ty, RowType::in_type(row.ty));
+        let ty = row.ty;
+        let row_type = RowType::in_type(row.ty);
         super::sharing::share(vec![row, pairs], |shared| {
-            let (def, mut fields) = (row_type.map(RowType::def), Vec::new());
+            let def = row_type.map(RowType::def);
+            let mut fields = Vec::new();
             for (place, (name, ty)) in def.iter().flat_map(|def| &def.fields).enumerate() {
                 let args = vec![shared[1].clone(), Expr::text(name)];
-                let (is_given, text) =
-                    (self.call("exist", args.clone())?, self.call("pg_json_get", args)?);
+                let is_given = self.call("exist", args.clone())?;
+                let text = self.call("pg_json_get", args)?;
                 let kept = Expr::new(Kind::Field(place), *ty, vec![shared[0].clone()]);
                 let case = Expr::new(
                     Kind::Case,

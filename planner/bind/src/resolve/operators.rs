@@ -137,7 +137,8 @@ impl Resolver<'_> {
         };
         let row = list(&Vec::from_iter(row.iter().map(|field| field.to_sql())));
         let names = Vec::from_iter((1..=folds.len()).map(|at| format!("c{at}")));
-        let (selected, names) = (list(&names), names.join(", "));
+        let selected = list(&names);
+        let names = names.join(", ");
         let query = format!("SELECT {selected} FROM ({}) compared({names})", query.to_sql());
         tree::expression(&format!("ROW({row})")).ok().zip(tree::query(&query).ok())
     }

@@ -112,8 +112,8 @@ pub struct Table {
     pub def: Arc<TableDef>,
     /// The name that the query gives it, for `EXPLAIN`.
     pub alias: Option<String>,
-    /// The columns, each with its place in the definition. The row's version has the place after the
-    /// last, and is added to the definition only if the statement reads it.
+    /// The columns, each with its place in the definition. The row's version has the place after
+    /// the last, and is added to the definition only if the statement reads it.
     pub columns: Vec<(usize, Col)>,
     /// A `bytea` column with the key under which the row is stored.
     pub key: Option<Col>,

@@ -187,7 +187,7 @@ pub struct Modify {
     pub leaf: Col,
     /// `RETURNING`
     pub returning: Option<Vec<Expr>>,
-    /// It returns `xmin`, so inserted rows get the transaction's stamp as updated ones do.
+    /// Whether inserted rows get the transaction's stamp, because the statement returns `xmin`.
     pub stamps_new_rows: bool,
     /// The statement triggers that it fires.
     pub triggers: Vec<super::BoundTrigger>,

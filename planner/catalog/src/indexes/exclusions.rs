@@ -1,5 +1,6 @@
 //! Exclusion constraints. Each is an index whose columns are those under `=`, then those under
-//! `&&`, then those under `<>` and `-|-`. With `=` alone it is a unique key; otherwise rule K5 applies.
+//! `&&`, then those under `<>` and `-|-`. With `=` alone it is a unique key; otherwise rule K5
+//! applies.
 
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::names::QualifiedName;

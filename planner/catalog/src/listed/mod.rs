@@ -2,6 +2,7 @@
 //! [`AccessDef`](crate::roles::AccessDef). They are few, and nothing refers to one by an id.
 
 pub mod events;
+mod lookup;
 pub mod search;
 
 use quorate_types::fulltext::config::Mapping;
@@ -10,7 +11,6 @@ use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ObjectId;
-use crate::store::snapshot::CatalogSnapshot;
 
 /// A kind of listed object. Each kind has its own names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -90,30 +90,5 @@ impl ListedDef {
     /// The object as messages name it.
     pub fn described(&self) -> String {
         format!("{} {}", self.kind().words(), self.name.sql().trim_start_matches("pg_catalog."))
-    }
-}
-
-impl CatalogSnapshot {
-    /// The listed objects of a kind.
-    pub fn listed_of(&self, kind: ListedKind) -> impl Iterator<Item = &ListedDef> {
-        self.listed().iter().filter(move |def| def.kind() == kind)
-    }
-
-    /// The listed object that a written name stands for along a search path.
-    pub fn find_listed(
-        &self,
-        kind: ListedKind,
-        name: &QualifiedName,
-        path: &[String],
-    ) -> Option<&ListedDef> {
-        let named = |name: &QualifiedName| self.listed().iter().find(|def| def.is(kind, name));
-        let in_path = || path.iter().find_map(|schema| named(&name.with_schema(schema)));
-        named(name).or_else(|| in_path().filter(|_| name.is_unqualified()))
-    }
-
-    /// The role that owns a listed object.
-    pub fn owner_of_listed(&self, def: &ListedDef) -> ObjectId {
-        let owner = def.owner.filter(|role| self.access().role(*role).is_some());
-        owner.unwrap_or_else(|| self.access().owner(self.database()))
     }
 }

@@ -335,8 +335,8 @@ impl Encoding {
         self.value.iter().try_for_each(|(id, place, ty)| writer.encode(*id, &row[*place], *ty))
     }
 
-    /// Like [`Self::append_stamped_value`], but copies the columns at the places that are `kept` from a
-    /// stored value. One that the stored value lacks becomes NULL.
+    /// Like [`Self::append_stamped_value`], but copies the columns at the places that are `kept`
+    /// from a stored value. One that the stored value lacks becomes NULL.
     pub fn append_changed_value(
         &self,
         row: &[Datum<'_>],

@@ -143,7 +143,8 @@ impl NewForeignKey {
             let id = find(table, name)?;
             columns.iter().position(|known| *known == id).ok_or_else(|| {
                 let message = format!(
-                    "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
+                    "column \"{name}\" referenced in ON DELETE SET action \
+                     must be part of foreign key"
                 );
                 SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
             })

@@ -163,8 +163,9 @@ impl NewIndex {
         let noted = Noted { sql: sql.to_owned(), columns: columns.collect::<SqlResult<_>>()? };
         let name = &index.name;
         let message = format!("index \"{name}\" is recorded but not built, so no query uses it");
-        let hint = "Indexes on ranges, hstore and ltree, and those of brin and spgist, are built once \
-                    all nodes are upgraded. REINDEX builds one that was recorded earlier.";
+        let hint = "Indexes on ranges, hstore and ltree, and those of brin and spgist, are \
+                    built once all nodes are upgraded. REINDEX builds one that was \
+                    recorded earlier.";
         change
             .notices
             .push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_hint(hint));

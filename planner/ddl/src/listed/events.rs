@@ -41,7 +41,8 @@ impl NewEventTrigger {
             let message = format!("function {} must return type event_trigger", def.name.local());
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
-        let (tags, enabled) = (self.tags.clone(), Enabled::Origin);
+        let tags = self.tags.clone();
+        let enabled = Enabled::Origin;
         Ok(Listed::EventTrigger(EventTrigger {
             event: self.event,
             tags,

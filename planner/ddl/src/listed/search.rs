@@ -120,7 +120,8 @@ pub(super) fn remap(
 
 /// Whether a configuration asks a dictionary.
 pub(super) fn asks(config: &ListedDef, dictionary: &QualifiedName) -> bool {
-    matches!(&config.body, Listed::Configuration(all) if all.iter().flatten().any(|of| of == dictionary))
+    matches!(&config.body, Listed::Configuration(all)
+        if all.iter().flatten().any(|of| of == dictionary))
 }
 
 fn names(sql: &str, config: &ListedDef) -> bool {

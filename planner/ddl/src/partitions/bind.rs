@@ -20,7 +20,8 @@ use crate::bind::Build;
 /// Appends the key of a value, and rewrites its text so that every session reads the same value.
 /// Returns whether the value is NULL.
 fn key_of(build: &Build<'_>, sql: &mut String, ty: PgType, key: &mut Vec<u8>) -> SqlResult<bool> {
-    let (encoded, ty) = (ty, ty.without_locale());
+    let encoded = ty;
+    let ty = ty.without_locale();
     let expr = bind::settle_default(&mut DefaultExpr { sql: sql.clone() }, "bound", ty, build)?;
     if expr.needs_session() || expr.contains(&|part| matches!(part.kind, Kind::Session(_))) {
         return Err(SqlError::unsupported("a partition bound that depends on the session"));

@@ -65,7 +65,8 @@ fn set_defaults(
     alterations: &[Alteration],
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let (mut view, table) = (view.clone(), view.as_table());
+    let table = view.as_table();
+    let mut view = view.clone();
     for alteration in alterations {
         if let Alteration::SetDefault(column, default) = alteration {
             view.columns[alter::expect_column(&table, column)?].default.clone_from(default);

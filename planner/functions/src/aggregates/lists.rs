@@ -48,8 +48,8 @@ pub(super) struct Listed {
 
 impl Listed {
     pub(super) fn new(name: &str, types: &[PgType], ret: PgType) -> Self {
-        let (is_strict, keys) =
-            (name.ends_with("_strict"), name.contains("_unique").then(Default::default));
+        let is_strict = name.ends_with("_strict");
+        let keys = name.contains("_unique").then(Default::default);
         Self {
             types: types.to_vec(),
             ret,

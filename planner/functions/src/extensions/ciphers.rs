@@ -94,7 +94,8 @@ impl Method {
 
 fn apply(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let Method { is_chained, is_padded } = Method::named(string(&v[v.len() - 1])?)?;
-    let (cipher, encrypts) = (Aes::new(v[1].bytes()?), call.name.starts_with("en"));
+    let cipher = Aes::new(v[1].bytes()?);
+    let encrypts = call.name.starts_with("en");
     let failed = || {
         failure(format!(
             "{} error: {}cryption failed",

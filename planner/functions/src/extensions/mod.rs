@@ -1,4 +1,5 @@
-//! Functions and operators of the extensions `hstore`, `ltree`, `pgcrypto`, `unaccent` and `vector`.
+//! Functions and operators of the extensions `hstore`, `ltree`, `pgcrypto`, `unaccent` and
+//! `vector`.
 
 mod ciphers;
 pub(crate) mod hstore;

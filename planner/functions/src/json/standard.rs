@@ -107,7 +107,9 @@ pub(crate) fn duplicate_key(key: &str) -> SqlError {
 }
 
 fn object(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (options, mut keys, mut parts) = (v[0].int()?, HashSet::new(), Vec::new());
+    let options = v[0].int()?;
+    let mut keys = HashSet::new();
+    let mut parts = Vec::new();
     for (pair, types) in v[1..].chunks_exact(2).zip(call.types[1..].chunks_exact(2)) {
         if pair[0].is_null() {
             return Err(SqlError::new(
@@ -196,7 +198,8 @@ fn answer(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if v[0].is_null() || v[1].is_null() {
         return Ok(Datum::Null);
     }
-    let (root, path) = (parse(string(&v[0])?)?.value, Path::parse(string(&v[1])?)?);
+    let root = parse(string(&v[0])?)?.value;
+    let path = Path::parse(string(&v[1])?)?;
     let variables = parse(v.get(2).map_or(Ok("{}"), string)?)?.value;
     let options = v.get(3).map_or(Ok(0), Datum::int)?;
     let given = |place: usize| match v.get(place) {

@@ -58,7 +58,8 @@ fn of_parser(_: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
 
 /// The types of `unnest(tsvector)`.
 pub(crate) fn of_document(args: &[Arg]) -> SqlResult<Option<Resolved>> {
-    let (positions, weights) = (array_of(PgType::Int2)?, array_of(PgType::Text)?);
+    let positions = array_of(PgType::Int2)?;
+    let weights = array_of(PgType::Text)?;
     let ret = record(&[("lexeme", PgType::Text), ("positions", positions), ("weights", weights)]);
     let ty = PgType::Simple(Simple::TsVector);
     Ok(matches!(args, [only] if only.ty == ty).then(|| Resolved { args: vec![ty], ret }))

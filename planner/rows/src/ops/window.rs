@@ -110,7 +110,8 @@ impl Call {
     /// The parts of that frame which `EXCLUDE` leaves, in their order.
     fn parts(&self, all: &Partition, at: (usize, usize)) -> SqlResult<[Range<usize>; 3]> {
         let frame = self.frame(all, at)?;
-        let (itself, peers) = (at.0..at.0 + 1, all.peers(at.1 as i64));
+        let itself = at.0..at.0 + 1;
+        let peers = all.peers(at.1 as i64);
         let (gap, kept) = match self.called.frame.excluded {
             None => return Ok([frame, 0..0, 0..0]),
             Some(Excluded::CurrentRow) => (itself, 0..0),

@@ -80,7 +80,8 @@ impl<'e> Chooser<'_, 'e> {
         })
     }
 
-    /// The scan for conditions that name one row, or stored keys. Nothing is cheaper, whatever the values are.
+    /// The scan for conditions that name one row, or stored keys. Nothing is cheaper, whatever the
+    /// values are.
     fn single_row(&self) -> Option<Plan> {
         let (finder, def) = (&self.finder, &self.finder.table.def);
         let is_key =

@@ -26,7 +26,8 @@ impl Finder<'_, '_> {
         let parent = catalog.table_by_id(of.parent)?;
         let of_partition = |id: &ColumnId| {
             let name = &keyed.column(*id)?.name;
-            let (column, key) = (self.table.def.column_named(name)?, parent.column_named(name)?);
+            let column = self.table.def.column_named(name)?;
+            let key = parent.column_named(name)?;
             Some((column.id, parent.bound_type(column.ty, key.is_bytewise())))
         };
         let columns: Vec<_> =

@@ -165,7 +165,8 @@ impl Leaf {
     /// The entries of a row that an update has changed, or whose version the statement returns.
     fn stamped_entries(&self, row: &Row, frame: &mut Frame) -> SqlResult<Entries> {
         let stamp = frame.run()?.session.row_version();
-        let (stamp, encoding) = (Some(&stamp[..]), &self.target.encoding);
+        let stamp = Some(&stamp[..]);
+        let encoding = &self.target.encoding;
         let value = match &self.shape.untouched {
             None => frame.arena.build(|out| encoding.append_stamped_value(row, stamp, out))?,
             Some(untouched) => {

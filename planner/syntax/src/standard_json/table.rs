@@ -52,9 +52,12 @@ impl<'t> Rest<'t> {
         depth: usize,
     ) -> Option<(Tokens, Vec<TokenWithSpan>)> {
         (depth < DEPTH_MAX).then_some(())?;
-        let (span, alias) = (self.span, format!("json_items_{depth}"));
+        let span = self.span;
+        let alias = format!("json_items_{depth}");
         let item = filled(&format!("{alias}.json_item"), span, &[]);
-        let (mut outputs, mut names, mut nested) = (Vec::new(), Vec::new(), Vec::new());
+        let mut outputs = Vec::new();
+        let mut names = Vec::new();
+        let mut nested = Vec::new();
         while outputs.is_empty() || self.take_token(&Token::Comma) {
             let is_name = |token: &TokenWithSpan| matches!(token.token, Token::Word(_));
             let is_nested = is_word(self.tokens.get(1), "path") || !is_name(self.tokens.get(1)?);
@@ -107,12 +110,14 @@ impl<'t> Rest<'t> {
     ) -> Option<Tokens> {
         let member =
             |name: &str| format!("$.\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""));
-        let (span, usual_path) = (self.span, self.name_as_string(member)?);
+        let span = self.span;
+        let usual_path = self.name_as_string(member)?;
         if self.take("for ordinality") {
             return Some(filled(&format!("CAST({alias}.json_place AS integer)"), span, &[]));
         }
         let ty = self.part(&["path", "exists"])?;
-        let (is_test, is_formatted) = (self.take("exists"), self.take("format json"));
+        let is_test = self.take("exists");
+        let is_formatted = self.take("format json");
         let path = if self.take("path") { self.part(&[])? } else { &usual_path };
         let form = self.form();
         let boolean = filled("boolean", span, &[]);

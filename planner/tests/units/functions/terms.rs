@@ -79,7 +79,9 @@ proptest! {
     }
 
     #[test]
-    fn ranges_are_found(bounds in [r"empty|[\[(](-[1-9][0-9]{0,3}|[01])?,([2-9][0-9]{0,3}|1)?[\])]"; 2]) {
+    fn ranges_are_found(
+        bounds in [r"empty|[\[(](-[1-9][0-9]{0,3}|[01])?,([2-9][0-9]{0,3}|1)?[\])]"; 2],
+    ) {
         for ty in ["int8range", "numrange"].map(|name| PgType::by_name(name).unwrap()) {
             for name in ["pg_contains", "pg_contained", "pg_overlaps", "pg_adjacent"] {
                 check(Scheme::Ranges, name, [(&bounds[0], ty), (&bounds[1], ty)]);
@@ -93,7 +95,8 @@ proptest! {
         pattern in r"(a|a\*|\*|!a|a\|b)(\.(a|\*)){0,2}",
         pairs in ["(a=>(1|NULL),)?(ab=>1,)?b=>[12]"; 2],
     ) {
-        let [path, query, store] = [Simple::Ltree, Simple::Lquery, Simple::Hstore].map(PgType::Simple);
+        let [path, query, store] =
+            [Simple::Ltree, Simple::Lquery, Simple::Hstore].map(PgType::Simple);
         for name in ["pg_contains", "pg_contained"] {
             check(Scheme::Path, name, [(&paths[0], path), (&paths[1], path)]);
             check(Scheme::Pairs, name, [(&pairs[0], store), (&pairs[1], store)]);

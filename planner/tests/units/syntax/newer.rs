@@ -26,7 +26,10 @@ proptest! {
     }
 
     #[test]
-    fn a_table_is_spelled_or_refused(start in r"create table t \(|alter table t", words in TABLE_WORDS) {
+    fn a_table_is_spelled_or_refused(
+        start in r"create table t \(|alter table t",
+        words in TABLE_WORDS,
+    ) {
         let text = format!("{start} {words}");
         if let Err(error) = ddl_spelling::known(&tokens::tokenize(&text).unwrap(), &text) {
             prop_assert_eq!(error.sqlstate.code(), "42601", "{}", text);

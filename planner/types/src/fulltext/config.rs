@@ -137,7 +137,10 @@ impl Analyzer {
     }
 
     pub(super) fn tokens<'t>(&self, text: &'t str) -> Vec<Token<'t>> {
-        let is_tamil = |dictionary: &Dictionary| matches!(dictionary, Dictionary::Snowball { language, .. } if language.name() == "tamil");
+        let is_tamil = |dictionary: &Dictionary| match dictionary {
+            Dictionary::Snowball { language, .. } => language.name() == "tamil",
+            _ => false,
+        };
         if self.0[Kind::Word as usize].iter().any(is_tamil) {
             tamil_tokens(text)
         } else {

@@ -1,4 +1,5 @@
-//! Excerpts of a text in which the words of a query are marked. They are chosen as in PostgreSQL 15.
+//! Excerpts of a text in which the words of a query are marked. They are chosen as in
+//! PostgreSQL 15.
 
 use std::ops::RangeInclusive;
 
@@ -204,7 +205,7 @@ impl Chooser<'_> {
         stretch
     }
 
-    /// The best excerpt: one that has a whole cover, then many of the query's words, then a good end.
+    /// The best excerpt: one with a whole cover, then many of the query's words, then a good end.
     fn best(&self, covers: &[RangeInclusive<usize>]) -> Option<Stretch> {
         let rated = covers.iter().rev().map(|cover| (self.fitted(cover), *cover.end()));
         let rating = |(stretch, end): &(Stretch, usize)| {
