@@ -141,7 +141,7 @@ impl DdlOp {
                 Ok(())
             }
             Self::Listed(op) => {
-                op.bind(build);
+                op.bind(build.author);
                 Ok(())
             }
             _ => Ok(()),

@@ -61,7 +61,8 @@ impl Inventory {
     }
 
     fn add_parts(&mut self, table: &TableDef) {
-        let (id, (row, array)) = (table.id, table.id.row_type_oids());
+        let id = table.id;
+        let (row, array) = id.row_type_oids();
         self.add((id, Part::RowType), ("pg_type", row, 0), ());
         self.add((id, Part::RowArray), ("pg_type", array, 0), ());
         for (column, number) in table.visible_columns().zip(1..) {

@@ -75,7 +75,8 @@ impl Collated {
         }
         let prefix = prefix.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         // A mark may be reordered, or be skipped by a contraction.
-        let is_base = |letter| matches!(letter, ' '..='\u{2ff}' | '\u{386}'..='\u{482}' | '\u{4e00}'..='\u{9fff}');
+        let bases = [' '..='\u{2ff}', '\u{386}'..='\u{482}', '\u{4e00}'..='\u{9fff}'];
+        let is_base = |letter| bases.iter().any(|range| range.contains(&letter));
         let prefix = prefix.split(|letter| !is_base(letter)).next().unwrap_or_default();
         let language = tag.split('-').next().unwrap_or_default();
         let unsure = match WITHOUT_CONTRACTIONS.contains(&language) && !tag.contains("-co-") {

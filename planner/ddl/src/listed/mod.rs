@@ -15,8 +15,6 @@ use quorate_catalog::triggers::Enabled;
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 
-use crate::bind::Build;
-
 /// Options with their values. One without a value is removed.
 pub type Options = Vec<(String, Option<String>)>;
 
@@ -104,8 +102,8 @@ impl ListedOp {
         Ok(())
     }
 
-    pub(crate) fn bind(&mut self, build: &Build<'_>) {
-        self.author = build.author;
+    pub(crate) fn bind(&mut self, author: Option<ObjectId>) {
+        self.author = author;
     }
 
     /// The command's tag.

@@ -121,7 +121,8 @@ fn derived<'a>(how: &'a [u8], password: &[u8], length: usize) -> SqlResult<(Vec<
 
 /// Cipher feedback from a block of zeros.
 fn feed_back(key: &[u8], data: &mut [u8], encrypts: bool) {
-    let (cipher, mut before) = (Aes::new(key), [0; BLOCK]);
+    let cipher = Aes::new(key);
+    let mut before = [0; BLOCK];
     for block in data.chunks_mut(BLOCK) {
         let mask = cipher.encrypted(before);
         for ((byte, mask), kept) in block.iter_mut().zip(mask).zip(&mut before) {
