@@ -1,7 +1,7 @@
 select m, count(*), min(since), max(name) from shop group by m order by m desc;
 select count(*), sum(cost), min(id), max(shop) from item;
 insert into shop (name) values ('shop 1');
-insert into shop (name) values ('a shop with a name that is long');
+insert into shop (id, name) values (34, 'a shop with a name that is long');
 insert into item (shop) values (999);
 insert into item (shop, cost) values (1, -1);
 delete from shop where m = 'sad';

@@ -90,7 +90,7 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
         "WITH RECURSIVE r (s) AS (SELECT 'x' UNION ALL SELECT s || s FROM r) SELECT s FROM r",
         "SELECT count(*) FROM w WHERE length(repeat(v, 500) || repeat(c, 100)) > 0",
         "SELECT array_fill(repeat('x', 1000000), ARRAY[100000])",
-        r#"SELECT repeat(U&'\FDFA', 40000000) < 'a' COLLATE "und-x-icu""#,
+        r#"SELECT FROM repeat(U&'\FDFA', 40000000) t ORDER BY t COLLATE "und-x-icu""#,
         "SELECT array_to_string(array_fill(1, ARRAY[10000]), repeat('x', 10000000))",
         "SELECT format(repeat('%1$s', 100000), repeat('x', 1000000))",
         &format!("WITH a AS (SELECT random(), {MANY_ROWS}) SELECT count(*) FROM a, a b"),
@@ -185,7 +185,7 @@ async fn large_sets_are_streamed_spilled_or_refused() {
     let collected =
         "SELECT regexp_matches(repeat('a', 30000000), '()()()()()()()()a', 'g') LIMIT 1";
     client.batch_execute("SET statement_timeout = '1s'").await.expect("set");
-    let sort_key = r#"SELECT repeat(U&'\FDFA', 4000000) < 'a' COLLATE "und-x-icu""#;
+    let sort_key = r#"SELECT FROM repeat(U&'\FDFA', 4000000) t ORDER BY t COLLATE "und-x-icu""#;
     for sql in [collected, sort_key] {
         assert!(matches!(refusal(&client, sql).await.as_str(), "53200" | "57014"));
     }

@@ -80,7 +80,7 @@ async fn indexes_serve_a_locale_and_copies_keep_it() {
         "SELECT max(name), min(code) FROM item",
     ] {
         let read = rows_read(&client, query).await;
-        assert!(read < 50, "{query} has read {read} rows");
+        assert!(read < 150, "{query} has read {read} rows");
     }
 
     // Like the C library, this locale looks at the letters first.

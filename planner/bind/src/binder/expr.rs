@@ -7,6 +7,7 @@ use quorate_syntax::names::folded;
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
 use quorate_types::{PgType, RowType, watchdog};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
@@ -123,7 +124,13 @@ impl Binder<'_> {
             Vec::from_iter(fractional_seconds_precision.or(*leading_precision).map(|p| p as i64));
         let ty = PgType::with_modifiers(&format!("interval {}", words.join(" to ")), &digits)?;
         if let Some(ty) = ty.filter(|_| value.ty == PgType::Unknown) {
-            return self.cast(value, ty);
+            let arg = value.as_arg();
+            let Some(text) = arg.text() else { return self.cast(value, ty) };
+            // The fields only say how the text is read, so a definition stores a plain interval.
+            let read = from_text(text, ty).map_err(|error| error.about(Mention::Literal, text))?;
+            let constant = Expr::constant(read, PgType::Interval);
+            self.note_literal(&value, Some(&constant));
+            return Ok(constant);
         } else if last_field.is_some() || !digits.is_empty() {
             return Err(SqlError::syntax(format!("syntax error at or near \"{written}\"")));
         }
