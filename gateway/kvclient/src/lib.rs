@@ -67,7 +67,7 @@ pub mod table_locks;
 pub mod testing;
 pub mod tickets;
 pub mod tokens;
-pub mod transaction_ids;
+mod transaction_ids;
 pub mod txn;
 mod unlocking;
 mod unseen;

@@ -24,7 +24,6 @@ use super::statement_info::StatementInfo;
 use super::{KvClient, Txn};
 use crate::config::COMMIT_TOKEN_TTL;
 use crate::runtime;
-use crate::transaction_ids::sign_of_life;
 
 /// The longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 200;
@@ -69,6 +68,28 @@ pub fn key_of(token: &str) -> Result<Bytes, SqlError> {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     Ok(keys::system_key(SystemClass::CommitTokens, token.as_bytes()))
+}
+
+/// The prefix of the tokens that are ids.
+const TOKEN_PREFIX: &str = "xid:";
+
+/// The commit token of an id.
+pub fn token_of_id(id: u64) -> String {
+    format!("{TOKEN_PREFIX}{id}")
+}
+
+/// Whether a token is that of an id. No transaction may choose such a token.
+pub fn is_id(token: &str) -> bool {
+    token.strip_prefix(TOKEN_PREFIX).is_some_and(|id| id.parse::<u64>().is_ok())
+}
+
+/// The key that is locked while the transaction of an id is open. It is not the token's key,
+/// because a rollback to a savepoint releases the locks of the transaction itself.
+pub(crate) fn sign_of_life(token: &str) -> Option<Bytes> {
+    Some(keys::system_key(
+        SystemClass::TransactionIds,
+        token.strip_prefix(TOKEN_PREFIX)?.as_bytes(),
+    ))
 }
 
 /// The keys of all tokens.

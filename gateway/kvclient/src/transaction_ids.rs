@@ -18,47 +18,14 @@ use quorate_txn::keys::{self, SystemClass};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::transactions::Snapshot;
 
-use crate::tokens::{self, TokenStatus};
+use crate::tokens::{self, TokenStatus, sign_of_life, token_of_id};
+use crate::txn::Assigned;
 use crate::{KvClient, Txn, runtime};
 
-/// The prefix of the tokens that are ids.
-const TOKEN_PREFIX: &str = "xid:";
 /// One in this many assignments closes the ids of transactions that have rolled back.
 const SETTLE_ONE_IN: u128 = 32;
 /// How often an assignment is tried.
 const ATTEMPTS_MAX: usize = 8;
-
-/// The commit token of an id.
-pub fn token(id: u64) -> String {
-    format!("{TOKEN_PREFIX}{id}")
-}
-
-/// Whether a token is that of an id. No transaction may choose such a token.
-pub fn is_id(token: &str) -> bool {
-    token.strip_prefix(TOKEN_PREFIX).is_some_and(|id| id.parse::<u64>().is_ok())
-}
-
-/// The key that is locked while the transaction of an id is open. It is not the token's key,
-/// because a rollback to a savepoint releases the locks of the transaction itself.
-pub(crate) fn sign_of_life(token: &str) -> Option<Bytes> {
-    Some(keys::system_key(
-        SystemClass::TransactionIds,
-        token.strip_prefix(TOKEN_PREFIX)?.as_bytes(),
-    ))
-}
-
-/// The id of a transaction.
-pub(crate) struct Assigned {
-    id: u64,
-    /// Holds the lock on the [`sign_of_life`].
-    holder: Txn,
-}
-
-impl Assigned {
-    pub(crate) fn end(&self) {
-        self.holder.end();
-    }
-}
 
 #[derive(Debug, Default)]
 struct Register {
@@ -80,7 +47,7 @@ impl Register {
             return Err(SqlError::corrupt("the register of transaction ids is damaged"));
         };
         let listed = Vec::from_iter(listed.iter().copied().map(u64::from_be_bytes));
-        let keys = listed.iter().map(|id| tokens::key_of(&token(*id)));
+        let keys = listed.iter().map(|id| tokens::key_of(&token_of_id(*id)));
         let rows = txn.get(keys.collect::<SqlResult<_>>()?).await?;
         let open = listed.into_iter().zip(rows).filter(|(_, row)| row.is_none());
         Ok(Self { last: u64::from_be_bytes(*last), open: open.map(|(id, _)| id).collect() })
@@ -92,7 +59,7 @@ impl Register {
 
     /// The ids that have not aborted. An id whose transaction is gone is closed for good.
     async fn not_aborted(&self, kv: &Arc<KvClient>) -> SqlResult<Vec<u64>> {
-        let status = async |id: u64| kv.token_status(&token(id)).await;
+        let status = async |id: u64| kv.token_status(&token_of_id(id)).await;
         let all = try_join_all(self.open.iter().copied().map(status)).await?;
         let left = self.open.iter().zip(all).filter(|(_, status)| *status != TokenStatus::Aborted);
         Ok(left.map(|(id, _)| *id).collect())
@@ -112,7 +79,7 @@ impl Txn {
         // Ids follow the clock, so they also ascend from a backup or a dump to the new cluster.
         let id = (register.last + 1).max(kv.clock().physical().to_micros().cast_unsigned());
         let holder = Txn::begin(kv.clone(), true);
-        holder.lock_key(sign_of_life(&token(id)).unwrap_or_default(), exclusive).await?;
+        holder.lock_key(sign_of_life(&token_of_id(id)).unwrap_or_default(), exclusive).await?;
         register.last = id;
         register.open.push(id);
         txn.write(WriteOp::put(Register::key(), register.to_bytes()))?;
@@ -162,7 +129,7 @@ impl Txn {
     pub fn write_id(&self) -> SqlResult<()> {
         let Some(id) = self.assigned_id() else { return Ok(()) };
         self.kv().sweep_tokens_sometimes();
-        self.write_token(&token(id))
+        self.write_token(&token_of_id(id))
     }
 
     /// The ids that have ended at this handle's timestamp. Another transaction reads them, so that

@@ -133,7 +133,7 @@ pub(super) struct Own {
     /// What the commit of a forwarded statement stores.
     receipt: Option<Box<crate::tickets::Receipt>>,
     /// The id that SQL has asked for.
-    pub(super) assigned: Option<Box<crate::transaction_ids::Assigned>>,
+    pub(super) assigned: Option<Box<Assigned>>,
     /// The last snapshot of such ids, with its timestamp.
     pub(super) ids: Option<Box<(Timestamp, transactions::Snapshot)>>,
     charge: Charge,
@@ -626,5 +626,18 @@ impl Txn {
     pub(super) fn timestamps(&self) -> (Timestamp, Timestamp) {
         let times = self.snapshot.times.lock();
         (times.read_ts, times.uncertain_upto)
+    }
+}
+
+/// The id of a transaction.
+pub(crate) struct Assigned {
+    pub(crate) id: u64,
+    /// Holds the lock on the id's sign of life.
+    pub(crate) holder: Txn,
+}
+
+impl Assigned {
+    pub(crate) fn end(&self) {
+        self.holder.end();
     }
 }

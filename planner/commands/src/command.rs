@@ -48,8 +48,8 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         return Ok(Some(found));
     }
     r.at = 1;
-    if let Some(found) = crate::large_objects::command(&first, &mut r)? {
-        return Ok(Some(found));
+    if let Some((block, tag)) = crate::large_objects::command(&first, &mut r)? {
+        return Ok(Some(StatementKind::Do(block.into(), tag)));
     }
     match from_tokens(&first, &mut r)? {
         Some(Parsed::Change(op)) => return Ok(Some(StatementKind::Ddl(op))),

@@ -7,8 +7,6 @@ use quorate_syntax::tokens::is_word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-use crate::kind::StatementKind;
-
 fn separated<'a, T>(
     r: &mut Reader<'a>,
     read: fn(&mut Reader<'a>) -> SqlResult<T>,
@@ -78,8 +76,12 @@ fn grant(r: &mut Reader<'_>, grants: bool) -> SqlResult<String> {
     Ok(pairs.map(call).collect())
 }
 
-/// The statement after its first word; `None` if it is about something else.
-pub(crate) fn command(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+/// The block and the tag of the statement after its first word; `None` if it is about something
+/// else.
+pub(crate) fn command(
+    first: &str,
+    r: &mut Reader<'_>,
+) -> SqlResult<Option<(String, &'static str)>> {
     let is_on_one = |r: &Reader<'_>| {
         let is_it = |three: &[_]| {
             three
@@ -101,5 +103,5 @@ pub(crate) fn command(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<State
         _ => return Ok(None),
     };
     r.end()?;
-    Ok(Some(StatementKind::Do(format!("BEGIN {calls} END").into(), tag)))
+    Ok(Some((format!("BEGIN {calls} END"), tag)))
 }

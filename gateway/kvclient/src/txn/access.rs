@@ -253,7 +253,7 @@ impl KvTxn for Txn {
     }
 
     async fn transaction_status(&self, id: u64) -> SqlResult<&'static str> {
-        Ok(self.kv.token_status(&crate::transaction_ids::token(id)).await?.word())
+        Ok(self.kv.token_status(&crate::tokens::token_of_id(id)).await?.word())
     }
 
     fn try_get(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_kvclient::transaction_ids;
+use quorate_kvclient::tokens::{is_id, token_of_id};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
@@ -41,7 +41,7 @@ impl Transaction {
             SetValue::Values(values) => values.join(", "),
             SetValue::Default => return Err(not_now("a commit token cannot be taken back")),
         };
-        if transaction_ids::is_id(&token) {
+        if is_id(&token) {
             let message = format!("the commit token \"{token}\" is reserved for a transaction id");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
@@ -93,7 +93,7 @@ impl Transaction {
                     let message = format!("invalid input syntax for type xid8: \"{id}\"");
                     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
                 })?;
-                transaction_ids::token(id)
+                token_of_id(id)
             }
         };
         let status = self.kv.token_status(&token).await?;
