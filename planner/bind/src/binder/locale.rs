@@ -32,6 +32,15 @@ impl Binder<'_> {
         }
     }
 
+    /// Whether only `value` asks for bytewise order. Its placeholder in a comparison with the rows
+    /// of a subquery has just its type, and would follow the locale.
+    pub(super) fn is_only_bytewise(&self, value: &Expr, other: &Expr) -> bool {
+        self.is_bytewise(value)
+            && self.follows_locale(other.ty)
+            && !self.is_bytewise(other)
+            && (self.follows_locale(value.ty) || value.ty == PgType::Name)
+    }
+
     fn in_locale(&mut self, value: Expr) -> SqlResult<Expr> {
         let Some(row) = RowType::in_type(value.ty).filter(|_| self.follows_locale(value.ty)) else {
             return Ok(value.ordered_by(self.locale));

@@ -602,6 +602,11 @@ impl Binder<'_> {
         let mut args = Vec::new();
         let mut operands = Vec::new();
         for (field, other) in left.into_iter().zip(&right) {
+            if matches!(symbol, "<" | "<=" | ">" | ">=") && self.is_only_bytewise(&field, other) {
+                let what = "ordering a \"C\" text against the rows of a subquery under a locale";
+                let hint = "Add COLLATE \"C\" to the column of the subquery.";
+                return Err(SqlError::unsupported(what).with_hint(hint));
+            }
             let comparable = match comparison(symbol) {
                 Some(_) => self.comparable(symbol, field, other.clone()).map(|[expr, _]| expr)?,
                 None => self.known(field)?,
