@@ -16,6 +16,9 @@ use crate::config::WORKER_HELD_MAX;
 use crate::monitor::activity::Activity;
 use crate::shutdown::{Stage, Stopping};
 
+/// The longest time between two offers of a worker. Each offer costs the statement 2 ms.
+const RELEASE_INTERVAL_MAX: Duration = Duration::from_millis(400);
+
 /// The interrupts of one session.
 pub struct Interrupts {
     kv: Arc<KvClient>,
@@ -29,8 +32,25 @@ pub struct Interrupts {
 struct Times {
     /// The time at which the statement times out.
     deadline: Option<Duration>,
-    /// Since when the statement has held its worker thread without waiting.
-    computes_since: Option<Duration>,
+    /// Since when the statement has held its thread without waiting.
+    computes_since: Duration,
+    /// When it next offers the thread's worker to another thread.
+    releases_at: Duration,
+}
+
+impl Times {
+    /// Whether the statement must offer its worker now. On a busy machine no thread may start in
+    /// time to take it, so the offer is repeated at growing intervals.
+    fn must_release(&mut self, now: Duration, is_first: bool) -> bool {
+        if is_first {
+            self.computes_since = now;
+        } else if now < self.releases_at {
+            return false;
+        }
+        let held = now.saturating_sub(self.computes_since);
+        self.releases_at = now + held.clamp(WORKER_HELD_MAX, RELEASE_INTERVAL_MAX);
+        !is_first
+    }
 }
 
 impl fmt::Debug for Interrupts {
@@ -76,9 +96,8 @@ impl Interrupt for Interrupts {
         if times.deadline.is_some_and(|at| at <= now) {
             return Err(timed_out());
         }
-        if is_first {
-            times.computes_since = Some(now);
-        } else if times.computes_since.take_if(|since| *since + WORKER_HELD_MAX <= now).is_some() {
+        if times.must_release(now, is_first) {
+            drop(times);
             runtime::release_worker();
         }
         Ok(())
@@ -100,4 +119,17 @@ pub fn ended_by_another() -> SqlError {
 pub fn node_stops() -> SqlError {
     let message = "terminating connection because the node is shutting down";
     SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_computing_statement_offers_its_worker_again_and_again() {
+        let mut times = Times::default();
+        assert!(!times.must_release(Duration::ZERO, true));
+        let offers = (1..=1_600).filter(|ms| times.must_release(Duration::from_millis(*ms), false));
+        assert_eq!(Vec::from_iter(offers), [50, 100, 200, 400, 800, 1_200, 1_600]);
+    }
 }
