@@ -229,10 +229,9 @@ INSERT INTO positions VALUES (1, '1/A', NULL)
 
 -- format 27: CatalogTypes
 CREATE VIEW hashed AS SELECT hashtext('a')
-CREATE SCHEMA added
 
 -- format 27: CatalogTypes
-CREATE EXTENSION pgcrypto SCHEMA added
+CREATE EXTENSION pgcrypto SCHEMA shop
 
 -- format 28: Locales
 CREATE DATABASE ordered LOCALE 'en_US.UTF-8'
@@ -249,11 +248,9 @@ CREATE INDEX ON plain USING gin (to_tsvector('german', t))
 CREATE TABLE outbox (id int PRIMARY KEY, txn xid8, seen pg_snapshot)
 INSERT INTO outbox VALUES (1, pg_current_xact_id(), pg_current_snapshot())
 
--- format 28: SearchTrees
-CREATE INDEX ON plain USING brin (d)
-
 -- format 28: LargeObjects
-SELECT lo_from_bytea(4711, 'large')
+DO $$ BEGIN PERFORM lo_from_bytea(4711, 'large'); END $$
+SELECT lo_get(4711)
 
 -- format 28: EventTriggers
 CREATE FUNCTION noticed() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN END $$
@@ -263,7 +260,8 @@ CREATE EVENT TRIGGER noticed ON sql_drop EXECUTE FUNCTION noticed()
 CREATE TABLE lap (id int PRIMARY KEY, took interval minute to second)
 
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees
+CREATE INDEX ON plain USING brin (d)
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$
 PAUSE MOVES
