@@ -3,8 +3,9 @@
 
 use quorate_txn::config::FOLLOWER_READ_TIMESTAMP_LAG;
 use quorate_types::PgType;
-use quorate_types::datetime::{Interval, parse_interval};
+use quorate_types::datetime::Interval;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::interval_text::parse_interval;
 use quorate_types::keyenc::Datum;
 use quorate_types::text::from_text;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

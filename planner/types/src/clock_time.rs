@@ -1,6 +1,6 @@
 //! `time`: a time of day, in microseconds since midnight.
 
-use crate::datetime::{DAY, SECOND, parse_timestamp};
+use crate::datetime::{DAY, SECOND, parse_timestamp, with_colons};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Reads a time of day: what a timestamp has after its date.
@@ -10,6 +10,10 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
         SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
     };
     let trimmed = text.trim();
+    let trimmed = trimmed.strip_prefix(['t', 'T']).unwrap_or(trimmed);
+    // A date may begin with four digits too.
+    let spelled_out = with_colons(trimmed).filter(|_| !trimmed.contains(':'));
+    let trimmed = spelled_out.as_deref().unwrap_or(trimmed);
     // `24:00:00`, the end of the day, is a valid time.
     if let Some(rest) = trimmed.strip_prefix("24:00") {
         let is_zero = rest.chars().all(|c| matches!(c, ':' | '0' | '.'));
@@ -18,12 +22,14 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
     if !trimmed.contains(':') {
         return Err(wrong());
     }
-    let has_date = trimmed.len() > 10 && trimmed.contains('-');
+    let has_date = trimmed.split(':').next().is_some_and(|start| start.contains('-'));
     let moment = match has_date {
         true => parse_timestamp(trimmed, false),
         false => parse_timestamp(&format!("2000-01-01 {trimmed}"), false),
     };
     match moment {
+        // A leap second, or rounding, may reach the end of the day.
+        Ok(micros) if micros.rem_euclid(DAY) == 0 && trimmed.contains("23:59:") => Ok(DAY),
         Ok(micros) => Ok(micros.rem_euclid(DAY)),
         Err(error) if error.sqlstate == SqlState::DATETIME_FIELD_OVERFLOW => {
             let message = format!("date/time field value out of range: \"{text}\"");
@@ -60,6 +66,8 @@ mod tests {
             ("04:05:06.789", "04:05:06.789"),
             ("04:05 PM", "16:05:00"),
             ("24:00:00", "24:00:00"),
+            ("23:59:60", "24:00:00"),
+            ("T040506", "04:05:06"),
             ("2003-04-12 04:05:06", "04:05:06"),
         ] {
             assert_eq!(shown(text).as_deref(), Ok(time), "{text}");

@@ -206,6 +206,18 @@ impl Collated {
         *known.places.entry((base, &entry.collation)).or_insert(next)
     }
 
+    /// A text that is ordered by its bytes, even where the database has a locale.
+    pub fn bytewise() -> Self {
+        let name = String::from("C");
+        let version = VERSION.to_owned();
+        Self::of(PgType::Text, &Collation { name, locale: None, is_deterministic: true, version })
+    }
+
+    /// Whether this is [`Self::bytewise`], for any base type.
+    pub fn is_bytewise(self) -> bool {
+        self.collation().locale.is_none() && self.collation().name == "C"
+    }
+
     /// The collated text that a type is.
     pub fn in_type(ty: PgType) -> Option<Self> {
         if let PgType::Simple(Simple::Collated(collated)) = ty { Some(collated) } else { None }

@@ -16,6 +16,9 @@ pub const DAY: i64 = 86_400 * SECOND;
 /// Days from 1970-01-01 to 2000-01-01, where PostgreSQL's binary forms start.
 pub const POSTGRES_EPOCH_DAYS: i32 = 10_957;
 
+/// The Julian day of 1970-01-01.
+pub const JULIAN_EPOCH: i64 = 2_440_588;
+
 /// The first date and timestamp: 24 November 4714 BC.
 const DAYS_MIN: i64 = -2_440_588;
 /// After the last date: the year 5874898.
@@ -56,14 +59,14 @@ pub struct Interval {
     pub micros: i64,
 }
 
-fn invalid(ty: &str, text: &str) -> SqlError {
+pub(crate) fn invalid(ty: &str, text: &str) -> SqlError {
     SqlError::new(
         SqlState::INVALID_DATETIME_FORMAT,
         format!("invalid input syntax for type {ty}: \"{text}\""),
     )
 }
 
-fn field_out_of_range(text: &str) -> SqlError {
+pub(crate) fn field_out_of_range(text: &str) -> SqlError {
     SqlError::new(
         SqlState::DATETIME_FIELD_OVERFLOW,
         format!("date/time field value out of range: \"{text}\""),
@@ -187,6 +190,12 @@ pub fn check_date(days: i64) -> SqlResult<i32> {
     i32::try_from(days).map_err(|_| out_of_range("date"))
 }
 
+/// The present in the session's zone, for a word that refers to it.
+fn local_now(word: &str) -> SqlResult<i64> {
+    let refusal = || SqlError::unsupported(format_args!("the date/time input \"{word}\" here"));
+    Ok(zone::current().local(style::now().ok_or_else(refusal)?))
+}
+
 fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
     // PostgreSQL ignores punctuation between the fields, so programs leave quotes around a value.
     let trimmed = text.trim_matches(|c: char| c.is_whitespace() || "'\"(){}[]".contains(c));
@@ -197,29 +206,25 @@ fn parse_stamp(text: &str, ty: &str) -> SqlResult<Parsed> {
         "epoch" => {
             return Ok(Parsed::Finite(Stamp { days: 0, micros: 0, place: Some(Place::Offset(0)) }));
         }
-        "now" | "today" | "tomorrow" | "yesterday" => {
-            let now = crate::style::now().ok_or_else(|| {
-                SqlError::unsupported(format_args!("the date/time input \"{trimmed}\" here"))
-            })?;
-            let local = zone::current().local(now);
+        "now" => {
+            let local = local_now(trimmed)?;
             let (days, micros) = (local.div_euclid(DAY), local.rem_euclid(DAY));
-            let (days, micros) = match lower.as_str() {
-                "now" => (days, micros),
-                "tomorrow" => (days + 1, 0),
-                "yesterday" => (days - 1, 0),
-                _ => (days, 0),
-            };
             return Ok(Parsed::Finite(Stamp { days, micros, place: None }));
         }
         _ => {}
     }
     let bc = lower.split([' ', ',', '\t']).any(|word| word == "bc");
-    let mut reader = StampReader { text, ty, date: None, time: None, place: None, bc };
+    let mut reader = StampReader { text, ty, date: None, days: None, time: None, place: None, bc };
     // An ISO `T` between date and time is a blank.
     let words = split_iso(&lower);
     let mut names = Vec::new();
     for word in words.split([' ', ',', '\t']).filter(|w| !w.is_empty()) {
         reader.word(word, &mut names)?;
+    }
+    if let Some(days) = reader.days {
+        let stamp = Stamp { days, micros: reader.time.unwrap_or(0), place: reader.place };
+        let is_alone = names.is_empty() && reader.date.is_none();
+        return if is_alone { Ok(Parsed::Finite(stamp)) } else { Err(invalid(ty, text)) };
     }
     if !names.is_empty() {
         reader.date = Some(named_date(&names, reader.bc).ok_or_else(|| invalid(ty, text))?);
@@ -256,6 +261,8 @@ struct StampReader<'a> {
     text: &'a str,
     ty: &'a str,
     date: Option<(i64, i64, i64)>,
+    /// The date, if a word such as `today` or a Julian day gives it.
+    days: Option<i64>,
     time: Option<i64>,
     place: Option<Place>,
     bc: bool,
@@ -267,8 +274,19 @@ impl StampReader<'_> {
     }
 
     fn word(&mut self, word: &str, names: &mut Vec<String>) -> SqlResult<()> {
+        let has_date = self.date.is_some() || self.days.is_some();
+        let after = |letter| word.strip_prefix(letter).filter(|rest| rest.starts_with(is_digit));
         match word {
             "ad" | "bc" => {}
+            "yesterday" | "today" | "tomorrow" if !has_date => {
+                let ahead = i64::from(word == "tomorrow") - i64::from(word == "yesterday");
+                self.days = Some(local_now(word)?.div_euclid(DAY) + ahead);
+            }
+            "allballs" => self.clock("00:00z")?,
+            _ if let (false, Some(number)) = (has_date, after('j')) => self.julian_day(number)?,
+            _ if let (true, Some(clock)) = (has_date, after('t')) => {
+                self.clock(&with_colons(clock).unwrap_or_else(|| clock.to_owned()))?;
+            }
             "am" | "pm" => {
                 let time = self.time.ok_or_else(|| self.invalid())?;
                 let hour = time / (3600 * SECOND);
@@ -285,9 +303,15 @@ impl StampReader<'_> {
             _ if self.time.is_some() && word.starts_with(['+', '-']) => {
                 self.place = Some(Place::Offset(self.offset(word)?));
             }
-            _ if word.contains(':') => self.clock(word)?,
-            _ if let (Some(_), None, Some(clock)) = (self.date, self.time, with_colons(word)) => {
+            _ if word.contains(':') && !is_zone_like(word) => self.clock(word)?,
+            _ if let (true, None, Some(clock)) = (has_date, self.time, with_colons(word)) => {
                 self.clock(&clock)?;
+            }
+            _ if let (false, Some((date, offset))) = (has_date, word.split_once('+'))
+                && let Some(date) = numeric_date(date, self.bc) =>
+            {
+                self.date = Some(date);
+                self.place = Some(Place::Offset(self.offset(&format!("+{offset}"))?));
             }
             _ if self.date.is_none() && begins_a_date(word) => match numeric_date(word, self.bc) {
                 Some(date) => self.date = Some(date),
@@ -295,6 +319,21 @@ impl StampReader<'_> {
             },
             _ if self.place.is_none() && is_zone_like(word) => self.place = Some(self.zone(word)?),
             _ => names.push(word.to_owned()),
+        }
+        Ok(())
+    }
+
+    /// A Julian day, perhaps with a fraction and an offset.
+    fn julian_day(&mut self, word: &str) -> SqlResult<()> {
+        let (number, zone) = word.split_at(word.find(['+', '-']).unwrap_or(word.len()));
+        let (day, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
+        self.days = Some(i64::from(day.parse::<i32>().map_err(|_| self.invalid())?) - JULIAN_EPOCH);
+        if !fraction.is_empty() {
+            let part = fraction.parse::<f64>().ok().filter(|part| *part < 1.0);
+            self.time = Some((part.ok_or_else(|| self.invalid())? * DAY as f64) as i64);
+        }
+        if !zone.is_empty() {
+            self.place = Some(Place::Offset(self.offset(zone)?));
         }
         Ok(())
     }
@@ -347,8 +386,12 @@ impl StampReader<'_> {
     }
 }
 
+fn is_digit(next: char) -> bool {
+    next.is_ascii_digit()
+}
+
 /// A time whose parts stand together, with the colons between them: `030405` is `03:04:05`.
-fn with_colons(word: &str) -> Option<String> {
+pub(crate) fn with_colons(word: &str) -> Option<String> {
     let end = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
     let (digits, rest) = word.split_at(end);
     let ends = rest.is_empty() || rest.starts_with(['.', '+', '-', 'z']);
@@ -373,7 +416,7 @@ fn clock_field_too_large(clock: &str) -> bool {
 }
 
 /// `hh:mm[:ss[.ffffff]]` in microseconds.
-fn parse_clock(clock: &str) -> Option<i64> {
+pub(crate) fn parse_clock(clock: &str) -> Option<i64> {
     let mut parts = clock.split(':');
     let whole = |part: &str| {
         (!part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()))
@@ -479,7 +522,19 @@ fn numeric_date(word: &str, is_bc: bool) -> Option<(i64, i64, i64)> {
     if word.bytes().all(|b| b.is_ascii_digit()) {
         return run_together(word, is_bc);
     }
-    let separator = word.chars().find(|c| !c.is_ascii_alphanumeric())?;
+    if let Some((year, day)) = word.split_once(['.', '-']).filter(|parts| parts.1.len() == 3)
+        && let (4, Ok(year), Ok(day @ 1..=366)) = (year.len(), year.parse::<u16>(), day.parse())
+        && !is_bc
+    {
+        // The day of a year.
+        return Some(civil_from_days(days_from_civil(year.into(), 1, day)));
+    }
+    let Some(separator) = word.chars().find(|c| !c.is_ascii_alphanumeric()) else {
+        // `97feb10`
+        let month = word.trim_matches(is_digit);
+        let (before, after) = word.split_once(month)?;
+        return numeric_date(&format!("{before}-{month}-{after}"), is_bc);
+    };
     if !matches!(separator, '-' | '/' | '.') {
         return None;
     }
@@ -598,113 +653,6 @@ pub fn write_timestamp(micros: i64, offset_secs: Option<i64>, out: &mut Vec<u8>)
     if bc {
         out.extend_from_slice(b" BC");
     }
-}
-
-/// An interval from text: `1 year 2 mons -3 days 04:05:06.7`, `90 minutes`, `1 day ago`.
-pub fn parse_interval(text: &str) -> SqlResult<Interval> {
-    let wrong = || invalid("interval", text);
-    let range = || {
-        SqlError::new(
-            SqlState::INTERVAL_FIELD_OVERFLOW,
-            format!("interval field value out of range: \"{text}\""),
-        )
-    };
-    let lower = text.trim().to_ascii_lowercase();
-    let lower = intervals::with_units(&lower).ok_or_else(wrong)?;
-    let mut total = [0f64; 3];
-    let mut micros: i128 = 0;
-    let spaced = space_units(&lower).replace("- ", "-").replace("+ ", "+");
-    let words: Vec<&str> = spaced.split_whitespace().filter(|w| *w != "@").collect();
-    let (words, ago) = match words.split_last() {
-        Some((&"ago", rest)) => (rest, true),
-        _ => (words.as_slice(), false),
-    };
-    if words.is_empty() {
-        return Err(wrong());
-    }
-    let mut i = 0;
-    while i < words.len() {
-        let word = words[i];
-        if word.contains(':') {
-            let body = word.trim_start_matches(['-', '+']);
-            let clock = parse_clock(body).ok_or_else(wrong)?;
-            micros += i128::from(if word.starts_with('-') { -clock } else { clock });
-            i += 1;
-            continue;
-        }
-        let count: f64 = word.parse().map_err(|_| wrong())?;
-        // A number without a unit is seconds.
-        let unit = words.get(i + 1).copied().unwrap_or("s");
-        let (slot, factor) = interval_unit(unit).ok_or_else(wrong)?;
-        match slot {
-            2 => micros += (count * factor).round_ties_even() as i128,
-            // A part of a year is whole months.
-            0 if factor > 1.0 => {
-                total[0] += count.trunc() * factor + (count.fract() * factor).round_ties_even();
-            }
-            slot => {
-                let exact = count * factor;
-                total[slot] += exact.trunc();
-                let rest = exact - exact.trunc();
-                spill(slot, rest, &mut total, &mut micros);
-            }
-        }
-        i += 2;
-    }
-    let sign = if ago { -1 } else { 1 };
-    let narrow = |n: f64| {
-        if n.abs() > f64::from(i32::MAX) { Err(range()) } else { Ok(n as i32 * sign) }
-    };
-    Ok(Interval {
-        months: narrow(total[0])?,
-        days: narrow(total[1])?,
-        micros: i64::try_from(micros * i128::from(sign)).map_err(|_| range())?,
-    })
-}
-
-/// A fraction of a month is days of 30, a fraction of a day is time.
-fn spill(slot: usize, rest: f64, total: &mut [f64; 3], micros: &mut i128) {
-    let days = if slot == 0 { rest * 30.0 } else { rest };
-    if slot == 0 {
-        total[1] += days.trunc();
-    }
-    let part = if slot == 0 { days - days.trunc() } else { days };
-    *micros += (part * DAY as f64).round() as i128;
-}
-
-/// `1d12h` becomes `1 d 12 h`.
-fn space_units(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 4);
-    let mut last = ' ';
-    for c in text.chars() {
-        let unit = c.is_ascii_alphabetic() && (last.is_ascii_digit() || last == '.');
-        if unit || (c.is_ascii_digit() && last.is_ascii_alphabetic()) {
-            out.push(' ');
-        }
-        out.push(c);
-        last = c;
-    }
-    out
-}
-
-/// Which field a unit goes to (months, days, microseconds) and how many of them it is.
-fn interval_unit(unit: &str) -> Option<(usize, f64)> {
-    const SECOND_F: f64 = SECOND as f64;
-    Some(match unit {
-        "millennium" | "millennia" | "mil" | "mils" => (0, 12_000.0),
-        "century" | "centuries" | "cent" | "c" => (0, 1200.0),
-        "decade" | "decades" | "dec" => (0, 120.0),
-        "year" | "years" | "yr" | "yrs" | "y" => (0, 12.0),
-        "month" | "months" | "mon" | "mons" => (0, 1.0),
-        "week" | "weeks" | "w" => (1, 7.0),
-        "day" | "days" | "d" => (1, 1.0),
-        "hour" | "hours" | "hr" | "hrs" | "h" => (2, 3600.0 * SECOND_F),
-        "minute" | "minutes" | "min" | "mins" | "m" => (2, 60.0 * SECOND_F),
-        "second" | "seconds" | "sec" | "secs" | "s" => (2, SECOND_F),
-        "millisecond" | "milliseconds" | "msec" | "msecs" | "ms" => (2, 1000.0),
-        "microsecond" | "microseconds" | "usec" | "usecs" | "us" => (2, 1.0),
-        _ => return None,
-    })
 }
 
 impl Interval {

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::interval_text::parse_interval;
 
 fn shown(f: impl FnOnce(&mut Vec<u8>)) -> String {
     let mut out = Vec::new();

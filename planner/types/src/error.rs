@@ -60,6 +60,7 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     ARRAY_SUBSCRIPT_ERROR = "2202E", "a place outside a value";
     STRING_DATA_LENGTH_MISMATCH = "22026", "a bit string of another length";
     DUPLICATE_JSON_KEY = "22030", "an object with unique keys gets one twice";
+    INVALID_JSON_DATETIME_ARGUMENT = "22031", "the method datetime of a path gets no date or time";
     MORE_THAN_ONE_JSON_ITEM = "22034", "a path gives several values and no wrapper is asked for";
     NO_JSON_ITEM = "22035", "a path gives no value";
     JSON_SCALAR_REQUIRED = "2203F", "a path gives an array or an object and not a scalar";

@@ -251,7 +251,7 @@ fn of_places(part: &str, in_time: bool) -> Option<String> {
 mod tests {
     use super::*;
     use crate::FormatSettings;
-    use crate::datetime::parse_interval;
+    use crate::interval_text::parse_interval;
 
     fn in_style<T>(intervals: IntervalStyle, work: impl FnOnce() -> T) -> T {
         style::with(FormatSettings { intervals, ..FormatSettings::default() }, work)

@@ -27,6 +27,8 @@ pub enum Json {
     Number(Numeric),
     /// A string
     String(String),
+    /// A date or a time, which only the evaluation of a path makes of a string
+    Moment(crate::moment::Moment),
     /// An array
     Array(Vec<Node>),
     /// An object, as it is written: keys may come twice
@@ -44,22 +46,35 @@ impl From<Json> for Node {
 /// # Errors
 /// `22P02` if it is no JSON.
 pub fn parse(text: &str) -> SqlResult<Node> {
-    let mut reader = Reader { text, at: 0 };
-    reader.space();
-    let node = reader.value(0)?;
-    reader.space();
-    if reader.at < text.len() {
-        return Err(reader.wrong());
-    }
-    Ok(node)
+    Reader { text, at: 0, is_outline: false }.document()
+}
+
+/// Reads the structure and the keys of a text, even if no `jsonb` can hold its numbers or strings.
+///
+/// # Errors
+/// `22P02` if it is no JSON.
+pub fn outline(text: &str) -> SqlResult<Node> {
+    Reader { text, at: 0, is_outline: true }.document()
 }
 
 struct Reader<'a> {
     text: &'a str,
     at: usize,
+    /// Every number is read as `null`, and every escape is accepted.
+    is_outline: bool,
 }
 
 impl Reader<'_> {
+    fn document(mut self) -> SqlResult<Node> {
+        self.space();
+        let node = self.value(0)?;
+        self.space();
+        if self.at < self.text.len() {
+            return Err(self.wrong());
+        }
+        Ok(node)
+    }
+
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
@@ -204,6 +219,9 @@ impl Reader<'_> {
         if self.peek().is_some_and(|b| b.is_ascii_alphanumeric() || b == b'.') {
             return wrong(self);
         }
+        if self.is_outline {
+            return Ok(Json::Null);
+        }
         Ok(Json::Number(Numeric::parse(&self.text[start..self.at])?))
     }
 
@@ -262,12 +280,14 @@ impl Reader<'_> {
                 let second = self.four_digits()?;
                 match second {
                     0xDC00..=0xDFFF => 0x1_0000 + ((first - 0xD800) << 10) + (second - 0xDC00),
+                    _ if self.is_outline => first,
                     _ => return Err(self.wrong()),
                 }
             }
             first => first,
         };
         match char::from_u32(code) {
+            any if self.is_outline => Ok(any.unwrap_or(char::REPLACEMENT_CHARACTER)),
             Some('\0') => {
                 let message = "unsupported Unicode escape sequence";
                 Err(SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, message)
@@ -336,6 +356,7 @@ impl Json {
                 out.push_str(&String::from_utf8_lossy(&digits));
             }
             Self::String(value) => write_string(value, out),
+            Self::Moment(moment) => write_string(&moment.text(), out),
             Self::Array(items) => {
                 out.push('[');
                 for (i, item) in items.iter().enumerate() {
@@ -373,6 +394,7 @@ impl Json {
         match self {
             Self::Array(items) if items.is_empty() && outermost => out.push(1),
             Self::Null => out.push(2),
+            Self::Moment(moment) => Self::String(moment.text()).write_key(outermost, out),
             Self::String(value) => {
                 out.push(3);
                 bytes(value, out);

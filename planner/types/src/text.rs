@@ -38,7 +38,7 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::Timestamp => Datum::Int(datetime::parse_timestamp(text, false)?),
         PgType::TimestampTz => Datum::Int(datetime::parse_timestamp(text, true)?),
         PgType::Uuid => Datum::from(parse_uuid(text)?.to_vec()),
-        PgType::Interval => cell::interval_datum(datetime::parse_interval(text)?)?,
+        PgType::Interval => cell::interval_datum(crate::interval_text::parse_interval(text)?)?,
         PgType::Void => Datum::VOID,
         PgType::Json => {
             crate::json::parse(text)?;

@@ -384,6 +384,19 @@ pub fn current() -> Zone {
     style::current().zone
 }
 
+/// The session's zone, if it is the same in summer and winter.
+pub(crate) fn west_of_session() -> SqlResult<i32> {
+    const WINTER: i64 = 1_704_067_200 * SECOND;
+    const SUMMER: i64 = 1_719_792_000 * SECOND;
+    let zone = current();
+    let offset = zone.offset_at(WINTER);
+    if offset != zone.offset_at(SUMMER) {
+        let what = "a time without its zone, where that has summer time,";
+        return Err(SqlError::unsupported(what).with_hint("Write the offset: 12:30+02."));
+    }
+    Ok(i32::try_from(-offset).unwrap_or(0))
+}
+
 /// Runs `work` in this zone.
 pub fn with<T>(zone: Zone, work: impl FnOnce() -> T) -> T {
     style::with(FormatSettings { zone, ..style::current() }, work)

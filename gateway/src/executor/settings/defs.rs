@@ -9,7 +9,8 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
 use quorate_planner::session::settings::RESTRICTED_KINDS;
 use quorate_planner::types::Zone;
-use quorate_planner::types::datetime::{SECOND, parse_interval};
+use quorate_planner::types::datetime::SECOND;
+use quorate_planner::types::interval_text::parse_interval;
 use quorate_planner::types::style::DateStyle;
 use quorate_planner::types::text::{self, cut_name};
 

@@ -130,7 +130,7 @@ fn needed_by_json(bytes: &[u8]) -> Needed {
             }
             Json::Array(items) => left.extend(items),
             Json::Object(members) => left.extend(members.iter().map(|(_, member)| member)),
-            Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => {}
+            Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) | Json::Moment(_) => {}
         }
     }
     Ok(None)

@@ -233,7 +233,7 @@ fn kind(value: &Json) -> &'static str {
         Json::Null => "null",
         Json::Bool(_) => "boolean",
         Json::Number(_) => "number",
-        Json::String(_) => "string",
+        Json::String(_) | Json::Moment(_) => "string",
         Json::Array(_) => "array",
         Json::Object(_) => "object",
     }

@@ -13,14 +13,18 @@ use crate::registry::Registry;
 
 pub(crate) fn define(all: &mut Registry) {
     all.add("pg_path_exists|pg_ts_match(jsonb, jsonpath) bool", search);
-    // The forms with `_tz` differ only in the method `datetime`, which is refused.
+    // The forms with `_tz` compare the results of `.datetime()` in the session's zone.
     for (more, tz) in
         ["", ", jsonb", ", jsonb, bool"].iter().flat_map(|more| [(more, ""), (more, "_tz")])
     {
         let rest = format!("{tz}(jsonb, jsonpath{more})");
-        all.add(format!("jsonb_path_exists{tz}|jsonb_path_match{rest} bool"), search);
-        all.add(format!("jsonb_path_query_array{tz}|jsonb_path_query_first{rest} jsonb"), search);
-        all.add(format!("{ROWS_OF}jsonb_path_query{rest} jsonb[]"), search);
+        let flag = if tz.is_empty() { "" } else { " stable" };
+        all.add(format!("jsonb_path_exists{tz}|jsonb_path_match{rest} bool{flag}"), search);
+        all.add(
+            format!("jsonb_path_query_array{tz}|jsonb_path_query_first{rest} jsonb{flag}"),
+            search,
+        );
+        all.add(format!("{ROWS_OF}jsonb_path_query{rest} jsonb[]{flag}"), search);
     }
 }
 
@@ -29,7 +33,9 @@ fn read(value: &Datum<'_>) -> SqlResult<Json> {
 }
 
 fn search(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let (root, path) = (read(&v[0])?, Path::parse(&String::from_utf8_lossy(v[1].bytes()?))?);
+    let root = read(&v[0])?;
+    let mut path = Path::parse(&String::from_utf8_lossy(v[1].bytes()?))?;
+    path.uses_zone = call.name.ends_with("_tz");
     let is_operator = matches!(call.name, "pg_path_exists" | "pg_ts_match");
     let silent = is_operator || v.get(3) == Some(&Datum::Bool(true));
     let variables = match v.get(2).map(read).transpose()? {

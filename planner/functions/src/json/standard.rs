@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::json::{Json, parse};
+use quorate_types::json::{Json, outline, parse};
 use quorate_types::jsonpath::Path;
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::text::from_text;
@@ -23,7 +23,7 @@ pub(crate) fn define(all: &mut Registry) {
         to_json(&v[0], call.types[0]).map(of_string)
     });
     all.rule("json_serialize|pg_is_json", of_text, |call, v| match v.get(1) {
-        Some(flags) => Ok(Datum::Bool(is_json(string(&v[0]).unwrap_or_default(), flags.int()?))),
+        Some(flags) => is_json(string(&v[0]).unwrap_or_default(), flags.int()?).map(Datum::Bool),
         None => parse(string(&v[0])?).and_then(|_| from_text(string(&v[0])?, call.ret)),
     });
 }
@@ -90,15 +90,18 @@ fn has_unique_keys(value: &Json) -> bool {
     }
 }
 
-fn is_json(text: &str, options: i64) -> bool {
-    let Ok(value) = parse(text).map(|node| node.value) else { return false };
+fn is_json(text: &str, options: i64) -> SqlResult<bool> {
+    let value = match outline(text) {
+        Err(error) if error.sqlstate == SqlState::INVALID_TEXT_REPRESENTATION => return Ok(false),
+        other => other?.value,
+    };
     let kind = match value {
         Json::Array(_) => flags::ARRAY,
         Json::Object(_) => flags::OBJECT,
         _ => flags::SCALAR,
     };
-    options & (flags::ARRAY | flags::OBJECT | flags::SCALAR) & !kind == 0
-        && (options & flags::UNIQUE_KEYS == 0 || has_unique_keys(&value))
+    Ok(options & (flags::ARRAY | flags::OBJECT | flags::SCALAR) & !kind == 0
+        && (options & flags::UNIQUE_KEYS == 0 || has_unique_keys(&value)))
 }
 
 /// `22030`
@@ -136,6 +139,34 @@ fn array(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(of_string(format!("[{}]", items.join(", "))))
 }
 
+/// The lengths of the dimensions of nested arrays, and their elements.
+fn flattened(array: &Json) -> SqlResult<(Vec<i32>, Vec<&Json>)> {
+    const DIMENSIONS_MAX: usize = 6;
+    let mut lengths = Vec::new();
+    let mut level = vec![array];
+    while let Some(Json::Array(first)) = level.first() {
+        let mut inner = Vec::new();
+        for list in level {
+            match list {
+                Json::Array(items) if items.len() == first.len() => {
+                    inner.extend(items.iter().map(|item| &item.value));
+                }
+                _ => {
+                    let state = SqlState::INVALID_TEXT_REPRESENTATION;
+                    return Err(SqlError::new(state, "malformed JSON array"));
+                }
+            }
+        }
+        lengths.push(i32::try_from(first.len()).unwrap_or(i32::MAX));
+        level = inner;
+    }
+    if lengths.len() > DIMENSIONS_MAX {
+        let message = format!("an array can have at most {DIMENSIONS_MAX} dimensions");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok((lengths, level))
+}
+
 /// A JSON value in a type of SQL. Arrays and rows are made of its parts.
 #[recursive::recursive]
 fn converted(item: &Json, ty: PgType, is_quoted: bool) -> SqlResult<Datum<'static>> {
@@ -144,10 +175,15 @@ fn converted(item: &Json, ty: PgType, is_quoted: bool) -> SqlResult<Datum<'stati
     match item {
         Json::Null if !is_quoted || !is_json && !ty.is_string() => Ok(Datum::Null),
         Json::String(text) if !is_quoted => from_text(text, ty),
-        Json::Array(items) if let Some(element) = element_of(ty) => PgArray::of(
-            items.iter().map(|item| part(&item.value, element)).collect::<SqlResult<_>>()?,
-        )
-        .datum(element),
+        Json::Array(_) if let Some(element) = element_of(ty) => {
+            let (lengths, leaves) = flattened(item)?;
+            let items = leaves.into_iter().map(|leaf| part(leaf, element));
+            let mut array = PgArray::of(items.collect::<SqlResult<_>>()?);
+            if !array.items.is_empty() {
+                array.dimensions = lengths.into_iter().map(|length| (length, 1)).collect();
+            }
+            array.datum(element)
+        }
         Json::Object(members) if let Some(row) = RowType::in_type(ty) => {
             let field = |(name, ty): &(String, PgType)| {
                 let found = members.iter().find(|member| member.0 == *name);

@@ -66,7 +66,7 @@ fn without_not(node: Node) -> Option<Node> {
 /// The keys and plain values of a JSON, each with the name of its kind.
 fn parts(value: &Json, out: &mut Vec<(&'static str, String)>) {
     match value {
-        Json::Null => {}
+        Json::Null | Json::Moment(_) => {}
         Json::Bool(_) => out.push(("boolean", value.text())),
         Json::Number(_) => out.push(("numeric", value.text())),
         Json::String(text) => out.push(("string", text.clone())),

@@ -3,41 +3,18 @@
 //! What is no pattern stands for itself. Patterns that are PostgreSQL's but not here are refused.
 
 use quorate_types::datetime::{
-    self, DAY, SECOND, civil_from_days, days_from_civil, days_in_month, month_name,
+    self, DAY, JULIAN_EPOCH, SECOND, civil_from_days, days_from_civil, month_name,
 };
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::template::{DAYS, Field, Piece, ROMAN, Strictness, pieces, read};
 use quorate_types::{PgType, zone};
 
 use super::strings::int;
 use crate::call::Call;
 use crate::cast::{of_string, string};
 use crate::registry::Registry;
-use crate::time::{JULIAN_EPOCH, iso_week};
-
-const DAYS: [&str; 7] =
-    ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
-
-const ROMAN: [&str; 12] =
-    ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
-
-/// Patterns, longer ones before their prefixes. Letters of the same case as here are matched in any
-/// case where the value is a number.
-const PATTERNS: &[&str] = &[
-    "Y,YYY", "YYYY", "YYY", "YY", "Y", "IYYY", "IYY", "IY", "MONTH", "MON", "MM", "MI", "MS",
-    "DAY", "DDD", "DD", "DY", "D", "IDDD", "ID", "IW", "I", "HH24", "HH12", "HH", "SSSSS", "SSSS",
-    "SS", "US", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6", "A.M.", "P.M.", "AM", "PM", "A.D.",
-    "B.C.", "AD", "BC", "TZH", "TZM", "TZ", "OF", "WW", "W", "CC", "J", "Q", "RM",
-];
-
-/// A piece of a format.
-#[derive(Debug, Clone, PartialEq)]
-enum Piece {
-    /// A pattern as [`PATTERNS`] spells it, as it was typed, and its modifiers.
-    Field { name: &'static str, typed: String, fill: bool, ordinal: Option<String> },
-    /// Anything else.
-    Text(String),
-}
+use crate::time::iso_week;
 
 pub(crate) fn define(all: &mut Registry) {
     all.add(
@@ -68,77 +45,17 @@ pub(crate) fn define(all: &mut Registry) {
     );
     all.add("to_number(text, text) numeric stable", super::number_format::to_number);
     all.add("to_date(text, text) date stable", |_, v| {
-        let micros = read(string(&v[0])?, string(&v[1])?)?;
-        let days = datetime::check_date(micros.div_euclid(DAY))?;
-        Ok(Datum::Int(i64::from(days)))
+        let reading = read(string(&v[0])?, string(&v[1])?, Strictness::Lenient)?;
+        Ok(Datum::Int(datetime::check_date(reading.days)?.into()))
     });
 }
 
 /// `to_timestamp(text, format)`
 pub fn to_timestamp(v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let local = read(string(&v[0])?, string(&v[1])?)?;
-    Ok(Datum::Int(zone::current().instant(local)?))
-}
-
-fn pieces(format: &str) -> Vec<Piece> {
-    let mut out: Vec<Piece> = Vec::new();
-    let mut text = String::new();
-    let mut rest = format;
-    let mut fill = true;
-    while let Some(first) = rest.chars().next() {
-        if let Some(tail) = rest.strip_prefix("FM").or(rest.strip_prefix("fm")) {
-            fill = false;
-            rest = tail;
-            continue;
-        }
-        if first == '"' {
-            let mut chars = rest[1..].char_indices();
-            let mut end = rest.len();
-            let mut escaped = false;
-            for (i, c) in chars.by_ref() {
-                if !escaped && c == '\\' {
-                    escaped = true;
-                    continue;
-                }
-                if !escaped && c == '"' {
-                    end = i + 2;
-                    break;
-                }
-                escaped = false;
-                text.push(c);
-            }
-            rest = &rest[end..];
-            continue;
-        }
-        if first == '\\' && rest[1..].starts_with('"') {
-            text.push('"');
-            rest = &rest[2..];
-            continue;
-        }
-        let found = PATTERNS
-            .iter()
-            .find(|p| rest.get(..p.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(p)));
-        let Some(name) = found else {
-            text.push(first);
-            rest = &rest[first.len_utf8()..];
-            continue;
-        };
-        if !text.is_empty() {
-            out.push(Piece::Text(std::mem::take(&mut text)));
-        }
-        let typed = rest[..name.len()].to_owned();
-        rest = &rest[name.len()..];
-        let ordinal = rest.get(..2).filter(|s| s.eq_ignore_ascii_case("th")).map(str::to_owned);
-        if ordinal.is_some() {
-            rest = &rest[2..];
-        }
-        out.push(Piece::Field { name, typed, fill, ordinal });
-        fill = true;
-    }
-    if !text.is_empty() {
-        out.push(Piece::Text(text));
-    }
-    out
+    let reading = read(string(&v[0])?, string(&v[1])?, Strictness::Lenient)?;
+    let local = reading.local()?;
+    let shifted = |offset| datetime::check_timestamp(local.saturating_sub(offset * SECOND));
+    reading.offset.map_or_else(|| zone::current().instant(local), shifted).map(Datum::Int)
 }
 
 /// A name in the case of the pattern that was typed: `MONTH`, `Month` or `month`.
@@ -159,7 +76,7 @@ fn cased(name: &str, typed: &str) -> String {
     }
 }
 
-fn ordinal(n: i64, typed: &str) -> String {
+pub(super) fn ordinal(n: i64, typed: &str) -> String {
     let n = n.abs();
     let ending = match (n % 10, n % 100) {
         (_, 11..=13) => "th",
@@ -197,12 +114,13 @@ fn show_interval(value: &Datum<'_>, format: &str) -> SqlResult<String> {
     let signed = |n: i64, width: usize| (n, if n < 0 { width + 1 } else { width });
     let mut out = String::new();
     for piece in pieces(format) {
-        let (name, typed, fill, ordinal_of) = match piece {
-            Piece::Text(text) => {
-                out.push_str(&text);
+        let Field { name, typed, is_padded: fill, ordinal: ordinal_of } = match piece {
+            Piece::Plain(text) | Piece::Quoted(text) => {
+                out.push(text);
                 continue;
             }
-            Piece::Field { name, typed, fill, ordinal } => (name, typed, fill, ordinal),
+            Piece::Exact => continue,
+            Piece::Field(field) => field,
         };
         let (n, width) = match name {
             "YYYY" => (year, 4),
@@ -239,7 +157,7 @@ fn show_interval(value: &Datum<'_>, format: &str) -> SqlResult<String> {
         let width = if fill { width } else { 0 };
         out.push_str(&format!("{n:0width$}"));
         if let Some(th) = ordinal_of {
-            out.push_str(&ordinal(n, &th));
+            out.push_str(&ordinal(n, th));
         }
     }
     Ok(out)
@@ -271,9 +189,10 @@ fn show(call: &Call<'_>, value: i64, format: &str) -> SqlResult<Option<String>> 
     let mut out = String::new();
     for piece in pieces(format) {
         match piece {
-            Piece::Text(text) => out.push_str(&text),
-            Piece::Field { name, typed, fill, ordinal } => {
-                shown.field(name, &typed, fill, ordinal.as_deref(), &mut out)?;
+            Piece::Plain(text) | Piece::Quoted(text) => out.push(text),
+            Piece::Exact => {}
+            Piece::Field(Field { name, typed, is_padded, ordinal }) => {
+                shown.field(name, typed, is_padded, ordinal, &mut out)?;
             }
         }
     }
@@ -342,6 +261,7 @@ impl Shown {
             "W" => ((self.day - 1) / 7 + 1, 1),
             "IW" => (week, 2),
             "CC" if self.year > 0 => ((self.year + 99) / 100, 2),
+            "CC" => (self.year / 100 - 1, 3),
             "J" => (self.days + JULIAN_EPOCH, 0),
             "Q" => ((self.month - 1) / 3 + 1, 1),
             _ => return None,
@@ -390,179 +310,5 @@ impl Shown {
                 return Err(SqlError::unsupported(format_args!("the pattern {other} of to_char")));
             }
         })
-    }
-}
-
-/// The fields parsed from a text.
-#[derive(Default)]
-struct Read {
-    year: Option<i64>,
-    month: Option<i64>,
-    day: Option<i64>,
-    of_year: Option<i64>,
-    hour: Option<i64>,
-    minute: i64,
-    second: i64,
-    micros: i64,
-    afternoon: Option<bool>,
-    bc: bool,
-}
-
-fn invalid(text: &str, name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::INVALID_DATETIME_FORMAT,
-        format!("invalid value \"{text}\" for \"{name}\""),
-    )
-}
-
-fn out_of_range(text: &str) -> SqlError {
-    SqlError::new(
-        SqlState::DATETIME_FIELD_OVERFLOW,
-        format!("date/time field value out of range: \"{text}\""),
-    )
-}
-
-/// Microseconds since 1970 of a text that a format describes.
-fn read(text: &str, format: &str) -> SqlResult<i64> {
-    let mut found = Read::default();
-    let mut rest = text.trim_start();
-    let all = pieces(format);
-    for (i, piece) in all.iter().enumerate() {
-        match piece {
-            Piece::Text(wanted) => {
-                for c in wanted.chars() {
-                    // Blanks and separators match each other; letters must be skipped over.
-                    let Some(next) = rest.chars().next() else { break };
-                    let separator = |c: char| !c.is_alphanumeric();
-                    if separator(c) != separator(next) && separator(c) {
-                        continue;
-                    }
-                    rest = &rest[next.len_utf8()..];
-                }
-            }
-            Piece::Field { name, .. } => {
-                rest = rest.trim_start();
-                if rest.is_empty() {
-                    break;
-                }
-                let digits_follow =
-                    all.get(i + 1).is_some_and(|p| matches!(p, Piece::Field { .. }));
-                rest = found.field(name, rest, digits_follow)?;
-            }
-        }
-    }
-    found.micros(text)
-}
-
-impl Read {
-    /// Reads a field from the front of a text; returns the rest.
-    fn field<'a>(&mut self, name: &str, text: &'a str, fixed: bool) -> SqlResult<&'a str> {
-        let width = match name {
-            "YYYY" => 4,
-            "DDD" | "MS" | "YYY" => 3,
-            "US" => 6,
-            "YY" | "MM" | "DD" | "HH24" | "HH12" | "HH" | "MI" | "SS" => 2,
-            "MON" | "MONTH" | "AM" | "PM" | "A.M." | "P.M." | "AD" | "BC" => {
-                return self.word(name, text);
-            }
-            other => {
-                return Err(SqlError::unsupported(format_args!(
-                    "the pattern {other} of to_date and to_timestamp"
-                )));
-            }
-        };
-        // A year of four digits may have more where nothing else follows at once.
-        let most = if name == "YYYY" && !fixed { text.len() } else { width };
-        let digits: &str = {
-            let end = text.bytes().take(most).take_while(u8::is_ascii_digit).count();
-            &text[..end]
-        };
-        if digits.is_empty() {
-            return Err(invalid(text.get(..width.min(text.len())).unwrap_or(text), name));
-        }
-        let value: i64 = digits.parse().map_err(|_| out_of_range(text))?;
-        match name {
-            "YYYY" => self.year = Some(value),
-            "YYY" | "YY" => {
-                let base = if value < 70 { 2000 } else { 1900 };
-                self.year = Some(if digits.len() <= 2 { base + value } else { value + 1000 });
-            }
-            "MM" => self.month = Some(value),
-            "DD" => self.day = Some(value),
-            "DDD" => self.of_year = Some(value),
-            "HH24" => self.hour = Some(value),
-            "HH12" | "HH" => {
-                if !(1..=12).contains(&value) {
-                    return Err(SqlError::new(
-                        SqlState::INVALID_DATETIME_FORMAT,
-                        format!("hour \"{value}\" is invalid for the 12-hour clock"),
-                    ));
-                }
-                self.hour = Some(value);
-            }
-            "MI" => self.minute = value,
-            "SS" => self.second = value,
-            _ => {
-                let scale = 10i64.pow(6 - u32::try_from(digits.len()).unwrap_or(6));
-                self.micros = value * scale;
-            }
-        }
-        Ok(&text[digits.len()..])
-    }
-
-    /// Reads a name or half of the day from the front of a text.
-    fn word<'a>(&mut self, name: &str, text: &'a str) -> SqlResult<&'a str> {
-        if name.starts_with("MON") {
-            let short = text.get(..3).map(str::to_ascii_lowercase).unwrap_or_default();
-            let month = (1..=12).find(|m| month_name(*m)[..3] == short);
-            let month = month.ok_or_else(|| invalid(text, name))?;
-            self.month = Some(month);
-            let full = month_name(month);
-            let is_full = text.get(..full.len()).is_some_and(|t| t.eq_ignore_ascii_case(full));
-            return Ok(if is_full && name == "MONTH" { &text[full.len()..] } else { &text[3..] });
-        }
-        let begin = text.get(..name.len()).unwrap_or("").to_ascii_lowercase();
-        match begin.replace('.', "").as_str() {
-            "am" => self.afternoon = Some(false),
-            "pm" => self.afternoon = Some(true),
-            "bc" => self.bc = true,
-            "ad" => {}
-            _ => return Err(invalid(text, name)),
-        }
-        Ok(&text[name.len()..])
-    }
-
-    fn micros(&self, text: &str) -> SqlResult<i64> {
-        /// The first year whose microseconds cannot be counted.
-        const YEARS_END: i64 = 294_247;
-        let year = match self.year {
-            Some(0 | YEARS_END..) => return Err(out_of_range(text)),
-            Some(year) if self.bc => 1 - year,
-            // Without a year it is 1 BC, as PostgreSQL counts.
-            year => year.unwrap_or(0),
-        };
-        let days = match self.of_year {
-            Some(n) if (1..=337 + days_in_month(year, 2)).contains(&n) => {
-                days_from_civil(year, 1, 1) + n - 1
-            }
-            Some(_) => return Err(out_of_range(text)),
-            None => {
-                let (month, day) = (self.month.unwrap_or(1), self.day.unwrap_or(1));
-                if !(1..=12).contains(&month) || day < 1 || day > days_in_month(year, month) {
-                    return Err(out_of_range(text));
-                }
-                days_from_civil(year, month, day)
-            }
-        };
-        let hour = match (self.hour.unwrap_or(0), self.afternoon) {
-            (12, Some(false)) => 0,
-            (hour, Some(true)) if hour < 12 => hour + 12,
-            (hour, _) => hour,
-        };
-        if hour > 23 || self.minute > 59 || self.second > 59 {
-            return Err(out_of_range(text));
-        }
-        let seconds = (hour * 60 + self.minute) * 60 + self.second;
-        datetime::check_timestamp(days * DAY + seconds * SECOND + self.micros)
     }
 }

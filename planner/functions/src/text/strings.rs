@@ -1,5 +1,9 @@
 //! String functions. Positions and lengths count characters, from 1.
 
+use std::iter::Peekable;
+use std::str::Chars;
+
+use quorate_types::text::from_text;
 use std::borrow::Cow;
 
 use md5::Digest as _;
@@ -577,6 +581,27 @@ pub fn format_type(oid: u32, typmod: Option<i64>) -> String {
     ty.to_string()
 }
 
+/// Reads a number in a specifier of `format`.
+fn digits_in(format: &mut Peekable<Chars<'_>>) -> SqlResult<Option<usize>> {
+    let digits = String::from_iter(std::iter::from_fn(|| format.next_if(char::is_ascii_digit)));
+    let too_large = |_| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "number is out of range");
+    (!digits.is_empty()).then(|| digits.parse().map_err(too_large)).transpose()
+}
+
+/// Takes the number that was just read if a `$` makes it the position of an argument.
+fn position_in(
+    format: &mut Peekable<Chars<'_>>,
+    digits: &mut Option<usize>,
+) -> SqlResult<Option<usize>> {
+    match digits.take_if(|_| format.next_if_eq(&'$').is_some()) {
+        Some(0) => {
+            let message = "format specifies argument 0, but arguments are numbered from 1";
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+        }
+        place => Ok(place),
+    }
+}
+
 /// `format`: `%s`, `%I`, `%L`, with a position, a minus and a width.
 fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let wrong = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
@@ -585,6 +610,11 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
     let mut out = String::new();
     let mut next = 1;
+    let argument = |place: usize| {
+        v.get(place)
+            .zip(call.types.get(place))
+            .ok_or_else(|| wrong("too few arguments for format()"))
+    };
     let mut format = string(&v[0])?.chars().peekable();
     while let Some(c) = format.next() {
         if c != '%' {
@@ -595,39 +625,32 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             out.push('%');
             continue;
         }
-        let mut number = String::new();
-        while let Some(digit) = format.next_if(char::is_ascii_digit) {
-            number.push(digit);
-        }
-        let positioned = !number.is_empty() && format.next_if_eq(&'$').is_some();
-        if positioned {
-            next = number.parse().map_err(|_| wrong("number is out of range"))?;
-            if next == 0 {
-                let message = "format specifies argument 0, but arguments are numbered from 1";
-                return Err(wrong(message));
+        let mut digits = digits_in(&mut format)?;
+        let place = position_in(&mut format, &mut digits)?;
+        let mut left = digits.is_none() && format.next_if_eq(&'-').is_some();
+        let mut width = digits.or(digits_in(&mut format)?).unwrap_or(0);
+        if width == 0 && format.next_if_eq(&'*').is_some() {
+            let mut digits = digits_in(&mut format)?;
+            next = position_in(&mut format, &mut digits)?.unwrap_or(next);
+            if digits.is_some() {
+                return Err(wrong("width argument position must be ended by \"$\""));
             }
-            number.clear();
+            let given = match argument(next)? {
+                (Datum::Null, _) => 0,
+                (value, ty) => from_text(&shown(value, *ty)?, PgType::Int4)?.int()?,
+            };
+            left |= given < 0;
+            width = usize::try_from(given.unsigned_abs()).unwrap_or(usize::MAX);
+            next += 1;
         }
-        let left = number.is_empty() && format.next_if_eq(&'-').is_some();
-        while let Some(digit) = format.next_if(char::is_ascii_digit) {
-            number.push(digit);
-        }
-        let width: usize = match number.as_str() {
-            "" => 0,
-            digits => digits.parse().map_err(|_| wrong("number is out of range"))?,
-        };
+        next = place.unwrap_or(next);
         check_size(width)?;
         let kind = format.next().ok_or_else(|| wrong("unterminated format() type specifier"))?;
-        if kind == '*' {
-            return Err(SqlError::unsupported("a width of format() that is an argument"));
-        }
         if !matches!(kind, 's' | 'I' | 'L') {
             let message = format!("unrecognized format() type specifier \"{kind}\"");
             return Err(wrong(&message));
         }
-        let (Some(value), Some(ty)) = (v.get(next), call.types.get(next)) else {
-            return Err(wrong("too few arguments for format()"));
-        };
+        let (value, ty) = argument(next)?;
         next += 1;
         let text = match (kind, value) {
             ('s', Datum::Null) => String::new(),

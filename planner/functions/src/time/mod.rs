@@ -3,7 +3,7 @@
 pub(crate) mod of_day;
 
 use quorate_types::datetime::{
-    self, DAY, Interval, SECOND, civil_from_days, days_from_civil, days_in_month,
+    self, DAY, Interval, JULIAN_EPOCH, SECOND, civil_from_days, days_from_civil, days_in_month,
 };
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -15,9 +15,6 @@ use crate::cast::{float, of_number, string};
 use crate::registry::Registry;
 use crate::resolve;
 use crate::text::strings::int;
-
-/// Days from the Julian day 0 to 1970-01-01.
-pub const JULIAN_EPOCH: i64 = 2_440_588;
 
 /// Names of units, each after the one it is called here. More letters than ten do not count.
 const UNITS: &[(&str, &[&str])] = &[

@@ -1,6 +1,7 @@
 //! `JSON_TABLE` as a lateral subquery: a row for each item of the path, joined with the rows of its
 //! nested paths.
 
+use quorate_types::json_flags as flags;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::{Rest, Tokens, VARIABLE_TOKENS_MAX, end_of, filled, joined};
@@ -85,10 +86,12 @@ impl<'t> Rest<'t> {
                 names.push(name);
             }
         }
+        // After an error that is not raised, the path has found nothing.
+        let options = flags::WRAPPER | if shared.is_strict { flags::ERROR_ON_ERROR } else { 0 };
         let text = format!(
-            "SELECT ? FROM pg_catalog.jsonb_path_query(?, ?, ?, {}) \
-             WITH ORDINALITY AS {alias} (json_item, json_place)",
-            !shared.is_strict
+            "SELECT ? FROM pg_catalog.jsonb_array_elements(pg_catalog.json_query(?, ?, ?, \
+             {options}, CAST(NULL AS jsonb), CAST(NULL AS jsonb))) \
+             WITH ORDINALITY AS {alias} (json_item, json_place)"
         );
         let mut rows =
             filled(&text, span, &[&joined(&outputs, span), document, path, &shared.variables]);

@@ -11,6 +11,7 @@ use super::offsets::{Offsets, of_objects};
 use super::tree::{Expr, LAST_LEVEL, Path, Step};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::json::Json;
+use crate::moment::Moment;
 use crate::numeric::Numeric;
 use crate::pattern::{Options, Pattern};
 use crate::watchdog;
@@ -69,7 +70,17 @@ impl Path {
         variables: &'a Json,
     ) -> Scope<'a> {
         let is_lax = !self.strict;
-        Scope { root, offsets, variables, current: root, last: 0, lax: is_lax, skips: is_lax }
+        let uses_zone = self.uses_zone;
+        Scope {
+            root,
+            offsets,
+            variables,
+            current: root,
+            last: 0,
+            lax: is_lax,
+            skips: is_lax,
+            uses_zone,
+        }
     }
 
     /// Returns the items that the path finds. With `silent`, a data error ends the search and is
@@ -77,7 +88,10 @@ impl Path {
     pub fn query(&self, root: &Json, variables: &Json, silent: bool) -> SqlResult<Vec<Json>> {
         let (mut found, offsets) = (Vec::new(), OnceCell::new());
         let ended = self.scope((root, &offsets), variables).each(&self.expr, &mut |item| {
-            found.push(item.clone());
+            found.push(match item {
+                Json::Moment(moment) => Json::String(moment.text()),
+                other => other.clone(),
+            });
             Ok(())
         });
         match ended {
@@ -110,6 +124,7 @@ struct Scope<'a> {
     lax: bool,
     /// Items that have not the structure asked for are left out.
     skips: bool,
+    uses_zone: bool,
 }
 
 fn member<'j>(item: &'j Json, key: &str) -> Option<&'j Json> {
@@ -222,7 +237,11 @@ impl Scope<'_> {
             Expr::Binary(a, op, b) => {
                 let Some(a) = quietly(self.operands(a))? else { return Ok(None) };
                 let Some(b) = quietly(self.operands(b))? else { return Ok(None) };
-                self.any(a.iter().flat_map(|a| b.iter().map(move |b| compare(a, op, b))))
+                let mut failure = None;
+                let pairs = a.iter().flat_map(|a| b.iter().map(move |b| (a, b)));
+                let outcomes = pairs.map(|(a, b)| compare(a, op, b, self.uses_zone));
+                let holds = self.any(outcomes.map_while(|o| o.map_err(|e| failure = Some(e)).ok()));
+                failure.map_or(Ok(holds), Err)?
             }
             Expr::LikeRegex(of, pattern, flags) => {
                 let pattern = pattern_of(pattern, flags)?;
@@ -331,6 +350,13 @@ impl Scope<'_> {
                 "item method .keyvalue()",
                 "an object",
             ),
+            (Step::Datetime(template), Json::String(text)) => {
+                next(&Json::Moment(Moment::parse(text, template.as_deref())?))
+            }
+            (Step::Datetime(_), _) => fail(
+                SqlState::INVALID_JSON_DATETIME_ARGUMENT,
+                "jsonpath item method .datetime() can only be applied to a string",
+            ),
             (Step::Method(name), _) => next(&Json::Number(of_number(name, item)?)),
             _ => self.misfit(
                 SqlState::JSON_OBJECT_NOT_FOUND,
@@ -383,6 +409,7 @@ fn type_of(item: &Json) -> &'static str {
         Json::Bool(_) => "boolean",
         Json::Number(_) => "number",
         Json::String(_) => "string",
+        Json::Moment(moment) => moment.type_name(),
         Json::Array(_) => "array",
         Json::Object(_) => "object",
     }
@@ -411,23 +438,26 @@ fn of_number(method: &str, item: &Json) -> SqlResult<Numeric> {
     }
 }
 
-fn compare(a: &Json, op: &str, b: &Json) -> Option<bool> {
+fn compare(a: &Json, op: &str, b: &Json, uses_zone: bool) -> SqlResult<Option<bool>> {
     let order = match (a, b) {
-        (Json::String(a), Json::String(b)) if op == "starts with" => return Some(a.starts_with(b)),
-        _ if op == "starts with" => return None,
-        (Json::Null, Json::Null) => std::cmp::Ordering::Equal,
-        (Json::Null, _) | (_, Json::Null) => return Some(op == "!="),
-        (Json::Bool(a), Json::Bool(b)) => a.cmp(b),
-        (Json::Number(a), Json::Number(b)) => a.compare(b),
-        (Json::String(a), Json::String(b)) => a.cmp(b),
-        _ => return None,
+        (Json::String(a), Json::String(b)) if op == "starts with" => {
+            return Ok(Some(a.starts_with(b)));
+        }
+        _ if op == "starts with" => None,
+        (Json::Null, Json::Null) => Some(std::cmp::Ordering::Equal),
+        (Json::Null, _) | (_, Json::Null) => return Ok(Some(op == "!=")),
+        (Json::Bool(a), Json::Bool(b)) => Some(a.cmp(b)),
+        (Json::Number(a), Json::Number(b)) => Some(a.compare(b)),
+        (Json::String(a), Json::String(b)) => Some(a.cmp(b)),
+        (Json::Moment(a), Json::Moment(b)) => a.compare(*b, uses_zone)?,
+        _ => None,
     };
-    Some(match op {
+    Ok(order.map(|order| match op {
         "==" => order.is_eq(),
         "!=" => order.is_ne(),
         "<" => order.is_lt(),
         "<=" => order.is_le(),
         ">" => order.is_gt(),
         _ => order.is_ge(),
-    })
+    }))
 }

@@ -21,7 +21,7 @@ pub(super) fn of_objects(root: &Json) -> Offsets {
 fn end_of(value: &Json, after: usize, offsets: &mut Offsets) -> usize {
     let start = after.next_multiple_of(4);
     match value {
-        Json::Null | Json::Bool(_) => after,
+        Json::Null | Json::Bool(_) | Json::Moment(_) => after,
         Json::String(text) => after + text.len(),
         Json::Number(number) => start + size_of_number(number),
         Json::Array(items) => {

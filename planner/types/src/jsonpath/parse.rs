@@ -35,7 +35,11 @@ impl Path {
         let mut reader = Reader { rest: text.trim_ascii(), parts: 0, filters: 0, subscripts: 0 };
         let strict = !reader.take("lax") && reader.take("strict");
         let expr = reader.binary(0)?;
-        if reader.rest.is_empty() { Ok(Self { strict, expr }) } else { Err(reader.error()) }
+        if reader.rest.is_empty() {
+            Ok(Self { strict, expr, uses_zone: false })
+        } else {
+            Err(reader.error())
+        }
     }
 }
 
@@ -276,7 +280,8 @@ impl<'a> Reader<'a> {
             return Ok(Step::Key(name.to_owned()));
         }
         if name.eq_ignore_ascii_case("datetime") {
-            return Err(SqlError::unsupported("the jsonpath method .datetime()"));
+            let template = self.rest.starts_with('"').then(|| self.string()).transpose()?;
+            return self.expect(")").map(|()| Step::Datetime(template));
         }
         self.expect(")")?;
         let method = METHODS.into_iter().find(|method| name.eq_ignore_ascii_case(method));

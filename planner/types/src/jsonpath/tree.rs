@@ -9,6 +9,8 @@ use crate::json::Json;
 pub struct Path {
     pub(super) strict: bool,
     pub(super) expr: Expr,
+    /// Whether the session's zone stands in for the missing offset of a time that is compared.
+    pub uses_zone: bool,
 }
 
 /// The level `last` of `.**`.
@@ -52,6 +54,8 @@ pub(super) enum Step {
     /// `.**`, from a level to another.
     Descendants(u32, u32),
     Method(&'static str),
+    /// `.datetime()`, with its template.
+    Datetime(Option<String>),
     Filter(Expr),
 }
 
@@ -140,6 +144,9 @@ impl Display for Step {
             Self::Descendants(from, to) if from == to => write!(f, ".**{{{}}}", level(from)),
             Self::Descendants(from, to) => write!(f, ".**{{{} to {}}}", level(from), level(to)),
             Self::Method(name) => write!(f, ".{name}()"),
+            Self::Datetime(template) => {
+                write!(f, ".datetime({})", template.as_deref().map(quoted).unwrap_or_default())
+            }
             Self::Filter(condition) => write!(f, "?({condition})"),
         }
     }

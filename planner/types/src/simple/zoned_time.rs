@@ -3,7 +3,7 @@
 use super::{Simple, damaged, wrong};
 use crate::clock_time::{parse_time, write_time};
 use crate::datetime::{DAY, SECOND};
-use crate::error::{SqlError, SqlResult, SqlState};
+use crate::error::{SqlResult, SqlState};
 use crate::zone;
 
 /// A time of day, and how many seconds west of UTC it is meant.
@@ -46,24 +46,11 @@ fn split_zone(text: &str) -> Option<(&str, i32)> {
     (seconds < 16 * 3600).then_some((time.trim_end(), west))
 }
 
-/// The session's zone, if it is the same in summer and winter.
-fn west_of_session() -> SqlResult<i32> {
-    const WINTER: i64 = 1_704_067_200 * SECOND;
-    const SUMMER: i64 = 1_719_792_000 * SECOND;
-    let zone = zone::current();
-    let offset = zone.offset_at(WINTER);
-    if offset != zone.offset_at(SUMMER) {
-        let what = "a time without its zone, where that has summer time,";
-        return Err(SqlError::unsupported(what).with_hint("Write the offset: 12:30+02."));
-    }
-    Ok(i32::try_from(-offset).unwrap_or(0))
-}
-
 pub(super) fn parse(text: &str) -> SqlResult<Vec<u8>> {
     let trimmed = text.trim();
     let (time, west) = match split_zone(trimmed) {
         Some(found) => found,
-        None => (trimmed, west_of_session()?),
+        None => (trimmed, zone::west_of_session()?),
     };
     let micros = parse_time(time).map_err(|mut error| {
         if error.sqlstate == SqlState::INVALID_DATETIME_FORMAT {
