@@ -8,7 +8,7 @@ use quorate_catalog::names::Names;
 use quorate_catalog::routines::{Language, RoutineDef};
 use quorate_commands::StatementKind;
 use quorate_types::array::element_of;
-use quorate_types::collation::Collated;
+use quorate_types::collation::{Collated, DEFAULT};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
 
@@ -96,7 +96,10 @@ impl Compiled {
         for variable in &program.variables {
             let Declared { ty, domain } = type_of(&variable.ty, &declared, call, host)?;
             let ty = match variable.ty {
-                _ if variable.is_bytewise => ty.uncollated(),
+                _ if let Some(name) = &variable.collation => {
+                    let is_needed = name != DEFAULT && catalog.default_order().is_some();
+                    ty.uncollated().with_collated_texts(is_needed.then(Collated::bytewise))
+                }
                 TypeSource::Like(..) | TypeSource::Column(..) => ty,
                 _ => ty.with_collated_texts(collation),
             };

@@ -45,8 +45,8 @@ pub(crate) struct Variable {
     pub ty: TypeSource,
     pub is_constant: bool,
     pub is_not_null: bool,
-    /// Whether it is declared with `COLLATE "C"` or the like.
-    pub is_bytewise: bool,
+    /// The collation that it is declared with, which is the default or one that orders by bytes.
+    pub collation: Option<String>,
 }
 
 /// Where the type of a variable comes from.
@@ -258,7 +258,7 @@ impl Program {
             ty,
             is_constant: false,
             is_not_null: false,
-            is_bytewise: false,
+            collation: None,
         });
         self.variables.len() - 1
     }

@@ -41,7 +41,8 @@ async fn texts_are_ordered_as_in_postgresql() {
     let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
-    let files = [root().join("tests/slt/locale/orders.slt")];
+    let files =
+        ["orders", "bytewise"].map(|name| root().join(format!("tests/slt/locale/{name}.slt")));
     for (url, engine) in [(&*server.url(), "postgresql"), (demo.url(), "quorate")] {
         let url = database(url, "ordered", ICU).await;
         let outcome = slt::run_files(&files, &url, engine).await.expect("the file can be run");

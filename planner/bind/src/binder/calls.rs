@@ -373,7 +373,7 @@ impl Binder<'_> {
             let left = args.remove(0);
             return self.operator(symbol, left, args.remove(0));
         }
-        share(args, |args| {
+        share(args.into_iter().map(|arg| self.with_collation_outside(arg)).collect(), |args| {
             let has_null = Expr::any(args.iter().map(|arg| arg.clone().is_null()).collect());
             let best = self.call(symbol, args)?;
             Ok(Expr::new(Kind::Case, best.ty, vec![has_null, Expr::null(best.ty), best]))

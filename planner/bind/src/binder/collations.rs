@@ -9,6 +9,7 @@ use quorate_types::collation::{BYTEWISE, Collated, Collation};
 use quorate_types::error::{SqlResult, SqlState};
 use sqlparser::ast;
 
+use super::locale::IMPLICIT_BYTEWISE;
 use super::{Binder, error};
 use crate::places::name_parts;
 use crate::tree::{Expr, Kind};
@@ -40,7 +41,7 @@ impl Binder<'_> {
     pub(super) fn collation_of(&self, expr: &Expr) -> Option<String> {
         match &expr.kind {
             _ if !is_text(expr.ty) => None,
-            Kind::Collate(name) => Some(name.clone()),
+            Kind::Collate(name) => (name != IMPLICIT_BYTEWISE).then(|| name.clone()),
             Kind::Subquery(subquery) => self.collation_of(&subquery.value),
             _ => expr.args.iter().find_map(|arg| self.collation_of(arg)),
         }
@@ -75,6 +76,7 @@ impl Binder<'_> {
         let (mut shared, mut is_mixed) = (None::<Collated>, false);
         for arg in args {
             let text = Collated::in_type(element_of(arg.ty).unwrap_or(arg.ty));
+            let text = text.or_else(|| self.is_bytewise(arg).then(Collated::bytewise));
             if self.collation_of(arg).is_some() {
                 return text;
             }

@@ -1,12 +1,15 @@
 //! Applies the locale of the database wherever texts without a collation of their own are ordered.
 
 use quorate_types::array::element_of;
-use quorate_types::collation::DEFAULT;
+use quorate_types::collation::{Collated, DEFAULT};
 use quorate_types::error::SqlResult;
 use quorate_types::{PgType, RowType};
 
 use super::Binder;
 use crate::tree::{AggregateCall, Expr, Kind, SortKey};
+
+/// The name in a [`Kind::Collate`] that stands for the `"C"` of a column. It is not explicit.
+pub(super) const IMPLICIT_BYTEWISE: &str = "";
 
 impl Binder<'_> {
     fn follows_locale(&self, ty: PgType) -> bool {
@@ -19,11 +22,13 @@ impl Binder<'_> {
     /// Whether a text is made of one whose collation orders by bytes, such as `"C"`.
     #[recursive::recursive]
     pub(super) fn is_bytewise(&self, expr: &Expr) -> bool {
-        let is_name = element_of(expr.ty).unwrap_or(expr.ty) == PgType::Name;
+        let text = element_of(expr.ty).unwrap_or(expr.ty);
+        let is_by_type =
+            text == PgType::Name || Collated::in_type(text).is_some_and(Collated::is_bytewise);
         match &expr.kind {
             _ if self.locale.is_none() => false,
             Kind::Collate(name) => name != DEFAULT,
-            _ if is_name || !self.follows_locale(expr.ty) => is_name,
+            _ if is_by_type || !self.follows_locale(expr.ty) => is_by_type,
             _ if let Some(name) = self.collation_of(expr) => name != DEFAULT,
             Kind::Column(col) => self.facts[col.index()].is_bytewise,
             Kind::Subquery(subquery) => self.is_bytewise(&subquery.value),
@@ -32,13 +37,16 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether only `value` asks for bytewise order. Its placeholder in a comparison with the rows
-    /// of a subquery has just its type, and would follow the locale.
-    pub(super) fn is_only_bytewise(&self, value: &Expr, other: &Expr) -> bool {
-        self.is_bytewise(value)
-            && self.follows_locale(other.ty)
-            && !self.is_bytewise(other)
-            && (self.follows_locale(value.ty) || value.ty == PgType::Name)
+    /// Puts the collation of a text around it, where [`super::sharing::operand_for`] finds it. A
+    /// placeholder has only a type, which does not tell of `"C"` or of an explicit collation.
+    pub(super) fn with_collation_outside(&self, value: Expr) -> Expr {
+        let implicit = || self.is_bytewise(&value).then(|| String::from(IMPLICIT_BYTEWISE));
+        match self.collation_of(&value).or_else(implicit) {
+            Some(name) if !matches!(value.kind, Kind::Collate(_)) => {
+                Expr::new(Kind::Collate(name), value.ty, vec![value])
+            }
+            _ => value,
+        }
     }
 
     fn in_locale(&mut self, value: Expr) -> SqlResult<Expr> {

@@ -336,7 +336,8 @@ impl<'a> Binder<'a> {
         let column = |Output { name, expr }: &Output| {
             let facts = expr.as_column().map(|col| &self.facts[col.index()]);
             let (table_oid, column_no) = facts.map_or((0, 0), |facts| facts.origin);
-            OutColumn { table_oid, column_no, ..OutColumn::new(name, self.declared_type(expr)) }
+            let column = OutColumn::new(name, self.declared_type(expr));
+            OutColumn { table_oid, column_no, is_bytewise: self.is_bytewise(expr), ..column }
         };
         outputs.iter().map(column).collect()
     }

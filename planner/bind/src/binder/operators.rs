@@ -15,7 +15,7 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::expr::unnested;
 use super::query::Bound;
-use super::sharing::{share, share_unless_volatile};
+use super::sharing::{operand_for, share, share_unless_volatile};
 use super::{Binder, error};
 use crate::tree::{Col, CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
 
@@ -266,7 +266,8 @@ impl Binder<'_> {
         let strict =
             if matches!(op, CompareOp::Lt | CompareOp::Le) { CompareOp::Lt } else { CompareOp::Gt };
         let count = left.len();
-        share([left, right].concat(), |all| {
+        let fields = left.into_iter().chain(right).map(|field| self.with_collation_outside(field));
+        share(fields.collect(), |all| {
             let mut pair =
                 |op, at: usize| self.compare(op, all[at].clone(), all[count + at].clone());
             // The first pair that is not equal decides, even if it is NULL.
@@ -428,7 +429,7 @@ impl Binder<'_> {
             let value = self.expr(value)?;
             let low = self.expr(low)?;
             let high = self.expr(high)?;
-            return share(vec![value], |shared| {
+            return share(vec![self.with_collation_outside(value)], |shared| {
                 let above = self.compare(CompareOp::Ge, shared[0].clone(), low)?;
                 Ok(Expr::all(vec![above, self.compare(CompareOp::Le, shared[0].clone(), high)?]))
             });
@@ -562,7 +563,7 @@ impl Binder<'_> {
             _ => array,
         };
         let ty = element_of(array.ty).unwrap_or(PgType::Text);
-        share(vec![value], |value| {
+        share(vec![self.with_collation_outside(value)], |value| {
             let element = Expr::new(Kind::Operand(Scope::Element, 0), ty, Vec::new());
             let test = self.operator(symbol, value[0].clone(), element)?;
             check_boolean(&test)?;
@@ -602,21 +603,11 @@ impl Binder<'_> {
         let mut args = Vec::new();
         let mut operands = Vec::new();
         for (field, other) in left.into_iter().zip(&right) {
-            if matches!(symbol, "<" | "<=" | ">" | ">=") && self.is_only_bytewise(&field, other) {
-                let what = "ordering a \"C\" text against the rows of a subquery under a locale";
-                let hint = "Add COLLATE \"C\" to the column of the subquery.";
-                return Err(SqlError::unsupported(what).with_hint(hint));
-            }
             let comparable = match comparison(symbol) {
                 Some(_) => self.comparable(symbol, field, other.clone()).map(|[expr, _]| expr)?,
                 None => self.known(field)?,
             };
-            operands.push(Expr::new(
-                Kind::Operand(Scope::Construct, args.len()),
-                comparable.ty,
-                Vec::new(),
-            ));
-            args.push(comparable);
+            operands.push(operand_for(self.with_collation_outside(comparable), &mut args));
         }
         let test = match (comparison(symbol), right.len()) {
             (_, 1) => self.operator(symbol, operands.remove(0), right.remove(0))?,

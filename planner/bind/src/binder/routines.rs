@@ -267,6 +267,8 @@ impl Binder<'_> {
             listed_type(&def, columns)?.map_or_else(|| found.type_of(def.result, catalog), Ok)?;
         // The routine's compiled body and its cursors outlive the statement.
         types.iter().chain([&result]).for_each(|ty| Lease::forever(*ty));
-        Ok((RoutineCall::new(def, types.into(), result.with_collation(collation))?, args))
+        // A result has the collation "C" through the arguments, and not in its type.
+        let result = result.with_collation(collation.filter(|order| !order.is_bytewise()));
+        Ok((RoutineCall::new(def, types.into(), result)?, args))
     }
 }

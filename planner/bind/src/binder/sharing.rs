@@ -47,6 +47,16 @@ fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
     if value.ty == PgType::Unknown || !is_large(&value) && !value.is_volatile() {
         return value;
     }
+    operand_for(value, args)
+}
+
+/// Adds a value to the arguments of a construct, and returns the placeholder that reads it. A
+/// collation around the value moves to the placeholder.
+pub(super) fn operand_for(mut value: Expr, args: &mut Vec<Expr>) -> Expr {
+    if matches!(value.kind, Kind::Collate(_)) {
+        value.args[0] = operand_for(std::mem::take(&mut value.args[0]), args);
+        return value;
+    }
     let operand = Expr::new(Kind::Operand(Scope::Construct, args.len()), value.ty, Vec::new());
     args.push(value);
     operand

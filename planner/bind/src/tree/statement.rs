@@ -131,6 +131,8 @@ pub struct OutColumn {
     pub table_oid: u32,
     /// Which column of the table, from 1; 0 if it is none.
     pub column_no: i16,
+    /// Whether its texts are ordered by their bytes although the database has a locale.
+    pub is_bytewise: bool,
     /// What keeps the type, if it is an anonymous row.
     pub lease: Option<Lease>,
 }
@@ -138,7 +140,8 @@ pub struct OutColumn {
 impl OutColumn {
     /// A column that belongs to no table.
     pub fn new(name: &str, ty: PgType) -> Self {
-        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0, lease: Lease::on(ty) }
+        let lease = Lease::on(ty);
+        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0, is_bytewise: false, lease }
     }
 }
 

@@ -65,6 +65,7 @@ pub(crate) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> 
     let query = &mut new.query;
     let bound = bound(&query.sql, &Reads::new(), build)?;
     query.domains = bound.domains();
+    query.bytewise = bound.results.iter().flatten().map(|column| column.is_bytewise).collect();
     query.columns =
         bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
     query.reads = bound.reads;

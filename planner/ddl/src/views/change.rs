@@ -1,6 +1,7 @@
 //! Creates, refreshes and drops the relations that are made of a query.
 
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::store::change::changed;
 use quorate_catalog::store::codec;
 use quorate_catalog::views::{Materialized, ViewDef};
@@ -118,6 +119,17 @@ impl NewRelation {
             {
                 column.ty = NewType::Named { name: def.name.clone(), array: *ty != def.ty() };
             }
+        }
+        for (column, is_bytewise) in columns.iter_mut().zip(&self.query.bytewise) {
+            let mut ty = column.ty.resolve(catalog)?.0;
+            if *is_bytewise && ty != ty.uncollated() {
+                // The variable of a routine has "C" in its type.
+                ty = ty.uncollated();
+                column.ty = NewType::Known(ty);
+            }
+            let follows_locale = ty.ordered_by(catalog.default_order()) != ty;
+            let collation = QualifiedName::new(PG_CATALOG, "C");
+            column.ty.collate((*is_bytewise && follows_locale).then_some(collation));
         }
         let mut table = tables::change::new_table(catalog, &name, &columns, (None, &[]), id)?;
         table.storage_since = now;

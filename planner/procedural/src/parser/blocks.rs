@@ -153,7 +153,7 @@ impl Parser<'_> {
         let variable = self.declare(name, ty);
         let declared = &mut self.program.variables[variable];
         (declared.is_constant, declared.is_not_null) = (is_constant, is_not_null);
-        declared.is_bytewise = collation.is_some();
+        declared.collation = collation;
         self.emit(default.map_or(Op::Clear(variable), |value| Op::Assign(variable.into(), value)));
         Ok(())
     }
