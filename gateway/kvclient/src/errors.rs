@@ -32,6 +32,8 @@ pub enum Stuck {
     TooOften,
     /// Several nodes read at the timestamp.
     Shared,
+    /// The client has been told the snapshot.
+    Fixed,
 }
 
 /// Describes the reason for an error's detail.
@@ -56,6 +58,7 @@ fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
             )
         }
         Stuck::Shared => String::from("several nodes read at its timestamp"),
+        Stuck::Fixed => String::from("its snapshot has been shown or exported"),
         Stuck::TooOften => String::from("its read timestamp was moved too often"),
     }
 }

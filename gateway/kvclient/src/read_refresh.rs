@@ -42,6 +42,26 @@ impl Txn {
         self.state.lock().deferred = Some(all_before);
     }
 
+    /// Keeps the read timestamp from moving, because the client learns it. Before that, the
+    /// timestamp moves past its uncertainty window if the reads so far allow it.
+    ///
+    /// # Errors
+    /// As for any read.
+    pub(crate) async fn fix_snapshot(&self) -> Result<(), SqlError> {
+        let clock = self.kv.clock();
+        let (read_ts, uncertain_upto) = self.timestamps();
+        if uncertain_upto > read_ts && !self.snapshot.times.lock().is_fixed {
+            while let wait = clock.wait_until_passed(uncertain_upto)
+                && !wait.is_zero()
+            {
+                runtime::pause(wait).await;
+            }
+            self.move_forward(uncertain_upto).await?;
+        }
+        self.snapshot.times.lock().is_fixed = true;
+        Ok(())
+    }
+
     /// Declares that the client had sent the first statement by this reading of the physical clock.
     /// Only commits up to the maximum offset after it can precede the snapshot.
     pub fn was_asked_at(&self, asked: Timestamp) {
@@ -135,6 +155,9 @@ impl Txn {
         loop {
             let (old_ts, known, checks) = {
                 let times = self.snapshot.times.lock();
+                if times.is_fixed && times.read_ts < event {
+                    return Ok(Some(Stuck::Fixed));
+                }
                 (times.read_ts, times.count(), times.checks())
             };
             if old_ts >= event {
@@ -145,7 +168,7 @@ impl Txn {
                 return Ok(Some(Stuck::Changed(change)));
             }
             let mut times = self.snapshot.times.lock();
-            if times.read_ts != old_ts || times.count() != known {
+            if times.read_ts != old_ts || times.count() != known || times.is_fixed {
                 // Reads that finished in the meantime were not among the checks.
                 continue;
             }
@@ -249,6 +272,21 @@ mod tests {
     use crate::statement_info::StatementInfo;
     use crate::testing::TestClock;
     use crate::tests::{cluster_of, node_clock, write};
+
+    #[tokio::test]
+    async fn a_fixed_snapshot_sees_earlier_commits_and_no_later_one() {
+        let physical = TestClock::new();
+        let nodes = node_clock(physical.ahead(Duration::from_millis(100)));
+        let (_, kv) = cluster_of(node_clock(physical), nodes);
+        write(&kv, &["a"], "1").await.unwrap();
+        let txn = Txn::begin(kv.clone(), true).statement(StatementInfo::default());
+        txn.fix_snapshot().await.unwrap();
+        let fixed = txn.read_ts();
+        write(&kv, &["a"], "2").await.unwrap();
+        assert!(!txn.move_to_now().await.unwrap());
+        assert_eq!(txn.get(vec![Bytes::from("a")]).await.unwrap(), [Some(Bytes::from("1"))]);
+        assert_eq!(txn.read_ts(), fixed);
+    }
 
     /// Both a deferred and an ordinary transaction see what a node with a fast clock committed
     /// earlier. Later commits make the ordinary one advance or fail, and do not affect the deferred

@@ -67,6 +67,8 @@ pub struct Times {
     /// Events after `read_ts`, up to and including this timestamp, may precede the snapshot (rule
     /// R2).
     pub uncertain_upto: Timestamp,
+    /// A client has been told the snapshot, so `read_ts` does not move any more.
+    pub is_fixed: bool,
     /// The reads of earlier statements.
     pub earlier: ReadSet,
     /// The reads of the current statement.
@@ -112,6 +114,7 @@ impl Snapshot {
                 statements: 0,
                 read_ts: timestamp,
                 uncertain_upto: timestamp,
+                is_fixed: false,
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),
@@ -190,6 +193,7 @@ impl Snapshot {
                 statements: 0,
                 read_ts,
                 uncertain_upto,
+                is_fixed: false,
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),

@@ -18,12 +18,15 @@ use quorate_txn::keys::{self, SystemClass};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::transactions::Snapshot;
 
+use crate::config::COMMIT_TOKEN_TTL;
 use crate::tokens::{self, TokenStatus, sign_of_life, token_of_id};
 use crate::txn::Assigned;
 use crate::{KvClient, Txn, runtime};
 
 /// One in this many assignments closes the ids of transactions that have rolled back.
 const SETTLE_ONE_IN: u128 = 32;
+/// Ids that follow the clock are lower. Earlier releases draw theirs from 63 bits.
+const CLOCK_IDS_END: u64 = 1 << 52;
 /// How often an assignment is tried.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -132,10 +135,35 @@ impl Txn {
         self.write_token(&token_of_id(id))
     }
 
+    /// The outcome of the transaction of an id; `None` if its token may have expired.
+    pub(crate) async fn status_of_id(&self, id: u64) -> SqlResult<Option<TokenStatus>> {
+        let kv = self.kv();
+        let token = token_of_id(id);
+        let reader = Txn::begin_at(kv.clone(), false, IsolationLevel::ReadCommitted);
+        let reader = reader.statement(self.current.info.clone());
+        let register = Register::read(&reader).await?;
+        let has_row = reader.get(vec![tokens::key_of(&token)?]).await?.pop().flatten().is_some();
+        if !has_row && id < CLOCK_IDS_END && !register.open.contains(&id) {
+            if id > register.last {
+                let message = format!("transaction ID {id} is in the future");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            let oldest = kv.clock().physical().bound_before(COMMIT_TOKEN_TTL);
+            if id < oldest.to_micros().cast_unsigned() {
+                return Ok(None);
+            }
+        }
+        kv.token_status(&token).await.map(Some)
+    }
+
     /// The ids that have ended at this handle's timestamp. Another transaction reads them, so that
-    /// later assignments do not conflict with this one. If the timestamp moves afterwards, the
-    /// statement sees more than the snapshot promises, and never less.
+    /// later assignments do not conflict with this one. A block that has asked for one snapshot
+    /// keeps this timestamp. Otherwise it may move, so that the statement sees more than the
+    /// snapshot promises, and never less.
     pub(crate) async fn snapshot_of_ids(&self) -> SqlResult<Snapshot> {
+        if self.has_chosen_one_snapshot() {
+            self.fix_snapshot().await?;
+        }
         let read_ts = self.read_ts();
         if let Some((_, known)) = self.state.lock().ids.as_deref().filter(|ids| ids.0 == read_ts) {
             return Ok(known.clone());

@@ -460,6 +460,12 @@ impl Txn {
         self.state.lock().isolation
     }
 
+    /// Whether this is a block for which somebody has chosen REPEATABLE READ or SERIALIZABLE.
+    pub(crate) fn has_chosen_one_snapshot(&self) -> bool {
+        let state = self.state.lock();
+        state.in_block && state.is_level_chosen && state.isolation != IsolationLevel::ReadCommitted
+    }
+
     /// Whether the transaction has run a statement.
     pub fn has_begun(&self) -> bool {
         self.state.lock().begun

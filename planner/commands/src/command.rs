@@ -21,12 +21,16 @@ use crate::{
 pub struct TxnModes {
     /// `ISOLATION LEVEL`
     pub isolation: Option<IsolationLevel>,
+    /// The level is spelled `READ UNCOMMITTED`, which the settings show.
+    pub is_uncommitted: bool,
     /// `READ ONLY` or `READ WRITE`
     pub read_only: Option<bool>,
     /// `DEFERRABLE` or `NOT DEFERRABLE`
     pub deferrable: Option<bool>,
     /// `AS OF SYSTEM TIME`
     pub as_of: Option<AsOf>,
+    /// The name after `SNAPSHOT`.
+    pub snapshot: Option<String>,
 }
 
 /// First words of statements that are refused.
@@ -229,7 +233,10 @@ pub(crate) fn modes(r: &mut Reader<'_>) -> SqlResult<TxnModes> {
     let mut modes = TxnModes::default();
     while r.peek().is_some() {
         if r.take_all(&["isolation", "level"]) {
-            modes.isolation = Some(level(r)?);
+            modes.is_uncommitted = r.take_all(&["read", "uncommitted"]);
+            let level =
+                if modes.is_uncommitted { IsolationLevel::ReadCommitted } else { level(r)? };
+            modes.isolation = Some(level);
         } else if r.take_all(&["read", "only"]) {
             modes.read_only = Some(true);
         } else if r.take_all(&["read", "write"]) {
@@ -249,7 +256,7 @@ pub(crate) fn modes(r: &mut Reader<'_>) -> SqlResult<TxnModes> {
 }
 
 fn level(r: &mut Reader<'_>) -> SqlResult<IsolationLevel> {
-    if r.take_all(&["read", "committed"]) || r.take_all(&["read", "uncommitted"]) {
+    if r.take_all(&["read", "committed"]) {
         Ok(IsolationLevel::ReadCommitted)
     } else if r.take_all(&["repeatable", "read"]) {
         Ok(IsolationLevel::RepeatableRead)

@@ -5,7 +5,7 @@ use quorate_syntax::tokens::word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-use crate::command::modes;
+use crate::command::{TxnModes, modes};
 use crate::kind::StatementKind;
 use crate::{backups, cluster};
 
@@ -30,7 +30,8 @@ pub(crate) fn set(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
         return Ok(StatementKind::SetCharacteristics(modes(r)?));
     }
     if r.take_all(&["transaction", "snapshot"]) {
-        return Err(SqlError::unsupported("SET TRANSACTION SNAPSHOT"));
+        let modes = TxnModes { snapshot: Some(r.string()?), ..TxnModes::default() };
+        return Ok(StatementKind::SetTransaction(modes));
     }
     if r.take("transaction") {
         return Ok(StatementKind::SetTransaction(modes(r)?));

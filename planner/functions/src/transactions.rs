@@ -18,6 +18,8 @@ pub enum Question {
     IdIfAssigned,
     /// The snapshot.
     Snapshot,
+    /// The name by which other transactions can read the same snapshot.
+    Export,
     /// The outcome of another transaction.
     Status,
 }
@@ -29,6 +31,7 @@ impl Question {
             "pg_current_xact_id" | "txid_current" => Self::Id,
             "pg_current_xact_id_if_assigned" | "txid_current_if_assigned" => Self::IdIfAssigned,
             "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
+            "pg_export_snapshot" => Self::Export,
             "pg_xact_status" | "txid_status" => Self::Status,
             _ => return None,
         })
@@ -52,6 +55,21 @@ pub fn id_in(value: &Datum<'_>) -> SqlResult<u64> {
     }
 }
 
+/// The name of the snapshot at a timestamp. It has the form of PostgreSQL's.
+pub fn snapshot_name(timestamp: u64) -> String {
+    format!("{:08X}-{:08X}-1", timestamp >> 32, timestamp & u64::from(u32::MAX))
+}
+
+/// The timestamp in a [`snapshot_name`].
+pub fn snapshot_timestamp(name: &str) -> SqlResult<u64> {
+    let digits = name.strip_suffix("-1").unwrap_or_default().replace('-', "");
+    let timestamp = u64::from_str_radix(&digits, 16).ok();
+    timestamp.filter(|timestamp| snapshot_name(*timestamp) == name).ok_or_else(|| {
+        let message = format!("invalid snapshot identifier: \"{name}\"");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    })
+}
+
 fn snapshot(value: &Datum<'_>) -> SqlResult<Snapshot> {
     Snapshot::from_bytes(value.bytes()?)
 }
@@ -62,6 +80,7 @@ pub(crate) fn define(all: &mut Registry) {
         "txid_current|txid_current_if_assigned() int8 stable",
         "pg_current_snapshot() pg_snapshot stable",
         "txid_current_snapshot() txid_snapshot stable",
+        "pg_export_snapshot() text volatile",
         "pg_xact_status(xid8) text volatile",
         "txid_status(int8) text volatile",
     ];

@@ -55,6 +55,7 @@ mod sessions;
 mod simulation;
 mod sizes;
 mod slt;
+mod snapshots;
 mod startup;
 mod texts;
 mod tls;

@@ -252,8 +252,13 @@ impl KvTxn for Txn {
         self.snapshot_of_ids().await
     }
 
-    async fn transaction_status(&self, id: u64) -> SqlResult<&'static str> {
-        Ok(self.kv.token_status(&crate::tokens::token_of_id(id)).await?.word())
+    async fn exported_timestamp(&self) -> SqlResult<u64> {
+        self.fix_snapshot().await?;
+        Ok(self.read_ts().0)
+    }
+
+    async fn transaction_status(&self, id: u64) -> SqlResult<Option<&'static str>> {
+        Ok(self.status_of_id(id).await?.map(crate::tokens::TokenStatus::word))
     }
 
     fn try_get(&self, keys: &[Bytes], values: &mut Vec<Option<Bytes>>) -> bool {

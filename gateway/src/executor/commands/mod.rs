@@ -4,6 +4,7 @@ mod commit;
 mod ddl;
 mod declare;
 mod events;
+mod large_objects;
 mod locks;
 
 mod set;
@@ -61,7 +62,7 @@ impl Executor {
             }
             Kind::RollbackTo(name) => self.rollback_to(name).map(|()| tag("ROLLBACK")),
             Kind::Release(name) => self.txn.release(name).map(|()| tag("RELEASE")),
-            Kind::SetTransaction(modes) => self.set_transaction(modes),
+            Kind::SetTransaction(modes) => self.set_transaction(modes).await,
             Kind::SetCharacteristics(modes) => {
                 self.set_modes(modes, "default_transaction", false)?;
                 Ok(tag("SET"))

@@ -13,9 +13,12 @@ use crate::executor::transaction::{on_or_off, spelled};
 
 impl Executor {
     /// Runs `SET TRANSACTION`.
-    pub(crate) fn set_transaction(&mut self, modes: &TxnModes) -> Result<Outcome, SqlError> {
+    pub(crate) async fn set_transaction(&mut self, modes: &TxnModes) -> Result<Outcome, SqlError> {
         if self.situation.in_list || !self.warn_outside_a_block("SET TRANSACTION") {
             self.set_modes(modes, "transaction", true)?;
+        }
+        if let Some(name) = &modes.snapshot {
+            Box::pin(self.txn.import_snapshot(name)).await?;
         }
         Ok(tag("SET"))
     }
@@ -84,7 +87,8 @@ impl Executor {
         local: bool,
     ) -> Result<(), SqlError> {
         if let Some(level) = modes.isolation {
-            self.set_value(&format!("{prefix}_isolation"), Some(spelled(level)), local)?;
+            let level = if modes.is_uncommitted { "read uncommitted" } else { spelled(level) };
+            self.set_value(&format!("{prefix}_isolation"), Some(level), local)?;
         }
         if let Some(as_of) = &modes.as_of {
             if prefix != "transaction" {

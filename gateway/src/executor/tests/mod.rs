@@ -180,6 +180,8 @@ async fn a_transaction_is_known_by_its_id() {
     let id = value(&mut one, "SELECT txid_current()").await.unwrap().expect("it gets one");
     let asked = format!("SELECT txid_status('{id}')");
     assert_eq!(value(&mut other, &asked).await, Ok(Some("committed".into())));
+    let error = value(&mut other, &format!("SELECT txid_status({id} + 1)")).await.unwrap_err();
+    assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE, "{error}");
     let error = value(&mut one, "SELECT txn_status('a'), 1").await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED, "{error}");
     let error = value(&mut one, "SELECT lengthh('a')").await.unwrap_err();

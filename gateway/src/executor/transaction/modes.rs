@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorate_kvclient::errors::check_own_clock;
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::functions::transactions::snapshot_timestamp;
 use quorate_planner::parse::{AsOf, IsolationLevel, Statement};
 use quorate_planner::types::style;
 use quorate_proto::Timestamp;
@@ -158,6 +160,34 @@ impl Transaction {
             check_own_clock(self.kv.clock())?;
         }
         Ok(())
+    }
+
+    /// `SET TRANSACTION SNAPSHOT`: the block reads the timestamp that another has exported.
+    pub(crate) async fn import_snapshot(&self, name: &str) -> Result<(), SqlError> {
+        let open = match &self.state {
+            State::Block(open) if open.txn.isolation() != IsolationLevel::ReadCommitted => open,
+            _ => {
+                let message = "a snapshot-importing transaction must have isolation level \
+                    SERIALIZABLE or REPEATABLE READ";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+        };
+        if open.txn.has_begun() || open.txn.as_of().is_some() || !open.savepoints.is_empty() {
+            return Err(too_late("SET TRANSACTION SNAPSHOT must be called before any query"));
+        }
+        let timestamp = Timestamp(snapshot_timestamp(name)?);
+        let clock = self.kv.clock();
+        // The exporter's clock may be ahead of this one, but no read may be (rule T1).
+        if timestamp > clock.physical().bound_after(clock.max_offset()) {
+            let message = format!("snapshot \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+        while let wait = clock.wait_until_passed(timestamp)
+            && !wait.is_zero()
+        {
+            runtime::pause(wait).await;
+        }
+        open.txn.set_as_of(timestamp)
     }
 
     /// Whether a statement reads a historical timestamp.

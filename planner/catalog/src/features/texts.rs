@@ -54,7 +54,8 @@ const FUNCTIONS: [(Feature, &str); 9] = [
     (
         Feature::TransactionIds,
         "txid_current txid_current_if_assigned txid_status txid_current_snapshot \
-         pg_current_xact_id pg_current_xact_id_if_assigned pg_xact_status pg_current_snapshot",
+         pg_current_xact_id pg_current_xact_id_if_assigned pg_xact_status pg_current_snapshot \
+         pg_export_snapshot",
     ),
 ];
 

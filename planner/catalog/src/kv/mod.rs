@@ -97,8 +97,13 @@ pub trait KvTxn: Send + Sync + Debug {
         Err(SqlError::unsupported("a snapshot of transactions here"))
     }
 
-    /// `committed`, `aborted` or `in progress`
-    async fn transaction_status(&self, _id: u64) -> SqlResult<&'static str> {
+    /// The timestamp of this handle's reads, which stays the same from now on.
+    async fn exported_timestamp(&self) -> SqlResult<u64> {
+        Err(SqlError::unsupported("exporting a snapshot here"))
+    }
+
+    /// `committed`, `aborted` or `in progress`; `None` if the outcome is no longer kept.
+    async fn transaction_status(&self, _id: u64) -> SqlResult<Option<&'static str>> {
         Err(SqlError::unsupported("the status of a transaction here"))
     }
 

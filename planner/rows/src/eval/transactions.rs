@@ -1,7 +1,7 @@
 //! The functions that ask for ids of transactions.
 
 use quorate_catalog::features::Feature;
-use quorate_functions::transactions::{Question, id_in, value_of};
+use quorate_functions::transactions::{Question, id_in, snapshot_name, value_of};
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
@@ -28,7 +28,11 @@ pub(super) fn ask(
                 session.require(Feature::TransactionIds).await?;
                 Ok(txn.ended_transactions().await?.to_bytes().into())
             }
-            Question::Status => Ok(txn.transaction_status(other).await?.to_owned().into()),
+            Question::Export => Ok(snapshot_name(txn.exported_timestamp().await?).into()),
+            Question::Status => {
+                let status = txn.transaction_status(other).await?;
+                Ok(status.map_or(Datum::Null, |word| word.to_owned().into()))
+            }
         }
     })))
 }
