@@ -41,19 +41,25 @@ impl Register {
         keys::system_prefix(SystemClass::TransactionIds)
     }
 
-    /// The register as a transaction sees it, without the ids whose tokens have a row.
-    async fn read(txn: &Txn) -> SqlResult<Self> {
+    /// The register as a transaction sees it.
+    async fn stored(txn: &Txn) -> SqlResult<Self> {
         let Some(value) = txn.get(vec![Self::key()]).await?.pop().flatten() else {
             return Ok(Self::default());
         };
         let ([last, listed @ ..], []) = value.as_chunks() else {
             return Err(SqlError::corrupt("the register of transaction ids is damaged"));
         };
-        let listed = Vec::from_iter(listed.iter().copied().map(u64::from_be_bytes));
+        let open = listed.iter().copied().map(u64::from_be_bytes).collect();
+        Ok(Self { last: u64::from_be_bytes(*last), open })
+    }
+
+    /// The same without the ids whose tokens have a row.
+    async fn read(txn: &Txn) -> SqlResult<Self> {
+        let Self { last, open: listed } = Self::stored(txn).await?;
         let keys = listed.iter().map(|id| tokens::key_of(&token_of_id(*id)));
         let rows = txn.get(keys.collect::<SqlResult<_>>()?).await?;
         let open = listed.into_iter().zip(rows).filter(|(_, row)| row.is_none());
-        Ok(Self { last: u64::from_be_bytes(*last), open: open.map(|(id, _)| id).collect() })
+        Ok(Self { last, open: open.map(|(id, _)| id).collect() })
     }
 
     fn to_bytes(&self) -> Bytes {
@@ -140,9 +146,12 @@ impl Txn {
         let kv = self.kv();
         let token = token_of_id(id);
         let reader = Txn::begin_at(kv.clone(), false, IsolationLevel::ReadCommitted);
-        let reader = reader.statement(self.current.info.clone());
-        let register = Register::read(&reader).await?;
-        let has_row = reader.get(vec![tokens::key_of(&token)?]).await?.pop().flatten().is_some();
+        // Each read is a statement, so neither fails for an uncertain write. An id that has left
+        // the register at the first has its row at the second, unless that has expired.
+        let statement = || reader.statement(self.current.info.clone());
+        let register = Register::stored(&statement()).await?;
+        let has_row =
+            statement().get(vec![tokens::key_of(&token)?]).await?.pop().flatten().is_some();
         if !has_row && id < CLOCK_IDS_END && !register.open.contains(&id) {
             if id > register.last {
                 let message = format!("transaction ID {id} is in the future");

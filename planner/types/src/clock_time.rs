@@ -22,7 +22,7 @@ pub fn parse_time(text: &str) -> SqlResult<i64> {
     if !trimmed.contains(':') {
         return Err(wrong());
     }
-    let has_date = trimmed.split(':').next().is_some_and(|start| start.contains('-'));
+    let has_date = !trimmed.trim_start_matches(|c: char| c.is_ascii_digit()).starts_with(':');
     let moment = match has_date {
         true => parse_timestamp(trimmed, false),
         false => parse_timestamp(&format!("2000-01-01 {trimmed}"), false),
@@ -68,6 +68,7 @@ mod tests {
             ("24:00:00", "24:00:00"),
             ("23:59:60", "24:00:00"),
             ("T040506", "04:05:06"),
+            ("Jan 8 1999 04:05:06-08", "04:05:06"),
             ("2003-04-12 04:05:06", "04:05:06"),
         ] {
             assert_eq!(shown(text).as_deref(), Ok(time), "{text}");

@@ -8,6 +8,7 @@ use quorate_tests::permit;
 use quorate_tests::postgres::program;
 use tokio_postgres::Client;
 
+use crate::definitions::assert_same_dump;
 use crate::dumps::dump;
 use crate::locales::database;
 
@@ -30,8 +31,8 @@ async fn other_nodes_read_an_exported_snapshot() {
         sqlstate(&error).to_owned()
     };
     let total = "SELECT sum(n)::text FROM counter";
-    run(&writer, "CREATE TABLE counter (id serial PRIMARY KEY, n int)").await;
-    run(&writer, "INSERT INTO counter (n) VALUES (1)").await;
+    run(&writer, "CREATE TABLE counter (id int PRIMARY KEY, n int)").await;
+    run(&writer, "INSERT INTO counter VALUES (1, 1)").await;
 
     // Without the call, a block that has read nothing would move past the update.
     run(&exporter, &format!("{BEGIN}; SELECT pg_current_snapshot()")).await;
@@ -41,7 +42,7 @@ async fn other_nodes_read_an_exported_snapshot() {
     run(&exporter, &format!("COMMIT; {BEGIN}")).await;
     let name = text(&exporter, "SELECT pg_export_snapshot()").await;
     let import = format!("SET TRANSACTION SNAPSHOT '{name}'");
-    run(&writer, "UPDATE counter SET n = 3; INSERT INTO counter (n) VALUES (10)").await;
+    run(&writer, "UPDATE counter SET n = 3; INSERT INTO counter VALUES (2, 10)").await;
     run(&importer, &format!("{BEGIN}; {import}")).await;
     assert_eq!(text(&importer, total).await, "2");
     assert_eq!(text(&exporter, total).await, "2");
@@ -69,5 +70,5 @@ async fn other_nodes_read_an_exported_snapshot() {
         let done = command.output().expect("it starts");
         assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     }
-    assert_eq!(dump(&pg_dump, &copy), dump(&pg_dump, &cluster.url(0)));
+    assert_same_dump(&dump(&pg_dump, &copy), &dump(&pg_dump, &cluster.url(0)), "the copy");
 }

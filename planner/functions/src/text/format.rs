@@ -123,9 +123,9 @@ fn show_interval(value: &Datum<'_>, format: &str) -> SqlResult<String> {
             Piece::Field(field) => field,
         };
         let (n, width) = match name {
-            "YYYY" => (year, 4),
-            "YYY" => (year % 1000, 3),
-            "YY" => (year % 100, 2),
+            "YYYY" => signed(year, 4),
+            "YYY" => signed(year % 1000, 3),
+            "YY" => signed(year % 100, 2),
             "Y" => (year % 10, 1),
             "MM" => signed(month, 2),
             "DD" => (days, 2),

@@ -1,8 +1,9 @@
 //! `to_char` of a number.
 
-use quorate_types::error::SqlResult;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
-use quorate_types::numeric::Numeric;
+use quorate_types::numeric::{Numeric, out_of_range};
 
 use super::{Anchor, Piece, Template};
 use crate::call::Call;
@@ -18,14 +19,14 @@ fn shown(value: &Numeric) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// A finite float, and the number of digits that its type has.
-fn float(value: &Datum<'_>) -> Option<(f64, usize)> {
-    let found = match value {
-        Datum::Float4(value) => (f64::from(*value), 6),
-        Datum::Float8(value) => (*value, 15),
-        _ => return None,
-    };
-    found.0.is_finite().then_some(found)
+/// A float times a power of ten in its own type, and the number of digits that this has.
+fn float(value: &Datum<'_>, shift: usize) -> Option<(f64, usize)> {
+    let factor = 10_f64.powi(i32::try_from(shift).unwrap_or(i32::MAX));
+    match value {
+        Datum::Float4(value) => Some((f64::from(*value * factor as f32), 6)),
+        Datum::Float8(value) => Some((*value * factor, 15)),
+        _ => None,
+    }
 }
 
 /// `to_char(number, template)`
@@ -33,26 +34,40 @@ pub fn to_char(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let value = number(&v[0], call.types[0])?;
     let mut template = Template::parse(string(&v[1])?)?;
     if template.has(&["EEEE"]) {
-        return scientific(&value, float(&v[0]), &template).map(of_string);
+        return scientific(&value, float(&v[0], 0), &template).map(of_string);
     }
     let is_roman = template.has(&["RN"]);
     template.whole_digits += template.shift;
-    let text = match float(&v[0]) {
+    let text = match float(&v[0], if is_roman { 0 } else { template.shift }) {
         Some((float, _)) if is_roman => roman(Some(float.round_ties_even() as i64)),
         None if is_roman => roman(value.round(0)?.to_i64().ok().flatten()),
         // A float is rounded as the C library does it, and shows no more digits than it has.
         Some((float, digits)) => {
-            let float = float * 10_f64.powi(i32::try_from(template.shift).unwrap_or(i32::MAX));
-            let left = digits.saturating_sub(format!("{:.0}", float.abs()).len());
+            let text =
+                |float: f64, decimals| format!("{float:.decimals$}").replace("inf", "Infinity");
+            let left = digits.saturating_sub(text(float.abs(), 0).len());
             template.decimals = template.decimals.min(left);
-            format!("{float:.0$}", template.decimals)
+            text(float, template.decimals)
         }
         None => {
             let shifted = value.mul(&Numeric::parse(&format!("1e{}", template.shift))?)?;
+            check_shifted(&shifted, call.types[0])?;
             shown(&shifted.round(i32::try_from(template.decimals).unwrap_or(i32::MAX))?)
         }
     };
     Ok(of_string(Writer::new(&template, &text).write()))
+}
+
+/// PostgreSQL shifts an integer within its type. A `bigint` fails there, and an `integer` wraps.
+fn check_shifted(value: &Numeric, ty: PgType) -> SqlResult<()> {
+    let whole = || value.to_i64().ok().flatten();
+    match ty {
+        PgType::Int8 if whole().is_none() => Err(out_of_range("bigint")),
+        PgType::Int4 if whole().is_none_or(|whole| i32::try_from(whole).is_err()) => {
+            Err(SqlError::unsupported("shifting an integer beyond its range with V"))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn roman(value: Option<i64>) -> String {
