@@ -91,7 +91,26 @@ impl Admin<'_> {
     fn timestamp_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
         let now = self.gateway.kv().clock().physical().to_micros();
         let timestamp = style::with(self.settings.style(), || as_of.moment(now))?;
-        let since_1970 = Duration::from_micros(u64::try_from(timestamp).unwrap_or(0));
-        Ok(Timestamp::from_duration(since_1970 + Duration::from_nanos(999)))
+        Ok(last_timestamp_in(timestamp.max(0)))
+    }
+}
+
+/// The last timestamp within a microsecond since 1970.
+fn last_timestamp_in(micros: i64) -> Timestamp {
+    // The conversion rounds down, so it reaches the next microsecond only if it is exact.
+    let end = Timestamp::from_duration(Duration::from_micros(micros.cast_unsigned() + 1));
+    if end.to_micros() > micros { Timestamp(end.0 - 1) } else { end }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_microsecond_includes_its_last_nanosecond() {
+        for micros in 1_799_999_999_999_000..1_800_000_000_001_000 {
+            let last = last_timestamp_in(micros);
+            assert_eq!([last.to_micros(), last.next().to_micros()], [micros, micros + 1]);
+        }
     }
 }
