@@ -32,7 +32,7 @@ pub enum Stuck {
     TooOften,
     /// Several nodes read at the timestamp.
     Shared,
-    /// The client has been told the snapshot.
+    /// A function has returned the snapshot to the client, so its timestamp is fixed.
     Fixed,
 }
 

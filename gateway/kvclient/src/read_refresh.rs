@@ -31,18 +31,12 @@ impl Txn {
         let clock = self.kv.clock();
         let all_before = clock.now().bound_after(clock.max_offset());
         let began = clock.monotonic();
-        loop {
-            let wait = clock.wait_until_passed(all_before);
-            if wait.is_zero() {
-                break;
-            }
-            runtime::pause(wait).await;
-        }
+        runtime::wait_until_passed(clock, all_before).await;
         add_micros(&self.counters.clock_wait_us, clock.monotonic().saturating_sub(began));
         self.state.lock().deferred = Some(all_before);
     }
 
-    /// Keeps the read timestamp from moving, because the client learns it. Before that, the
+    /// Keeps the read timestamp from moving, because the client receives it. Before that, the
     /// timestamp moves past its uncertainty window if the reads so far allow it.
     ///
     /// # Errors
@@ -51,11 +45,7 @@ impl Txn {
         let clock = self.kv.clock();
         let (read_ts, uncertain_upto) = self.timestamps();
         if uncertain_upto > read_ts && !self.snapshot.times.lock().is_fixed {
-            while let wait = clock.wait_until_passed(uncertain_upto)
-                && !wait.is_zero()
-            {
-                runtime::pause(wait).await;
-            }
+            runtime::wait_until_passed(clock, uncertain_upto).await;
             self.move_forward(uncertain_upto).await?;
         }
         self.snapshot.times.lock().is_fixed = true;
@@ -112,11 +102,7 @@ impl Txn {
     pub async fn seeing_now_for_sure(&self) -> Self {
         let clock = self.kv.clock();
         let all_before = clock.now().bound_after(clock.max_offset());
-        while let wait = clock.wait_until_passed(all_before)
-            && !wait.is_zero()
-        {
-            runtime::pause(wait).await;
-        }
+        runtime::wait_until_passed(clock, all_before).await;
         let handle = self.seeing_now();
         handle.snapshot.has_seen(all_before);
         handle

@@ -9,7 +9,9 @@
 use std::future::Future;
 use std::time::Duration;
 
+use quorate_proto::Timestamp;
 use quorate_proto::trace::{self, Instrument as _};
+use quorate_txn::clock::NodeClock;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use rand::Rng;
 
@@ -122,6 +124,15 @@ pub fn release_worker() {
 /// Waits on the runtime's clock.
 pub async fn pause(span: Duration) {
     tokio::time::sleep(span).await;
+}
+
+/// Waits until a node's clock has passed a timestamp.
+pub async fn wait_until_passed(clock: &NodeClock, timestamp: Timestamp) {
+    while let wait = clock.wait_until_passed(timestamp)
+        && !wait.is_zero()
+    {
+        pause(wait).await;
+    }
 }
 
 /// Runs a future with a timeout; `None` if it expires.

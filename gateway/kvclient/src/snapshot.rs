@@ -67,7 +67,7 @@ pub struct Times {
     /// Events after `read_ts`, up to and including this timestamp, may precede the snapshot (rule
     /// R2).
     pub uncertain_upto: Timestamp,
-    /// A client has been told the snapshot, so `read_ts` does not move any more.
+    /// A function has returned the snapshot to the client, so `read_ts` no longer moves.
     pub is_fixed: bool,
     /// The reads of earlier statements.
     pub earlier: ReadSet,

@@ -182,11 +182,7 @@ impl Transaction {
             let message = format!("snapshot \"{name}\" does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
-        while let wait = clock.wait_until_passed(timestamp)
-            && !wait.is_zero()
-        {
-            runtime::pause(wait).await;
-        }
+        runtime::wait_until_passed(clock, timestamp).await;
         open.txn.set_as_of(timestamp)
     }
 

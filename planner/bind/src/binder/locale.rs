@@ -37,8 +37,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Puts the collation of a text around it, where [`super::sharing::operand_for`] finds it. A
-    /// placeholder has only a type, which does not tell of `"C"` or of an explicit collation.
+    /// Wraps a text in its collation, where [`super::sharing::operand_for`] finds it. A
+    /// [`Kind::Operand`] has only a type, which lacks `"C"` and whether a collation is explicit.
     pub(super) fn with_collation_outside(&self, value: Expr) -> Expr {
         let implicit = || self.is_bytewise(&value).then(|| String::from(IMPLICIT_BYTEWISE));
         match self.collation_of(&value).or_else(implicit) {

@@ -50,8 +50,8 @@ fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
     operand_for(value, args)
 }
 
-/// Adds a value to the arguments of a construct, and returns the placeholder that reads it. A
-/// collation around the value moves to the placeholder.
+/// Adds a value to the arguments of a construct, and returns the operand that reads it. A
+/// collation around the value moves to the operand.
 pub(super) fn operand_for(mut value: Expr, args: &mut Vec<Expr>) -> Expr {
     if matches!(value.kind, Kind::Collate(_)) {
         value.args[0] = operand_for(std::mem::take(&mut value.args[0]), args);

@@ -1,15 +1,14 @@
 //! String functions. Positions and lengths count characters, from 1.
 
+use std::borrow::Cow;
 use std::iter::Peekable;
 use std::str::Chars;
-
-use quorate_types::text::from_text;
-use std::borrow::Cow;
 
 use md5::Digest as _;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::{Numeric, out_of_range};
+use quorate_types::text::from_text;
 use quorate_types::{PgType, letters, text, watchdog};
 
 use crate::call::{Call, Evaluator};

@@ -108,6 +108,21 @@ mod tests {
         r#"(th)?[ "\\é-]?){0,5}"#
     );
 
+    /// Release 0.1.0 reads these texts, although PostgreSQL refuses them.
+    #[test]
+    fn what_earlier_releases_read_is_still_read() {
+        let local = |text, template| read(text, template, Strictness::Lenient)?.local();
+        for (text, template, expected) in [
+            ("2024 13:00 PM", "YYYY HH24:MI AM", "2024-01-01 13:00"),
+            ("2024 00:30 AM", "YYYY HH24:MI AM", "2024-01-01 00:30"),
+            ("2024 1 5", "YYYY MMDD", "2024-01-05"),
+            ("2024 Feb", "YYYY MONTH", "2024-02-01"),
+            ("032", "DDD", "0001-02-01 BC"),
+        ] {
+            assert_eq!(local(text, template), crate::datetime::parse_timestamp(expected, false));
+        }
+    }
+
     proptest! {
         #[test]
         fn any_text_is_read_or_refused(

@@ -111,8 +111,8 @@ impl Reader<'_> {
         bad_format(format!("invalid value \"{shown}\" for \"{}\"", field.typed))
     }
 
-    /// Reads an integer, and returns it with the length of its text. One of a fixed width must
-    /// fill that.
+    /// Reads an integer, and returns it with the length of its text. One of a fixed width ends
+    /// there at the latest.
     fn integer(
         &mut self,
         field: Field<'_>,
@@ -121,15 +121,10 @@ impl Reader<'_> {
     ) -> SqlResult<(i64, usize)> {
         let before = self.rest.len();
         self.rest = self.rest.trim_ascii_start();
-        if is_fixed && self.rest.len() < width {
-            let message =
-                format!("source string too short for \"{}\" formatting field", field.typed);
-            return Err(bad_format(message));
-        }
         let sign = usize::from(self.rest.starts_with(['+', '-']));
         let digits = self.rest[sign..].bytes().take_while(u8::is_ascii_digit).count();
         let length = if is_fixed { width.min(sign + digits) } else { sign + digits };
-        if length == sign || is_fixed && length < width {
+        if length == sign {
             return Err(self.invalid(field, width));
         }
         let (number, rest) = self.rest.split_at(length);
