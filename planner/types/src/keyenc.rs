@@ -296,6 +296,9 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
             }
             put_bytes(&array.to_bytes(PgType::Char(None))?, out);
         }
+        (PgType::Simple(crate::Simple::Collated(order)), Datum::Bytes(v)) => {
+            order.encode(v, out)?
+        }
         _ if has_sort_bytes(ty) => put_bytes(&sort_bytes(value, ty)?, out),
         (
             PgType::Text
@@ -325,7 +328,7 @@ fn narrow<T: TryFrom<i64>>(value: i64) -> SqlResult<T> {
     T::try_from(value).map_err(|_| SqlError::internal("an integer wider than its column"))
 }
 
-fn put_bytes(value: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn put_bytes(value: &[u8], out: &mut Vec<u8>) {
     for part in value.split_inclusive(|byte| *byte == 0) {
         out.extend_from_slice(part);
         if part.ends_with(&[0]) {

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::collation::{Collated, language_tag};
+use crate::collation::{Collated, Collation, language_tag};
 use crate::{Element, PgType, Simple};
 
 /// The locale that a database was created with.
@@ -22,7 +22,7 @@ pub struct Locale {
 }
 
 /// The languages in which no sequence that begins with an ASCII character counts as one letter.
-const WITHOUT_CONTRACTIONS: [&str; 10] =
+pub(crate) const WITHOUT_CONTRACTIONS: [&str; 10] =
     ["und", "en", "de", "fr", "id", "it", "ms", "nl", "pt", "ru"];
 
 /// The most characters by which a sequence that counts as one letter continues.
@@ -57,6 +57,15 @@ impl PgType {
     }
 }
 
+impl Collation {
+    /// Whether a sequence that begins with an ASCII character may count as one letter.
+    pub(crate) fn may_have_contractions(&self) -> bool {
+        let tag = language_tag(self.locale.as_deref().unwrap_or_default());
+        let language = tag.split('-').next().unwrap_or_default();
+        !WITHOUT_CONTRACTIONS.contains(&language) || tag.contains("-co-")
+    }
+}
+
 impl Collated {
     /// The first level of a text's key, which has its letters without accents and case.
     fn letters(self, text: &str) -> Vec<u8> {
@@ -78,10 +87,9 @@ impl Collated {
         let bases = [' '..='\u{2ff}', '\u{386}'..='\u{482}', '\u{4e00}'..='\u{9fff}'];
         let is_base = |letter| bases.iter().any(|range| range.contains(&letter));
         let prefix = prefix.split(|letter| !is_base(letter)).next().unwrap_or_default();
-        let language = tag.split('-').next().unwrap_or_default();
-        let unsure = match WITHOUT_CONTRACTIONS.contains(&language) && !tag.contains("-co-") {
-            true => usize::from(prefix.ends_with(|letter: char| !letter.is_ascii())),
-            false => CONTINUATION_MAX,
+        let unsure = match self.collation().may_have_contractions() {
+            true => CONTINUATION_MAX,
+            false => usize::from(prefix.ends_with(|letter: char| !letter.is_ascii())),
         };
         let ends = prefix.char_indices().map(|(at, _)| at).chain([prefix.len()]);
         let all = self.letters(prefix);
@@ -95,7 +103,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::collation::{Collation, DEFAULT};
+    use crate::collation::DEFAULT;
     use crate::keyenc::{self, Datum};
 
     const TAGS: &str =

@@ -3,11 +3,13 @@
 //! A collation is a part of a text's type, so whatever compares, groups or indexes values by their
 //! keys follows it. Clients see the plain type.
 
+mod ascii;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, Strength};
 use icu_collator::{CollationKeySink, Collator, CollatorBorrowed, CollatorPreferences};
@@ -15,6 +17,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::keyenc::put_bytes;
 use crate::simple::Record;
 use crate::{Element, PgType, Simple, watchdog};
 
@@ -35,9 +38,9 @@ const TAG: &str = "quorate_collated";
 const BUFFERED_PER_BYTE: usize = 8;
 
 /// A sort key that is being written. A key can be forty times as long as its text.
-struct WatchedKey(Vec<u8>);
+struct WatchedKey<'a>(&'a mut Vec<u8>);
 
-impl CollationKeySink for WatchedKey {
+impl CollationKeySink for WatchedKey<'_> {
     type Error = Infallible;
     type State = ();
     type Output = ();
@@ -177,7 +180,51 @@ struct Entry {
     base: PgType,
     collation: Collation,
     collator: Option<CollatorBorrowed<'static>>,
+    /// Whether this release computes the keys of the collation's version.
+    is_current: bool,
+    /// The table for ASCII texts, which the first key builds.
+    ascii: OnceLock<Option<Box<ascii::Weights>>>,
     record: Record,
+}
+
+impl Entry {
+    /// What counts of a value of the base type.
+    fn significant<'a>(&self, text: &'a [u8]) -> Cow<'a, [u8]> {
+        match self.base {
+            PgType::Char(_) => Cow::Borrowed(crate::keyenc::without_blanks(text)),
+            PgType::Simple(citext) => Cow::Owned(citext.key(text)),
+            _ => Cow::Borrowed(text),
+        }
+    }
+
+    /// Appends the part of a key that ICU defines.
+    fn write_key(&self, text: &[u8], key: &mut Vec<u8>) {
+        let Some(collator) = &self.collator else { return };
+        let weights = self.ascii.get_or_init(|| {
+            let is_plain = !self.collation.may_have_contractions();
+            is_plain.then(|| ascii::Weights::of(collator).map(Box::new))?
+        });
+        if let Some(weights) = weights
+            && weights.write(text, key)
+        {
+            return watchdog::progress(text.len());
+        }
+        watchdog::reserve(text.len().saturating_mul(BUFFERED_PER_BYTE));
+        let Ok(()) = collator.write_sort_key_utf8_to(text, &mut WatchedKey(key));
+    }
+
+    /// Refuses a type whose stored keys this release cannot compute.
+    fn check_version(&self) -> SqlResult<()> {
+        if self.is_current {
+            return Ok(());
+        }
+        let Collation { name, version, .. } = &self.collation;
+        let message = format!("a column of collation \"{name}\" has the sort keys of {version}");
+        let hint = format!(
+            "Give it those of {VERSION} with ALTER TABLE ... ALTER COLUMN ... TYPE ... COLLATE."
+        );
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
+    }
 }
 
 #[derive(Default)]
@@ -200,8 +247,14 @@ impl Collated {
         let next = Self(u32::try_from(known.all.len()).unwrap_or(u32::MAX));
         let (collator, record) =
             (collation.locale.as_deref().and_then(collator), Record::of_text(next, base));
-        let entry =
-            &*Box::leak(Box::new(Entry { base, collation: collation.clone(), collator, record }));
+        let entry = &*Box::leak(Box::new(Entry {
+            base,
+            collation: collation.clone(),
+            collator,
+            is_current: collation.version == VERSION,
+            ascii: OnceLock::new(),
+            record,
+        }));
         known.all.push(entry);
         *known.places.entry((base, &entry.collation)).or_insert(next)
     }
@@ -254,15 +307,7 @@ impl Collated {
 
     /// Refuses a type whose stored keys this release cannot compute.
     pub(crate) fn check_version(self) -> SqlResult<()> {
-        let Collation { name, version, .. } = self.collation();
-        if version == VERSION {
-            return Ok(());
-        }
-        let message = format!("a column of collation \"{name}\" has the sort keys of {version}");
-        let hint = format!(
-            "Give it those of {VERSION} with ALTER TABLE ... ALTER COLUMN ... TYPE ... COLLATE."
-        );
-        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
+        self.entry().check_version()
     }
 
     /// Whether this is the collation of a database. Only keys and the operands of ordering have it.
@@ -270,19 +315,10 @@ impl Collated {
         self.collation().name == DEFAULT
     }
 
-    /// What counts of a value of the base type.
-    fn significant(self, text: &[u8]) -> Cow<'_, [u8]> {
-        match self.base() {
-            PgType::Char(_) => crate::keyenc::without_blanks(text).into(),
-            PgType::Simple(citext) => citext.key(text).into(),
-            _ => text.into(),
-        }
-    }
-
     /// Compares two texts as their keys do.
     pub(crate) fn compare(self, left: &[u8], right: &[u8]) -> Ordering {
-        let Entry { collation, collator, .. } = self.entry();
-        let [left, right] = [left, right].map(|text| self.significant(text));
+        let entry @ Entry { collation, collator, .. } = self.entry();
+        let [left, right] = [left, right].map(|text| entry.significant(text));
         watchdog::progress(left.len() + right.len());
         let order = collator.as_ref().map(|collator| collator.compare_utf8(&left, &right));
         let order = order.unwrap_or(Ordering::Equal);
@@ -292,19 +328,30 @@ impl Collated {
     /// Bytes that are in the order of the collation. A deterministic one ends them with a zero byte
     /// and the text. ICU's part has no zero byte.
     pub(crate) fn key(self, text: &[u8]) -> Vec<u8> {
-        let Entry { collation, collator, .. } = self.entry();
-        let text = &*self.significant(text);
-        let mut key = WatchedKey(Vec::with_capacity(text.len().min(1024) * 3 + 8));
-        if let Some(collator) = collator {
-            watchdog::reserve(text.len().saturating_mul(BUFFERED_PER_BYTE));
-            let Ok(()) = collator.write_sort_key_utf8_to(text, &mut key);
-        }
-        let WatchedKey(mut key) = key;
-        if collation.is_deterministic {
+        let entry = self.entry();
+        let text = &*entry.significant(text);
+        let mut key = Vec::with_capacity(text.len().min(1024) * 3 + 8);
+        entry.write_key(text, &mut key);
+        if entry.collation.is_deterministic {
             key.push(0);
             key.extend_from_slice(text);
         }
         key
+    }
+
+    /// Appends [`Self::key`] as a column of a key, with its zero bytes escaped.
+    pub(crate) fn encode(self, text: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+        let entry = self.entry();
+        entry.check_version()?;
+        let text = &*entry.significant(text);
+        entry.write_key(text, out);
+        if entry.collation.is_deterministic {
+            out.extend_from_slice(&[0, 0xFF]);
+            put_bytes(text, out);
+        } else {
+            put_bytes(&[], out);
+        }
+        Ok(())
     }
 
     /// The tag that identifies the type in this process.
@@ -357,6 +404,21 @@ impl<'de> Deserialize<'de> for Collated {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_column_of_a_key_is_the_escaped_key() {
+        for (locale, is_deterministic) in [("en", true), ("en", false), ("und-u-ks-identic", true)]
+        {
+            let collation = Collation::new("c", Some(locale), is_deterministic).expect("a locale");
+            let order = Collated::of(PgType::Text, &collation);
+            for text in ["", "Plain text", "z\0é\u{1}", "\u{ffff}\u{fffe}😀"] {
+                let [mut column, mut escaped] = [Vec::new(), Vec::new()];
+                order.encode(text.as_bytes(), &mut column).expect("the version is current");
+                put_bytes(&order.key(text.as_bytes()), &mut escaped);
+                assert_eq!(column, escaped, "{text:?} in {locale}");
+            }
+        }
+    }
 
     /// If this fails after an update of ICU, stored indexes would be misread: see [`VERSION`].
     #[test]
