@@ -118,6 +118,9 @@ pub const DEFAULT_RIGHTS: &str = "acldefault";
 /// Whether the role has any privilege on a relation, or on a column if one is named.
 pub const IS_ACCESSIBLE: &str = "pg_is_accessible";
 
+/// Returns the name of an object of text search, if the role may look into its schema.
+pub const PERMITTED_NAME: &str = "pg_permitted_name";
+
 /// Returns the name of a role.
 pub const USER_BY_ID: &str = "pg_get_userbyid";
 /// Returns whether a relation is a permanent table of a user.
@@ -229,7 +232,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (VIEW, 2) if args[1].ty.is_integer() => vec![Oid, Int4],
         (CURRENT_SETTING | CHANGED_SETTING, 2) => vec![Text, Bool],
         (SET_CONFIG, 3) => vec![Text, Text, Bool],
-        (RELATION_OID | TO_REGCLASS, 1) => vec![Text],
+        (RELATION_OID | TO_REGCLASS | PERMITTED_NAME, 1) => vec![Text],
         (SERIAL | OBJECT_OID, 2) => vec![Text, Text],
         (SHARED_COMMENT, 1) => return None,
         (COMMENT | SHARED_COMMENT, 2) => vec![Oid, Text],
@@ -388,7 +391,7 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",
             "col_description|pg_type_oid|pg_client_encoding|current_setting|to_regtype stable",
             "pg_function_is_visible|pg_get_function_arguments|pg_get_function_result stable",
-            "pg_get_function_sqlbody stable",
+            "pg_get_function_sqlbody|pg_permitted_name stable",
             "pg_get_function_identity_arguments|pg_get_function_arg_default stable",
             "pg_get_functiondef|to_regproc|to_regprocedure stable",
             "to_regcollation|to_regnamespace|to_regoper|to_regoperator|to_regrole stable",

@@ -259,6 +259,7 @@ impl Session for SessionValues {
             names::ESTIMATED_ROWS => statistics::estimated_rows(self, &args[0]),
             names::DEFAULT_RIGHTS => rights::of_new_object(self, args),
             names::IS_PUBLISHABLE => built_in::is_publishable(self, &args[0]),
+            names::PERMITTED_NAME => rights::permitted_name(self, &args[0]),
             names::IS_ACCESSIBLE => rights::is_accessible(self, args),
             CLIENT_ENCODING | CURRENT_SETTING | names::CHANGED_SETTING | SET_CONFIG => {
                 settings::call(self, call.name, args)

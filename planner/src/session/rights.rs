@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use quorate_catalog::databases::MAIN;
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::roles::{DATABASE_OWNER, On, RIGHTS, Rights, Sort, role_oid};
+use quorate_catalog::roles::privileges::may_use_schema;
+use quorate_catalog::roles::{DATABASE_OWNER, On, RIGHTS, Rights, Sort, denied, role_oid};
 use quorate_catalog::schemas::{PG_CATALOG, PG_CATALOG_OID, PUBLIC_OID, SYSTEM_SCHEMAS};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, ROW_SECURITY, USER_BY_ID};
@@ -281,4 +282,17 @@ pub(super) fn call(
 /// The name of the role with an oid.
 pub(super) fn role_name(session: &SessionValues, role: &Datum<'_>) -> SqlResult<String> {
     Ok(text_of(&call(session, USER_BY_ID, std::slice::from_ref(role))?).to_owned())
+}
+
+/// Returns a name, unless it has a schema that the role may not look into.
+pub(super) fn permitted_name(
+    session: &SessionValues,
+    name: &Datum<'_>,
+) -> SqlResult<Datum<'static>> {
+    if let Ok([.., schema, _]) = parts_of_name(text_of(name)).as_deref()
+        && !may_use_schema(&session.context.catalog, session.context.role, schema)
+    {
+        return Err(denied("schema", schema));
+    }
+    Ok(text(text_of(name)))
 }

@@ -1,7 +1,10 @@
 //! Gives the functions of text search the configurations and dictionaries that users have made.
 
+use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::listed::{ListedDef, ListedKind};
+use quorate_catalog::roles::{On, Rights};
 use quorate_functions::search::catalog::{FIND_CONFIG, LEXIZE};
+use quorate_functions::session::PERMITTED_NAME;
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
 use quorate_types::fulltext::config::Config;
@@ -36,8 +39,34 @@ impl Binder<'_> {
         self.context.catalog.listed_of(ListedKind::Configuration).next().is_some()
     }
 
+    /// A name with a schema needs `USAGE` on it. The search path has only schemas with that right.
+    fn require_schema_in(&mut self, name: &str) {
+        if let Ok([.., schema, _]) = parts_of_name(name).as_deref()
+            && let Ok(On::Object(id) | On::Public(id)) = self.context.catalog.schema_object(schema)
+        {
+            self.note_named(id);
+            if !self.reader.is_stored {
+                self.require(id, Rights::USAGE, None);
+            }
+        }
+    }
+
+    /// A name whose schema is checked: now if it is a constant, and else when it is computed.
+    fn permitted(&mut self, name: Expr) -> SqlResult<Expr> {
+        match name.as_const() {
+            Some(value) => {
+                let text = value.bytes().map(String::from_utf8_lossy).unwrap_or_default();
+                self.require_schema_in(&text);
+                Ok(name)
+            }
+            None if self.reader.is_fixed => Ok(name),
+            None => self.call(PERMITTED_NAME, vec![name]),
+        }
+    }
+
     /// The value of a `regconfig` literal. That of a user's configuration has its schema.
-    pub(super) fn config_literal(&self, text: &str) -> SqlResult<Datum<'static>> {
+    pub(super) fn config_literal(&mut self, text: &str) -> SqlResult<Datum<'static>> {
+        self.require_schema_in(text);
         let name = if text.contains('"') { text.to_owned() } else { text.to_lowercase() };
         let mut all = self.named(ListedKind::Configuration, |def| def.name.sql_with_schema());
         all.retain(|(known, _)| known == name.trim());
@@ -51,6 +80,7 @@ impl Binder<'_> {
     /// A text as a `regconfig`.
     pub(super) fn config_named(&mut self, name: Expr) -> SqlResult<Expr> {
         let all = self.named(ListedKind::Configuration, |def| def.name.sql_with_schema());
+        let name = self.permitted(name)?;
         self.call(FIND_CONFIG, vec![name, array(all)?])
     }
 
@@ -71,6 +101,9 @@ impl Binder<'_> {
     /// `ts_lexize`
     pub(super) fn lexize(&mut self, mut args: Vec<Expr>) -> SqlResult<Expr> {
         let catalog = self.context.catalog;
+        if catalog.listed_of(ListedKind::Dictionary).next().is_some() {
+            args[0] = self.permitted(std::mem::take(&mut args[0]))?;
+        }
         args.push(array(self.named(ListedKind::Dictionary, |def| catalog.planned_form(def)))?);
         self.call(LEXIZE, args)
     }

@@ -23,7 +23,7 @@ use comparing::{meaning, normalized};
 pub use policies::policy_query;
 use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::roles::privileges::{Need, check_needs, check_schema};
+use quorate_catalog::roles::privileges::{Need, check_needs, check_schema, check_schema_of_id};
 use quorate_catalog::views::{Reads, Uses};
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
@@ -90,8 +90,10 @@ impl<'a> Resolver<'a> {
 
     fn check_schemas(&self, objects: impl IntoIterator<Item = ObjectId>) -> SqlResult<()> {
         let (Some(author), catalog) = (self.author, self.context.catalog) else { return Ok(()) };
-        let mut names = objects.into_iter().filter_map(|id| catalog.name_by_id(id));
-        names.try_for_each(|name| check_schema(catalog, author, name))
+        objects.into_iter().try_for_each(|id| match catalog.name_by_id(id) {
+            Some(name) => check_schema(catalog, author, name),
+            None => check_schema_of_id(catalog, author, id),
+        })
     }
 
     /// Checks that the author of a new text has `USAGE` on the types that it names.

@@ -76,7 +76,12 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
         if let Some((_, name)) = SECRET_TABLES.iter().find(|(id, _)| *id == need.relation) {
             return Err(denied("table", name));
         }
-        let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
+        let Some((sort, word, name)) = relation(catalog, need.relation) else {
+            if need.rights == Rights::USAGE {
+                check_schema_of_id(catalog, who, need.relation)?;
+            }
+            continue;
+        };
         // A call has another need for its name.
         if !need.is_stored && !need.is_call() {
             check_schema(catalog, who, name)?;
@@ -137,6 +142,18 @@ pub fn check_schema(
 ) -> SqlResult<()> {
     let schema = name.schema();
     if may_use_schema(catalog, who, schema) { Ok(()) } else { Err(denied("schema", schema)) }
+}
+
+/// Checks `USAGE` if an id is that of a schema. The database's id stands for its `public`.
+///
+/// # Errors
+/// `42501`
+pub fn check_schema_of_id(catalog: &CatalogSnapshot, who: ObjectId, id: ObjectId) -> SqlResult<()> {
+    let public = (catalog.database() == On::Database(id)).then_some("public");
+    match catalog.schema_by_id(id).map(|def| def.name.local.as_str()).or(public) {
+        Some(schema) if !may_use_schema(catalog, who, schema) => Err(denied("schema", schema)),
+        _ => Ok(()),
+    }
 }
 
 /// Whether a role may look names up in a schema. Temporary and system schemas are open to all.
