@@ -22,6 +22,7 @@ mod pipeline;
 mod portal_cursors;
 pub mod portals;
 pub mod retry;
+mod row_numbers;
 mod simple;
 mod spans;
 mod statement_retry;
@@ -44,6 +45,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::{Format, style};
 use quorate_proto::trace::{self, Instrument as _};
+use row_numbers::RowNumbers;
 use statement_retry::Replay;
 use tokio::sync::Notify;
 use transaction_retry::ReplayLog;
@@ -101,6 +103,7 @@ pub enum Request<'a> {
 pub struct Session {
     executor: Executor,
     portals: Portals,
+    row_numbers: RowNumbers,
     /// Signals a request to cancel the running statement.
     cancelled: Arc<Notify>,
     stopping: Stopping,
@@ -137,6 +140,7 @@ impl Session {
         Ok(Self {
             executor: Executor::open(gateway, hello)?,
             portals: Portals::default(),
+            row_numbers: RowNumbers::default(),
             cancelled: Arc::default(),
             stopping,
             held: None,
@@ -316,7 +320,9 @@ impl Session {
 
     fn bind(&mut self, binding: Binding<'_>) -> Result<(), SqlError> {
         let savepoints = self.executor.txn.savepoints_set();
-        style::with(self.executor.settings.style(), || self.portals.bind(binding, savepoints))
+        let numbers = self.executor.settings.cached().numbers_rows.then_some(&self.row_numbers);
+        let style = self.executor.settings.style();
+        style::with(style, || self.portals.bind(binding, savepoints, numbers))
     }
 
     /// Sends an error to the client, and marks an open block as failed.
@@ -385,6 +391,7 @@ impl Session {
         }
         if !self.executor.txn.in_block() {
             self.portals.drop_portals();
+            self.row_numbers.end_transaction();
         }
         self.put_reports(out)?;
         self.executor.client.set_idle(self.executor.txn.status());
@@ -575,6 +582,8 @@ impl Session {
         out: &mut O,
     ) -> Result<(usize, bool), Failure> {
         let text_format = self.executor.text_format(&rows.columns);
+        let numbers_rows = self.executor.settings.cached().numbers_rows;
+        let numbered = numbers_rows.then(|| row_numbers::sent_columns(&rows.columns, formats));
         let mut sent = 0;
         while sent < limit {
             let signals = (&*self.executor.client.interrupts, &*self.cancelled);
@@ -582,7 +591,12 @@ impl Session {
                 self.put_notices(out)?;
                 return Ok((sent, true));
             }
-            text_format.with(|| out.row(rows.values(), (&rows.columns, formats)))?;
+            if let Some(Some(columns)) = &numbered {
+                let row = self.row_numbers.numbered(rows.values(), &rows.columns, columns)?;
+                text_format.with(|| out.row(row.iter(), (columns, formats)))?;
+            } else {
+                text_format.with(|| out.row(rows.values(), (&rows.columns, formats)))?;
+            }
             sent += 1;
             if out.is_full() {
                 if self.is_tentative {

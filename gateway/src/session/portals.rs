@@ -13,6 +13,7 @@ use quorate_planner::types::cell::parse_value;
 use quorate_planner::types::{Format, PgType, recode};
 
 use super::output::{Answer, Output};
+use super::row_numbers::{RowNumbers, TID};
 use super::transaction_retry::size_of_params;
 use crate::executor::{Params, PreparedStatement, RowSource};
 
@@ -201,7 +202,12 @@ impl Portals {
 
     /// Creates a portal from a statement and its parameters. `savepoints` is the number that the
     /// session has set so far.
-    pub fn bind(&mut self, bind: Binding<'_>, savepoints: u64) -> Result<(), SqlError> {
+    pub(super) fn bind(
+        &mut self,
+        bind: Binding<'_>,
+        savepoints: u64,
+        numbers: Option<&RowNumbers>,
+    ) -> Result<(), SqlError> {
         let Binding { portal: portal_name, statement: name, .. } = bind;
         let prepared = self.find(&name)?.clone();
         if !portal_name.is_empty() && self.portals.contains_key(&*portal_name) {
@@ -230,7 +236,12 @@ impl Portals {
         format_at(codes, 0)?;
         let mut params = Params::with_capacity(types.len());
         for (place, (value, ty)) in bind.parameters.zip(types).enumerate() {
-            params.push(parse_parameter(value, *ty, format_at(codes, place)?, bind.encoding)?);
+            let format = format_at(codes, place)?;
+            let numbers = numbers.filter(|_| (*ty, format) == (TID, Format::Text));
+            params.push(match numbers.and_then(|numbers| numbers.key(value?)) {
+                Some(key) => key?,
+                None => parse_parameter(value, *ty, format, bind.encoding)?,
+            });
         }
         let formats =
             self.formats(bind.result_formats, prepared.columns().map_or(0, <[_]>::len))?;

@@ -30,6 +30,7 @@ mod dumps;
 mod error_fields;
 mod exclusions;
 mod explained;
+mod foreign;
 mod forwarding;
 mod functions;
 mod groups;

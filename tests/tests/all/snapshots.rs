@@ -14,7 +14,7 @@ use crate::locales::database;
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
 
-async fn text(client: &Client, sql: &str) -> String {
+pub async fn text(client: &Client, sql: &str) -> String {
     client.query_one(sql, &[]).await.expect(sql).get(0)
 }
 

@@ -27,6 +27,8 @@ pub struct CachedSettings {
     pub rehearses_restarts: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
+    /// Whether `ctid` is sent as `(page,offset)`.
+    pub numbers_rows: bool,
     /// `force_parallel_mode`
     pub forces_parallel: bool,
     /// `row_security`
@@ -62,6 +64,10 @@ impl CachedSettings {
         let limit = |name| span(&settings.builtin(name)).filter(|limit| !limit.is_zero());
         let role = settings.builtin(ROLE);
         Self {
+            numbers_rows: match &*settings.builtin("quorate.ctid_output") {
+                "auto" => settings.builtin("application_name").starts_with("postgres_fdw"),
+                output => output == "number",
+            },
             forces_parallel: settings.builtin("force_parallel_mode") != "off",
             row_security: is_on("row_security"),
             restricts_views: restricts_views(&settings.builtin(RESTRICTED_KINDS)),

@@ -275,6 +275,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("plan_cache_mode", Kind::OneOf(PLAN_MODES), "auto"),
     setting("quorate.check_interval", Kind::Millis, "7d"),
     setting("quorate.commit_token", Kind::Text, ""),
+    setting("quorate.ctid_output", Kind::OneOf(&["auto", "key", "number"]), "auto"),
     setting("quorate.distribute_queries", Kind::Bool, "on"),
     setting("quorate.forward_statements", Kind::Bool, "on"),
     setting("quorate.rehearse", Kind::OneOf(&["off", "forwarding", "restarts"]), "off"),
