@@ -166,6 +166,12 @@ impl GatewayHook for Hook {
         self.0.oldest_read()
     }
 
+    fn stream_hold(&self) -> Option<quorate_shard::range::StreamHold> {
+        let seen = self.0.slots.seen();
+        let has_slots = seen.slots.iter().any(|slot| !slot.is_lost);
+        Some(quorate_shard::range::StreamHold { oldest: seen.oldest, has_slots })
+    }
+
     fn gc_windows(&self) -> Option<Vec<(KeySpan, Duration)>> {
         let windows = self.0.catalog().gc_windows()?;
         let said = |(span, window): (Span, Duration)| (KeySpan::new(span.start, span.end), window);

@@ -67,6 +67,16 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "A backup has failed."}
+      - alert: QuorateSlotBehind
+        expr: max by (slot) (quorate_slot_lag_seconds) > 1800
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A replication slot is half an hour behind, and keeps old versions on all disks."}
+      - alert: QuorateSlotLost
+        expr: max(quorate_slots_lost) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "A replication slot is lost. Its consumer has to start again with a new copy."}
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

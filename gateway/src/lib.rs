@@ -63,6 +63,8 @@ use quorate_planner::error::SqlError;
 use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_planner::stages;
 use quorate_proto::{Connector, Timestamp, tls};
+pub use quorate_replication as replication;
+use quorate_replication::slots::Slots;
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::abandoned::Orphans;
@@ -95,6 +97,8 @@ pub struct Gateway {
     pub notifications: Arc<Notifications>,
     /// Gathers, stores and loads table statistics.
     pub analyzer: Arc<Analyzer>,
+    /// The replication slots.
+    pub slots: Arc<Slots>,
     checker: Arc<Checker>,
     backups: Arc<Backups>,
     restores: Arc<Restores>,
@@ -143,6 +147,7 @@ impl Gateway {
         Arc::new(Self {
             notifications: Notifications::new(&kv),
             analyzer: Analyzer::new(&kv, &catalog, &planner),
+            slots: Slots::new(&kv, &catalog, &cluster),
             checker: Checker::new(&kv, &catalog, &planner, &cluster),
             backups: Backups::new(&kv, &catalog, &cluster, &jobs, &schedules),
             restores: Restores::new(
@@ -190,13 +195,15 @@ impl Gateway {
             let (mut upgrading, mut checks) = (None, consistency::Schedule::default());
             let _collecting =
                 AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
+            let _watching = AbortOnDropHandle::new(runtime::spawn(self.watch_slots()));
             while Arc::strong_count(&self) > 1 {
                 runtime::pause(MAINTENANCE_INTERVAL).await;
                 self.schema.check_abandoned(&mut orphans).await;
                 self.schema.check_dead_sessions(&mut sessions).await;
                 self.markers.check_dead_restores(&mut restores).await;
                 scheduler.check().await;
-                let interval = executor::check_interval(&self.catalog.current());
+                let catalog = self.catalog.current();
+                let interval = executor::system_duration(&catalog, "quorate.check_interval");
                 checks.look(&self.checker, &self.jobs, interval).await;
                 // Rebuilding an index takes long, and must not delay the other checks.
                 upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
@@ -210,6 +217,13 @@ impl Gateway {
                 });
             }
         })
+    }
+
+    /// Follows the replication slots. Until it has read them, the node collects no old versions.
+    pub fn watch_slots(&self) -> BoxFuture<'static, ()> {
+        Box::pin(Slots::watch(Arc::downgrade(&self.slots), |catalog| {
+            executor::system_duration(catalog, "quorate.max_slot_age")
+        }))
     }
 
     async fn collect_on(gateway: Weak<Self>) {

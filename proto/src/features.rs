@@ -98,6 +98,7 @@ features! {
     EventTriggers = 28, "event triggers";
     SearchTrees = 28, "indexes for the operators of ranges, ltree and hstore";
     NewerSql = 28, "interval fields, SQL/JSON, and other SQL of this release";
+    Replication = 29, "publications, replication slots and logical messages";
 }
 
 /// The format of the first release.

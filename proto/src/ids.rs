@@ -85,6 +85,9 @@ impl Timestamp {
     pub const ZERO: Self = Self(0);
     /// After every reading of a clock.
     pub const MAX: Self = Self(u64::MAX);
+    /// The distance between two readings of a clock, about 60 ns. The stream of changes numbers
+    /// its positions with what lies between them (rule O3).
+    pub const STEP: u64 = 256;
 
     /// The timestamp for a time since 1970. The seconds saturate in the year 2106, where
     /// [`NTP64`] would panic.

@@ -154,6 +154,7 @@ fn serve(
         .args(["-h", "127.0.0.1", "-p", &port.to_string(), "-F"])
         .args(["-c", "timezone=UTC", "-c", "max_connections=100", "-c", "shared_buffers=32MB"])
         .args(["-c", "default_transaction_isolation=repeatable read"])
+        .args(["-c", "wal_level=logical", "-c", "wal_retrieve_retry_interval=200ms"])
         .stdout(Stdio::null())
         .stderr(log)
         .spawn()

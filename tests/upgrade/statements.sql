@@ -259,6 +259,10 @@ CREATE EVENT TRIGGER noticed ON sql_drop EXECUTE FUNCTION noticed()
 -- format 28: NewerSql
 CREATE TABLE lap (id int PRIMARY KEY, took interval minute to second)
 
+-- format 29: Replication
+CREATE PUBLICATION laps FOR TABLE plain
+DO $$ BEGIN PERFORM pg_logical_emit_message(true, 'prefix', 'content'); END $$
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
 -- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees
 CREATE INDEX ON plain USING brin (d)

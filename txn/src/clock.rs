@@ -107,9 +107,10 @@ impl Hlc {
         Self { last: floor }
     }
 
-    /// The next reading.
+    /// The next reading, a multiple of [`Timestamp::STEP`].
     pub fn now(&mut self, physical: Timestamp) -> Timestamp {
-        let reading = physical.max(self.last.next());
+        let reading = physical.0.max(self.last.0.saturating_add(Timestamp::STEP));
+        let reading = Timestamp(reading - reading % Timestamp::STEP);
         assert!(
             reading > self.last,
             "each reading is above every reading given out or taken over before"

@@ -201,6 +201,14 @@ pub enum Bug {
     CopyWithoutUncertainty,
     /// Q1: each gateway takes its own blocks of a sequence with `CACHE 1`.
     SequenceBlocksKept,
+    /// O1: a poll does not count as a read of the end of its interval.
+    PollUnnoted,
+    /// O1: a poll leaves out the commits that are still locks.
+    DecidedUnstreamed,
+    /// O2: the index of changes counts as complete for rows that another replica has applied.
+    ForeignRowsUnindexed,
+    /// O4: a slot holds back no safe point.
+    SlotsUnheld,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -92,6 +92,10 @@ pub enum SystemClass {
     Recoveries = 0x60,
     /// Spans whose rows have outlived their definitions in such a recovery.
     KeptStorage = 0x64,
+    /// Replication slots.
+    Slots = 0x68,
+    /// What a transaction tells the stream of changes besides its rows (rule O5).
+    StreamRecords = 0x6c,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.
@@ -116,6 +120,15 @@ pub fn advisory_lock(key: &[u8]) -> Option<&[u8]> {
 pub fn system_prefix(class: SystemClass) -> Bytes {
     system_key(class, &[])
 }
+
+/// Whether a key is one of the system keyspace whose changes the stream reads.
+pub fn is_streamed_system_key(key: &[u8]) -> bool {
+    const CLASSES: [u8; 2] = [SystemClass::Catalog as u8, SystemClass::StreamRecords as u8];
+    matches!(key, [SYSTEM_TAG, class, ..] if CLASSES.contains(class))
+}
+
+/// The id of the index that holds a table's rows.
+pub const PRIMARY_INDEX: u32 = 1;
 
 /// Marks the id of a storage whose keys are short (format 21). No id has a higher bit.
 pub const SHORT_KEYS: u64 = 1 << 56;
@@ -445,6 +458,8 @@ mod tests {
             (SystemClass::Catalog, 0x10),
             (SystemClass::CommitTokens, 0x20),
             (SystemClass::TransactionIds, 0x24),
+            (SystemClass::Slots, 0x68),
+            (SystemClass::StreamRecords, 0x6c),
             (SystemClass::AdvisoryLocks, 0x30),
             (SystemClass::RestoreMarkers, 0x34),
             (SystemClass::Schedules, 0x38),

@@ -232,6 +232,7 @@ fn request(body: &pb::range_request::Body) -> String {
         | Body::Ingest(_)
         | Body::Checksum(_)
         | Body::Draw(_)
+        | Body::Changes(_)
         | Body::CloseTimestamp(_) => String::from("not a transaction's"),
     }
 }

@@ -3,9 +3,9 @@
 import * as api from "./api.js";
 import { overview, ranges } from "./cluster.js";
 import { button, failure, field, form, html, patch, remark } from "./dom.js";
-import { events, jobs, sessions, statements } from "./work.js";
+import { events, jobs, replication, sessions, statements } from "./work.js";
 
-const VIEWS = { overview, ranges, statements, sessions, jobs, events };
+const VIEWS = { overview, ranges, statements, sessions, jobs, replication, events };
 const PAUSE_MS = 1500;
 const PATIENCE_MS = 4000;
 const NO_ANSWER = { error: { message: "The cluster has not answered yet." } };

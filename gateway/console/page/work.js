@@ -1,4 +1,4 @@
-// The views of what runs in the cluster: statements, sessions, jobs, backups and events.
+// The views of what runs in the cluster: statements, sessions, jobs, backups, slots and events.
 
 import { confirm, show } from "./actions.js";
 import { run } from "./api.js";
@@ -141,6 +141,19 @@ export const jobs = {
       field("Location", { name: "url", required: "", size: 36, placeholder: "file:///backups" }),
       html("button", {}, "List backups"))),
   ],
+};
+
+export const replication = {
+  title: "Replication",
+  reports: () => ({ slots: {} }),
+  draw: ({ slots }) => panel("Slots", slots, (rows) => table(rows, [
+    ["Slot", (slot) => slot.slot],
+    ["Database", (slot) => slot.database],
+    ["Plugin", (slot) => slot.plugin],
+    ["Consumer", (slot) => slot.consumer],
+    ["State", state],
+    ["Lag", (slot) => millis(slot.lag_ms), "number"],
+  ], "There is no replication slot. A subscriber or pg_recvlogical creates one.")),
 };
 
 export const events = {

@@ -21,6 +21,7 @@ pub(crate) enum Statement {
     Sessions,
     Jobs,
     Schedules,
+    Slots,
     Backups {
         url: String,
     },
@@ -63,6 +64,14 @@ const SESSIONS: &str = "SELECT pid, pid >> 18 AS node, usename AS \"user\", datn
             THEN array_to_string(pg_blocking_pids(pid), ' ') END AS blocked_by
     FROM pg_stat_activity ORDER BY xact_start, pid LIMIT 1000";
 
+/// Positions are timestamps, in which a second is 2^32.
+const SLOTS: &str = "SELECT slot_name AS slot, database, plugin, application_name AS consumer,
+        CASE WHEN wal_status = 'lost' THEN 'lost' WHEN active THEN 'running' ELSE 'waiting' END
+            AS state,
+        (now - restart_lsn) * 1000 / 4294967296 AS lag_ms
+    FROM pg_current_wal_lsn() AS now, pg_replication_slots
+        LEFT JOIN pg_stat_replication ON pid = active_pid ORDER BY slot_name";
+
 impl Statement {
     /// The SQL text; `None` if an id is no number.
     pub fn text(&self) -> Option<String> {
@@ -79,6 +88,7 @@ impl Statement {
             Self::Sessions => String::from(SESSIONS),
             Self::Jobs => String::from("SHOW JOBS"),
             Self::Schedules => String::from("SHOW SCHEDULES"),
+            Self::Slots => String::from(SLOTS),
             Self::Backups { url } => format!("SHOW BACKUPS FROM {}", literal(url)),
             Self::Events => String::from("SHOW EVENTS"),
             Self::ExplainRebalance => String::from("EXPLAIN REBALANCE"),

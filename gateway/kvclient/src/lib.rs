@@ -53,6 +53,7 @@ pub mod locks;
 pub mod observed;
 mod pages;
 mod past;
+pub mod polls;
 pub mod ranges;
 mod read_refresh;
 pub mod reads;

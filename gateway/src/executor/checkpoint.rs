@@ -16,6 +16,7 @@ pub struct Checkpoint {
     settings: Saved,
     sequences: LastValues,
     notice_count: usize,
+    slot_effects: u64,
 }
 
 impl Executor {
@@ -23,7 +24,7 @@ impl Executor {
     pub fn checkpoint(&self) -> Checkpoint {
         #[rustfmt::skip]
         let Self {
-            settings, sequences, notices,
+            settings, sequences, notices, slots,
             // The transaction has its own marks. A statement that repeats its calls of advisory
             // locks gets their earlier answers.
             txn: _, advisory: _, releases: _,
@@ -38,18 +39,24 @@ impl Executor {
             recorder: _,
         } = self;
         let (settings, sequences) = (settings.saved(), sequences.saved());
-        Checkpoint { settings, sequences, notice_count: notices.count() }
+        Checkpoint {
+            settings,
+            sequences,
+            notice_count: notices.count(),
+            slot_effects: slots.effects(),
+        }
     }
 
     /// Whether a restart from a checkpoint would go unnoticed. Nothing gives back the values that a
-    /// sequence has handed out.
+    /// sequence has handed out, or undoes the creation of a slot.
     pub fn can_rehearse(&self, checkpoint: &Checkpoint) -> bool {
         self.sequences.saved().is_same(&checkpoint.sequences)
+            && self.slots.effects() == checkpoint.slot_effects
     }
 
     /// Undoes what has happened to the session since a checkpoint.
     pub fn return_to(&mut self, checkpoint: &Checkpoint) {
-        let Checkpoint { settings, sequences, notice_count } = checkpoint;
+        let Checkpoint { settings, sequences, notice_count, slot_effects: _ } = checkpoint;
         self.in_use.iter().for_each(|in_use| drop(in_use.take_changes()));
         if self.settings.back_to(settings) {
             self.follow_settings();
@@ -66,7 +73,7 @@ impl Executor {
             // These are sent with the statement, or come back with its result.
             client: _, notices: _, sequences: _, has_committed: _,
             // The other node gives a statement back that uses one of these.
-            channels: _, cursors: _, listed: _, deallocated: _, configured: _,
+            channels: _, cursors: _, listed: _, deallocated: _, configured: _, slots: _,
             // A block sends a copy of its transaction (rule G5).
             txn: _,
             // No other statement is running.

@@ -25,6 +25,7 @@ mod notices;
 mod outcome;
 mod privileges;
 mod recorder;
+mod replication;
 mod reporting;
 mod rows;
 mod settings;
@@ -64,14 +65,15 @@ use quorate_planner::types::array::element_of;
 pub use quorate_planner::types::notice::Notice;
 use quorate_planner::types::relations::Named;
 use quorate_planner::watchdog::Interrupt;
+use quorate_replication::session::SessionSlots;
 use quorate_services::schema::holds::Releases;
 use quorate_services::sequences::SessionSequences;
 use recorder::Recorder;
 pub use rows::{Params, RowSource, TextFormat};
 pub use settings::SessionSettings;
-pub(crate) use settings::check_interval;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
+pub(crate) use settings::system_duration;
 pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
 pub use statement::prepared::PreparedStatement;
@@ -123,6 +125,7 @@ pub struct Executor {
     pub(crate) cursors: Cursors,
     /// The prepared statements, as `pg_prepared_statements` shows them.
     pub(crate) listed: Arc<Listed>,
+    pub(crate) slots: Arc<SessionSlots>,
     notices: Arc<Notices>,
     temporary: Temporary,
     sequences: Arc<SessionSequences>,
@@ -195,7 +198,9 @@ impl Executor {
             planner_settings.database = name.as_ref().to_owned();
         }
         let advisory = Advisory::new(gateway.kv());
+        let database = gateway.catalog().current().database_id(home.as_deref());
         Self {
+            slots: SessionSlots::new(&gateway.slots, database),
             txn: Transaction::new(&gateway, home.clone(), advisory.clone()),
             temporary: Temporary::new(&gateway, advisory.session(), home.clone()),
             client: Client::new(&gateway, user, home),
@@ -232,6 +237,7 @@ impl Executor {
         self.txn.locks = TableLocks::new(self.gateway.kv(), self.advisory.session(), interrupts);
         self.client.activity.set_lock_session(self.advisory.session());
         self.client.update_application(&self.settings);
+        self.describe_consumer();
     }
 
     /// Plans all queries for the batch engine.

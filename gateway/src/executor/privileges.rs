@@ -102,7 +102,7 @@ pub(crate) struct Privileges {
     /// The node's catalog, if it is newer. A right that it lacks has been revoked.
     pub(super) newer: Option<Arc<CatalogSnapshot>>,
     /// The role that the session logged in as.
-    login: ObjectId,
+    pub(super) login: ObjectId,
     /// `session_user`
     session_user: ObjectId,
     /// The role that the session acts as.

@@ -148,6 +148,13 @@ impl Scrape {
         scrape.add(Ok(gateway.metrics.statements.clone()));
         scrape.add(Ok(gateway.metrics.commits.clone()));
         scrape.add(Ok(gateway.metrics.errors.clone()));
+        let slots = gateway.slots.seen().slots;
+        let kept = slots.iter().filter(|slot| !slot.is_lost);
+        let lags = kept.map(|slot| (slot.name.clone(), slot.lag_us as f64 / 1e6));
+        let help = "How far the confirmed position of a replication slot is behind.";
+        scrape.gauges("slot_lag_seconds", help, "slot", lags);
+        let lost = slots.iter().filter(|slot| slot.is_lost).count() as f64;
+        scrape.gauge("slots_lost", "Replication slots whose changes were given up.", lost);
         if let Some(certs) = tls::node_certs() {
             let expiry =
                 certs.configs().validity.map(|validity| (validity.name, validity.not_after as f64));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use pgwire::messages::PgWireFrontendMessage as Message;
 use quorate_planner::error::SqlError;
+use quorate_replication::command::Command;
 
 use super::frequent;
 use super::wire::{Phase, Wire, WireError, decode};
@@ -24,6 +25,8 @@ pub struct Connection {
     skipping_to_sync: bool,
     /// So many of the next messages have failed together, and run one by one.
     singly: usize,
+    /// The client may send the commands of the replication protocol.
+    replicates: bool,
 }
 
 /// What ends a connection's wait.
@@ -45,8 +48,8 @@ async fn notified(listener: Option<Arc<Listener>>) {
 
 impl Connection {
     /// Creates the connection of an authenticated client.
-    pub(super) fn new(wire: Wire, session: Session, stopping: Stopping) -> Self {
-        Self { wire, session, stopping, skipping_to_sync: false, singly: 0 }
+    pub(super) fn new(wire: Wire, session: Session, stopping: Stopping, replicates: bool) -> Self {
+        Self { wire, session, stopping, skipping_to_sync: false, singly: 0, replicates }
     }
 
     /// Ends the session and returns its socket.
@@ -189,6 +192,14 @@ impl Connection {
             }
         };
         let Some(request) = request else { return Ok(Ok(())) };
+        if self.replicates
+            && let Request::Text(text) = request
+            && let Some(command) = Command::parse(text)
+        {
+            let answer =
+                super::replication::answer((text, command), &mut self.session, &mut self.wire);
+            return Ok(Box::pin(answer).await);
+        }
         let is_extended = !matches!(request, Request::Sync | Request::Text(_));
         self.session.is_before_sync = is_extended && self.wire.unread().first() == Some(&b'S');
         let result = self.session.execute(request, &mut self.wire).await;

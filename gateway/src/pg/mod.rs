@@ -10,6 +10,7 @@ mod frequent;
 mod function_call;
 mod lobby;
 pub mod login;
+mod replication;
 pub mod reply;
 mod routines;
 pub mod shape;
@@ -153,7 +154,7 @@ async fn serve_one(
         received = runtime::within(STARTUP_TIMEOUT, received) => received,
         () = stopping.reached(Stage::Draining), if !late => return Ok(()),
     };
-    let (mut wire, hello) = match received {
+    let (mut wire, mut hello) = match received {
         None | Some(Ok(None)) => return Ok(()),
         Some(Ok(Some(begun))) => begun,
         Some(Err((Some(mut wire), WireError::Protocol(text)))) => {
@@ -164,11 +165,17 @@ async fn serve_one(
     if let Some(error) = refusal_before_login(&gateway, &stopping, &hello.user) {
         return startup::reject(&mut wire, &error).await;
     }
+    let replicates = match replication::take_parameter(&mut hello) {
+        Ok(replicates) => replicates,
+        Err(error) => return startup::reject(&mut wire, &error).await,
+    };
     let login = login::check(&gateway, &mut wire, &hello, address.map(|from| from.ip()));
     let (user, database) = (&hello.user.clone(), &hello.database.clone());
     let opened = match runtime::within(STARTUP_TIMEOUT, login).await {
         None => return Ok(()),
-        Some(Ok(())) => Session::open(gateway.clone(), hello),
+        Some(Ok(())) => Session::open(gateway.clone(), hello).and_then(|session| {
+            replicates.then(|| session.check_replicates()).transpose().map(|_| session)
+        }),
         Some(Err(Refusal::Rejected(why))) => Err(why),
         Some(Err(Refusal::Lost(why))) => return Err(why),
     };
@@ -192,7 +199,7 @@ async fn serve_one(
     get_ready(&mut wire, &gateway, &mut stopping).await?;
     serve_session(
         &gateway,
-        Connection::new(wire, session, stopping.clone()),
+        Connection::new(wire, session, stopping.clone(), replicates),
         registration,
         stopping,
     )

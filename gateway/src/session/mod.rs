@@ -21,6 +21,7 @@ pub mod output;
 mod pipeline;
 mod portal_cursors;
 pub mod portals;
+mod replication;
 pub mod retry;
 mod row_numbers;
 mod simple;
@@ -380,7 +381,7 @@ impl Session {
         Ok(())
     }
 
-    async fn end_request<O: Output>(
+    pub(crate) async fn end_request<O: Output>(
         &mut self,
         done: Result<(), Failure>,
         out: &mut O,

@@ -20,7 +20,7 @@ pub struct ColumnId(pub u32);
 
 impl IndexId {
     /// The index that holds the rows themselves.
-    pub const PRIMARY: Self = Self(1);
+    pub const PRIMARY: Self = Self(quorate_txn::keys::PRIMARY_INDEX);
 }
 
 impl ObjectId {

@@ -34,6 +34,7 @@ pub mod schemas;
 pub mod sequences;
 pub mod sharding;
 pub mod store;
+pub mod stream_records;
 pub mod tables;
 pub mod triggers;
 pub mod types;

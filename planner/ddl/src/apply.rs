@@ -69,6 +69,9 @@ impl DdlOp {
         if !self.is_of_all() && (self.cascades().is_some() || matches!(self, Self::Access(_))) {
             listed::change::follow_drops(catalog, self.cascades() != Some(false), &mut change)?;
         }
+        if !self.is_of_all() {
+            listed::publications::follow(catalog, self.cascades() == Some(true), &mut change)?;
+        }
         follow_row_types(self.field_effect(), catalog, &mut change)?;
         leave_altered_alone(catalog, &change)?;
         if self.changes_meaning() {

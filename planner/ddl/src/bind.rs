@@ -140,10 +140,7 @@ impl DdlOp {
                 op.bind(build);
                 Ok(())
             }
-            Self::Listed(op) => {
-                op.bind(build.author);
-                Ok(())
-            }
+            Self::Listed(op) => op.bind(build),
             _ => Ok(()),
         }?;
         match op {

@@ -27,6 +27,7 @@ mod positions;
 pub mod ranges;
 mod records;
 pub mod registry;
+pub mod replication;
 pub mod resolve;
 pub mod search;
 pub mod session;
@@ -79,4 +80,5 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     positions::define,
     inquiries::define,
     transactions::define,
+    replication::define,
 ];

@@ -106,6 +106,14 @@ pub trait Session: Debug + Send + Sync {
     /// Calls a function that reads or changes the session.
     fn call(&self, call: &Call<'_>, args: &[Datum<'_>]) -> SqlResult<Reply>;
 
+    /// Calls a function of logical replication, which may write in the caller's transaction.
+    fn replicate(
+        &self,
+        function: quorate_functions::replication::Function,
+        call: (&Call<'_>, &[Datum<'_>]),
+        caller: &Run,
+    ) -> SqlResult<Reply>;
+
     /// The stamp of the rows that the transaction updates.
     fn row_version(&self) -> [u8; 4];
 

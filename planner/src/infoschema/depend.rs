@@ -341,7 +341,9 @@ impl Dependencies<'_> {
         if let Listed::EventTrigger(trigger) = &def.body {
             return self.add(dependent, Object("pg_proc", trigger.function.oid(), 0), NORMAL);
         }
-        self.add_schema(dependent, &def.name);
+        if def.kind().has_schema() {
+            self.add_schema(dependent, &def.name);
+        }
         if let Listed::Configuration(mapping) = &def.body {
             for name in mapping.iter().flatten() {
                 let oid = self.about.catalog.dictionary_oid(name);

@@ -19,6 +19,7 @@ pub(crate) mod lookup;
 mod partitions;
 mod policies;
 mod privileges;
+pub(crate) mod publications;
 mod queries;
 mod relation;
 mod roles;
@@ -28,6 +29,9 @@ mod standard;
 pub(crate) mod triggers;
 mod types;
 pub(crate) mod views;
+
+pub use publications::sent_columns;
+pub use types::type_oid;
 
 use std::sync::Arc;
 
@@ -142,6 +146,10 @@ const SOURCES: &[Source] = &[
     whole("pg_namespace", databases::pg_namespace),
     whole("pg_policies", policies::pg_policies),
     whole("pg_policy", policies::pg_policy),
+    whole("pg_publication", publications::pg_publication),
+    whole("pg_publication_namespace", publications::pg_publication_namespace),
+    whole("pg_publication_rel", publications::pg_publication_rel),
+    whole("pg_publication_tables", publications::pg_publication_tables),
     whole("pg_rewrite", views::pg_rewrite),
     whole("pg_roles", roles::pg_roles),
     whole("pg_shadow", roles::pg_user),
@@ -170,10 +178,11 @@ const SOURCES: &[Source] = &[
 ];
 
 /// The tables whose rows the session supplies.
-const LIVE: [&str; 16] = [
+const LIVE: [&str; 18] = [
     "pg_cursors",
     "pg_locks",
     "pg_prepared_statements",
+    "pg_replication_slots",
     "pg_settings",
     "pg_shard_advice",
     "pg_stat_activity",
@@ -182,6 +191,7 @@ const LIVE: [&str; 16] = [
     "pg_stat_database",
     "pg_stat_progress_copy",
     "pg_stat_progress_create_index",
+    "pg_stat_replication",
     "pg_stat_statements",
     "pg_stat_user_indexes",
     "pg_stat_user_tables",

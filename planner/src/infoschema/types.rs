@@ -92,7 +92,7 @@ impl Traits {
 }
 
 /// The oid that `pg_attribute` gives the type of a column: that of its domain if it has one.
-pub(super) fn type_oid(column: &ColumnDef) -> u32 {
+pub fn type_oid(column: &ColumnDef) -> u32 {
     column.domain.as_ref().map_or_else(|| column.ty.oid(), |domain| domain.type_oid())
 }
 

@@ -210,7 +210,7 @@ fn is_for(catalog: &CatalogSnapshot, role: ObjectId, user: &str) -> bool {
 }
 
 /// Whether the asking session may see what the sessions of a user do.
-fn is_shown(session: &SessionValues, user: &str) -> bool {
+pub(super) fn is_shown(session: &SessionValues, user: &str) -> bool {
     let stats = READ_ALL_STATS;
     let catalog = &session.context.catalog;
     let role = session.context.role;

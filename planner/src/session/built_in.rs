@@ -1,7 +1,6 @@
 //! Privileges on the kinds of objects that users cannot create or grant, such as tablespaces.
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::names::is_temporary;
 use quorate_functions::fixed::is_built_in;
 use quorate_functions::registry::REGISTRY;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -122,9 +121,5 @@ pub(super) fn is_publishable(
 ) -> SqlResult<Datum<'static>> {
     let (catalog, _) = session.names();
     let table = oid_of(relation).and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
-    Ok(Datum::Bool(
-        table.is_some_and(|table| {
-            table.materialized.is_none() && !is_temporary(table.name.schema())
-        }),
-    ))
+    Ok(Datum::Bool(table.is_some_and(|table| table.is_publishable())))
 }

@@ -23,6 +23,7 @@ pub mod node;
 pub mod notify;
 mod properties;
 mod relations;
+pub mod replication;
 mod rights;
 mod routines;
 pub mod sequences;
@@ -88,6 +89,8 @@ pub struct SessionValues {
     pub activity: Option<Arc<dyn activity::ActivityAccess>>,
     /// The node.
     pub node: Option<Arc<dyn node::NodeAccess>>,
+    /// The replication slots.
+    pub slots: Option<Arc<dyn replication::SlotAccess>>,
     /// Runs `SHOW` commands.
     pub reports: Option<Arc<dyn node::ReportAccess>>,
     /// The statistics of tables.
@@ -128,6 +131,7 @@ impl SessionValues {
             channels: Vec::new(),
             activity: None,
             node: None,
+            slots: None,
             reports: None,
             statistics: None,
             addresses: node::Addresses::default(),
@@ -293,6 +297,15 @@ impl Session for SessionValues {
         value.map(Reply::Ready)
     }
 
+    fn replicate(
+        &self,
+        function: quorate_functions::replication::Function,
+        (call, args): (&Call<'_>, &[Datum<'_>]),
+        caller: &Run,
+    ) -> SqlResult<Reply> {
+        replication::call((self, caller), function, call, args)
+    }
+
     fn row_version(&self) -> [u8; 4] {
         let time = self.txn_time_us.to_be_bytes();
         let pid = self.backend_pid.to_be_bytes();
@@ -378,6 +391,8 @@ impl Session for SessionValues {
                 "pg_timezone_names" => settings::zones(session, table),
                 "pg_cursors" => settings::cursors(session, table),
                 "pg_prepared_statements" => settings::prepared(session, table),
+                "pg_replication_slots" => replication::slots(session, table).await?,
+                "pg_stat_replication" => replication::senders(session, table).await?,
                 "pg_locks" => locks::all(session, table).await,
                 "pg_stat_activity" => activity::sessions(session, table).await,
                 "pg_stat_progress_copy" => activity::copies(session, table),

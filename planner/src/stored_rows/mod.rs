@@ -2,5 +2,6 @@
 //! [`backfill`] makes their entries. A copy has them [`renumbered`].
 
 pub mod backfill;
+pub mod filter;
 pub mod renumbered;
 pub mod validate;

@@ -1,5 +1,5 @@
 //! How the floors of ranges rise (rules S1 and P6): the safe point stays behind the GC windows of
-//! tables and behind the oldest read timestamp of any running transaction.
+//! tables, the oldest read timestamp of any running transaction, and the slots (rule O4).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::config::{DROPS_MAX, RANGES_AT_ONCE, READERS_REMEMBERED, STEP_TIMEOUT}
 use super::offsets::Seen;
 use super::{Node, runtime};
 use crate::engine::KeySpan;
-use crate::range::{META_RANGE, Replica, floors_of};
+use crate::range::{META_RANGE, Replica, StreamHold, floors_of};
 
 /// The last thing that happened in a range, floors aside.
 #[derive(Debug, Clone, Copy)]
@@ -107,9 +107,24 @@ impl Node {
         now: Timestamp,
         oldest_read: Option<Timestamp>,
     ) -> Timestamp {
+        let hold = self.stream_hold().filter(|_| !Bug::SlotsUnheld.is_injected());
         windows.map_or(Timestamp::ZERO, |windows| {
             safe_point(now, longest_window(span, windows, self.config.gc_window), oldest_read)
+                .min(hold.map_or(Timestamp::MAX, |hold| hold.oldest))
         })
+    }
+
+    fn stream_hold(&self) -> Option<StreamHold> {
+        self.gateway.get()?.stream_hold()
+    }
+
+    /// Makes the index of changes follow the slots (rule O2).
+    pub(super) async fn follow_slots(&self) {
+        let (Some(hold), ranges) = (self.stream_hold(), self.ranges.clone()) else { return };
+        let follow = move || ranges.follow_slots(hold);
+        if let Some(Err(why)) = runtime::blocking(self.config.workers_as_tasks, follow).await {
+            self.fail(&why);
+        }
     }
 
     /// The current safe point for a span.

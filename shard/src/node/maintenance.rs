@@ -255,6 +255,7 @@ impl Node {
                 self.place_leads(&mut leads).await;
             }
             if floors.due(now) {
+                self.follow_slots().await;
                 self.raise_floors(&mut activity).await;
             }
             if formats.due(now) {

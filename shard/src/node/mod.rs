@@ -243,6 +243,11 @@ pub trait GatewayHook: Send + Sync {
         None
     }
 
+    /// What the replication slots need; `None` if the gateway serves none.
+    fn stream_hold(&self) -> Option<crate::range::StreamHold> {
+        None
+    }
+
     /// Spans whose old versions stay readable for another time than the node's setting says, in the
     /// order of their keys; `None` while that is not known.
     fn gc_windows(&self) -> Option<Vec<(KeySpan, Duration)>> {

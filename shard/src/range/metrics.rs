@@ -25,6 +25,10 @@ counters! {
         column_blocks_merged,
         /// Blocks of the column cache that a filter skipped by their least and greatest values.
         column_blocks_skipped,
+        /// Polls for changes.
+        polls,
+        /// Rows that polls have scanned, because the index of changes did not cover their time.
+        poll_rows_scanned,
         /// Prepares asked for.
         prepares,
         /// One-range commits asked for.

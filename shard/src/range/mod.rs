@@ -22,6 +22,7 @@ mod abandoned_txns;
 pub mod admin;
 mod behind;
 mod cached_pages;
+mod changes;
 mod checksums;
 mod clear;
 mod closed;
@@ -46,6 +47,7 @@ pub mod sizes;
 mod writes;
 
 pub use abandoned_txns::SweepCursor;
+pub use changes::StreamHold;
 pub use cluster::Cluster;
 pub use machine::Factory;
 pub use meta::{BOOTSTRAP_NODE, FIRST_DB_RANGE, META_RANGE};

@@ -57,11 +57,11 @@ pub(super) struct Begun {
 }
 
 /// The reading transaction, and a closed timestamp if the read needs no lease.
-struct By<'a> {
-    txn: Option<TxnId>,
+pub(super) struct By<'a> {
+    pub txn: Option<TxnId>,
     /// Rule B4.
-    pushed: &'a [Bytes],
-    closed: Option<pb::Closed>,
+    pub pushed: &'a [Bytes],
+    pub closed: Option<pb::Closed>,
 }
 
 fn owner(id: &[u8]) -> Result<Option<TxnId>, pb::RangeError> {
@@ -108,7 +108,7 @@ impl Replica {
     }
 
     /// Steps 1 and 2.
-    fn begin(
+    pub(super) fn begin(
         &self,
         epoch: Option<pb::Epoch>,
         what: ReadSet<'_>,

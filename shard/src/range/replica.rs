@@ -99,6 +99,7 @@ pub struct Replica {
     pub(crate) deletes: Mutex<RecentDeletes>,
     /// The newest write that this replica has applied since the node started.
     newest_write: AtomicU64,
+    pub(super) unindexed: super::changes::Unindexed,
     /// How often its rows were about to leave, or back; odd: they are not there.
     rows: AtomicU64,
     /// Whether the range is frozen, and whether it is merging another. For callers that must not
@@ -234,6 +235,7 @@ impl Replica {
             safe_point: AtomicU64::new(state.safe_point),
             deletes: Mutex::new(RecentDeletes::new(Timestamp(state.delete_watermark))),
             newest_write: AtomicU64::new(0),
+            unindexed: super::changes::Unindexed::of_stored_rows(&node.clock),
             rows: AtomicU64::new(0),
             frozen: AtomicBool::new(state.frozen.is_some()),
             taking: AtomicBool::new(state.taking.is_some()),
@@ -289,18 +291,19 @@ impl Replica {
     }
 
     pub(super) fn note_write(&self, commit_ts: Timestamp) {
-        self.newest_write.fetch_max(commit_ts.0, Ordering::Relaxed);
+        self.newest_write.fetch_max(commit_ts.0, Ordering::SeqCst);
     }
 
     /// Like [`Self::raise_marks`], for rows that come from another range or node.
     pub(crate) fn note_foreign_rows(&self, state: &pb::RangeState) {
         self.raise_marks(state);
         *self.deletes.lock() = RecentDeletes::new(Timestamp(state.delete_watermark));
+        self.unindexed.note_foreign_rows(&self.node.clock);
     }
 
     /// The newest write that this replica has applied since the node started.
     pub(crate) fn newest_write(&self) -> Timestamp {
-        Timestamp(self.newest_write.load(Ordering::Relaxed))
+        Timestamp(self.newest_write.load(Ordering::SeqCst))
     }
 
     /// The index of the last entry that was applied here.
@@ -494,6 +497,7 @@ pub struct Ranges {
     pub metrics: super::metrics::RangeMetrics,
     pub(crate) events: Arc<dyn RangeEvents>,
     pub(crate) split_locks: super::locks::SplitLocks,
+    pub(super) change_index: super::changes::ChangeIndex,
     node: NodeId,
     raft: OnceLock<RaftHandle>,
     cluster: OnceLock<Weak<dyn Cluster>>,
@@ -522,6 +526,7 @@ impl Ranges {
             events,
             node,
             split_locks: Default::default(),
+            change_index: Default::default(),
             raft: OnceLock::new(),
             cluster: OnceLock::new(),
             replicas: RwLock::default(),

@@ -133,6 +133,7 @@ pub(super) fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Ingest(r) => Rows(&r.rows).next().map(|(key, _)| r.rows.slice_ref(key)),
         Ask::Checksum(r) => Some(r.start.clone()),
         Ask::Draw(r) => Some(r.key.clone()),
+        Ask::Changes(r) => r.spans.first().map(|span| span.start.clone()),
         Ask::Lock(r) => r.keys.first().cloned(),
         Ask::Unlock(r) => r.keys.first().cloned(),
         Ask::TransferLeader(_)
@@ -198,6 +199,10 @@ impl Replica {
             Ask::Lock(r) => self.lock(epoch, &r, deadline).await,
             Ask::Unlock(r) => self.unlock(&r),
             Ask::Draw(r) => Box::pin(self.draw(epoch, &r, deadline)).await,
+            Ask::Changes(r) => {
+                RangeMetrics::inc(&metrics.polls);
+                Box::pin(self.retry(deadline, || self.poll(epoch, &r))).await
+            }
             Ask::Split(r) => Box::pin(self.split(epoch, r, deadline)).await,
             Ask::ClearSpan(r) => Box::pin(self.clear_span(epoch, r, deadline)).await,
             Ask::Ingest(r) => Box::pin(self.ingest(epoch, r, deadline)).await,

@@ -76,6 +76,12 @@ impl GatewayHook for Hook {
         self.0.oldest_read()
     }
 
+    fn stream_hold(&self) -> Option<quorate_shard::range::StreamHold> {
+        let seen = self.0.slots.seen();
+        let has_slots = seen.slots.iter().any(|slot| !slot.is_lost);
+        Some(quorate_shard::range::StreamHold { oldest: seen.oldest, has_slots })
+    }
+
     fn gc_windows(&self) -> Option<Vec<(KeySpan, Duration)>> {
         let windows = self.0.catalog().gc_windows()?;
         let said = |(span, window): (Span, Duration)| (KeySpan::new(span.start, span.end), window);
@@ -287,6 +293,7 @@ impl Machine {
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
         let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());
         let copies = runtime::spawn(gateway.schema.clone().keep_copies());
+        let slots = runtime::spawn(gateway.watch_slots());
         let up = Up { life: life.clone(), node: node.clone(), gateway, format_max };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
@@ -314,6 +321,7 @@ impl Machine {
         fresh.abort();
         fences.abort();
         copies.abort();
+        slots.abort();
         node.kill().await;
     }
 

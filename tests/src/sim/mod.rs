@@ -30,6 +30,7 @@ pub mod disk;
 mod drops;
 mod families;
 pub mod faults;
+mod feeds;
 mod fills;
 mod formats;
 pub mod lists;

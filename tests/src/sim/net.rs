@@ -151,6 +151,7 @@ fn name_of(call: &pb::Call) -> String {
         Some(B::ClearSpan(_)) => "clear_span",
         Some(B::Checksum(_)) => "checksum",
         Some(B::Draw(_)) => "draw",
+        Some(B::Changes(_)) => "changes",
         Some(B::TransferLeader(_) | B::ChangeReplicas(_) | B::RaiseSafePoint(_)) | None => "admin",
     });
     let mut names: Vec<_> = names.collect();

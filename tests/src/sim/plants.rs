@@ -8,13 +8,13 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::moves::Clients;
 use super::scenario::Fault::{
-    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, LateFiles, MoveLead, OlderCopy, Pause,
-    Restart, SlowDisk, Weather,
+    Calm, CrashNow, CrashSoon, CutLinks, CutOff, JumpClock, LateFiles, MoveLead, MoveReplicas,
+    OlderCopy, Pause, Restart, SlowDisk, Weather,
 };
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
-    Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, Fills, IndexLoads,
-    Lists, Migrations, Moves, PastReads, References, Reports, Tenants, Transfers,
+    Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, Feeds, Fills,
+    IndexLoads, Lists, Migrations, Moves, PastReads, References, Reports, Tenants, Transfers,
 };
 use super::scenario::{Scenario, Storage};
 use super::watch::COPIES;
@@ -373,6 +373,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
     ]
     .into_iter()
     .chain(of_moves())
+    .chain(of_feeds())
     .collect()
 });
 
@@ -435,6 +436,32 @@ fn of_moves() -> [Plant; 8] {
             "Q1",
             &[Bug::SequenceBlocksKept],
             moves(&[&[(Kind::Number, 1)]], ReadCommitted, &[MoveLead]),
+        ),
+    ]
+}
+
+/// The plants that the consumers of replication slots find.
+fn of_feeds() -> [Plant; 4] {
+    let feeds = |faults: &[_]| Scenario::new(&[Transfers, Feeds], faults);
+    [
+        plant("poll-unnoted", "O1", &[Bug::PollUnnoted], feeds(&[JumpClock, Weather, Pause])),
+        plant(
+            "decided-unstreamed",
+            "O1",
+            &[Bug::DecidedUnstreamed],
+            feeds(&[Weather, SlowDisk, JumpClock]),
+        ),
+        plant(
+            "foreign-rows-unindexed",
+            "O2",
+            &[Bug::ForeignRowsUnindexed],
+            Scenario { machines: COPIES + 1, ..feeds(&[MoveReplicas, MoveLead]) },
+        ),
+        plant(
+            "slots-unheld",
+            "O4",
+            &[Bug::SlotsUnheld],
+            feeds(&[MoveLead, Calm]).stressed(&[Splits, Merges]).stored(collecting()),
         ),
     ]
 }

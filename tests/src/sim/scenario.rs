@@ -45,6 +45,8 @@ pub enum Workload {
     Comparisons,
     /// Reports read the bank through the column cache.
     Reports,
+    /// Consumers keep copies of the bank through replication slots.
+    Feeds,
 }
 
 /// A fault that strikes once.
@@ -272,6 +274,7 @@ impl Scenario {
             (Workload::Bookings, seed % 20 == 19),
             (Workload::Comparisons, seed % 4 == 1),
             (Workload::Reports, seed % 4 == 3),
+            (Workload::Feeds, seed % 5 == 2),
         ]);
         let stresses = chosen([
             (Stress::Splits, seed % 8 == 5 || seed % 4 == 2),

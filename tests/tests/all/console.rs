@@ -104,6 +104,10 @@ async fn read_backups_and_events(browser: &Browser, client: &Client) {
     browser.click("//button[.='List backups']").await;
     browser.see("//dialog//td[.='full']").await;
     browser.click("//dialog//button[.='Close']").await;
+    text(client, "SELECT pg_create_logical_replication_slot('search', 'pgoutput')::text").await;
+    browser.click("//nav/a[.='Replication']").await;
+    browser.see(&format!("{}[td='waiting']", row("slots", "search"))).await;
+    browser.screenshot("replication").await;
     browser.click("//nav/a[.='Events']").await;
     for event in ["DRAIN NODE 4", "node 4 has joined", MARKUP] {
         browser.see(&row("recent-events", event)).await;

@@ -50,6 +50,7 @@ mod quoting;
 mod recovery;
 mod references;
 mod releases;
+mod replication;
 mod rights;
 mod security;
 mod sessions;

@@ -45,8 +45,11 @@ async fn a_node_serves_exactly_the_released_metrics() {
     let args = vec!["--http-addr".into(), "127.0.0.1:0".into()];
     let cluster = Cluster::start(Options { args, ..Options::default() }).await;
     let scrape = async || scrape(&cluster, 0).await;
-    let has_offsets = async || scrape().await.contains("quorate_shard_clock_offset_us{");
-    wait_until_async("a clock offset is measured", Duration::from_secs(60), has_offsets).await;
+    let client = quorate_tests::bank::connect(&cluster.url(0)).await.expect("it answers");
+    text(&client, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')::text").await;
+    for sample in ["quorate_shard_clock_offset_us{", "quorate_slot_lag_seconds{slot=\"s\"}"] {
+        wait_until_async(sample, PATIENCE, async || scrape().await.contains(sample)).await;
+    }
     let released = RELEASED.lines().filter(|line| !line.contains("_certificate_"));
     assert_eq!(listed(&scrape().await), released.map(str::to_owned).collect());
 }

@@ -240,6 +240,7 @@ fn name(body: &range_request::Body) -> &'static str {
         B::ClearSpan(_) => "clear_span",
         B::Checksum(_) => "checksum",
         B::Draw(_) => "draw",
+        B::Changes(_) => "changes",
         B::Lock(_) => "lock",
         B::Unlock(_) => "unlock",
         B::CloseTimestamp(_) => "close_timestamp",

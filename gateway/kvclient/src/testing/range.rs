@@ -101,6 +101,7 @@ impl Range {
             | B::KeepApart(_)
             | B::ClearSpan(_)
             | B::Checksum(_)
+            | B::Changes(_)
             | B::TransferLeader(_)
             | B::ChangeReplicas(_)
             | B::CloseTimestamp(_) => Err(invalid("not here")),

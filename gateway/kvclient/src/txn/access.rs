@@ -418,6 +418,15 @@ impl KvTxn for Txn {
         Some(Arc::new(self.again()?))
     }
 
+    fn inserted_value(&self, key: &[u8]) -> SqlResult<Option<Bytes>> {
+        let is_new = self.state.lock().buffer.is_new(key)?;
+        if is_new { self.written_value(key) } else { Ok(None) }
+    }
+
+    fn written_value(&self, key: &[u8]) -> SqlResult<Option<Bytes>> {
+        Ok(self.state.lock().buffer.written().get(key)?.flatten())
+    }
+
     fn is_written_since(&self, key: &[u8]) -> SqlResult<bool> {
         let is_written = |view| self.state.lock().buffer.is_written_since(key, view);
         self.frozen.as_ref().map_or(Ok(false), is_written)

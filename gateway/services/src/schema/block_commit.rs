@@ -10,6 +10,7 @@ use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::store::codec::{object_in, put_table, put_version};
 use quorate_planner::catalog::store::impact::{destroys, is_of_session, is_reshaped};
+use quorate_planner::catalog::stream_records::StreamRecord;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, TableDef, catalog_span, version_key,
 };
@@ -17,6 +18,7 @@ use quorate_planner::ddl::DdlOp;
 use quorate_planner::error::{Cause, SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, LockStrength, RowLock, WriteOp};
 use quorate_planner::names::QualifiedName;
+use quorate_planner::syntax::table_modes::TableMode;
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
@@ -132,6 +134,37 @@ pub fn keep_reads_of_destroyed(
                 return Err(conflict(format!("Partition \"{name}\" is newer than the snapshot.")));
             }
             txn.keep_reads_in(table.spans(), locks.excludes_writers_since(table.id))?;
+        }
+    }
+    Ok(())
+}
+
+/// Tells the stream of changes which tables a block has copied into new storage without writing to
+/// them (rule O5). Every write locks its table, or an ancestor of that.
+///
+/// # Errors
+/// The transaction takes no more writes.
+pub fn record_rewrites(
+    txn: &Txn,
+    pending: &PendingSchema,
+    locks: &TableLocks,
+) -> Result<(), SqlError> {
+    let CatalogView { base, whole, .. } = &pending.view;
+    let held = locks.held();
+    for id in pending.view.written().filter_map(|(key, _)| object_in(key)) {
+        let Some((old, new)) = base.catalog.table_by_id(id).zip(whole.table_by_id(id)) else {
+            continue;
+        };
+        let is_copy = old.storage_id != new.storage_id
+            && old.recorded.truncations == new.recorded.truncations;
+        let mut line =
+            std::iter::once(old).chain(base.catalog.ancestors(old)).chain(whole.ancestors(new));
+        if is_copy
+            && new.is_publishable()
+            && !line.any(|table| held.contains(&(table.id, TableMode::RowExclusive)))
+        {
+            let database = whole.database_id(new.name.database());
+            txn.write(StreamRecord::Rewritten(id).put(database, &new.storage_id.0.to_be_bytes()))?;
         }
     }
     Ok(())

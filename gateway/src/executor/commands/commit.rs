@@ -8,7 +8,7 @@ use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::syntax::locking::IsolationLevel;
 use quorate_proto::Feature;
-use quorate_services::schema::block_commit::keep_reads_of_destroyed;
+use quorate_services::schema::block_commit::{keep_reads_of_destroyed, record_rewrites};
 
 use crate::commit::HeldLocks;
 use crate::executor::Executor;
@@ -302,6 +302,9 @@ impl Executor {
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
             let changes = (&open.schema, &*open.usage.first_catalog);
             keep_reads_of_destroyed(&open.txn, changes, &self.txn.locks)?;
+            if self.gateway.cluster.has_every_feature() {
+                record_rewrites(&open.txn, &open.schema, &self.txn.locks)?;
+            }
             if ingests {
                 Box::pin(open.txn.ingest_ahead()).await?;
             }

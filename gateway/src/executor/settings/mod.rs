@@ -21,14 +21,14 @@ use quorate_planner::types::locale::Locale;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{FormatSettings, Zone};
 
-/// The time between two scheduled consistency checks. Only `ALTER SYSTEM` changes it.
-pub(crate) fn check_interval(
+/// The value of a setting of the cluster that is a time. Only `ALTER SYSTEM` changes it.
+pub(crate) fn system_duration(
     catalog: &quorate_planner::catalog::CatalogSnapshot,
-) -> std::time::Duration {
-    const NAME: &str = "quorate.check_interval";
-    let set = catalog.access().system.0.get(NAME).map(String::as_str);
-    let millis = set.or(find(NAME).map(|def| def.default)).and_then(defs::millis);
-    std::time::Duration::from_millis(millis.unwrap_or(0))
+    name: &str,
+) -> Duration {
+    let set = catalog.access().system.0.get(name).map(String::as_str);
+    let millis = set.or(find(name).map(|def| def.default)).and_then(defs::millis);
+    Duration::from_millis(millis.unwrap_or(0))
 }
 
 /// The settings that apply to a single transaction.
@@ -324,6 +324,11 @@ impl SessionSettings {
     /// The value of a built-in setting.
     pub(crate) fn builtin(&self, name: &str) -> Cow<'_, str> {
         find(name).map(|def| self.value(def)).unwrap_or_default()
+    }
+
+    /// The value of a built-in setting that is a time.
+    pub(crate) fn duration(&self, name: &str) -> Duration {
+        Duration::from_millis(defs::millis(&self.builtin(name)).unwrap_or(0))
     }
 
     /// `SHOW ALL`

@@ -380,6 +380,7 @@ impl Executor {
             statistics: Some(self.gateway.planner().statistics().clone()),
             addresses: self.client.addresses,
             advisory: Some(self.advisory.clone()),
+            slots: Some(self.slots.clone()),
             deferred: Some(open.deferred.clone()),
             routines: admission.as_ref().map(|_| {
                 self.gateway.planner().routines(

@@ -263,7 +263,12 @@ impl Transaction {
     /// # Errors
     /// `25P02`
     pub(crate) fn refuse_when_failed(&self, statement: &Statement) -> Result<(), SqlError> {
-        if matches!(self.state, State::Failed(_)) && !ends_transaction(statement) {
+        if ends_transaction(statement) { Ok(()) } else { self.refuse_failed() }
+    }
+
+    /// Refuses all work in a block that has failed.
+    pub(crate) fn refuse_failed(&self) -> Result<(), SqlError> {
+        if matches!(self.state, State::Failed(_)) {
             return Err(SqlError::new(
                 SqlState::IN_FAILED_SQL_TRANSACTION,
                 "current transaction is aborted, commands ignored until end of transaction block",

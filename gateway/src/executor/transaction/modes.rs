@@ -162,8 +162,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// `SET TRANSACTION SNAPSHOT`: the block reads the timestamp that another has exported.
-    pub(crate) async fn import_snapshot(&self, name: &str) -> Result<(), SqlError> {
+    /// The open block, if it can still import a snapshot.
+    pub(crate) fn importing_block(&self) -> Result<&Open, SqlError> {
         let open = match &self.state {
             State::Block(open) if open.txn.isolation() != IsolationLevel::ReadCommitted => open,
             _ => {
@@ -175,6 +175,12 @@ impl Transaction {
         if open.txn.has_begun() || open.txn.as_of().is_some() || !open.savepoints.is_empty() {
             return Err(too_late("SET TRANSACTION SNAPSHOT must be called before any query"));
         }
+        Ok(open)
+    }
+
+    /// `SET TRANSACTION SNAPSHOT`: the block reads the timestamp that another has exported.
+    pub(crate) async fn import_snapshot(&self, name: &str) -> Result<(), SqlError> {
+        let open = self.importing_block()?;
         let timestamp = Timestamp(snapshot_timestamp(name)?);
         let clock = self.kv.clock();
         // The exporter's clock may be ahead of this one, but no read may be (rule T1).

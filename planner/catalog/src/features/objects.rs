@@ -190,6 +190,7 @@ impl Needs<'_> {
             self.add(match body {
                 Listed::Configuration(_) | Listed::Dictionary(..) => Feature::TextSearch,
                 Listed::EventTrigger(_) => Feature::EventTriggers,
+                Listed::Publication(_) => Feature::Replication,
             });
         }
         // An older release may drop the record, which leaves the extension in `public`.

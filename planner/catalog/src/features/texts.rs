@@ -16,7 +16,7 @@ use crate::names::{Names, public_alone};
 use crate::types::syntax::pg_type;
 
 /// The functions that releases have added, each with a feature whose nodes all have them.
-const FUNCTIONS: [(Feature, &str); 9] = [
+const FUNCTIONS: [(Feature, &str); 10] = [
     (
         Feature::InvertedIndexes,
         "cidr current_schemas jsonb_concat jsonb_contained jsonb_contains jsonb_delete \
@@ -56,6 +56,13 @@ const FUNCTIONS: [(Feature, &str); 9] = [
         "txid_current txid_current_if_assigned txid_status txid_current_snapshot \
          pg_current_xact_id pg_current_xact_id_if_assigned pg_xact_status pg_current_snapshot \
          pg_export_snapshot",
+    ),
+    (
+        Feature::Replication,
+        "pg_create_logical_replication_slot pg_drop_replication_slot pg_replication_slot_advance \
+         pg_logical_slot_get_changes pg_logical_slot_peek_changes pg_logical_emit_message \
+         pg_logical_slot_get_binary_changes pg_logical_slot_peek_binary_changes \
+         pg_get_publication_tables pg_get_replica_identity_index",
     ),
 ];
 

@@ -107,6 +107,16 @@ pub trait KvTxn: Send + Sync + Debug {
         Err(SqlError::unsupported("the status of a transaction here"))
     }
 
+    /// The value of a row that the transaction itself has inserted.
+    fn inserted_value(&self, _key: &[u8]) -> SqlResult<Option<Bytes>> {
+        Ok(None)
+    }
+
+    /// The last value that the transaction has written under a key.
+    fn written_value(&self, _key: &[u8]) -> SqlResult<Option<Bytes>> {
+        Ok(None)
+    }
+
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
 

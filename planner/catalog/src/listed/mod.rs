@@ -3,6 +3,7 @@
 
 pub mod events;
 mod lookup;
+pub mod publications;
 pub mod search;
 
 use quorate_types::fulltext::config::Mapping;
@@ -21,11 +22,19 @@ pub enum ListedKind {
     Dictionary,
     /// `EVENT TRIGGER`. It has no schema, and is named in `pg_catalog`.
     EventTrigger,
+    /// `PUBLICATION`. It is named like an event trigger.
+    Publication,
 }
 
 impl ListedKind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Configuration, Self::Dictionary, Self::EventTrigger];
+    pub const ALL: [Self; 4] =
+        [Self::Configuration, Self::Dictionary, Self::EventTrigger, Self::Publication];
+
+    /// Whether objects of the kind are in schemas.
+    pub fn has_schema(self) -> bool {
+        matches!(self, Self::Configuration | Self::Dictionary)
+    }
 
     /// The kind's name in statements and messages.
     pub fn words(self) -> &'static str {
@@ -33,6 +42,7 @@ impl ListedKind {
             Self::Configuration => "text search configuration",
             Self::Dictionary => "text search dictionary",
             Self::EventTrigger => "event trigger",
+            Self::Publication => "publication",
         }
     }
 
@@ -42,6 +52,7 @@ impl ListedKind {
             Self::Configuration => "pg_ts_config",
             Self::Dictionary => "pg_ts_dict",
             Self::EventTrigger => "pg_event_trigger",
+            Self::Publication => "pg_publication",
         }
     }
 }
@@ -55,6 +66,8 @@ pub enum Listed {
     Dictionary(Dictionary, Vec<(String, String)>),
     /// An event trigger.
     EventTrigger(events::EventTrigger),
+    /// A publication.
+    Publication(Box<publications::Publication>),
 }
 
 /// A listed object.
@@ -79,6 +92,7 @@ impl ListedDef {
             Listed::Configuration(_) => ListedKind::Configuration,
             Listed::Dictionary(..) => ListedKind::Dictionary,
             Listed::EventTrigger(_) => ListedKind::EventTrigger,
+            Listed::Publication(_) => ListedKind::Publication,
         }
     }
 

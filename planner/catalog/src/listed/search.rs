@@ -61,7 +61,7 @@ impl CatalogSnapshot {
                 Analyzer(mapping.each_ref().map(found)).to_string()
             }
             Listed::Dictionary(dictionary, _) => dictionary.to_string(),
-            Listed::EventTrigger(_) => String::new(),
+            Listed::EventTrigger(_) | Listed::Publication(_) => String::new(),
         }
     }
 

@@ -9,7 +9,7 @@ use super::{Part, Referrer, Target, Text, Visitor};
 use crate::expressions::texts::Role;
 use crate::expressions::{parse, quoted};
 use crate::extensions::{ExtensionDef, Home};
-use crate::ids::ColumnId;
+use crate::ids::{ColumnId, ObjectId};
 use crate::indexes::IndexDef;
 use crate::listed::{Listed, ListedDef};
 use crate::partitions::key_sql;
@@ -342,6 +342,17 @@ impl Referrer for AccessDef {
                 Listed::Configuration(_) | Listed::Dictionary(..) => true,
                 Listed::EventTrigger(trigger) => {
                     visit(Part::EventTrigger, Target::Object(&mut trigger.function))
+                }
+                Listed::Publication(publication) => {
+                    let mut stays =
+                        |id: &mut ObjectId| visit(Part::Publication, Target::Object(id));
+                    publication.members.retain_mut(|member| stays(&mut member.table));
+                    publication.members.sort_by_key(|member| member.table);
+                    publication.schemas.retain_mut(|home| match home {
+                        Home::Schema(id) => stays(id),
+                        Home::Public | Home::Catalog => true,
+                    });
+                    true
                 }
             }
         });

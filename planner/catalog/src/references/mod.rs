@@ -69,6 +69,8 @@ pub enum Part {
     Extension,
     /// An event trigger, by its function.
     EventTrigger,
+    /// A table or a schema of a publication.
+    Publication,
 }
 
 /// What an SQL text of a definition is.

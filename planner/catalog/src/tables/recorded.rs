@@ -1,5 +1,5 @@
-//! What statements declare about the storage of tables, columns and indexes without an effect in
-//! Quorate. It is kept for the system tables and for dumps. An older release ignores it.
+//! What statements declare about the storage of tables, columns and indexes without an effect on
+//! their rows. It is kept for the system tables, dumps and the stream of changes. An older release ignores it.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,9 @@ pub struct RecordedTable {
     pub is_unlogged: bool,
     /// `REPLICA IDENTITY`
     pub replica_identity: ReplicaIdentity,
+    /// How often the table was truncated. The stream of changes tells that from a rewrite by it.
+    #[serde(skip_serializing_if = "is_empty")]
+    pub truncations: u64,
 }
 
 /// What is recorded of a column.

@@ -53,7 +53,7 @@ pub(super) fn drop_owned(
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
     }
     let mut removal = Removal { roles, issuer, left: catalog.clone(), change };
-    removal.drop_objects()?;
+    removal.drop_objects(cascade)?;
     removal.report_dependents(catalog, cascade)?;
     removal.leave_policies()?;
     removal.revoke()
@@ -100,7 +100,7 @@ impl Removal<'_> {
     }
 
     /// Drops each kind of object with `CASCADE`, since the objects may depend on each other.
-    fn drop_objects(&mut self) -> SqlResult<()> {
+    fn drop_objects(&mut self, drops_others: bool) -> SqlResult<()> {
         let if_exists = false;
         let cascade = true;
         let names = self.owned(self.left.views().map(|def| (def.id, &def.name)));
@@ -118,6 +118,7 @@ impl Removal<'_> {
         self.run(&DdlOp::Type(TypeOp::Drop { names, mode }))?;
         let names = self.owned(self.left.collations().map(|def| (def.id, &def.name)));
         self.run(&DdlOp::Collation(CollationOp::Drop { names, if_exists, cascade }))?;
+        self.add(crate::listed::change::drop_owned(&self.left, &self.roles, drops_others)?)?;
         let schemas = self.left.schemas().filter(|def| self.owns(def.id));
         let names = schemas.map(|def| def.name.local.clone()).collect();
         self.run(&DdlOp::Schema(SchemaOp::Drop { names, if_exists, cascade }))

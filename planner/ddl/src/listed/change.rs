@@ -22,13 +22,13 @@ pub(super) fn skipped(kind: &str, name: &str, if_exists: bool) -> SqlResult<SqlE
     if if_exists { Ok(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)) } else { Err(error) }
 }
 
-fn depended_on(what: &str, dependent: &str) -> SqlError {
+pub(super) fn depended_on(what: &str, dependent: &str) -> SqlError {
     let message = format!("cannot drop {what} because other objects depend on it");
     SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_detail(format!("{dependent} depends on {what}"))
 }
 
-fn store(
+pub(super) fn store(
     catalog: &CatalogSnapshot,
     all: Vec<ListedDef>,
     change: &mut CatalogChange,
@@ -73,6 +73,21 @@ fn remove<'a>(
     )
 }
 
+/// `DROP OWNED`: drops the objects of these roles.
+pub(crate) fn drop_owned(
+    catalog: &CatalogSnapshot,
+    roles: &[ObjectId],
+    cascade: bool,
+) -> SqlResult<CatalogChange> {
+    let is_owned = |def: &&ListedDef| def.owner.is_some_and(|owner| roles.contains(&owner));
+    let (gone, mut change) =
+        (Vec::from_iter(catalog.listed().iter().filter(is_owned)), CatalogChange::default());
+    if !gone.is_empty() {
+        remove(catalog, gone, cascade, &mut change)?;
+    }
+    Ok(change)
+}
+
 /// Adds to a change that drops schemas the objects in them, and to one that drops functions their
 /// event triggers.
 pub(crate) fn follow_drops(
@@ -92,6 +107,7 @@ pub(crate) fn follow_drops(
                 return Err(depended_on(&before.described(trigger.function), &def.described()));
             }
             Listed::EventTrigger(_) => gone.push(def),
+            Listed::Publication(_) => {}
             _ => gone.extend(Some(def).filter(|def| !left.has_schema(def.name.schema()))),
         }
     }
@@ -109,7 +125,7 @@ impl ListedOp {
             ListedKind::Dictionary => catalog
                 .dictionary_name(name, &self.path)
                 .is_some_and(|found| catalog.find_listed(self.kind, &found, &[]).is_none()),
-            ListedKind::EventTrigger => false,
+            ListedKind::EventTrigger | ListedKind::Publication => false,
         };
         match is_built_in {
             true => Err(SqlError::unsupported(format_args!(
@@ -133,7 +149,7 @@ impl ListedOp {
         if catalog.find_listed(self.kind, &name, &[]).is_some() {
             let message = format!("{} \"{}\" already exists", self.kind.words(), name.local());
             // PostgreSQL finds this by the index of its catalog, and migrations catch that error.
-            let is_search = self.kind != ListedKind::EventTrigger;
+            let is_search = self.kind.has_schema();
             let state =
                 if is_search { SqlState::UNIQUE_VIOLATION } else { SqlState::DUPLICATE_OBJECT };
             return Err(SqlError::new(state, message));
@@ -163,6 +179,18 @@ impl ListedOp {
             }
             (ListedAction::Switch(enabled), Listed::EventTrigger(trigger)) => {
                 trigger.enabled = *enabled
+            }
+            (ListedAction::Publish(change), Listed::Publication(publication)) => {
+                new.body = change.applied(catalog, Some(publication), name.local())?;
+            }
+            (ListedAction::Owner(role), Listed::Publication(publication))
+                if (publication.has_all_tables || !publication.schemas.is_empty())
+                    && !catalog.access().is_superuser(catalog.access().expect_role(role)?.id) =>
+            {
+                let message = format!("permission denied to change owner of {}", old.described());
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(
+                    "The owner of a publication of all tables or of a schema must be a superuser.",
+                ));
             }
             (ListedAction::Rename(to), _) => {
                 new.name = name.with_local(to);
@@ -209,6 +237,9 @@ impl ListedOp {
             }
             ListedAction::CreateEventTrigger(new) => {
                 self.create(catalog, id, new.definition(catalog)?)?
+            }
+            ListedAction::Publish(new) if self.creates() => {
+                self.create(catalog, id, new.applied(catalog, None, self.names[0].local())?)?
             }
             ListedAction::Drop { if_exists, cascade } => {
                 let mut gone = Vec::new();

@@ -1,8 +1,10 @@
-//! The objects that a database lists: configurations and dictionaries of text search, and event
-//! triggers.
+//! The objects that a database lists: configurations and dictionaries of text search, event
+//! triggers and publications.
 
 pub(crate) mod change;
 mod events;
+mod publication_syntax;
+pub(crate) mod publications;
 mod rights;
 mod search;
 pub mod syntax;
@@ -14,6 +16,8 @@ use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::triggers::Enabled;
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
+
+use crate::bind::Build;
 
 /// Options with their values. One without a value is removed.
 pub type Options = Vec<(String, Option<String>)>;
@@ -49,7 +53,9 @@ pub enum ListedAction {
     CreateEventTrigger(Box<events::NewEventTrigger>),
     /// `ENABLE` and `DISABLE` of an event trigger
     Switch(Enabled),
-    /// `RENAME TO` of an event trigger
+    /// `CREATE PUBLICATION`, or a change of what one publishes.
+    Publish(Box<publications::PublicationChange>),
+    /// `RENAME TO` of an object without a schema
     Rename(String),
     /// `OWNER TO`
     Owner(String),
@@ -81,7 +87,7 @@ pub struct ListedOp {
 
 impl ListedOp {
     fn new(kind: ListedKind, mut names: Vec<QualifiedName>, action: ListedAction) -> Self {
-        if kind == ListedKind::EventTrigger {
+        if !kind.has_schema() {
             names.iter_mut().for_each(|name| *name = QualifiedName::new(PG_CATALOG, name.local()));
         }
         Self { kind, names, action, author: None, path: Path::default() }
@@ -89,21 +95,31 @@ impl ListedOp {
 
     fn creates(&self) -> bool {
         use ListedAction::{CreateConfiguration, CreateDictionary, CreateEventTrigger};
-        matches!(self.action, CreateConfiguration(_) | CreateDictionary(..) | CreateEventTrigger(_))
+        match &self.action {
+            CreateConfiguration(_) | CreateDictionary(..) | CreateEventTrigger(_) => true,
+            ListedAction::Publish(change) => change.verb == publications::Verb::Create,
+            _ => false,
+        }
     }
 
     pub(crate) fn resolve_names(&mut self, names: Names<'_>) -> SqlResult<()> {
         self.path = names.path().into();
         if let ListedAction::CreateEventTrigger(new) = &mut self.action {
             new.function.resolve_names(names, false)?;
+        } else if let ListedAction::Publish(change) = &mut self.action {
+            change.resolve_names(names)?;
         } else if self.creates() {
             self.names[0] = names.created(&self.names[0])?;
         }
         Ok(())
     }
 
-    pub(crate) fn bind(&mut self, author: Option<ObjectId>) {
-        self.author = author;
+    pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
+        self.author = build.author;
+        match &mut self.action {
+            ListedAction::Publish(change) => change.bind(build),
+            _ => Ok(()),
+        }
     }
 
     /// The command's tag.
@@ -121,6 +137,9 @@ impl ListedOp {
             ],
             ListedKind::EventTrigger => {
                 ["CREATE EVENT TRIGGER", "ALTER EVENT TRIGGER", "DROP EVENT TRIGGER"]
+            }
+            ListedKind::Publication => {
+                ["CREATE PUBLICATION", "ALTER PUBLICATION", "DROP PUBLICATION"]
             }
         };
         match self.action {

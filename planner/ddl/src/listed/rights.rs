@@ -1,26 +1,49 @@
 //! The rights that statements on listed objects need.
 
 use quorate_catalog::listed::ListedKind;
-use quorate_catalog::roles::not_owner;
+use quorate_catalog::roles::{Rights, Sort, not_owner};
 
+use super::publications::{PublicationChange, Verb};
 use super::{ListedAction, ListedOp};
-use crate::rights::{Needs, Right};
+use crate::rights::{Needs, Right, refusal};
 
 impl Needs<'_> {
     pub(crate) fn listed(&mut self, op: &ListedOp) {
         if op.kind == ListedKind::EventTrigger {
             return self.superuser("must be superuser to create, alter or drop an event trigger");
+        }
+        if let ListedAction::Publish(change) = &op.action {
+            self.publishes(change);
         } else if op.creates() {
             return self.creates(&op.names[0]);
         }
         let catalog = self.catalog;
-        for def in op.names.iter().filter_map(|name| catalog.find_listed(op.kind, name, &op.path)) {
-            self.names(&def.name);
+        let existing = op.names.iter().filter(|_| !op.creates());
+        for def in existing.filter_map(|name| catalog.find_listed(op.kind, name, &op.path)) {
+            if op.kind.has_schema() {
+                self.names(&def.name);
+            }
             let refusal = not_owner(op.kind.words(), def.name.local());
             self.any_of([Right::Inherits(catalog.owner_of_listed(def))], refusal);
         }
         if let ListedAction::Owner(role) = &op.action {
             self.gives_to(role);
         }
+    }
+
+    /// Whoever may replicate reads what is published, so only a table's owner may publish it.
+    fn publishes(&mut self, change: &PublicationChange) {
+        if change.verb == Verb::Create {
+            let database = self.catalog.database();
+            let right = Right::Privileges(database, Sort::Database, Rights::CREATE);
+            self.any_of([right], refusal("permission denied to create publications here"));
+        }
+        if change.verb == Verb::Drop {
+            return;
+        }
+        if change.has_all_tables || !change.schemas.is_empty() {
+            self.superuser("must be superuser to publish all tables, or those of a schema");
+        }
+        change.tables.iter().for_each(|table| self.owns(Sort::Table, &table.name));
     }
 }

@@ -6,7 +6,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::names::QualifiedName;
 use sqlparser::tokenizer::Token;
 
-use super::{ListedAction, ListedOp, Options, Remapping, events};
+use super::{ListedAction, ListedOp, Options, Remapping, events, publication_syntax};
 use crate::roles;
 use crate::statement::DdlOp;
 
@@ -51,7 +51,7 @@ fn options(r: &mut Reader<'_>) -> SqlResult<Vec<(String, Option<Vec<String>>)>> 
     if r.take_token(&Token::RParen) { Ok(all) } else { Err(r.error()) }
 }
 
-fn dictionary_options(r: &mut Reader<'_>) -> SqlResult<Options> {
+pub(super) fn dictionary_options(r: &mut Reader<'_>) -> SqlResult<Options> {
     let plain =
         |(name, value): (String, Option<Vec<String>>)| (name, value.and_then(|mut of| of.pop()));
     Ok(options(r)?.into_iter().map(plain).collect())
@@ -117,6 +117,8 @@ pub fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         ("create", ListedKind::Dictionary) => new_dictionary(r)?,
         ("create", ListedKind::EventTrigger) => events::create(r)?,
         (_, ListedKind::EventTrigger) => events::alter(r)?,
+        ("create", ListedKind::Publication) => publication_syntax::create(r)?,
+        (_, ListedKind::Publication) => publication_syntax::alter(r)?,
         _ if r.take_all(&["owner", "to"]) => ListedAction::Owner(roles::syntax::role(r)?),
         // Stored values and definitions have the name.
         _ if r.take("rename") || r.take("set") => {

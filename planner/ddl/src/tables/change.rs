@@ -395,6 +395,7 @@ fn truncate(
         let message = format!("\"{name}\" is not a table");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
+    table.recorded.truncations += 1;
     empty(&mut table, (storage, since), change);
     changed(table, change)
 }

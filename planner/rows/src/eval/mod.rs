@@ -20,6 +20,7 @@ use quorate_bind::tree::{CompareOp, Function};
 use quorate_functions::call::Call;
 use quorate_functions::cast::convert;
 use quorate_functions::registry::Code;
+use quorate_functions::replication;
 use quorate_functions::transactions::Question;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -184,6 +185,10 @@ impl Invocation {
             }
             Code::Session if let Some(question) = Question::of(function.0.name) => {
                 transactions::ask(frame.run()?, question, args, *ret)
+            }
+            Code::Session if let Some(known) = replication::Function::named(function.0.name) => {
+                let (call, run) = (Call { name: function.0.name, types, ret: *ret }, frame.run()?);
+                run.session.replicate(known, (&call, args), run)
             }
             Code::Session => {
                 frame.run()?.session.call(&Call { name: function.0.name, types, ret: *ret }, args)

@@ -159,7 +159,7 @@ impl Writes {
         }
     }
 
-    fn put(&mut self, key: Bytes, value: Bytes, is_unique: bool) {
+    pub(super) fn put(&mut self, key: Bytes, value: Bytes, is_unique: bool) {
         self.wanted.extend(is_unique.then(|| key.clone()));
         self.bytes += key.len() + value.len();
         self.puts.push((key, value));

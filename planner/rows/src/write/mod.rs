@@ -42,8 +42,11 @@ use events::References;
 use key_set::Keys;
 use quorate_bind::tree::{Action, Effect, Modify};
 use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
+use quorate_catalog::listed::publications::Operation;
+use quorate_catalog::roles::defaults::id_of;
 use quorate_catalog::row::Encoding;
 use quorate_catalog::row::describe::describe_written;
+use quorate_catalog::stream_records::StreamRecord;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::collation::Collated;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -59,6 +62,8 @@ pub struct Target {
     pub def: Arc<TableDef>,
     /// Whether a unique key has a column with a collation.
     has_collated_key: bool,
+    /// Whether a publication has the table's inserts.
+    is_published: bool,
     /// Encodes a row as a key and a value.
     pub encoding: Encoding,
     references: References,
@@ -78,6 +83,7 @@ impl Target {
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
             has_collated_key: has_collated_key(def),
+            is_published: false,
             references: References::default(),
         })
     }
@@ -92,7 +98,15 @@ impl Target {
         modify: &Modify,
         def: &Arc<TableDef>,
     ) -> SqlResult<Self> {
+        for action in modify.actions.iter().chain(modify.conflict.iter().map(|of| &of.action)) {
+            match action.effect {
+                Effect::Update => planning.catalog.check_identity(def, Operation::Update)?,
+                Effect::Delete => planning.catalog.check_identity(def, Operation::Delete)?,
+                Effect::Insert | Effect::Nothing => {}
+            }
+        }
         Ok(Self {
+            is_published: planning.catalog.publishing(def, Operation::Insert).next().is_some(),
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
             has_collated_key: has_collated_key(def),
@@ -202,6 +216,16 @@ command"
         let hint = "Consider using an AFTER trigger instead of a BEFORE trigger to propagate \
 changes to other rows.";
         Err(SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).with_hint(hint))
+    }
+
+    /// Keeps a row for the stream of changes, if the transaction that deletes it has inserted it.
+    fn keep_passing_row(&mut self, key: &Bytes, run: &Run) -> SqlResult<()> {
+        let Some(value) = run.txn.inserted_value(key)? else { return Ok(()) };
+        let id = row_ids::row_id(run.session.clock_us());
+        let record = StreamRecord::PassingRow { key: key.clone(), value };
+        let write = record.put(id_of(run.catalog.database()), id.bytes()?);
+        self.writes.put(write.key, write.value.unwrap_or_default(), false);
+        Ok(())
     }
 
     /// Claims the unique keys of a row. A second row of the statement with one of them is refused.

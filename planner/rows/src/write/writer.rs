@@ -573,7 +573,12 @@ impl Writer {
                 pending.insert(target, row, entries, frame)?;
                 self.leaves[*other].usage.wrote(Figure::Inserts);
             }
-            (None, None) => pending.writes.delete(before),
+            (None, None) => {
+                if target.is_published {
+                    pending.keep_passing_row(key, frame.run()?)?;
+                }
+                pending.writes.delete(before);
+            }
         }
         self.leaves[leaf].usage.wrote(stays.map_or(Figure::Deletes, |_| Figure::Updates));
         pending.flush(frame.run()?).await?;

@@ -146,7 +146,7 @@ impl Machine {
             Command::Resolve(command) if command.ingests => {
                 self.resolve_as_files(command, entry, state, batch)
             }
-            Command::Ingest(command) => self.ingest(command, state),
+            Command::Ingest(command) => self.ingest(command, state, batch),
             Command::RaiseFormat(raise) => self.raise_format(raise, state),
             Command::RegisterNode(register)
                 if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
@@ -192,6 +192,7 @@ impl Machine {
     ) -> Result<Work, String> {
         let Applied { mutations, answer } = self.changes_of(body, entry, state)?;
         apply_mutations(&mutations, state.format, batch);
+        self.replica.index_changes(&mutations, batch);
         Ok(Work { mutations, ..Work::answer(answer) })
     }
 

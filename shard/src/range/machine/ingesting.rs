@@ -95,6 +95,7 @@ impl Machine {
         &mut self,
         command: &pb::IngestCommand,
         state: &mut pb::RangeState,
+        batch: &mut Batch,
     ) -> Result<Work, String> {
         let is_reserved = !command.txn_id.is_empty();
         // The resolve of an abort needs no admission, and may have overtaken the file.
@@ -102,6 +103,7 @@ impl Machine {
             return Ok(Work::error(checks::refused(&command.reserved_at)));
         }
         self.flush_before_files(&command.txn_id)?;
+        self.replica.index_file(command, batch);
         let bytes = self.replica.apply_ingest(command).map_err(|error| error.to_string())?;
         // The rows of a reservation count from its lock on.
         state.bytes += if is_reserved { 0 } else { bytes };
@@ -121,6 +123,7 @@ impl Machine {
         for key in &command.keys {
             let part = pb::ResolveCommand { keys: vec![key.clone()], ..command.clone() };
             let applied = self.changes_of(&Command::Resolve(part), entry, state)?;
+            self.replica.index_changes(&applied.mutations, batch);
             work.answer = applied.answer;
             // The leader follows the changes of the catalog.
             let is_of_table = table_and_index(key).is_some();

@@ -8,6 +8,8 @@ pub const FORMAT_KEY: &[u8] = b"format";
 const RANGE_STATE: u8 = 0x01;
 const OTHER: u8 = 0x02;
 const CLEARED: u8 = 0x03;
+/// The first byte of the entries of the [index of changes](crate::mvcc::change_index).
+pub const CHANGE_ENTRIES: u8 = 0x04;
 
 /// Where the encoded `RangeState` of a range is kept.
 pub fn range_state_key(range: RangeId) -> [u8; 9] {

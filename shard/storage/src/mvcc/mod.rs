@@ -7,6 +7,8 @@
 //! version of it (rule R5).
 
 mod cached_scan;
+pub mod change_index;
+mod changes;
 mod deletes;
 mod difference;
 mod history;
@@ -17,6 +19,7 @@ mod view;
 
 use bytes::Bytes;
 pub use cached_scan::{CachedCounts, CachedScanError, RangeRead, scan_cached};
+pub use changes::{Source as ChangeSource, changes};
 pub use deletes::RecentDeletes;
 pub use history::{Event, History, history};
 use quorate_proto::{Timestamp, TxnId};

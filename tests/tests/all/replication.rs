@@ -1,0 +1,308 @@
+//! Logical replication with PostgreSQL's own consumers: a subscriber, and `pg_recvlogical`.
+
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use quorate_tests::bank::{self, sqlstate};
+use quorate_tests::cluster::{self, Cluster, Demo, peak_resident_bytes};
+use quorate_tests::permit;
+use quorate_tests::postgres::{Postgres, program};
+use quorate_tests::process::wait_until_async;
+use quorate_tests::wire::Url;
+use tokio_postgres::Client;
+
+use crate::snapshots::text;
+
+const LIMIT: Duration = Duration::from_secs(300);
+
+async fn run(client: &Client, sql: &str) {
+    client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+}
+
+/// Subscribes to a publication through these nodes, and waits for the initial copy.
+async fn subscribe(subscriber: &Client, urls: &[String], publication: &str) {
+    let urls = Vec::from_iter(urls.iter().map(|url| Url::parse(url).expect("a URL")));
+    let hosts = vec!["127.0.0.1"; urls.len()].join(",");
+    let ports = Vec::from_iter(urls.iter().map(|url| url.port.to_string())).join(",");
+    let Url { user, database, .. } = &urls[0];
+    let source =
+        format!("host={hosts} port={ports} user={user} dbname={database} connect_timeout=2");
+    run(
+        subscriber,
+        &format!("CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION {publication}"),
+    )
+    .await;
+    let copied = "SELECT bool_and(srsubstate = 'r')::text FROM pg_subscription_rel";
+    wait_until_async("the tables are copied", LIMIT, async || {
+        text(subscriber, copied).await == "true"
+    })
+    .await;
+}
+
+async fn digest(client: &Client, rows: &str) -> String {
+    let sql = format!(
+        "SELECT count(*) || ' ' || coalesce(md5(string_agg(r::text, '' ORDER BY r::text)), '') \
+         FROM ({rows}) AS r"
+    );
+    text(client, &sql).await
+}
+
+async fn wait_until_equal((source, rows): (&Client, &str), (subscriber, table): (&Client, &str)) {
+    let expected = digest(source, rows).await;
+    let what = format!("{table} has the rows of {rows}");
+    wait_until_async(&what, LIMIT, async || {
+        digest(subscriber, &format!("TABLE {table}")).await == expected
+    })
+    .await;
+}
+
+const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok');
+    CREATE TABLE typed (id int PRIMARY KEY, name text UNIQUE, m mood, tags text[], doc jsonb,
+        at timestamptz, price numeric(8, 2), twice int GENERATED ALWAYS AS (id * 2) STORED);
+    CREATE TABLE keyless (n int, v text); ALTER TABLE keyless REPLICA IDENTITY FULL;
+    CREATE TABLE parent (id int PRIMARY KEY);
+    CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES parent ON DELETE CASCADE, n int);";
+
+/// Each line is a transaction that a subscriber can apply only if the stream has its order right.
+const CHANGES: &[&str] = &[
+    "INSERT INTO typed VALUES (3, 'é', 'sad', '{a,NULL}', '{\"a\": [1]}', now(), 1.5)",
+    "UPDATE typed SET name = 'free' WHERE id = 1; UPDATE typed SET name = 'one' WHERE id = 2;
+     UPDATE typed SET name = 'two' WHERE id = 1",
+    "DELETE FROM typed WHERE id = 3; INSERT INTO typed (id, name) VALUES (0, 'é')",
+    "UPDATE typed SET id = id + 10",
+    "UPDATE keyless SET v = 'b' WHERE ctid = (SELECT ctid FROM keyless WHERE n = 1 LIMIT 1)",
+    "DELETE FROM keyless WHERE n = 2",
+    "UPDATE events SET id = id + 10 WHERE id < 3; INSERT INTO events VALUES (7, 'x'), (70, 'y')",
+    "UPDATE chosen SET n = -n WHERE id <= 4; DELETE FROM chosen WHERE id = 5",
+    "ALTER TABLE typed ALTER price TYPE numeric(9, 2) USING price + 0",
+    "DELETE FROM parent WHERE id = 1; ALTER TABLE child ALTER n TYPE int8",
+    "ALTER TABLE child ALTER n TYPE int; UPDATE child SET n = 5 WHERE id = 3",
+    "INSERT INTO keyless VALUES (8, 'gone'); TRUNCATE keyless;
+     INSERT INTO keyless SELECT n, repeat('x', 200) FROM generate_series(1, 30000) AS n",
+    "INSERT INTO parent SELECT generate_series(10, 60000)",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscriber_follows_every_kind_of_change() {
+    let _permit = permit::busy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let source = bank::connect(demo.url()).await.expect("it answers");
+    let subscriber = bank::connect(&postgres.url()).await.expect("it answers");
+    run(&source, TABLES).await;
+    run(&subscriber, TABLES).await;
+    let flat = "CREATE TABLE events (id int PRIMARY KEY, v text);
+        CREATE TABLE chosen (id int PRIMARY KEY, n int)";
+    run(&subscriber, flat).await;
+    let setup = "CREATE TABLE events (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF events FOR VALUES FROM (0) TO (10);
+        CREATE TABLE high PARTITION OF events DEFAULT;
+        CREATE TABLE chosen (id int PRIMARY KEY, secret text, n int);
+        INSERT INTO typed (id, name) VALUES (1, 'one'), (2, 'two');
+        INSERT INTO keyless VALUES (1, 'a'), (1, 'a'), (2, NULL);
+        INSERT INTO events SELECT n, 'e' FROM generate_series(1, 5) AS n;
+        INSERT INTO chosen SELECT n, 's', n % 2 * 2 - 1 FROM generate_series(1, 8) AS n;
+        INSERT INTO parent VALUES (1), (2); INSERT INTO child VALUES (1, 1, 1), (2, 1, 2), (3, 2, 3);
+        CREATE PUBLICATION p FOR TABLE typed, keyless, events, parent, child,
+            chosen (id, n) WHERE (n > 0) WITH (publish_via_partition_root)";
+    run(&source, setup).await;
+    subscribe(&subscriber, &[demo.url().to_owned()], "p").await;
+    for change in CHANGES {
+        run(&source, change).await;
+        for table in ["typed", "keyless", "events", "parent", "child"] {
+            wait_until_equal((&source, &format!("TABLE {table}")), (&subscriber, table)).await;
+        }
+    }
+    let chosen = "SELECT id, n FROM chosen WHERE n > 0";
+    wait_until_equal((&source, chosen), (&subscriber, "chosen")).await;
+    let errors =
+        "SELECT (apply_error_count + sync_error_count)::text FROM pg_stat_subscription_stats";
+    assert_eq!(text(&subscriber, errors).await, "0");
+    let sender = "SELECT application_name || ' ' || active FROM pg_stat_replication
+        JOIN pg_replication_slots ON active_pid = pid";
+    assert_eq!(text(&source, sender).await, "s true");
+    let taken = source.batch_execute("SELECT pg_drop_replication_slot('s')").await;
+    assert_eq!(sqlstate(&taken.expect_err("the slot is in use")), "55006");
+    run(&subscriber, "DROP SUBSCRIPTION s").await;
+    assert_eq!(text(&source, "SELECT count(*)::text FROM pg_replication_slots").await, "0");
+}
+
+const TPCC_TABLES: [&str; 9] = [
+    "item",
+    "warehouse",
+    "district",
+    "customer",
+    "history",
+    "new_order",
+    "orders",
+    "order_line",
+    "stock",
+];
+
+fn tpcc(urls: &[String], args: &[&str]) -> Command {
+    let mut command = Command::new(cluster::binary());
+    command.args(["bench", "tpcc", "--warehouses", "2", "--terminals", "4", "--items", "1000"]);
+    command.args(["--customers-per-district", "30"]).args(args).stdin(Stdio::null());
+    command.args(urls.iter().flat_map(|url| ["--url", url]));
+    command
+}
+
+fn assert_success(output: &Output) {
+    let said = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text)).concat();
+    assert!(output.status.success(), "{said}");
+}
+
+/// `QUORATE_REPLICATION_SECONDS` sets how long TPC-C runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscriber_stays_equal_under_tpcc_while_nodes_are_killed_and_paused() {
+    let _permit = permit::heavy().await;
+    let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
+    let mut cluster = Cluster::three().await;
+    let (urls, copy) = (cluster.urls(), [postgres.url()]);
+    assert_success(&tpcc(&urls, &["--shard-groups", "--load-only"]).output().expect("it runs"));
+    assert_success(&tpcc(&copy, &["--load-only"]).output().expect("it runs"));
+    let subscriber = bank::connect(&copy[0]).await.expect("it answers");
+    run(&subscriber, &format!("TRUNCATE {}", TPCC_TABLES.join(", "))).await;
+    run(&subscriber, "ALTER SYSTEM SET wal_receiver_timeout = '5s'").await;
+    run(&subscriber, "SELECT pg_reload_conf()").await;
+    let source = bank::connect(&urls[0]).await.expect("it answers");
+    run(&source, "CREATE PUBLICATION everything FOR ALL TABLES").await;
+
+    let seconds = std::env::var("QUORATE_REPLICATION_SECONDS").unwrap_or_else(|_| "60".into());
+    let mut load = tpcc(&urls, &["--no-load", "--no-check", "--duration", &seconds]);
+    let load = tokio::task::spawn_blocking(move || load.output().expect("it runs"));
+    subscribe(&subscriber, &urls, "everything").await;
+    let orders = async || text(&subscriber, "SELECT count(*)::text FROM orders").await;
+    let follows = async || {
+        let before = orders().await;
+        wait_until_async("the subscriber gets new orders", LIMIT, async || {
+            load.is_finished() || orders().await != before
+        })
+        .await;
+        assert_success(&tpcc(&copy, &["--check-only"]).output().expect("it runs"));
+    };
+    // The subscriber takes the first node that answers.
+    for round in (0..).take_while(|_| !load.is_finished()) {
+        let (victim, pauses) = ([0, 1, 0, 2][round % 4], round % 3 == 1);
+        if pauses {
+            cluster.freeze(victim)
+        } else {
+            cluster.kill(victim)
+        }
+        // The first orders may have been on their way.
+        for _ in 0..3 {
+            follows().await;
+        }
+        if pauses {
+            cluster.thaw(victim)
+        } else {
+            cluster.restart(victim)
+        }
+        cluster.wait_until_replicated_under_load(LIMIT).await;
+        follows().await;
+    }
+    assert_success(&load.await.expect("the benchmark ends"));
+    let source = bank::connect(&urls[1]).await.expect("it answers");
+    for table in TPCC_TABLES {
+        wait_until_equal((&source, &format!("TABLE {table}")), (&subscriber, table)).await;
+    }
+}
+
+fn receive(url: &str, slot: &str, args: &[&str]) -> Option<Output> {
+    let mut command = Command::new(program("pg_recvlogical")?);
+    command.args(["--no-loop", "--dbname", url, "--slot", slot]).args(args);
+    Some(command.output().expect("it runs"))
+}
+
+fn assert_refused(output: Option<Output>, words: &str) {
+    let said = String::from_utf8(output.expect("the program is there").stderr).expect("UTF-8");
+    assert!(said.contains(words), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_index_gives_what_a_scan_gives_and_a_consumer_goes_on_after_its_position() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE INDEX ON t (n)").await;
+    let Some(created) = receive(demo.url(), "s", &["--create-slot"]) else { return };
+    assert_success(&created);
+    let mut positions = Vec::new();
+    for round in 0..4 {
+        let changes = format!(
+            "INSERT INTO t SELECT n * 4 + {round}, 0 FROM generate_series(1, 50) AS n;
+             UPDATE t SET n = n + 1 WHERE id % 3 = 0; DELETE FROM t WHERE id % 7 = {round}"
+        );
+        run(&client, &changes).await;
+        run(&client, &format!("ALTER TABLE t SPLIT AT VALUES ({})", 50 * round)).await;
+        positions.push(text(&client, "SELECT pg_current_wal_lsn()::text").await);
+    }
+    let peek = async |scans: bool| {
+        let sql = format!(
+            "SELECT string_agg(data || E'\\n', '')
+             FROM pg_logical_slot_peek_changes('s', NULL, NULL, 'force-scan', '{scans}')"
+        );
+        text(&client, &sql).await
+    };
+    let scanned = peek(true).await;
+    assert_eq!(scanned.matches("COMMIT").count(), 4);
+    assert_eq!(peek(false).await, scanned);
+    let parts = positions.iter().map(|end| {
+        let output = receive(demo.url(), "s", &["--start", "--file=-", "--endpos", end]);
+        output.inspect(assert_success).map(|output| output.stdout).unwrap_or_default()
+    });
+    assert_eq!(String::from_utf8_lossy(&Vec::from_iter(parts).concat()), scanned);
+
+    run(&client, "CREATE ROLE plain LOGIN").await;
+    let plain = demo.url().replace("//quorate@", "//plain@");
+    assert_refused(receive(&plain, "s", &["--drop-slot"]), "must be superuser or replication role");
+    run(&client, "ALTER ROLE plain REPLICATION").await;
+    receive(&plain, "s", &["--drop-slot"]).inspect(assert_success);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_abandoned_slot_is_lost_at_its_limit() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let Some(created) = receive(demo.url(), "s", &["--create-slot"]) else { return };
+    assert_success(&created);
+    run(&client, "ALTER SYSTEM SET quorate.max_slot_age = '1s'").await;
+    let status = "SELECT wal_status FROM pg_replication_slots";
+    wait_until_async("the slot is lost", LIMIT, async || text(&client, status).await == "lost")
+        .await;
+    assert_refused(receive(demo.url(), "s", &["--start", "--file=-"]), "quorate.max_slot_age");
+    let read = client.batch_execute("SELECT pg_logical_slot_get_changes('s', NULL, NULL)").await;
+    assert_eq!(sqlstate(&read.expect_err("the slot is lost")), "55000");
+    receive(demo.url(), "s", &["--drop-slot"]).inspect(assert_success);
+}
+
+/// `QUORATE_REPLICATION_MEGABYTES` sets the size of the transaction.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_transaction_streams_in_bounded_memory() {
+    const GROWTH_MAX: u64 = 200 << 20;
+    let _permit = permit::heavy().await;
+    let size = std::env::var("QUORATE_REPLICATION_MEGABYTES").map_or(Ok(250), |size| size.parse());
+    let rows: usize = size.expect("a number") * 100;
+    let mut cluster = Cluster::start(cluster::Options::replicated(1, 1)).await;
+    let url = cluster.url(0);
+    let client = bank::connect(&url).await.expect("it answers");
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;
+    let Some(created) = receive(&url, "s", &["--create-slot"]) else { return };
+    assert_success(&created);
+    let insert = format!(
+        "INSERT INTO t SELECT n, repeat(md5(n::text), 313) FROM generate_series(1, {rows}) n"
+    );
+    run(&client, &insert).await;
+    let end = text(&client, "SELECT pg_current_wal_lsn()::text").await;
+    // The peak of the new process is that of the stream.
+    cluster.terminate(0);
+    cluster.restart(0);
+    let before = peak_resident_bytes(cluster.pid(0));
+    let output =
+        receive(&url, "s", &["--start", "--file=-", "--endpos", &end]).expect("it is there");
+    assert_success(&output);
+    assert_eq!(output.stdout.split(|byte| *byte == b'\n').count(), rows + 3);
+    let growth = peak_resident_bytes(cluster.pid(0)) - before;
+    assert!(growth < GROWTH_MAX, "the node has grown by {} MB", growth >> 20);
+}
