@@ -1,7 +1,6 @@
 //! The metrics that a node serves: released names, types and labels never change.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::process::wait_until_async;

@@ -1,0 +1,10 @@
+CREATE SCHEMA shop;
+CREATE TABLE shop.orders (id int PRIMARY KEY, total numeric);
+CREATE TABLE person (id int PRIMARY KEY, name text, secret text);
+CREATE TABLE log (line text);
+CREATE PUBLICATION of_shop FOR TABLES IN SCHEMA shop WITH (publish = 'insert, truncate');
+CREATE PUBLICATION people FOR TABLE person (id, name) WHERE (id > 1), log;
+SELECT slot_name FROM pg_create_logical_replication_slot('kept', 'pgoutput');
+INSERT INTO person VALUES (1, 'Ann', 'a'), (2, 'Bo', 'b');
+TRUNCATE shop.orders;
+SELECT pg_logical_emit_message(true, 'prefix', 'content') IS NULL;
