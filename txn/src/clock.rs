@@ -340,7 +340,8 @@ mod tests {
                     prop_assert!(hlc.last() <= at(10_000));
                 } else {
                     let now = hlc.now(at(millis));
-                    prop_assert!(now > last && now >= at(millis));
+                    prop_assert!(now > last && now.0 + Timestamp::STEP > at(millis).0);
+                    prop_assert_eq!(now.0 % Timestamp::STEP, 0);
                 }
                 last = hlc.last();
             }

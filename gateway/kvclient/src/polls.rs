@@ -29,7 +29,7 @@ pub struct Wanted {
     pub spans: Vec<Span>,
     /// The ids of the tables' storages in those spans, ascending.
     pub storages: Vec<u64>,
-    /// Those among them whose updates need no old row.
+    /// The storages among them whose updates need no old row.
     pub keyed: Vec<u64>,
     /// The ranges scan their rows, and use no index.
     pub scans: bool,
@@ -108,7 +108,8 @@ impl Poller {
         let clock = self.txn.kv().clock();
         let mut left =
             self.cut(Share { spans: wanted.spans.clone(), resume: Bytes::new() }).await?;
-        let (mut indexed_after, mut progressed_at) = (Timestamp::ZERO, clock.monotonic());
+        let mut indexed_after = Timestamp::ZERO;
+        let mut progressed_at = clock.monotonic();
         while !left.is_empty() {
             let asked = left.split_off(left.len().saturating_sub(ROUND_RANGES_MAX));
             let bytes_max = (ROUND_BYTES / asked.len()).min(PAGE_BYTES_MAX) as u64;
@@ -133,7 +134,8 @@ impl Poller {
             };
             let requests = asked.iter().map(request).collect();
             let answers = self.txn.kv().sender().round(requests, ATTEMPT_TIMEOUT).await;
-            let (mut failures, mut failed) = (Vec::new(), Vec::new());
+            let mut failures = Vec::new();
+            let mut failed = Vec::new();
             for (share, answer) in asked.into_iter().zip(answers) {
                 match answer {
                     Ok(range_response::Body::Changes(page)) => {

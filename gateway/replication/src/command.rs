@@ -222,7 +222,8 @@ mod tests {
     #[test]
     fn both_forms_of_a_new_slot_are_read() {
         let slot = |text: &str| Command::parse(&format!("CREATE_REPLICATION_SLOT {text}"));
-        let (name, plugin) = (String::from("S"), String::from("pgoutput"));
+        let name = String::from("S");
+        let plugin = String::from("pgoutput");
         let new = NewSlot { name, plugin, is_temporary: true, snapshot: SnapshotUse::Use };
         for options in ["USE_SNAPSHOT", "(SNAPSHOT 'use', TWO_PHASE false);"] {
             let read = slot(&format!("\"S\" TEMPORARY LOGICAL pgoutput {options}"));
@@ -239,8 +240,8 @@ mod tests {
     proptest! {
         #[test]
         fn names_and_options_come_back(name in ".+", value in ".*", from in any::<u64>()) {
-            let [quoted, text] = [(&name, "\""), (&value, "'")]
-                .map(|(inside, mark)| format!("{mark}{}{mark}", inside.replace(mark, &mark.repeat(2))));
+            let quoted = format!("\"{}\"", name.replace('"', "\"\""));
+            let text = format!("'{}'", value.replace('\'', "''"));
             let from = Lsn(from);
             let read = Command::parse(&format!(
                 "START_REPLICATION SLOT {quoted} LOGICAL {from} ({quoted} {text}, binary)"

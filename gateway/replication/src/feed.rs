@@ -128,7 +128,8 @@ impl Feed {
     /// # Errors
     /// The slot is lost, is gone, or has another owner.
     pub fn tick(&mut self, put: impl FnOnce(&[u8])) -> SqlResult<()> {
-        let (now, half) = (self.clock.monotonic(), self.timeout / 2);
+        let now = self.clock.monotonic();
+        let half = self.timeout / 2;
         let asks = !self.has_asked && !self.timeout.is_zero() && now > self.heard_at + half;
         if asks {
             (self.has_asked, self.heard_at) = (true, now - half);

@@ -57,11 +57,14 @@ async fn collect(
     mut batches: mpsc::Receiver<Batch>,
     count: Option<usize>,
 ) -> SqlResult<(Vec<SlotChange>, Option<Lsn>)> {
-    let (mut all, mut bytes, mut reached) = (Vec::new(), 0, None);
+    let mut all = Vec::new();
+    let mut bytes = 0;
+    let mut reached = None;
     while let Some(batch) = batches.recv().await {
         for message in batch.messages {
             bytes += message.data.len() + MESSAGE_BYTES;
-            let (position, xid) = (message.position, message.group.xid());
+            let position = message.position;
+            let xid = message.group.xid();
             all.push(SlotChange { position: position.0, xid, data: message.data });
             let is_enough = bytes >= RESULT_BYTES_ENOUGH || count.is_some_and(|n| all.len() >= n);
             if message.part == Part::Commit && is_enough {
@@ -198,7 +201,11 @@ impl SessionSlots {
         let (sender, batches) = mpsc::channel(1);
         let (sent, found) =
             futures::join!(stream.run(sender, Some(upto)), collect(batches, call.count));
-        let (all, reached) = sent.and(found)?;
+        let (mut all, reached) = sent.and(found)?;
+        // A logical message may have any bytes.
+        for change in all.iter_mut().filter(|_| !call.is_binary) {
+            change.data = String::from_utf8_lossy(&change.data).replace('\0', "\u{fffd}").into();
+        }
         if let Some((txn, position)) = call.consumer.zip(reached) {
             txn.write(slot.consume(name, position))?;
         }

@@ -252,8 +252,8 @@ mod tests {
         scrape
     }
 
-    /// The metrics of the storage layer and of certificates need a real node: the integration test
-    /// `metrics` checks the whole list.
+    /// The metrics of the storage layer, certificates and slots need a real node: the integration
+    /// test `metrics` checks the whole list.
     #[tokio::test]
     async fn the_gateway_keeps_its_released_metrics() {
         let line = |family: &prometheus::proto::MetricFamily| {
@@ -263,7 +263,8 @@ mod tests {
         };
         let found: Vec<String> = with_offset(true).0.gather().iter().map(line).collect();
         let is_own = |line: &&str| {
-            line.ends_with(" node") || !line.contains("_shard_") && !line.contains("_certificate_")
+            let needs_node = ["_shard_", "_certificate_", "_slot_"].map(|part| line.contains(part));
+            line.ends_with(" node") || !needs_node.contains(&true)
         };
         assert_eq!(found, include_str!("metrics.txt").lines().filter(is_own).collect::<Vec<_>>());
     }

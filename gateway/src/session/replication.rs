@@ -83,7 +83,8 @@ impl Session {
 
     /// Waits for something that ends a stream, and returns its error.
     pub(crate) fn interruption(&self) -> impl Future<Output = SqlError> + use<> {
-        let (cancelled, activity) = (self.cancelled.clone(), self.activity().clone());
+        let cancelled = self.cancelled.clone();
+        let activity = self.activity().clone();
         let interrupts = self.executor.client.interrupts.clone();
         let mut stopping = self.stopping.clone();
         async move {

@@ -1,8 +1,8 @@
 //! Values of `ctid` in PostgreSQL's form `(page,offset)`, for clients that parse them.
 //!
-//! A `ctid` is a row's key, which does not fit into the 48 bits of that form. So the session numbers
-//! the keys that it sends, and finds the key again when a number comes back as a parameter. A
-//! number holds until the transaction ends, and never stands for another row afterwards.
+//! A `ctid` is a row's key, which does not fit into the 48 bits of that form. So the session
+//! numbers the keys that it sends, and finds the key again when a number comes back as a parameter.
+//! A number holds until the transaction ends, and never stands for another row afterwards.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -16,7 +16,7 @@ pub enum StreamRecord {
     PassingRow {
         /// The row's key.
         key: Bytes,
-        /// Its last value.
+        /// The row's last value.
         value: Bytes,
     },
     /// `pg_logical_emit_message`

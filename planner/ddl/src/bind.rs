@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_bind::resolve::Resolver;
-use quorate_bind::tree::Expr;
+use quorate_bind::tree::{Expr, Kind};
 use quorate_bind::{Binder, Context, Definition, Purpose, SystemTables};
 use quorate_catalog::databases::MAIN;
 use quorate_catalog::expressions::texts::Role;
@@ -15,6 +15,7 @@ use quorate_rows::plan::simplify;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
+use crate::listed::ListedAction;
 use crate::statement::DdlOp;
 use crate::tables::TableOp;
 use crate::texts;
@@ -140,7 +141,14 @@ impl DdlOp {
                 op.bind(build);
                 Ok(())
             }
-            Self::Listed(op) => op.bind(build),
+            Self::Listed(op) => {
+                op.bind(build.author);
+                match &mut op.action {
+                    ListedAction::Publish(change) => change
+                        .bind_filters(build.catalog, |sql, table| bind_filter(sql, table, build)),
+                    _ => Ok(()),
+                }
+            }
             _ => Ok(()),
         }?;
         match op {
@@ -151,4 +159,30 @@ impl DdlOp {
             _ => Ok(op),
         }
     }
+}
+
+/// Gives a row filter its stored form. The stream computes it without a session.
+fn bind_filter(sql: &mut String, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
+    build.resolve(sql, Some(table), &Role::Predicate).map_err(|mut error| {
+        error.message = error.message.replace(Role::Predicate.place(), "publication WHERE");
+        error
+    })?;
+    let bound = build.plain().over_row(table, &[(sql, None)], "publication WHERE")?;
+    let is_of_a_user =
+        |part: &Expr| matches!(part.kind, Kind::Routine(_)) || part.ty.is_of_a_user();
+    let condition = &bound.bound.1[0];
+    if condition.ty != PgType::Bool {
+        let ty = condition.ty.sql_name();
+        let message = format!("argument of PUBLICATION WHERE must be type boolean, not type {ty}");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    let detail = if bound.has_moments || condition.volatility() != Volatility::Immutable {
+        "Mutable functions are not allowed."
+    } else if condition.contains(&is_of_a_user) || !build.catalog.named_in(sql).is_empty() {
+        "User-defined functions, types and collations are not allowed."
+    } else {
+        return Ok(());
+    };
+    let message = "invalid publication WHERE expression";
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
 }

@@ -211,7 +211,7 @@ fn changes_call(
     (session, run): (&SessionValues, &Run),
     call: &Call<'_>,
     args: &[Datum<'_>],
-    (consumes, is_binary): (bool, bool),
+    function: Function,
 ) -> SqlResult<ChangesCall> {
     if args[0].is_null() {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
@@ -222,9 +222,10 @@ fn changes_call(
         upto: args[1].bytes().ok().map(position_of).transpose()?.filter(|upto| *upto > 0),
         count: count.filter(|count| *count > 0),
         options: plugin_options(call, &args[3..])?,
-        consumer: consumes.then(|| run.txn.clone()),
+        consumer: matches!(function, Function::Changes { consumes: true, .. })
+            .then(|| run.txn.clone()),
         reader: run.txn.live(),
-        is_binary,
+        is_binary: matches!(function, Function::Changes { is_binary: true, .. }),
         style: session.style,
     })
 }
@@ -255,7 +256,8 @@ pub(super) fn call(
     args: &[Datum<'_>],
 ) -> SqlResult<Reply> {
     let catalog = &session.context.catalog;
-    let (name, ty) = (text_of(&args[0]).to_owned(), call.ret);
+    let name = text_of(&args[0]).to_owned();
+    let ty = call.ret;
     let slots = || {
         check_replicates(catalog, session.context.role, "use replication slots")?;
         access(session)
@@ -283,9 +285,8 @@ pub(super) fn call(
             let advanced = slots()?.advance(name.clone(), position_of(args[1].bytes()?)?);
             Box::pin(async move { record(ty, &[name.into(), lsn(advanced.await?)]) })
         }
-        Function::Changes { consumes, is_binary } => {
-            let found =
-                slots()?.changes(changes_call((session, run), call, args, (consumes, is_binary))?);
+        Function::Changes { .. } => {
+            let found = slots()?.changes(changes_call((session, run), call, args, function)?);
             let fields = |SlotChange { position, xid, data }| {
                 Ok([lsn(position), object_ids::bytes_of(xid).into(), Vec::from(data).into()])
             };

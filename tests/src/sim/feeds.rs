@@ -74,7 +74,8 @@ impl Consumer {
             Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => {}
             dropped => dropped.map_err(Failed::Sql)?,
         }
-        let (name, plugin) = (self.slot.clone(), String::from("test_decoding"));
+        let name = self.slot.clone();
+        let plugin = String::from("test_decoding");
         let new = NewSlot { name, plugin, is_temporary: false, snapshot: SnapshotUse::Export };
         let group = slots.create_slot(&new).await.map_err(Failed::Sql)?;
         let begin = format!("BEGIN; SET TRANSACTION SNAPSHOT '{}'", snapshot_name(group.last().0));

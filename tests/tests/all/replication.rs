@@ -61,7 +61,8 @@ const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok');
         at timestamptz, price numeric(8, 2), twice int GENERATED ALWAYS AS (id * 2) STORED);
     CREATE TABLE keyless (n int, v text); ALTER TABLE keyless REPLICA IDENTITY FULL;
     CREATE TABLE parent (id int PRIMARY KEY);
-    CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES parent ON DELETE CASCADE, n int);";
+    CREATE TABLE child (id int PRIMARY KEY, n int,
+        parent int REFERENCES parent ON DELETE CASCADE);";
 
 /// Each line is a transaction that a subscriber can apply only if the stream has its order right.
 const CHANGES: &[&str] = &[
@@ -81,6 +82,47 @@ const CHANGES: &[&str] = &[
      INSERT INTO keyless SELECT n, repeat('x', 200) FROM generate_series(1, 30000) AS n",
     "INSERT INTO parent SELECT generate_series(10, 60000)",
 ];
+
+/// The definitions at the end of these transactions do not describe their rows.
+const LAST_CHANGES: &[&str] = &[
+    "DELETE FROM keyless WHERE n > 5; ALTER TABLE keyless REPLICA IDENTITY DEFAULT",
+    "INSERT INTO keyless VALUES (9, 'new'); ALTER TABLE keyless ADD PRIMARY KEY (n)",
+    "DELETE FROM events WHERE id < 10; ALTER TABLE events DETACH PARTITION low",
+    "ALTER TABLE typed ADD extra int; UPDATE typed SET price = 2, extra = 1;
+     ALTER TABLE typed DROP extra; ALTER PUBLICATION p DROP TABLE typed",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_publication_without_some_changes_refuses_what_it_would_send_wrongly() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let setup = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2);
+        CREATE PUBLICATION p FOR TABLE t WITH (publish = 'insert')";
+    run(&client, setup).await;
+    let changes = [
+        "UPDATE t SET id = id + 20",
+        "DELETE FROM t; INSERT INTO t VALUES (1, 5)",
+        "INSERT INTO t VALUES (4, 4); ALTER TABLE t ALTER v TYPE text",
+    ];
+    run(&client, "UPDATE t SET id = id, v = 0").await;
+    run(
+        &client,
+        "INSERT INTO t VALUES (3, 3); DELETE FROM t WHERE id = 3; INSERT INTO t VALUES (3)",
+    )
+    .await;
+    for change in changes {
+        assert_eq!(sqlstate(&client.batch_execute(change).await.expect_err(change)), "0A000");
+    }
+    run(&client, "ALTER PUBLICATION p SET (publish = 'insert, update, delete')").await;
+    for change in changes {
+        run(&client, change).await;
+    }
+    run(&client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')").await;
+    run(&client, "SELECT pg_logical_emit_message(false, 'p', '\\x00ff'::bytea)").await;
+    let message = text(&client, "SELECT data FROM pg_logical_slot_get_changes('s', NULL, NULL)");
+    assert!(message.await.ends_with("content:\u{fffd}\u{fffd}"));
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_follows_every_kind_of_change() {
@@ -102,7 +144,8 @@ async fn a_subscriber_follows_every_kind_of_change() {
         INSERT INTO keyless VALUES (1, 'a'), (1, 'a'), (2, NULL);
         INSERT INTO events SELECT n, 'e' FROM generate_series(1, 5) AS n;
         INSERT INTO chosen SELECT n, 's', n % 2 * 2 - 1 FROM generate_series(1, 8) AS n;
-        INSERT INTO parent VALUES (1), (2); INSERT INTO child VALUES (1, 1, 1), (2, 1, 2), (3, 2, 3);
+        INSERT INTO parent VALUES (1), (2);
+        INSERT INTO child VALUES (1, 1, 1), (2, 2, 1), (3, 3, 2);
         CREATE PUBLICATION p FOR TABLE typed, keyless, events, parent, child,
             chosen (id, n) WHERE (n > 0) WITH (publish_via_partition_root)";
     run(&source, setup).await;
@@ -112,6 +155,12 @@ async fn a_subscriber_follows_every_kind_of_change() {
         for table in ["typed", "keyless", "events", "parent", "child"] {
             wait_until_equal((&source, &format!("TABLE {table}")), (&subscriber, table)).await;
         }
+    }
+    for change in LAST_CHANGES {
+        run(&source, change).await;
+    }
+    for table in ["typed", "keyless", "events"] {
+        wait_until_equal((&source, &format!("TABLE {table}")), (&subscriber, table)).await;
     }
     let chosen = "SELECT id, n FROM chosen WHERE n > 0";
     wait_until_equal((&source, chosen), (&subscriber, "chosen")).await;
@@ -158,7 +207,8 @@ async fn a_subscriber_stays_equal_under_tpcc_while_nodes_are_killed_and_paused()
     let _permit = permit::heavy().await;
     let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
     let mut cluster = Cluster::three().await;
-    let (urls, copy) = (cluster.urls(), [postgres.url()]);
+    let urls = cluster.urls();
+    let copy = [postgres.url()];
     assert_success(&tpcc(&urls, &["--shard-groups", "--load-only"]).output().expect("it runs"));
     assert_success(&tpcc(&copy, &["--load-only"]).output().expect("it runs"));
     let subscriber = bank::connect(&copy[0]).await.expect("it answers");
@@ -183,7 +233,8 @@ async fn a_subscriber_stays_equal_under_tpcc_while_nodes_are_killed_and_paused()
     };
     // The subscriber takes the first node that answers.
     for round in (0..).take_while(|_| !load.is_finished()) {
-        let (victim, pauses) = ([0, 1, 0, 2][round % 4], round % 3 == 1);
+        let victim = [0, 1, 0, 2][round % 4];
+        let pauses = round % 3 == 1;
         if pauses {
             cluster.freeze(victim)
         } else {
@@ -280,11 +331,13 @@ async fn an_abandoned_slot_is_lost_at_its_limit() {
 /// `QUORATE_REPLICATION_MEGABYTES` sets the size of the transaction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_transaction_streams_in_bounded_memory() {
-    const GROWTH_MAX: u64 = 200 << 20;
+    const GROWTH_MAX: u64 = 150 << 20;
     let _permit = permit::heavy().await;
     let size = std::env::var("QUORATE_REPLICATION_MEGABYTES").map_or(Ok(250), |size| size.parse());
     let rows: usize = size.expect("a number") * 100;
-    let mut cluster = Cluster::start(cluster::Options::replicated(1, 1)).await;
+    let mut options = cluster::Options::replicated(1, 1);
+    options.args.push(String::from("--cache-bytes=32MB"));
+    let mut cluster = Cluster::start(options).await;
     let url = cluster.url(0);
     let client = bank::connect(&url).await.expect("it answers");
     run(&client, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;

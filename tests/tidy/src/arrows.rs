@@ -134,6 +134,11 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
+        crate_folder: "gateway/replication",
+        may_use: &["services", "kvclient", "planner", "spill", "txn", "proto"],
+        knows_nothing_of: WITHOUT_IO,
+    },
+    Arrow {
         crate_folder: "gateway/maintenance",
         may_use: &["services", "backup-store", "kvclient", "planner", "txn", "proto"],
         knows_nothing_of: WITHOUT_IO,
@@ -147,6 +152,7 @@ const ARROWS: &[Arrow] = &[
         crate_folder: "gateway",
         may_use: &[
             "maintenance",
+            "replication",
             "services",
             "backup-store",
             "kvclient",

@@ -10,7 +10,7 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 17] = [
+const RULES: [(char, usize, usize); 18] = [
     ('T', 1, 4),
     ('L', 1, 7),
     ('P', 1, 16),
@@ -27,6 +27,7 @@ const RULES: [(char, usize, usize); 17] = [
     ('C', 1, 1),
     ('U', 1, 1),
     ('Z', 1, 3),
+    ('O', 1, 5),
     ('X', 1, 3),
 ];
 

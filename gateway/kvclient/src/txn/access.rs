@@ -423,6 +423,11 @@ impl KvTxn for Txn {
         if is_new { self.written_value(key) } else { Ok(None) }
     }
 
+    fn has_deleted(&self, key: &[u8]) -> SqlResult<bool> {
+        let state = self.state.lock();
+        Ok(state.buffer.written().get(key)? == Some(None) && !state.buffer.is_new(key)?)
+    }
+
     fn written_value(&self, key: &[u8]) -> SqlResult<Option<Bytes>> {
         Ok(self.state.lock().buffer.written().get(key)?.flatten())
     }

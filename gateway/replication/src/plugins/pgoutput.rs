@@ -54,7 +54,9 @@ fn names_in(list: &str) -> SqlResult<Vec<String>> {
 
 impl PgOutput {
     pub fn new(options: &PluginOptions, writing: Writing) -> SqlResult<Self> {
-        let (mut selection, mut version, mut format) = (Selection::default(), 0, Format::Text);
+        let mut selection = Selection::default();
+        let mut version = 0;
+        let mut format = Format::Text;
         for (name, value) in options {
             let value = value.as_deref();
             match (name.as_str(), value) {
@@ -103,7 +105,8 @@ impl PgOutput {
             }
             out.push(if self.format == Format::Text { b't' } else { b'b' });
             out.put_u32(0);
-            let (start, ty) = (out.len(), shape.table.columns[place].ty);
+            let start = out.len();
+            let ty = shape.table.columns[place].ty;
             encode_cell(&row[place], ty, self.format, out)?;
             if self.writing.encoding.is_some() {
                 let cell = out.split_off(start);

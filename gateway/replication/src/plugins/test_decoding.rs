@@ -38,7 +38,8 @@ fn put_row(shape: &Shape, row: Row<'_>, is_old: bool, line: &mut String) -> SqlR
     for (place, (column, value)) in shape.table.columns.iter().zip(row).enumerate() {
         if !is_old || shape.identifies(place) && !value.is_null() {
             let ty = to_text(&Datum::Int(type_oid(column).into()), PgType::RegType)?;
-            let (name, ty) = (identifier_sql(&column.name), ty.unwrap_or_default());
+            let name = identifier_sql(&column.name);
+            let ty = ty.unwrap_or_default();
             *line += &format!(" {name}[{ty}]:{}", literal(value, column.ty)?);
         }
     }
@@ -143,7 +144,8 @@ impl Plugin for TestDecoding {
 
     fn message(&self, _: Lsn, message: LogicalMessage<'_>) -> SqlResult<Vec<u8>> {
         let LogicalMessage { is_transactional, prefix, content } = message;
-        let (prefix, size) = (String::from_utf8_lossy(prefix), content.len());
+        let prefix = String::from_utf8_lossy(prefix);
+        let size = content.len();
         let head = format!(
             "message: transactional: {} prefix: {prefix}, sz: {size} content:",
             u8::from(is_transactional)

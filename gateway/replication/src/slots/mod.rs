@@ -267,7 +267,8 @@ impl Slots {
     /// What is to become of a slot: it stays, is lost by its age, or goes with its session or its
     /// database.
     fn fate_of(&self, slot: &Slot, age_limit: AgeLimit) -> Option<Slot> {
-        let (catalog, now) = (self.catalog.current(), self.kv.clock().now());
+        let catalog = self.catalog.current();
+        let now = self.kv.clock().now();
         let is_silent = |owner: &Owner| owner.seen_at < now.bound_before(ABANDONED_AFTER);
         let ends_with_session = slot.is_temporary || !slot.is_ready;
         if ends_with_session && slot.owner.as_ref().is_none_or(is_silent) {

@@ -70,7 +70,7 @@ pub(crate) struct Slot {
     pub plugin: String,
     pub database: ObjectId,
     pub is_temporary: bool,
-    /// Its creator has chosen its first position.
+    /// The creator has chosen the first position.
     pub is_ready: bool,
     pub confirmed: Lsn,
     /// Why its changes have been given up.

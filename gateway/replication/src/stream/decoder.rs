@@ -89,6 +89,27 @@ impl Decoder {
         relations::with(self.names.clone(), || style::with(plugin.writing().style, || add(table)))
     }
 
+    /// The decoder for the changes of a storage. If the group has taken its table out of the
+    /// publications, that is the one from before the group.
+    fn choose<'d>(
+        &'d mut self,
+        before: Option<&'d mut Self>,
+        plugin: &dyn Plugin,
+        storage: u64,
+    ) -> &'d mut Self {
+        let has_left = |before: &&mut Self| {
+            let Some(old) = before.catalog.table_of_storage(ObjectId(storage)) else {
+                return false;
+            };
+            let new = self.catalog.table_by_id(old.id);
+            new.and_then(|new| Publishing::of(&self.catalog, new, plugin.selection())).is_none()
+        };
+        match before.filter(has_left) {
+            Some(before) => before,
+            None => self,
+        }
+    }
+
     /// Adds all rows that a table had at a timestamp, as inserts or as deletes.
     async fn add_all(
         &mut self,
@@ -113,18 +134,20 @@ impl Decoder {
         copies: &BTreeSet<ObjectId>,
         transaction: &mut Transaction,
     ) -> SqlResult<BTreeSet<u64>> {
-        let (catalog, mut replaced) = (self.catalog.clone(), BTreeSet::new());
+        let catalog = self.catalog.clone();
+        let mut replaced = BTreeSet::new();
         for def in changed.iter().filter_map(|id| catalog.table_by_id(*id)) {
             let Some(publishing) = Publishing::of(&catalog, def, plugin.selection()) else {
                 continue;
             };
-            let (table, old) = (&publishing.table, before.catalog.table_by_id(def.id).cloned());
+            let table = &publishing.table;
+            let old = before.catalog.table_by_id(def.id).cloned();
             let Some(how) = replacement(old.as_ref(), table, copies.contains(&def.id)) else {
                 continue;
             };
             replaced.insert(table.storage_id.0);
             let has_rows = table.partitioning.is_none();
-            // As in PostgreSQL, a partition that is published through its root is not truncated alone.
+            // As in PostgreSQL, a partition published through its root is not truncated alone.
             let is_shown = publishing.shown_as().id == table.id
                 && (has_rows || publishing.is_shown_partitioned());
             if how == Replacement::Truncated && is_shown && publishing.has(Operation::Truncate) {
@@ -147,7 +170,7 @@ impl Decoder {
     /// Adds a record. Returns the table of a [`StreamRecord::Rewritten`].
     fn add_record(
         &mut self,
-        plugin: &dyn Plugin,
+        (plugin, before): (&dyn Plugin, Option<&mut Self>),
         record: RowChange,
         transaction: &mut Transaction,
     ) -> SqlResult<Option<ObjectId>> {
@@ -157,7 +180,7 @@ impl Decoder {
             Some(StreamRecord::Rewritten(table)) => return Ok(Some(table)),
             Some(StreamRecord::PassingRow { key, value }) => {
                 let storage = table_and_index(&key).map_or(0, |(storage, _)| storage);
-                self.with_table(plugin, storage, |table| {
+                self.choose(before, plugin, storage).with_table(plugin, storage, |table| {
                     [Operation::Insert, Operation::Delete].into_iter().try_for_each(|operation| {
                         let kind = (operation, Phase::Passing);
                         transaction.add_row((plugin, &mut *table), kind, (&key, &value))
@@ -183,13 +206,16 @@ impl Decoder {
         (window, group): (&mut Window, Group),
         before: Option<(&mut Self, &[ObjectId])>,
     ) -> SqlResult<Transaction> {
-        let (mut transaction, mut copies) = (Transaction::default(), BTreeSet::new());
+        let mut transaction = Transaction::default();
+        let mut copies = BTreeSet::new();
+        let (mut before, changed) = before.unzip();
         while let Some(record) = window.next_change(group, |key| key[0] == SYSTEM_TAG)? {
-            copies.extend(self.add_record(plugin, record, &mut transaction)?);
+            let readers = (plugin, before.as_deref_mut());
+            copies.extend(self.add_record(readers, record, &mut transaction)?);
             tokio::task::coop::consume_budget().await;
         }
         let mut replaced = BTreeSet::new();
-        if let Some((before, changed)) = before {
+        if let Some((before, changed)) = before.as_deref_mut().zip(changed) {
             let change = (group, before, changed);
             replaced =
                 self.add_replacements((plugin, poller), change, &copies, &mut transaction).await?;
@@ -198,7 +224,8 @@ impl Decoder {
         while let Some(change) = window.next_change(group, |_| true)? {
             let storage = table_and_index(&change.key).map(|(storage, _)| storage);
             if let Some(storage) = storage.filter(|storage| !replaced.contains(storage)) {
-                self.with_table(plugin, storage, |table| {
+                let decoder = self.choose(before.as_deref_mut(), plugin, storage);
+                decoder.with_table(plugin, storage, |table| {
                     transaction.add_change((plugin, table), &change)
                 })?;
             }

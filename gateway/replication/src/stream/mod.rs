@@ -46,11 +46,11 @@ const BATCH_BYTES: usize = 64 << 10;
 /// The role of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// It describes the table of the next one. The protocol sends it without a position.
+    /// The description of the next message's table. The protocol sends it without a position.
     Description,
-    /// It begins a transaction, or is a change or a logical message.
+    /// The beginning of a transaction, a change or a logical message.
     Content,
-    /// It ends a transaction.
+    /// The end of a transaction.
     Commit,
 }
 
@@ -276,7 +276,8 @@ impl Stream {
 
     /// Sends the next window, which ends at a group or before it.
     async fn advance(&mut self, limit: Group, output: &mut Output) -> SqlResult<()> {
-        let (plugin, poller) = (&*self.plugin, Poller::new(&self.slots.kv));
+        let plugin = &*self.plugin;
+        let poller = Poller::new(&self.slots.kv);
         let end = self.after.last().bound_after(self.length).max(self.indexed_after);
         let groups = (self.after, Group::of(end).min(limit));
         let asked = (self.database, plugin.selection());

@@ -93,6 +93,15 @@ impl<'a> Publishing<'a> {
         self.all.as_ref().is_none_or(|all| all.iter().any(has))
     }
 
+    /// Whether updates or deletes are published of a table without an identity. Its transaction may
+    /// have begun under other definitions, so the whole old row stands in.
+    fn lacks_identity(&self) -> bool {
+        self.all.is_some()
+            && (self.has(Operation::Update) || self.has(Operation::Delete))
+            && self.table.identity().is_none()
+            && self.shown_as().identity().is_none()
+    }
+
     /// Whether an update can be sent without a look at the old row.
     pub fn is_keyed(&self) -> bool {
         let is_by_key = |table: &TableDef| match table.identity() {
@@ -100,7 +109,8 @@ impl<'a> Publishing<'a> {
             Some(Identity::Full) => false,
             None => true,
         };
-        is_by_key(&self.table)
+        !self.lacks_identity()
+            && is_by_key(&self.table)
             && is_by_key(&self.shown_as())
             && other_keys(&self.table).next().is_none()
             && self.table.indexes.iter().all(|index| index.exclusion.is_none())
@@ -121,6 +131,14 @@ impl<'a> Publishing<'a> {
                 "using different column lists for table \"{}\" in different publications",
                 table.name
             )));
+        }
+        if self.lacks_identity() {
+            return Ok(Shape {
+                sent,
+                identity_kind: ReplicaIdentity::Full,
+                identity: all(),
+                table,
+            });
         }
         // A partition may have an identity that the table above it lacks.
         let owner = if table.identity().is_some() { &table } else { &self.table };
@@ -168,7 +186,8 @@ pub(super) struct Relation {
 
 impl Relation {
     pub fn new(catalog: &Arc<CatalogSnapshot>, publishing: &Publishing<'_>) -> SqlResult<Self> {
-        let (shape, stored) = (publishing.shape()?, &publishing.table);
+        let shape = publishing.shape()?;
+        let stored = &publishing.table;
         let in_stored = |(place, column): (usize, &quorate_planner::catalog::ColumnDef)| {
             Some((place, stored.column_named(&column.name)?.id))
         };

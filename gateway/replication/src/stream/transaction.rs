@@ -129,16 +129,21 @@ impl Transaction {
         self.add((plugin, table), phase, change)
     }
 
-    /// Whether an update has to be split.
-    fn splits(&mut self, relation: &Relation, takes_key: bool, [old, new]: [Row<'_>; 2]) -> bool {
+    /// Whether an update could violate a constraint of the subscriber.
+    fn may_collide(
+        &mut self,
+        relation: &Relation,
+        takes_key: bool,
+        [old, new]: [Row<'_>; 2],
+    ) -> bool {
         let id = relation.shape.table.id;
         // The first such update meets only rows that have their final values.
         let moves = relation.excluding.iter().any(|place| old[*place] != new[*place]);
-        let may_collide = takes_key
+        takes_key
             || moves && !self.moved.insert(id)
-            || relation.has_other_keys && self.passed.contains(&id);
-        let has = |operation: Operation| relation.operations[operation as usize];
-        may_collide && has(Operation::Delete) && has(Operation::Insert)
+            || relation.has_other_keys
+                && relation.operations[Operation::Delete as usize]
+                && self.passed.contains(&id)
     }
 
     /// Adds what a group has done to a row.
@@ -172,12 +177,16 @@ impl Transaction {
         let old = old.as_deref().unwrap_or(new);
         let was_sent = relation.passes(Operation::Update, old)?;
         let is_sent = relation.passes(Operation::Update, new)?;
-        if was_sent && is_sent && !self.splits(relation, change.takes_key, [old, new]) {
+        let is_update = was_sent && is_sent;
+        let may_collide = is_update && self.may_collide(relation, change.takes_key, [old, new]);
+        // A consumer that takes no inserts may lack the row, so its update is only put off.
+        if is_update && !(may_collide && relation.operations[Operation::Insert as usize]) {
             let shape = &relation.shape;
             let needs_old = shape.identity_kind == ReplicaIdentity::Full
                 || shape.identity.iter().any(|place| old[*place] != new[*place]);
             let update = Change::Update(needs_old.then_some(old), new);
-            return self.add((plugin, table), Phase::Updates, update);
+            let phase = if may_collide { Phase::Passing } else { Phase::Updates };
+            return self.add((plugin, table), phase, update);
         }
         // As in PostgreSQL, a row that leaves or enters a filter is deleted or inserted.
         if was_sent {

@@ -157,7 +157,8 @@ impl RowChange {
     /// Joins the records of a key: the row before the first, and the row after the last.
     fn of(key: Bytes, mut records: Bytes) -> Self {
         let mut change = Self { key, existed: false, old: None, new: None, takes_key: false };
-        let (mut first, mut last) = (u64::MAX, 0);
+        let mut first = u64::MAX;
+        let mut last = 0;
         while records.has_remaining() {
             let flags = records.get_u8();
             if flags == TAKES_KEY {
@@ -231,7 +232,8 @@ impl Window {
         for (_, version) in &versions {
             widen(wanted.to_mut(), version.wanted(database, selection));
         }
-        let (mut sorter, mut bytes) = (Sorter::new(MEMORY_BYTES), 0);
+        let mut sorter = Sorter::new(MEMORY_BYTES);
+        let mut bytes = 0;
         let mut take = |change: pb::RowChange| {
             let entry = table_and_index(&change.key).filter(|of| of.1 != IndexId::PRIMARY.0);
             let Some((storage, index)) = entry else {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::table_locks::TableLocks;
+use quorate_planner::catalog::listed::publications::{self, partly_published};
 use quorate_planner::catalog::store::codec::{object_in, put_table, put_version};
 use quorate_planner::catalog::store::impact::{destroys, is_of_session, is_reshaped};
 use quorate_planner::catalog::stream_records::StreamRecord;
@@ -140,13 +141,14 @@ pub fn keep_reads_of_destroyed(
 }
 
 /// Tells the stream of changes which tables a block has copied into new storage without writing to
-/// them (rule O5). Every write locks its table, or an ancestor of that.
+/// them (rule O5). Every write locks its table, or an ancestor of that. `newest` is the catalog that
+/// the commit follows.
 ///
 /// # Errors
-/// The transaction takes no more writes.
+/// `0A000` if a publication could not send the rows of another such table anew.
 pub fn record_rewrites(
     txn: &Txn,
-    pending: &PendingSchema,
+    (pending, newest): (&PendingSchema, &Arc<CatalogSnapshot>),
     locks: &TableLocks,
 ) -> Result<(), SqlError> {
     let CatalogView { base, whole, .. } = &pending.view;
@@ -157,14 +159,21 @@ pub fn record_rewrites(
         };
         let is_copy = old.storage_id != new.storage_id
             && old.recorded.truncations == new.recorded.truncations;
+        if !is_copy || !new.is_publishable() {
+            continue;
+        }
         let mut line =
             std::iter::once(old).chain(base.catalog.ancestors(old)).chain(whole.ancestors(new));
-        if is_copy
-            && new.is_publishable()
-            && !line.any(|table| held.contains(&(table.id, TableMode::RowExclusive)))
-        {
+        let is_partial = |catalog: &Arc<CatalogSnapshot>| {
+            let catalog = catalog.of(&new.name.database().map(Arc::from));
+            let needed = [publications::Operation::Insert, publications::Operation::Delete];
+            catalog.table_by_id(id).is_some_and(|table| catalog.publishes_without(table, &needed))
+        };
+        if !line.any(|table| held.contains(&(table.id, TableMode::RowExclusive))) {
             let database = whole.database_id(new.name.database());
             txn.write(StreamRecord::Rewritten(id).put(database, &new.storage_id.0.to_be_bytes()))?;
+        } else if is_partial(whole) || is_partial(newest) {
+            return Err(partly_published("a rewrite together with a change of rows", new));
         }
     }
     Ok(())

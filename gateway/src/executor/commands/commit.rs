@@ -302,17 +302,15 @@ impl Executor {
             Box::pin(self.gateway.schema.thaw_written((&open.txn, &open.pin), false)).await?;
             let changes = (&open.schema, &*open.usage.first_catalog);
             keep_reads_of_destroyed(&open.txn, changes, &self.txn.locks)?;
-            if self.gateway.cluster.has_every_feature() {
-                record_rewrites(&open.txn, &open.schema, &self.txn.locks)?;
-            }
             if ingests {
                 Box::pin(open.txn.ingest_ahead()).await?;
             }
             let writer = (&*open.txn, self.advisory.session());
-            base = Some(
-                Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))
-                    .await?,
-            );
+            let written = self.gateway.schema.write_changes(writer, &open.schema, &open.holds);
+            let newest = &base.insert(Box::pin(written).await?).catalog;
+            if Box::pin(self.gateway.cluster.has(Feature::Replication)).await? {
+                record_rewrites(&open.txn, (&open.schema, newest), &self.txn.locks)?;
+            }
         }
         let tables = &self.txn.locks;
         let advisory_checks = self.advisory.commit_checks();

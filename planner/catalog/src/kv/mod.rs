@@ -112,6 +112,11 @@ pub trait KvTxn: Send + Sync + Debug {
         Ok(None)
     }
 
+    /// Whether the transaction has deleted a row that was there before it.
+    fn has_deleted(&self, _key: &[u8]) -> SqlResult<bool> {
+        Ok(false)
+    }
+
     /// The last value that the transaction has written under a key.
     fn written_value(&self, _key: &[u8]) -> SqlResult<Option<Bytes>> {
         Ok(None)

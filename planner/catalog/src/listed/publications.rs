@@ -29,6 +29,8 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// The changes of single rows.
+    pub const OF_ROWS: [Self; 3] = [Self::Insert, Self::Update, Self::Delete];
     /// All kinds.
     pub const ALL: [Self; 4] = [Self::Insert, Self::Update, Self::Delete, Self::Truncate];
 
@@ -86,6 +88,13 @@ pub enum Identity<'a> {
     Full,
     /// The columns of a unique index.
     Key(&'a IndexDef),
+}
+
+/// The refusal of a change that a publication without some kinds of changes would send wrongly.
+pub fn partly_published(change: &str, table: &TableDef) -> SqlError {
+    let name = table.name.local();
+    SqlError::unsupported(format_args!("{change} in the partly published table \"{name}\""))
+        .with_hint("Let the table's publications publish inserts, updates and deletes.")
 }
 
 impl TableDef {
@@ -188,6 +197,17 @@ impl CatalogSnapshot {
     ) -> impl Iterator<Item = Published<'a>> {
         let all = self.publications().filter(move |(_, of)| of.operations.contains(&operation));
         all.filter_map(move |(_, publication)| publication.of(self, table))
+    }
+
+    /// Whether a publication of a table has some kinds of row changes, and lacks one of these.
+    /// Its consumer cannot follow a change that is sent as another kind (rule O5).
+    pub fn publishes_without(&self, table: &Arc<TableDef>, needed: &[Operation]) -> bool {
+        self.publications().any(|(_, publication)| {
+            let has = |operation| publication.operations.contains(operation);
+            Operation::OF_ROWS.iter().any(has)
+                && !needed.iter().all(has)
+                && publication.of(self, table).is_some()
+        })
     }
 
     /// Checks that a consumer could find the rows that an update or a delete changes.

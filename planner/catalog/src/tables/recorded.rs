@@ -1,5 +1,6 @@
 //! What statements declare about the storage of tables, columns and indexes without an effect on
-//! their rows. It is kept for the system tables, dumps and the stream of changes. An older release ignores it.
+//! their rows. It is kept for the system tables, dumps and the stream of changes. An older release
+//! ignores it.
 
 use serde::{Deserialize, Serialize};
 

@@ -80,8 +80,8 @@ pub(crate) fn drop_owned(
     cascade: bool,
 ) -> SqlResult<CatalogChange> {
     let is_owned = |def: &&ListedDef| def.owner.is_some_and(|owner| roles.contains(&owner));
-    let (gone, mut change) =
-        (Vec::from_iter(catalog.listed().iter().filter(is_owned)), CatalogChange::default());
+    let gone = Vec::from_iter(catalog.listed().iter().filter(is_owned));
+    let mut change = CatalogChange::default();
     if !gone.is_empty() {
         remove(catalog, gone, cascade, &mut change)?;
     }

@@ -17,8 +17,6 @@ use quorate_catalog::triggers::Enabled;
 use quorate_types::error::SqlResult;
 use quorate_types::names::QualifiedName;
 
-use crate::bind::Build;
-
 /// Options with their values. One without a value is removed.
 pub type Options = Vec<(String, Option<String>)>;
 
@@ -114,12 +112,8 @@ impl ListedOp {
         Ok(())
     }
 
-    pub(crate) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
-        self.author = build.author;
-        match &mut self.action {
-            ListedAction::Publish(change) => change.bind(build),
-            _ => Ok(()),
-        }
+    pub(crate) fn bind(&mut self, author: Option<ObjectId>) {
+        self.author = author;
     }
 
     /// The command's tag.

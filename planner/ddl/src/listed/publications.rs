@@ -1,21 +1,16 @@
 //! Creates and changes publications, and keeps them in step with their tables.
 
-use quorate_bind::tree::{Expr, Kind};
-use quorate_catalog::expressions::texts::Role;
 use quorate_catalog::expressions::{columns_of, with_columns_renamed};
 use quorate_catalog::extensions::Home;
 use quorate_catalog::listed::publications::{Member, Operation, Publication};
 use quorate_catalog::listed::{Listed, ListedDef};
 use quorate_catalog::names::{Names, is_temporary};
-use quorate_catalog::routines::Volatility;
 use quorate_catalog::store::change::after;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, TableDef};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::{PUBLIC, QualifiedName};
 
 use super::change::{depended_on, store};
-use crate::bind::Build;
 
 /// What a statement does with a publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -100,32 +95,6 @@ fn home(catalog: &CatalogSnapshot, schema: &str) -> SqlResult<Home> {
     }
 }
 
-/// Gives a row filter its stored form. The stream computes it without a session.
-fn bind_filter(sql: &mut String, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
-    build.resolve(sql, Some(table), &Role::Predicate).map_err(|mut error| {
-        error.message = error.message.replace(Role::Predicate.place(), "publication WHERE");
-        error
-    })?;
-    let bound = build.plain().over_row(table, &[(sql, None)], "publication WHERE")?;
-    let is_of_a_user =
-        |part: &Expr| matches!(part.kind, Kind::Routine(_)) || part.ty.is_of_a_user();
-    let condition = &bound.bound.1[0];
-    if condition.ty != PgType::Bool {
-        let ty = condition.ty.sql_name();
-        let message = format!("argument of PUBLICATION WHERE must be type boolean, not type {ty}");
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-    }
-    let detail = if bound.has_moments || condition.volatility() != Volatility::Immutable {
-        "Mutable functions are not allowed."
-    } else if condition.contains(&is_of_a_user) || !build.catalog.named_in(sql).is_empty() {
-        "User-defined functions, types and collations are not allowed."
-    } else {
-        return Ok(());
-    };
-    let message = "invalid publication WHERE expression";
-    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
-}
-
 impl NamedTable {
     fn member(&self, catalog: &CatalogSnapshot) -> SqlResult<Member> {
         let table = publishable(catalog, &self.name)?;
@@ -188,10 +157,15 @@ impl PublicationChange {
         Ok(())
     }
 
-    pub(super) fn bind(&mut self, build: &Build<'_>) -> SqlResult<()> {
+    /// Calls `bind` with each row filter and its table.
+    pub(crate) fn bind_filters(
+        &mut self,
+        catalog: &CatalogSnapshot,
+        bind: impl Fn(&mut String, &TableDef) -> SqlResult<()>,
+    ) -> SqlResult<()> {
         for NamedTable { name, filter, .. } in &mut self.tables {
             if let Some(sql) = filter {
-                bind_filter(sql, publishable(build.catalog, name)?, build)?;
+                bind(sql, publishable(catalog, name)?)?;
             }
         }
         Ok(())
@@ -343,7 +317,8 @@ pub(crate) fn follow(
                 publication.members.push(member);
                 continue;
             };
-            let (table, name) = (new.name.sql(), name.local());
+            let table = new.name.sql();
+            let name = name.local();
             let dependent = format!("publication of table {table} in publication {name}");
             if !cascade {
                 return Err(depended_on(&column, &dependent));

@@ -31,7 +31,7 @@ impl Needs<'_> {
         }
     }
 
-    /// Whoever may replicate reads what is published, so only a table's owner may publish it.
+    /// Only a table's owner may publish it, because every replication role reads published rows.
     fn publishes(&mut self, change: &PublicationChange) {
         if change.verb == Verb::Create {
             let database = self.catalog.database();

@@ -7,6 +7,7 @@ use crate::rights::{Needs, Right, refusal};
 
 const CHANGES_SUPERUSER: &str =
     "must be superuser to alter superuser roles or change superuser attribute";
+const CHANGES_REPLICATION: &str = "must be superuser to alter replication roles";
 
 impl Needs<'_> {
     fn is_superuser(&self, name: &str) -> bool {
@@ -72,7 +73,16 @@ impl Needs<'_> {
             RoleOp::Alter { name, options } => {
                 let only_password =
                     RoleOptions { password: options.password.clone(), ..Default::default() };
-                self.changes_role(name, *options == only_password);
+                let by_itself = *options == only_password;
+                self.changes_role(name, by_itself);
+                // The login of a replication role reads every change.
+                match self.catalog.access().role_named(name).filter(|role| role.can.replication) {
+                    Some(role) if by_itself => {
+                        self.any_of([Right::Is(role.id)], refusal(CHANGES_REPLICATION))
+                    }
+                    Some(_) => self.superuser(CHANGES_REPLICATION),
+                    None => {}
+                }
             }
             RoleOp::Rename(name, _) => self.manages_role(name),
             RoleOp::SetForAll { .. } => {

@@ -187,7 +187,8 @@ impl Invocation {
                 transactions::ask(frame.run()?, question, args, *ret)
             }
             Code::Session if let Some(known) = replication::Function::named(function.0.name) => {
-                let (call, run) = (Call { name: function.0.name, types, ret: *ret }, frame.run()?);
+                let call = Call { name: function.0.name, types, ret: *ret };
+                let run = frame.run()?;
                 run.session.replicate(known, (&call, args), run)
             }
             Code::Session => {

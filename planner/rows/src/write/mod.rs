@@ -64,6 +64,10 @@ pub struct Target {
     has_collated_key: bool,
     /// Whether a publication has the table's inserts.
     is_published: bool,
+    /// A row must keep its key, because the stream would send a delete and an insert.
+    keeps_keys: bool,
+    /// A deleted key must stay free, because the stream would send an update.
+    keeps_deletions: bool,
     /// Encodes a row as a key and a value.
     pub encoding: Encoding,
     references: References,
@@ -84,6 +88,8 @@ impl Target {
             encoding: Encoding::of(def)?,
             has_collated_key: has_collated_key(def),
             is_published: false,
+            keeps_keys: false,
+            keeps_deletions: false,
             references: References::default(),
         })
     }
@@ -106,6 +112,9 @@ impl Target {
             }
         }
         Ok(Self {
+            keeps_keys: planning.catalog.publishes_without(def, &Operation::OF_ROWS),
+            keeps_deletions: (planning.catalog)
+                .publishes_without(def, &[Operation::Insert, Operation::Update]),
             is_published: planning.catalog.publishing(def, Operation::Insert).next().is_some(),
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_bind::tree::{self, Command, Effect, Guarded};
 use quorate_catalog::kv::{LockStrength, RowLock};
+use quorate_catalog::listed::publications::partly_published;
 use quorate_catalog::triggers::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
 use quorate_functions::session::SessionValue;
@@ -559,6 +560,10 @@ impl Writer {
         match (stays, &new) {
             (Some(row), _) => {
                 let after = self.leaves[leaf].stamped_entries(row, frame)?;
+                if target.keeps_keys && after[0].pair.as_ref().is_some_and(|new| new.0 != key) {
+                    let change = "changing a primary key or a shard key";
+                    return Err(partly_published(change, &target.def));
+                }
                 if has_triggers {
                     Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
                 }
@@ -695,6 +700,12 @@ impl Pending {
         entries: Entries,
         frame: &Frame,
     ) -> SqlResult<()> {
+        if target.keeps_deletions
+            && let Some((key, _)) = &entries[0].pair
+            && (self.has_changed(key)? || frame.run()?.txn.has_deleted(key)?)
+        {
+            return Err(partly_published("inserting a key that was just deleted", &target.def));
+        }
         self.claim(target, &entries, &frame.run()?.catalog)?;
         self.events.written(&target.def, target.enforced(frame)?, row, None)?;
         self.writes.insert(entries);

@@ -156,7 +156,8 @@ impl Page<'_> {
     }
 
     fn read_index(&mut self, from: &Place) -> Result<Option<Resume>, ViewError> {
-        let (view, upto) = (self.view, Timestamp(self.request.upto));
+        let view = self.view;
+        let upto = Timestamp(self.request.upto);
         let rest = change_index::read(view, from, upto, |ts, key, sides| {
             if self.room == 0 {
                 return Ok(false);
