@@ -1,11 +1,10 @@
 //! Polls for changes, and the upkeep of the index that answers them (rules O1 and O2).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::apply::Mutation;
-use quorate_txn::clock::NodeClock;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::leader::{ReadSet, Window};
 use quorate_txn::sorted_rows::Rows;
@@ -27,52 +26,6 @@ pub struct StreamHold {
     pub oldest: Timestamp,
     /// Whether the node has seen a slot.
     pub has_slots: bool,
-}
-
-/// The state of a node's index of changes.
-#[derive(Debug, Default)]
-pub(crate) struct ChangeIndex {
-    is_on: AtomicBool,
-    /// The entries before this timestamp may be gone.
-    trimmed: AtomicU64,
-}
-
-/// The events of a replica that its entries may lack.
-#[derive(Debug, Default)]
-pub(crate) struct Unindexed {
-    /// None of them is later.
-    newest: AtomicU64,
-    /// How often the clock had been off when it gave that bound.
-    times_off: AtomicU64,
-}
-
-impl Unindexed {
-    /// For a replica whose rows are there already.
-    pub fn of_stored_rows(clock: &NodeClock) -> Self {
-        let unindexed = Self::default();
-        unindexed.note_foreign_rows(clock);
-        unindexed
-    }
-
-    /// Notes rows whose events are unknown. No clock was further ahead than the maximum offset.
-    pub fn note_foreign_rows(&self, clock: &NodeClock) {
-        let times_off = clock.times_off();
-        if !Bug::ForeignRowsUnindexed.is_injected() {
-            self.note(clock.last().max(clock.physical()).bound_after(clock.max_offset()));
-        }
-        self.times_off.store(times_off, Ordering::SeqCst);
-    }
-
-    fn note(&self, event: Timestamp) {
-        self.newest.fetch_max(event.0, Ordering::SeqCst);
-    }
-
-    fn newest(&self, clock: &NodeClock) -> Timestamp {
-        if self.times_off.load(Ordering::SeqCst) != clock.times_off() {
-            self.note_foreign_rows(clock);
-        }
-        Timestamp(self.newest.load(Ordering::SeqCst))
-    }
 }
 
 impl Ranges {

@@ -32,6 +32,7 @@ pub mod config;
 mod counters;
 pub mod errors;
 mod immediate;
+mod index_coverage;
 mod ingest;
 mod load;
 mod locks;

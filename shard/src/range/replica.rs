@@ -99,7 +99,7 @@ pub struct Replica {
     pub(crate) deletes: Mutex<RecentDeletes>,
     /// The newest write that this replica has applied since the node started.
     newest_write: AtomicU64,
-    pub(super) unindexed: super::changes::Unindexed,
+    pub(super) unindexed: super::index_coverage::Unindexed,
     /// How often its rows were about to leave, or back; odd: they are not there.
     rows: AtomicU64,
     /// Whether the range is frozen, and whether it is merging another. For callers that must not
@@ -235,7 +235,7 @@ impl Replica {
             safe_point: AtomicU64::new(state.safe_point),
             deletes: Mutex::new(RecentDeletes::new(Timestamp(state.delete_watermark))),
             newest_write: AtomicU64::new(0),
-            unindexed: super::changes::Unindexed::of_stored_rows(&node.clock),
+            unindexed: super::index_coverage::Unindexed::of_stored_rows(&node.clock),
             rows: AtomicU64::new(0),
             frozen: AtomicBool::new(state.frozen.is_some()),
             taking: AtomicBool::new(state.taking.is_some()),
@@ -497,7 +497,7 @@ pub struct Ranges {
     pub metrics: super::metrics::RangeMetrics,
     pub(crate) events: Arc<dyn RangeEvents>,
     pub(crate) split_locks: super::locks::SplitLocks,
-    pub(super) change_index: super::changes::ChangeIndex,
+    pub(super) change_index: super::index_coverage::ChangeIndex,
     node: NodeId,
     raft: OnceLock<RaftHandle>,
     cluster: OnceLock<Weak<dyn Cluster>>,

@@ -157,7 +157,8 @@ async fn the_chunks_of_a_long_file_keep_their_order_and_their_errors() {
         let text = |n: i64| wrong.iter().find(|(at, _)| *at == n).map(|line| line.1.to_owned());
         vec![String::from_iter((1..=LINES).map(|n| text(n).unwrap_or(n.to_string()) + "\n"))]
     };
-    for (table, query) in [("heap", "heap"), ("counted (v)", "(SELECT id FROM counted ORDER BY v)")]
+    // The ids ascend, but a new leader of the sequence's range skips some (rule Q1).
+    for (table, query) in [("heap", "heap"), ("counted (v)", "(SELECT v FROM counted ORDER BY id)")]
     {
         copy(&client, &format!("COPY {table} FROM STDIN"), lines(&[])).await.expect("copied");
         assert!(

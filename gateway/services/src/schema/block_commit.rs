@@ -141,8 +141,8 @@ pub fn keep_reads_of_destroyed(
 }
 
 /// Tells the stream of changes which tables a block has copied into new storage without writing to
-/// them (rule O5). Every write locks its table, or an ancestor of that. `newest` is the catalog that
-/// the commit follows.
+/// them (rule O5). Every write locks its table, or an ancestor of that. `newest` is the catalog
+/// that the commit follows.
 ///
 /// # Errors
 /// `0A000` if a publication could not send the rows of another such table anew.
