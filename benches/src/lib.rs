@@ -1,6 +1,6 @@
 //! Benchmarks: drivers that speak plain Postgres protocol, so that Quorate and PostgreSQL can be
-//! put side by side: [`tpcc`], [`kv`], [`tpcb`] and [`tpch`]. And [`verify`], which does not
-//! measure but checks, with [`history`], what isolation levels promise.
+//! put side by side: [`tpcc`], [`kv`], [`tpcb`], [`tpch`] and [`vector`]. And [`verify`], which
+//! does not measure but checks, with [`history`], what isolation levels promise.
 //!
 //! A driver of transactions is a [`runner::Workload`]; terminals, retries, reconnects, statistics
 //! and reports are the same for all.
@@ -9,7 +9,6 @@ pub mod args;
 mod cpu;
 pub mod db;
 mod decimal;
-pub mod encryption;
 pub mod error;
 pub mod history;
 pub mod kv;
@@ -25,6 +24,7 @@ mod timeline;
 pub mod tpcb;
 pub mod tpcc;
 pub mod tpch;
+pub mod vector;
 pub mod verify;
 
 pub use args::CommonArgs;

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::str::FromStr;
 use std::task::{Context, Poll};
 
+use quorate_client::encryption::{self, Encryption, Mode, variable};
 use quorate_proto::saslprep::equivalent_for_rfc_client;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::config::{Host, SslMode};
@@ -15,7 +16,6 @@ use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Error, Socket};
 use tokio_rustls::client::TlsStream;
 
-use crate::encryption::{self, Encryption, Mode, variable};
 use crate::error::explain;
 use crate::runtime;
 

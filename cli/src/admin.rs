@@ -59,7 +59,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         tls::identify(Arc::new(certs));
     }
     let (verb, words) = match args.command {
-        AdminCommand::Status { ranges, metrics, json } => {
+        AdminCommand::Status { ranges, strict, metrics, json } => {
             let seen = gather(&args.rpc_addr).await?;
             if json {
                 say!("{}", to_json(&seen));
@@ -69,7 +69,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
                     eprintln!("This cluster is open: it answers without a certificate.");
                 }
             }
-            return Ok(0);
+            return Ok(u8::from(strict && !seen.serves_all_keys()));
         }
         AdminCommand::Recover { lost } => match crate::recover::run(&args.rpc_addr, &lost).await? {
             true => {
@@ -215,6 +215,20 @@ fn of_node(id: u64, answer: pb::StatusResponse) -> Result<pb::StatusResponse, St
 }
 
 impl Seen {
+    /// Whether every key is in a range whose leader answers. A range is not listed at all if none
+    /// of its replicas answers.
+    fn serves_all_keys(&self) -> bool {
+        let led = self.ranges().into_iter().filter(|range| range.leader);
+        let mut served = Bytes::from_static(quorate_txn::keys::META_START);
+        for range in led.filter_map(|range| range.descriptor.as_ref()) {
+            if range.start > served || range.end.is_empty() {
+                return range.start <= served;
+            }
+            served = served.max(range.end.clone());
+        }
+        false
+    }
+
     /// Every range once, as reported by its leader or else by any replica.
     fn ranges(&self) -> Vec<&pb::RangeStatus> {
         let mut best: BTreeMap<u64, &pb::RangeStatus> = BTreeMap::new();
@@ -440,7 +454,8 @@ mod tests {
             ],
         };
         assert_eq!(seen.ranges().len(), 1);
-        assert!(seen.ranges()[0].leader);
+        assert!(seen.ranges()[0].leader && seen.serves_all_keys());
+        assert!(!Seen { named: 1, nodes: seen.nodes[..1].to_vec() }.serves_all_keys());
         let text = to_text(&seen, true, false);
         assert!(text.contains("down"), "{text}");
         assert!(text.contains("1 ranges, 0 without a leader"), "{text}");

@@ -33,6 +33,8 @@ pub enum Command {
     Demo(DemoArgs),
     /// Run one node of a cluster
     Start(Box<StartArgs>),
+    /// Create the cluster of nodes that were started with --join, unless it exists
+    Init(InitArgs),
     /// Open the SQL shell, or run statements from -c, -f or a pipe
     Sql(quorate_cli::shell::ShellOptions),
     /// Inspect and change a cluster
@@ -41,6 +43,8 @@ pub enum Command {
     Cert(CertCommand),
     /// Run TPC-C, TPC-H and smaller benchmarks against any Postgres URL
     Bench(BenchArgs),
+    /// Move a PostgreSQL database here while it runs, and back
+    Migrate(Box<crate::migrate::MigrateArgs>),
     /// Restore a backup into a temporary cluster and compare it with its source
     Drill(DrillArgs),
     /// Check isolation guarantees against any Postgres URL, with or without server failures
@@ -167,7 +171,8 @@ pub struct StartArgs {
     /// RPC address to advertise to other nodes [default: the address it is served on]
     #[arg(long, env = "QUORATE_ADVERTISE_RPC_ADDR")]
     pub advertise_rpc_addr: Option<String>,
-    /// Create a new cluster with this node as its first
+    /// Create a new cluster with this node as its first, whenever its directory is empty. Under an
+    /// orchestrator, use --join and `quorate init` instead
     #[arg(long, conflicts_with = "join")]
     pub bootstrap: bool,
     /// Secure the cluster with the certificates in this directory (see `quorate cert create`):
@@ -179,8 +184,8 @@ pub struct StartArgs {
     /// cluster get their certificates one by one
     #[arg(long, env = "QUORATE_STILL_OPEN", requires = "certs_dir")]
     pub still_open: bool,
-    /// With --bootstrap and --certs-dir: file with the password of the first user, quorate
-    /// [default: one is generated and printed]
+    /// With --certs-dir, for a new cluster: file with the password of the first user, quorate
+    /// [default: none after `quorate init`; with --bootstrap one is generated and printed]
     #[arg(long, env = "QUORATE_PASSWORD_FILE", value_name = "FILE")]
     pub password_file: Option<PathBuf>,
     /// Append a JSON line to this file for each login, schema change and denied statement
@@ -193,7 +198,8 @@ pub struct StartArgs {
     /// Share of the transactions without a traceparent that are traced, from 0 to 1 [default: 1]
     #[arg(long, env = "QUORATE_TRACE_SAMPLE", value_name = "SHARE")]
     pub trace_sample: Option<f64>,
-    /// Join the cluster of these nodes: their rpc addresses, separated by commas
+    /// Join the cluster of these nodes: their rpc addresses, separated by commas. If none has a
+    /// cluster, wait for `quorate init`
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',')]
     pub join: Vec<String>,
     /// Location of the node, widest tier first, for instance region=eu,zone=a; replicas of a range
@@ -242,6 +248,21 @@ pub struct StartArgs {
     pub max_format: Option<u32>,
 }
 
+/// `quorate init`
+#[derive(Debug, Args)]
+pub struct InitArgs {
+    /// RPC address of any of the nodes
+    #[arg(long, env = "QUORATE_RPC_ADDR", default_value = "127.0.0.1:26258")]
+    pub rpc_addr: String,
+    /// Directory with ca.crt and the certificate of a node or of the user quorate, for a secure
+    /// cluster
+    #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER")]
+    pub certs_dir: Option<PathBuf>,
+    /// How long to wait for all nodes of --join to answer
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
+    pub timeout: Duration,
+}
+
 /// `quorate admin`
 #[derive(Debug, Args)]
 pub struct AdminArgs {
@@ -265,6 +286,9 @@ pub enum AdminCommand {
         /// Also list every range
         #[arg(long)]
         ranges: bool,
+        /// Exit with 1 if ranges are unavailable
+        #[arg(long)]
+        strict: bool,
         /// Also list every metric of each node
         #[arg(long)]
         metrics: bool,
@@ -363,4 +387,6 @@ pub enum Workload {
     Tpcb(quorate_benches::tpcb::TpcbArgs),
     /// The 22 reports of TPC-H, optionally compared with a second server
     Tpch(quorate_benches::tpch::TpchArgs),
+    /// The recall and the speed of searches in a vector index
+    Vector(quorate_benches::vector::VectorArgs),
 }

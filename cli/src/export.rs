@@ -8,6 +8,7 @@ use std::{fs, io};
 use quorate_gateway::session::local::LocalSession;
 use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::SqlError;
+use quorate_planner::row::table_spans::table_spans;
 use quorate_proto::{NodeId, pb};
 use quorate_recovery::{Dial, Recovery, RecoveryError};
 use quorate_shard::engine::{RocksConfig, RocksEngine};
@@ -130,7 +131,7 @@ pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
         false => missing.next().filter(|_| !args.partial).map(|_| ExportError::Partial),
     };
     if let Some(refusal) = refusal {
-        output::print(format_args!("{}", recover::describe(&preview)));
+        output::print(format_args!("{}", recover::describe(&preview, &[])));
         node.kill().await;
         return Err(refusal);
     }
@@ -148,7 +149,7 @@ pub async fn run(args: ExportArgs) -> Result<(), ExportError> {
     node.kill().await;
     let done = done?;
     if !plan.ranges.is_empty() {
-        say!("{}", recover::describe(&plan));
+        say!("{}", recover::describe(&plan, &table_spans(&gateway.catalog().current())));
     }
     let rows = done.rows.into_iter().map(|row| row.into_iter().flatten().collect());
     let columns: Vec<&str> = done.columns.iter().map(String::as_str).collect();

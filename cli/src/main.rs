@@ -9,9 +9,11 @@ mod config;
 mod demo;
 mod drill;
 mod export;
+mod init;
 mod logging;
 mod manual;
 mod memory;
+mod migrate;
 mod output;
 mod process;
 mod recover;
@@ -52,6 +54,12 @@ const STACK_RESERVE_BYTES: usize = 6 << 20;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    if matches!(cli.command, Command::Migrate(_))
+        && let Err(error) = migrate::hide_passwords()
+    {
+        eprintln!("quorate: cannot take the passwords off the command line: {error}");
+        return ExitCode::from(USAGE);
+    }
     // Wrong settings are reported when the node is started.
     let node = match &cli.command {
         Command::Start(args) => config::StartConfig::settle((**args).clone()).ok(),
@@ -91,12 +99,16 @@ async fn run(command: Command) -> u8 {
     let result: Result<u8, (u8, String)> = match command {
         Command::Demo(args) => demo::run(args).await.map_err(|e| (exit_code(&e), e.to_string())),
         Command::Drill(args) => drill::run(args).await.map_err(|e| (FAILED, e.to_string())),
+        Command::Migrate(args) => migrate::run(*args).await.map_err(|e| (USAGE, e.to_string())),
         Command::Start(args) => match config::StartConfig::settle(*args) {
             Ok(config) => {
                 start::run(config).await.map(|()| 0).map_err(|e| (exit_code(&e), e.to_string()))
             }
             Err(e) => Err((USAGE, e.to_string())),
         },
+        Command::Init(args) => {
+            init::run(&args).await.map(|()| 0).map_err(|e| (FAILED, e.to_string()))
+        }
         Command::Sql(options) => {
             quorate_cli::shell::run(options).await.map_err(|e| (e.exit_code(), e.to_string()))
         }
@@ -151,6 +163,10 @@ async fn bench(args: BenchArgs) -> Result<u8, BenchError> {
         Workload::Tpcc(args) => quorate_benches::tpcc::run(*args).await?,
         Workload::Kv(args) => quorate_benches::kv::run(args).await?,
         Workload::Tpcb(args) => quorate_benches::tpcb::run(args).await?,
+        Workload::Vector(args) => {
+            output::print(format_args!("{}", quorate_benches::vector::run(args).await?));
+            return Ok(0);
+        }
         Workload::Tpch(args) => {
             let report = quorate_benches::tpch::run(args).await?;
             output::print(format_args!("{report}"));

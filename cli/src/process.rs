@@ -2,11 +2,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "runtime module: it owns the process's tasks")]
 
+use std::ffi::OsString;
 use std::future::Future;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 /// Spawns a background task.
 pub fn spawn<F>(task: F) -> JoinHandle<F::Output>
@@ -17,14 +18,28 @@ where
     tokio::spawn(task)
 }
 
+/// Spawns tasks that end when the result is dropped.
+pub fn spawn_all<F>(tasks: Vec<F>) -> JoinSet<F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    JoinSet::from_iter(tasks)
+}
+
 /// Replaces the process by a new run of the same command, with one more variable. Returns only if
 /// that fails.
-pub fn restart((name, value): (&str, &str)) -> std::io::Error {
+pub fn restart(variable: (&str, &str)) -> std::io::Error {
+    restart_as(std::env::args_os().skip(1).collect(), variable)
+}
+
+/// Like [`restart`], with other arguments.
+pub fn restart_as(arguments: Vec<OsString>, (name, value): (&str, &str)) -> std::io::Error {
     use std::os::unix::process::CommandExt as _;
     match std::env::current_exe() {
         Ok(program) => {
             let mut command = std::process::Command::new(program);
-            command.args(std::env::args_os().skip(1)).env(name, value).exec()
+            command.args(arguments).env(name, value).exec()
         }
         Err(error) => error,
     }

@@ -1,22 +1,23 @@
 //! A serving node: starts and stops its storage, gateway and listeners.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_gateway::Gateway;
 use quorate_gateway::session::guests;
-use quorate_gateway::{Gateway, catalog};
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::kv::Span;
 use quorate_proto::tls::CertError;
 use quorate_proto::tls::incoming::Guests;
 use quorate_proto::tls::link::keep_alive;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{Placements, Timestamp, pb};
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
-use quorate_shard::node::{GatewayHook, Node, OpenError, Placement, Storage, server};
+use quorate_shard::node::{GatewayHook, Node, OpenError, Storage, server};
 use quorate_txn::recovery::AbandonedTxn;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -178,14 +179,8 @@ impl GatewayHook for Hook {
         Some(windows.into_iter().map(said).collect())
     }
 
-    fn placements(&self) -> Option<Vec<(KeySpan, Placement)>> {
-        let placements = self.0.catalog().placements()?;
-        let said = |(span, wanted): (Span, catalog::Placement)| {
-            let copies = wanted.replicas.and_then(|count| usize::try_from(count).ok());
-            let placement = Placement { copies, within: wanted.within };
-            (KeySpan::new(span.start, span.end), placement)
-        };
-        Some(placements.into_iter().map(said).collect())
+    fn placements(&self) -> Option<Arc<Placements>> {
+        self.0.catalog().placements()
     }
 
     async fn clean_up(&self, leftovers: Vec<AbandonedTxn>) {
@@ -202,6 +197,36 @@ pub fn attach_gateway(node: &Node, gc_window: Duration) -> Arc<Gateway> {
     gateway
 }
 
+/// Opens a node. While it has no cluster, it says so to other nodes and to clients.
+async fn open(
+    config: NodeConfig,
+    sql: &TcpListener,
+    rpc: Option<&TcpListener>,
+) -> Result<Arc<Node>, ServeError> {
+    let Some((newcomer, rpc)) = config.newcomer.clone().zip(rpc) else {
+        return Ok(Node::open(config).await?);
+    };
+    let mut opening = Box::pin(Node::open(config));
+    tokio::select! {
+        opened = &mut opening => return Ok(opened?),
+        () = newcomer.waits() => {}
+    }
+    let rpc = TcpListener::from_std(rpc.as_fd().try_clone_to_owned()?.into())?;
+    let (stop, stopped) = oneshot::channel::<()>();
+    let guests = Guests::NodesAnd(FIRST_NAME.to_owned());
+    let stopped = async { drop(stopped.await) };
+    let server = process::spawn(server::serve_newcomer(rpc, newcomer, guests, stopped));
+    let opened = tokio::select! {
+        opened = &mut opening => opened,
+        () = quorate_gateway::pg::refuse_all(sql) => opening.await,
+    };
+    drop(stop);
+    if let Ok(Err(error)) = server.await {
+        tracing::error!(%error, "the RPC server ended");
+    }
+    Ok(opened?)
+}
+
 impl Serving {
     /// Opens a node and serves on these listeners.
     ///
@@ -214,7 +239,13 @@ impl Serving {
             Storage::Folder(folder) => Some(folder.join(SPILL)),
             _ => None,
         };
-        let node = Node::open(NodeConfig { commit: crate::release::COMMIT, ..config }).await?;
+        let routes = Arc::new(OnceLock::new());
+        let console = listeners.console;
+        let http = listeners.http.map(|http| quorate_gateway::http::serve(http, routes.clone()));
+        let http = http.map(process::spawn);
+        let config = NodeConfig { commit: crate::release::COMMIT, ..config };
+        let opened = open(config, &listeners.sql, listeners.rpc.as_ref()).await;
+        let node = opened.inspect_err(|_| http.iter().for_each(JoinHandle::abort))?;
         // The folder is this process's now: another node cannot be using its files.
         if let Some(Err(error)) = spill.map(quorate_planner::memory::spill_into) {
             tracing::warn!(%error, "queries spill into the system's temporary folder");
@@ -225,6 +256,7 @@ impl Serving {
                 disk.state_before_writing(bytes).shortage(id)
             });
         }
+        crate::traces::name_node(node.id());
         let gateway = attach_gateway(&node, gc_window);
         let rpc = listeners.rpc.map(|listener| {
             let (stop, stopped) = oneshot::channel::<()>();
@@ -252,12 +284,14 @@ impl Serving {
             process::spawn(gateway.analyzer.clone().keep_fresh()),
             process::spawn(quorate_gateway::monitor::rates::sample(gateway.clone())),
         ];
-        if let Some(listener) = listeners.http {
-            let console =
-                listeners.console.map(|config| quorate_console::routes(gateway.clone(), config));
-            let http =
-                quorate_gateway::http::serve(listener, gateway.clone(), node.clone(), console);
-            others.push(process::spawn(http));
+        if let Some(http) = http {
+            let console = console.map(|config| quorate_console::routes(gateway.clone(), config));
+            let probed = node.clone();
+            let why_not_ready = move || probed.why_not_ready();
+            let health =
+                quorate_gateway::http::routes(gateway.clone(), node.clone(), why_not_ready);
+            routes.get_or_init(|| health.merge(console.unwrap_or_default()));
+            others.push(http);
         }
         Ok(Self { node, sql_addr, sessions, gateway, rpc, others })
     }

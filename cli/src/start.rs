@@ -9,7 +9,7 @@ use quorate_proto::tls::{self, Certs};
 use quorate_shard::disk::Reserve;
 use quorate_shard::engine::BlockCache;
 use quorate_shard::node::config::NodeConfig;
-use quorate_shard::node::{Start, Storage};
+use quorate_shard::node::{Newcomer, Start, Storage};
 
 use crate::clock;
 use crate::config::StartConfig;
@@ -81,6 +81,42 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     let sql_addr = sql.local_addr()?.to_string();
     let rpc_addr = rpc.local_addr()?.to_string();
     let http_addr = http.as_ref().map(|l| l.local_addr()).transpose()?.map(|a| a.to_string());
+    let node = node_config(&config, [&sql_addr, &rpc_addr], http_addr.as_deref());
+    let newcomer = node.newcomer.clone();
+    let mut stopped = Box::pin(stop_signal());
+    // The first process of a container ignores a signal for which it has no handler.
+    let stopped_waiting = async {
+        match &newcomer {
+            Some(newcomer) => newcomer.waits().await,
+            None => std::future::pending().await,
+        }
+        (&mut stopped).await
+    };
+    let listeners = Listeners { sql, rpc: Some(rpc), http, console };
+    let serving = tokio::select! {
+        serving = Serving::start(node, listeners) => serving?,
+        stopped = stopped_waiting => return Ok(stopped?),
+    };
+    // After `quorate init` no password is made up: nobody may be reading this node's output.
+    let has_created = newcomer.is_some_and(|newcomer| newcomer.has_created());
+    let sets_password = config.bootstrap || has_created && config.password_file.is_some();
+    if sets_password && config.certs_dir.is_some() {
+        first_password(&serving, config.password_file.as_deref()).await?;
+    }
+    announce(&serving, &rpc_addr, http_addr.as_deref());
+    if serve_until_stopped(serving, stopped).await? {
+        let addresses = [sql_addr, rpc_addr, http_addr.unwrap_or_default()].join(" ");
+        return Err(process::restart((BOUND_ADDRESSES, &addresses)).into());
+    }
+    Ok(())
+}
+
+/// The settings of a node that listens at these addresses.
+fn node_config(
+    config: &StartConfig,
+    [sql_addr, rpc_addr]: [&str; 2],
+    http_addr: Option<&str>,
+) -> NodeConfig {
     let start = if config.bootstrap {
         Start::Bootstrap
     } else if config.join.is_empty() {
@@ -88,7 +124,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     } else {
         Start::Join(config.join.clone())
     };
-    let advertised = config.advertise_rpc_addr.clone().unwrap_or_else(|| rpc_addr.clone());
+    let advertised = config.advertise_rpc_addr.clone().unwrap_or_else(|| rpc_addr.to_owned());
     let mut node = NodeConfig::new(
         Storage::Folder(config.data_dir.clone()),
         start,
@@ -96,10 +132,11 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
         clock::of_this_process(),
         Arc::new(quorate_planner::program::ProgramEngine),
     );
-    node.sql_addr = config.advertise_sql_addr.clone().unwrap_or_else(|| sql_addr.clone());
-    node.http_addr = http_addr.clone().unwrap_or_default();
+    node.sql_addr = config.advertise_sql_addr.clone().unwrap_or_else(|| sql_addr.to_owned());
+    node.http_addr = http_addr.unwrap_or_default().to_owned();
+    node.newcomer = (!config.join.is_empty()).then(|| Newcomer::new(&config.join));
     node.replication_factor = config.replicas;
-    node.locality = config.locality;
+    node.locality = config.locality.clone();
     node.replace_after = config.replace_after;
     quorate_planner::memory::limit_memory(config.sql_memory_bytes, config.query_memory_bytes);
     quorate_planner::rows::plan::expect_column_cache(config.cache_bytes / 2);
@@ -119,16 +156,7 @@ pub async fn run(mut config: StartConfig) -> Result<(), ServeError> {
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }
-    let serving = Serving::start(node, Listeners { sql, rpc: Some(rpc), http, console }).await?;
-    if config.bootstrap && config.certs_dir.is_some() {
-        first_password(&serving, config.password_file.as_deref()).await?;
-    }
-    announce(&serving, &rpc_addr, http_addr.as_deref());
-    if serve_until_stopped(serving).await? {
-        let addresses = [sql_addr, rpc_addr, http_addr.unwrap_or_default()].join(" ");
-        return Err(process::restart((BOUND_ADDRESSES, &addresses)).into());
-    }
-    Ok(())
+    node
 }
 
 /// After a restart the node listens where it did before, also if the system had chosen its ports.
@@ -141,10 +169,13 @@ fn keep_addresses(config: &mut StartConfig) {
 }
 
 /// Returns whether the process must start again.
-async fn serve_until_stopped(mut serving: Serving) -> Result<bool, ServeError> {
+async fn serve_until_stopped(
+    mut serving: Serving,
+    stopped: impl Future<Output = std::io::Result<()>>,
+) -> Result<bool, ServeError> {
     let (node, mut restarts) = (serving.node.clone(), false);
     let failed = tokio::select! {
-        stopped = stop_signal() => { stopped?; None }
+        stopped = stopped => { stopped?; None }
         why = node.failed() => Some(why),
         () = node.restarts() => {
             say!("node {} restarts to apply a recovery", node.id().0);

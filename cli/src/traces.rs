@@ -22,6 +22,10 @@ use tracing_subscriber::{Layer, Registry};
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const TRACEPARENT: &str = "traceparent";
 
+const INSTANCE: &str = "service.instance.id";
+
+/// The node of this process, once it has started.
+static NODE: OnceLock<String> = OnceLock::new();
 static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 
 /// Where traces go, and how many.
@@ -55,13 +59,25 @@ impl Propagator for TraceContext {
 /// An exporter that logs when it begins to fail.
 #[derive(Debug)]
 struct Exporter {
-    otlp: opentelemetry_otlp::SpanExporter,
+    /// The exporter, and its resource until that names the node.
+    otlp: tokio::sync::Mutex<(opentelemetry_otlp::SpanExporter, Option<Resource>)>,
     is_failing: AtomicBool,
 }
 
 impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let result = self.otlp.export(batch).await;
+        let (otlp, unnamed) = &mut *self.otlp.lock().await;
+        if let Some(node) = NODE.get()
+            && let Some(resource) = unnamed.take()
+        {
+            // What the environment has set comes last, and stays.
+            let named =
+                Resource::builder_empty().with_attribute(KeyValue::new(INSTANCE, node.clone()));
+            let given =
+                resource.iter().map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
+            otlp.set_resource(&named.with_attributes(given).build());
+        }
+        let result = otlp.export(batch).await;
         if let (false, Err(error)) =
             (self.is_failing.swap(result.is_err(), Ordering::Relaxed), &result)
         {
@@ -71,7 +87,9 @@ impl SpanExporter for Exporter {
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        self.otlp.set_resource(resource);
+        let (otlp, unnamed) = self.otlp.get_mut();
+        otlp.set_resource(resource);
+        *unnamed = Some(resource.clone());
     }
 }
 
@@ -86,7 +104,10 @@ pub fn start(config: &TraceConfig) -> Result<impl Layer<Registry> + use<>, Strin
     let service = std::env::var("OTEL_SERVICE_NAME").unwrap_or_else(|_| String::from("quorate"));
     let version = KeyValue::new("service.version", env!("CARGO_PKG_VERSION"));
     let provider = SdkTracerProvider::builder()
-        .with_batch_exporter(Exporter { otlp, is_failing: AtomicBool::new(false) })
+        .with_batch_exporter(Exporter {
+            otlp: (otlp, None).into(),
+            is_failing: AtomicBool::new(false),
+        })
         .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.sample))))
         .with_resource(
             Resource::builder().with_service_name(service).with_attribute(version).build(),
@@ -103,6 +124,11 @@ pub fn start(config: &TraceConfig) -> Result<impl Layer<Registry> + use<>, Strin
         .with_target(false);
     // Log events stay out, because they may quote keys and values.
     Ok(layer.with_filter(filter_fn(|metadata| metadata.target() == trace::TARGET)))
+}
+
+/// Names the node in the spans that are sent from now on.
+pub fn name_node(node: quorate_proto::NodeId) {
+    NODE.get_or_init(|| format!("node-{}", node.0));
 }
 
 /// Sends the spans that are still buffered.

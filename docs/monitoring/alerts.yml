@@ -2,6 +2,21 @@
 groups:
   - name: quorate
     rules:
+      - alert: QuorateClusterDown
+        expr: absent(quorate_sessions)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No node serves metrics."}
+      - alert: QuorateNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(quorate_sessions[1d]) >= 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "A node does not serve its metrics."}
+      - alert: QuorateOverloaded
+        expr: min_over_time(quorate_queued_statements[2m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Transactions wait for their start, because the node's threads are busy."}
       - alert: QuorateRangesUnavailable
         expr: quorate_shard_ranges_without_leader > 0
         for: 1m
@@ -33,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Free space is below the reserve."}
       - alert: QuorateSlowSyncs
-        expr: rate(quorate_shard_log_sync_us[5m]) / rate(quorate_shard_log_syncs[5m]) > 50000
+        expr: rate(quorate_shard_log_sync_seconds_total[5m]) / rate(quorate_shard_log_syncs_total[5m]) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "A sync of the Raft log takes more than 50 ms on average."}
@@ -48,12 +63,12 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The clock is too far from the other nodes' clocks."}
       - alert: QuorateInconsistency
-        expr: increase(quorate_inconsistencies[1h]) > 0
+        expr: increase(quorate_inconsistencies_total[1h]) > 0
         for: 0m
         labels: {severity: critical}
         annotations: {summary: "A check has found wrong data."}
       - alert: QuorateClientsCannotReachData
-        expr: sum by (instance) (rate(quorate_errors{sqlstate=~"57P03|40003"}[5m])) > 0
+        expr: sum by (instance) (rate(quorate_errors_total{sqlstate=~"57P03|40003"}[5m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Statements fail because ranges do not answer."}
@@ -63,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "No node knows of a backup from the last 26 hours."}
       - alert: QuorateBackupFailed
-        expr: increase(quorate_backup_failures[1h]) > 0
+        expr: increase(quorate_backup_failures_total[1h]) > 0
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "A backup has failed."}
@@ -77,6 +92,11 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations: {summary: "A replication slot is lost. Its consumer has to start again with a new copy."}
+      - alert: QuorateSubscriptionFails
+        expr: max(quorate_subscriptions_failing) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "A subscription applies no changes, and its publisher keeps them. See SHOW SUBSCRIPTIONS."}
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

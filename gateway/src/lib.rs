@@ -35,6 +35,7 @@ pub mod pg;
 mod recovery;
 pub mod session;
 mod shutdown;
+mod subscriber;
 #[cfg(test)]
 mod tests;
 
@@ -73,8 +74,11 @@ pub use quorate_services::schema::catalog;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
 use quorate_services::schema::key_names::CatalogNames;
+use quorate_services::schema::training::Rests;
 use quorate_services::sequences::Sequences;
 use quorate_services::statistics::Analyzer;
+pub use quorate_services::subscriptions;
+use quorate_services::subscriptions::Subscriptions;
 use quorate_txn::clock::NodeClock;
 use shutdown::Stop;
 use tokio_util::task::AbortOnDropHandle;
@@ -99,6 +103,8 @@ pub struct Gateway {
     pub analyzer: Arc<Analyzer>,
     /// The replication slots.
     pub slots: Arc<Slots>,
+    /// The stored subscriptions.
+    pub subscriptions: Arc<Subscriptions>,
     checker: Arc<Checker>,
     backups: Arc<Backups>,
     restores: Arc<Restores>,
@@ -112,6 +118,8 @@ pub struct Gateway {
     pub cancels: Arc<CancelRegistry>,
     /// The sessions of all nodes.
     pub sessions: Arc<ClusterSessions>,
+    /// The requests that wait while the node is overloaded.
+    queue: Arc<session::queue::Queue>,
     /// Failed logins.
     pub attempts: pg::login::Attempts,
     /// Signals the shutdown to sessions.
@@ -148,6 +156,7 @@ impl Gateway {
             notifications: Notifications::new(&kv),
             analyzer: Analyzer::new(&kv, &catalog, &planner),
             slots: Slots::new(&kv, &catalog, &cluster),
+            subscriptions: Subscriptions::new(&kv, &cluster),
             checker: Checker::new(&kv, &catalog, &planner, &cluster),
             backups: Backups::new(&kv, &catalog, &cluster, &jobs, &schedules),
             restores: Restores::new(
@@ -165,6 +174,7 @@ impl Gateway {
                 &cluster,
             ),
             cancels,
+            queue: session::queue::Queue::new(session::queueing::GatewayHost::new(&kv, &catalog)),
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
             metrics: monitor::metrics::SessionMetrics::default(),
@@ -196,6 +206,10 @@ impl Gateway {
             let _collecting =
                 AbortOnDropHandle::new(runtime::spawn(Self::collect_on(Arc::downgrade(&self))));
             let _watching = AbortOnDropHandle::new(runtime::spawn(self.watch_slots()));
+            let supervising = runtime::spawn(subscriber::supervise(Arc::downgrade(&self)));
+            let _supervising = AbortOnDropHandle::new(supervising);
+            let training = runtime::spawn(Self::train_on(Arc::downgrade(&self.schema)));
+            let _training = AbortOnDropHandle::new(training);
             while Arc::strong_count(&self) > 1 {
                 runtime::pause(MAINTENANCE_INTERVAL).await;
                 self.schema.check_abandoned(&mut orphans).await;
@@ -224,6 +238,15 @@ impl Gateway {
         Box::pin(Slots::watch(Arc::downgrade(&self.slots), |catalog| {
             executor::system_duration(catalog, "quorate.max_slot_age")
         }))
+    }
+
+    async fn train_on(schema: Weak<SchemaChanger>) {
+        let mut rests = Rests::new();
+        loop {
+            runtime::pause(MAINTENANCE_INTERVAL).await;
+            let Some(schema) = schema.upgrade() else { return };
+            schema.train_outgrown(&mut rests).await;
+        }
     }
 
     async fn collect_on(gateway: Weak<Self>) {

@@ -52,6 +52,7 @@ impl Gateway {
                 }
             }
             self.slots.lose_all().await?;
+            self.subscriptions.disable_all().await?;
             let now = self.kv.clock().now().bound_after(self.kv.clock().max_offset());
             write_all(&self.kv, vec![WriteOp::put(recovery_key(), now.0.to_be_bytes().to_vec())])
                 .await

@@ -18,7 +18,7 @@ use crate::error::CallError;
 use crate::one_task::OneTask;
 use crate::pb::node_client::NodeClient;
 use crate::service::NodeService;
-use crate::{pb, tls};
+use crate::{NodeId, pb, tls};
 
 /// How long a connection attempt may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,6 +53,8 @@ type Waiters = Arc<parking::Waiters>;
 /// * Every waiter is answered: by its reply, or by `Broken` when the connection ends.
 pub struct RemoteNode {
     addr: String,
+    /// The node that must answer at the address; 0 if any may.
+    expected: u64,
     link: Mutex<Option<Link>>,
     next_tag: AtomicU64,
 }
@@ -116,7 +118,25 @@ mod parking {
 impl RemoteNode {
     /// A node at `host:port`; nothing is sent before the first call.
     pub fn new(addr: impl Into<String>) -> Self {
-        Self { addr: addr.into(), link: Mutex::new(None), next_tag: AtomicU64::new(1) }
+        Self::of(NodeId(0), addr)
+    }
+
+    /// Like [`Self::new`], for one node. If another answers, the call fails, and the next one
+    /// resolves the name again.
+    pub fn of(node: NodeId, addr: impl Into<String>) -> Self {
+        let link = Mutex::new(None);
+        Self { addr: addr.into(), expected: node.0, link, next_tag: AtomicU64::new(1) }
+    }
+
+    /// Gives up a connection on which the wrong node has answered. An earlier release does the work
+    /// of a call that is not meant for it.
+    async fn leave(&self, link: &Link, reply: &pb::Reply) -> CallError {
+        self.link.lock().await.take_if(|current| Arc::ptr_eq(&current.waiters, &link.waiters));
+        let node = self.addr.clone();
+        match reply.error {
+            Some(_) => CallError::Unreachable { node, why: String::from("another node is there") },
+            None => CallError::Broken { node },
+        }
     }
 
     /// A tonic channel to `host:port`, connected.
@@ -237,13 +257,17 @@ impl NodeService for RemoteNode {
             why: String::from("the connection has just ended"),
         };
         let answer = link.waiters.add(tag).ok_or_else(unreachable)?;
-        let tagged = pb::TaggedCall { tag, call: Some(call) };
+        let tagged =
+            pb::TaggedCall { tag, call: Some(pb::Call { to_node: self.expected, ..call }) };
         // The timeout covers the queue too, which does not drain while the peer is stalled.
         let answered = async {
             link.queue.send(tagged).await.map_err(|_| unreachable())?;
             answer.await.map_err(|_| CallError::Broken { node: self.addr.clone() })
         };
         match tokio::time::timeout(timeout, answered).await {
+            Ok(Ok(reply)) if ![0, reply.node_id].contains(&self.expected) => {
+                Err(self.leave(&link, &reply).await)
+            }
             Ok(outcome) => outcome,
             Err(_) => {
                 link.waiters.forget(tag);

@@ -99,6 +99,12 @@ features! {
     SearchTrees = 28, "indexes for the operators of ranges, ltree and hstore";
     NewerSql = 28, "interval fields, SQL/JSON, and other SQL of this release";
     Replication = 29, "publications, replication slots and logical messages";
+    Subscriptions = 30, "subscriptions";
+    Regions = 31, "preferred leaders, binding constraints and the placement of tenants";
+    Retention = 31, "schedules that delete old backups, or take credentials from the platform";
+    ConnectionLimits = 31, "limits of connections and of queued statements";
+    VectorIndexes = 32, "vector indexes";
+    HalfVectors = 32, "the type halfvec";
 }
 
 /// The format of the first release.

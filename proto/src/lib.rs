@@ -18,6 +18,7 @@ pub mod features;
 pub mod ids;
 pub mod locality;
 mod one_task;
+pub mod placement;
 pub mod programs;
 pub mod saslprep;
 pub mod service;
@@ -35,6 +36,7 @@ pub use error::{CallError, RetryClass};
 pub use features::{Feature, MIXED_FORMAT_MIN, NEWEST_FORMAT, OLDEST_FORMAT};
 pub use ids::{NodeId, PeerId, RangeId, Timestamp, TxnId};
 pub use locality::{Locality, NoLocality};
+pub use placement::{PlacedSpan, Placement, Placements};
 pub use service::{CallServer, Connector, KeyRead, NodeService};
 
 impl pb::StatementResponse {

@@ -59,6 +59,8 @@ fn build() -> PathBuf {
     let mut command = Command::new(cargo);
     command.args(["build", "--workspace", "--bins"]).current_dir(crate::root());
     command.env("CARGO_TARGET_DIR", target);
+    // Build scripts watch these variables of a test, so all dependencies would be compiled again.
+    command.env_remove("RUSTC_BOOTSTRAP").env_remove("CARGO_MANIFEST_DIR");
     if profile.ends_with("release") {
         command.arg("--release");
     }
@@ -129,10 +131,7 @@ impl Cluster {
 
     /// Starts the nodes one after the other and waits until every range has all its replicas.
     pub async fn start(options: Options) -> Cluster {
-        let base = options.base.clone().unwrap_or_else(std::env::temp_dir);
-        let folder = tempfile::Builder::new().prefix("quorate-e2e-").tempdir_in(base);
-        let folder = folder.expect("a temporary folder can be made");
-        let mut cluster = Cluster { nodes: Vec::new(), folder, replicas: options.replicas() };
+        let mut cluster = Cluster::without_nodes(&options);
         for _ in 0..options.nodes {
             cluster.add_node(&options);
         }
@@ -140,11 +139,38 @@ impl Cluster {
         cluster
     }
 
-    /// Starts one more node, which joins the first; returns its index.
-    pub fn add_node(&mut self, options: &Options) -> usize {
-        let index = self.nodes.len();
-        let mut node = Node {
-            name: format!("node{}", index + 1),
+    fn without_nodes(options: &Options) -> Cluster {
+        let base = options.base.clone().unwrap_or_else(std::env::temp_dir);
+        let folder = tempfile::Builder::new().prefix("quorate-e2e-").tempdir_in(base);
+        let folder = folder.expect("a temporary folder can be made");
+        Cluster { nodes: Vec::new(), folder, replicas: options.replicas() }
+    }
+
+    /// Nodes that have the same `--join`, which names them all. None of them runs yet.
+    pub fn of_equals(options: &Options) -> Cluster {
+        let mut cluster = Cluster::without_nodes(options);
+        for _ in 0..options.nodes {
+            let mut node = cluster.next_node(options);
+            node.reserve_ports();
+            let port = |at: usize| node.reserved[at].local_addr().expect("bound").to_string();
+            [node.sql, node.rpc] = [0, 1].map(port);
+            cluster.nodes.push(node);
+        }
+        let seeds = Vec::from_iter(cluster.nodes.iter().map(|node| node.rpc.clone())).join(",");
+        for node in &mut cluster.nodes {
+            node.args.extend([String::from("--join"), seeds.clone()]);
+        }
+        cluster
+    }
+
+    /// Starts a node that is stopped, and does not wait until it serves.
+    pub fn spawn(&mut self, index: usize) {
+        self.nodes[index].spawn(&[]).unwrap_or_else(|error| panic!("node {}: {error}", index + 1));
+    }
+
+    fn next_node(&self, options: &Options) -> Node {
+        Node {
+            name: format!("node{}", self.nodes.len() + 1),
             folder: self.folder.path().to_owned(),
             args: options.args.clone(),
             env: options.env.clone(),
@@ -152,7 +178,13 @@ impl Cluster {
             sql: "127.0.0.1:0".into(),
             rpc: "127.0.0.1:0".into(),
             reserved: Vec::new(),
-        };
+        }
+    }
+
+    /// Starts one more node, which joins the first; returns its index.
+    pub fn add_node(&mut self, options: &Options) -> usize {
+        let index = self.nodes.len();
+        let mut node = self.next_node(options);
         let role = match self.nodes.first() {
             None => vec!["--bootstrap".to_owned()],
             Some(first) => vec!["--join".to_owned(), first.rpc.clone()],

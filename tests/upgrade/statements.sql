@@ -263,8 +263,23 @@ CREATE TABLE lap (id int PRIMARY KEY, took interval minute to second)
 CREATE PUBLICATION laps FOR TABLE plain
 DO $$ BEGIN PERFORM pg_logical_emit_message(true, 'prefix', 'content'); END $$
 
+-- format 30: Subscriptions
+CREATE SUBSCRIPTION incoming CONNECTION 'host=/nowhere' PUBLICATION laps WITH (connect = false)
+
+-- format 31: Regions
+CREATE TABLE near (id int PRIMARY KEY) WITH (shard_key = 'id', leaders = 'zone=a', "leaders.7" = 'zone=b')
+
+-- format 31: Retention
+CREATE SCHEDULE kept FOR BACKUP INTO 'file:///nowhere' RECURRING '@yearly' KEEP LAST 3
+
+-- format 31: ConnectionLimits
+ALTER SYSTEM SET max_connections = 5000
+
+-- format 32: HalfVectors
+CREATE TABLE halves (id int PRIMARY KEY, e halfvec(2))
+
 -- The ranges or the upgrade decide about these features, so only scripts/upgrade runs the block.
--- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees
+-- nodes: Standings Merges PausedMoves PresenceChecks ClearedSpans MeasuredSplits ShortKeys Differences SequenceCounters DatabaseDefaults Receipts Ingestion Narrowing LargeCommits SearchTrees VectorIndexes
 CREATE INDEX ON plain USING brin (d)
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO PUBLIC
 DO $$ BEGIN PERFORM nextval('counted_id_seq'); END $$
@@ -281,5 +296,8 @@ CREATE TABLE filled (id int PRIMARY KEY, parent int REFERENCES typed, body text)
 INSERT INTO filled SELECT g, 1, repeat('x', 2000) FROM generate_series(1, 5000) g
 UPDATE filled SET body = body || 'y'
 CREATE INDEX ON filled (parent)
+CREATE TABLE embedded (id int PRIMARY KEY, e vector(2))
+CREATE INDEX ON embedded USING hnsw (e vector_l2_ops)
+INSERT INTO embedded VALUES (1, '[1,2]'), (2, NULL)
 CREATE TABLE dropped AS SELECT * FROM wide
 DROP TABLE dropped

@@ -163,6 +163,8 @@ pub enum Bug {
     ThawedUnasked,
     /// G1: a span without the shard key leaves out the last bucket.
     BucketsOverlooked,
+    /// G6: a group gets its new buckets without the last changes before its hold.
+    LastChangesUncopied,
     /// C1: a replica sums a piece before the entries ahead of it are written.
     SummedUnwritten,
     /// S8: an entry that cannot wait is applied before those that a follower has deferred.
@@ -209,6 +211,8 @@ pub enum Bug {
     ForeignRowsUnindexed,
     /// O4: a slot holds back no safe point.
     SlotsUnheld,
+    /// O6: a subscription's worker overwrites the progress without comparing it.
+    ProgressUncompared,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
     /// A statement is run again after part of its result was sent.

@@ -96,6 +96,8 @@ pub enum SystemClass {
     Slots = 0x68,
     /// What a transaction tells the stream of changes besides its rows (rule O5).
     StreamRecords = 0x6c,
+    /// Subscriptions and their progress (rule O6).
+    Subscriptions = 0x70,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.
@@ -460,6 +462,7 @@ mod tests {
             (SystemClass::TransactionIds, 0x24),
             (SystemClass::Slots, 0x68),
             (SystemClass::StreamRecords, 0x6c),
+            (SystemClass::Subscriptions, 0x70),
             (SystemClass::AdvisoryLocks, 0x30),
             (SystemClass::RestoreMarkers, 0x34),
             (SystemClass::Schedules, 0x38),

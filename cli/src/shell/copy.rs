@@ -128,7 +128,7 @@ impl Session {
                 Ok(true) if !is_binary && matches!(line.trim_ascii_end(), b"\\.") => break,
                 Ok(true) => chunk.extend_from_slice(&line),
                 Ok(false) => break,
-                Err(error) => return self.wire.give_up_copy(&error.to_string()).await,
+                Err(error) => return Ok(self.wire.give_up_copy(&error.to_string()).await?),
             }
             if chunk.len() >= CHUNK_BYTES {
                 self.wire.copy(&chunk).await?;
@@ -138,7 +138,7 @@ impl Session {
         if !chunk.is_empty() {
             self.wire.copy(&chunk).await?;
         }
-        self.wire.end_copy().await
+        Ok(self.wire.end_copy().await?)
     }
 
     async fn next_data(&mut self, line: &mut Vec<u8>) -> io::Result<bool> {

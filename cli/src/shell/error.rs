@@ -1,5 +1,7 @@
 //! Errors: those that end the shell, and those the server sends, shown as psql shows them.
 
+use quorate_client::ClientError;
+pub use quorate_client::ServerMessage;
 use std::fmt::Write as _;
 use std::io;
 use unicode_width::UnicodeWidthStr;
@@ -7,25 +9,9 @@ use unicode_width::UnicodeWidthStr;
 /// What ends the shell.
 #[derive(Debug, thiserror::Error)]
 pub enum ShellError {
-    /// The address makes no sense.
-    #[error("bad address: {0}")]
-    Address(String),
-    /// The server could not be reached, refused the session, or is permanently gone.
-    #[error("cannot connect to {server}: {reason}")]
-    Connect {
-        /// Host and port.
-        server: String,
-        /// The message of the system or the server.
-        reason: String,
-    },
-    /// The session was lost.
-    #[error("connection to {server} lost: {reason}")]
-    Lost {
-        /// Host and port.
-        server: String,
-        /// The operating system's error.
-        reason: String,
-    },
+    /// The address is wrong, or the server cannot be reached.
+    #[error(transparent)]
+    Connection(#[from] ClientError),
     /// A file or the terminal could not be read.
     #[error("cannot read {name}: {source}")]
     Input {
@@ -43,7 +29,7 @@ impl ShellError {
     /// The exit code psql would end with: 2 for connections, 1 for the rest.
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Address(_) | Self::Connect { .. } | Self::Lost { .. } => 2,
+            Self::Connection(_) => 2,
             Self::Input { .. } | Self::Output(_) => 1,
         }
     }
@@ -54,28 +40,17 @@ const WINDOW_COLUMNS: usize = 60;
 /// Columns shown to the right of that place at least.
 const WINDOW_RIGHT_MIN: usize = 10;
 
-/// An error or notice from the server.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServerMessage {
-    /// ERROR, FATAL, WARNING, NOTICE, …
-    pub severity: String,
-    /// SQLSTATE
-    pub code: String,
-    /// The message proper.
-    pub message: String,
-    /// More about it.
-    pub detail: Option<String>,
-    /// What to do.
-    pub hint: Option<String>,
-    /// The context in which the error occurred.
-    pub context: Option<String>,
-    /// The position in the statement, in characters from 1.
-    pub position: Option<usize>,
+/// Shows a server's message as psql does.
+pub trait Show {
+    /// The message at a level of psql's variable `VERBOSITY`.
+    fn show_at(&self, verbosity: &str, sql: &str) -> String;
+
+    /// The whole message; `sql` is the text that was sent.
+    fn show(&self, sql: &str) -> String;
 }
 
-impl ServerMessage {
-    /// The message at a level of psql's variable `VERBOSITY`.
-    pub fn show_at(&self, verbosity: &str, sql: &str) -> String {
+impl Show for ServerMessage {
+    fn show_at(&self, verbosity: &str, sql: &str) -> String {
         let Self { severity, code, message, .. } = self;
         match (verbosity.to_lowercase().as_str(), self.position) {
             ("sqlstate", _) => format!("{severity}:  {code}\n"),
@@ -88,8 +63,7 @@ impl ServerMessage {
         }
     }
 
-    /// The message as psql shows it; `sql` is the text that was sent.
-    pub fn show(&self, sql: &str) -> String {
+    fn show(&self, sql: &str) -> String {
         let mut text = format!("{}:  {}\n", self.severity, self.message);
         if let Some(position) = self.position {
             text.push_str(&show_position(sql, position));

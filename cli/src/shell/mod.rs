@@ -4,8 +4,8 @@
 //! # The life of a line
 //! 1. [`interactive`] or [`script`] reads it.
 //! 2. [`splitter`] says which statements and backslash commands it completes.
-//! 3. [`session`] sends a statement through [`wire`] and gathers the answers; [`meta`] carries
-//!    out backslash commands.
+//! 3. [`session`] sends a statement through a [`quorate_client::Wire`] and gathers the answers;
+//!    [`meta`] carries out backslash commands.
 //! 4. [`table`] prints results, [`error`] errors.
 //!
 //! `input` reads scripts as people save them, `copy` moves data for `COPY`, `complete` answers
@@ -27,7 +27,6 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 mod variables;
-pub mod wire;
 
 pub use error::ShellError;
 pub use options::{DEFAULT_URL, ShellOptions};

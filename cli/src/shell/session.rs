@@ -1,14 +1,14 @@
 //! A session: runs statements, prints their results, knows the settings.
 
 use super::complete::Names;
-use super::error::{ServerMessage, ShellError};
+use super::error::{ServerMessage, ShellError, Show as _};
 use super::input::Lines;
 use super::options::ShellOptions;
 use super::pager;
 use super::table::{Column, Format, Row, Style, Table};
 use super::variables::Variables;
-use super::wire::{Answer, Target, TxState, Wire};
 use futures::FutureExt;
+use quorate_client::{Answer, ClientError, Target, TxState, Wire, WireColumn};
 use std::fs::File;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -98,6 +98,9 @@ pub struct Session {
 /// What a script ends with after Ctrl-C, as programs ended by that signal do.
 const CODE_INTERRUPTED: u8 = 130;
 
+/// The `application_name` of the shell.
+const APPLICATION: &str = "quorate sql";
+
 /// Results of a query that are not printed.
 type Collected = Result<Vec<Row>, ServerMessage>;
 
@@ -110,6 +113,7 @@ impl Session {
     /// Connects.
     pub async fn open(options: &ShellOptions, console: Console) -> Result<Self, ShellError> {
         let target = Target::parse(&options.url)?.with_certs(options.certs_dir.as_deref());
+        let target = target.with_default("application_name", APPLICATION);
         let wire = Wire::connect(&target).await?;
         let interrupts = signal(SignalKind::interrupt())
             .map_err(|source| ShellError::Input { name: "signals".to_owned(), source })?;
@@ -187,7 +191,9 @@ impl Session {
         let start = now();
         let result = self.run_and_print(sql).await;
         match result {
-            Err(ShellError::Lost { server, reason }) => self.reconnect(server, reason).await,
+            Err(ShellError::Connection(ClientError::Lost { server, reason })) => {
+                self.reconnect(server, reason).await
+            }
             Ok(success) => {
                 if self.timing {
                     self.print_time(start.elapsed())?;
@@ -217,8 +223,7 @@ impl Session {
             };
             match answer {
                 Answer::Columns(columns) => {
-                    let column =
-                        |c: super::wire::WireColumn| Column { name: c.name, numeric: c.numeric };
+                    let column = |c: WireColumn| Column { name: c.name, numeric: c.numeric };
                     let columns = columns.into_iter().map(column).collect();
                     table = Some(Table { columns, ..Table::default() });
                 }
@@ -257,7 +262,7 @@ impl Session {
         loop {
             let canceller = self.wire.canceller();
             tokio::select! {
-                answer = self.wire.answer() => return answer.map(Some),
+                answer = self.wire.answer() => return Ok(Some(answer?)),
                 _ = self.interrupts.recv() => {}
             }
             if self.cancelled && !self.interactive {
@@ -296,7 +301,7 @@ impl Session {
     /// Tries once to get the session back; a script ends in any case.
     async fn reconnect(&mut self, server: String, reason: String) -> Result<Success, ShellError> {
         if !self.interactive {
-            return Err(ShellError::Lost { server, reason });
+            return Err(ClientError::Lost { server, reason }.into());
         }
         self.complain(&format!("The connection to {server} was lost ({reason}).\n"))?;
         self.wire = Wire::connect(&self.target).await?;
@@ -356,7 +361,7 @@ impl Session {
     /// `\c`: another database, also as another user.
     pub async fn change_connection(&mut self, argument: &str) -> Result<Success, ShellError> {
         let target = match self.target.changed(argument) {
-            Ok(target) => target,
+            Ok(target) => target.with_default("application_name", APPLICATION),
             Err(error) => {
                 self.complain(&format!("{error}\n"))?;
                 return Ok(Success::No);
@@ -369,7 +374,7 @@ impl Session {
                 return Ok(Success::No);
             }
             // What follows in a script is meant for the other database.
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
         if !self.quiet {
             let (database, user) = (&self.target.database, &self.target.user);

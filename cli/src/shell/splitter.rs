@@ -42,8 +42,7 @@ pub struct Splitter {
 
 impl Splitter {
     /// Consumes one line without its line end, and returns the pieces that it completes.
-    #[cfg(test)]
-    fn push_line(&mut self, line: &str) -> Vec<Piece> {
+    pub fn push_line(&mut self, line: &str) -> Vec<Piece> {
         self.push_line_with(line, &Variables::new())
     }
 

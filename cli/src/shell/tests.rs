@@ -281,8 +281,8 @@ async fn a_cancel_request_ends_the_query_and_not_the_session() {
     let Some(server) = LocalPostgres::start().expect("PostgreSQL starts") else {
         return;
     };
-    let target = wire::Target::parse(&server.url()).expect("parses");
-    let mut wire = wire::Wire::connect(&target).await.expect("connects");
+    let target = quorate_client::Target::parse(&server.url()).expect("parses");
+    let mut wire = quorate_client::Wire::connect(&target).await.expect("connects");
     let canceller = wire.canceller();
     wire.query("select pg_sleep(600)").await.expect("is sent");
     // A cancel request that comes before the query has begun is lost: repeat it.
@@ -290,8 +290,8 @@ async fn a_cancel_request_ends_the_query_and_not_the_session() {
     let error = loop {
         tokio::select! {
             answer = wire.answer() => match answer.expect("the session lives") {
-                wire::Answer::Error(error) => break error,
-                wire::Answer::Columns(_) => {}
+                quorate_client::Answer::Error(error) => break error,
+                quorate_client::Answer::Columns(_) => {}
                 other => panic!("unexpected {other:?}"),
             },
             sent = canceller.cancel() => {
@@ -301,16 +301,16 @@ async fn a_cancel_request_ends_the_query_and_not_the_session() {
         }
     };
     assert_eq!(error.code, "57014");
-    assert!(matches!(wire.answer().await, Ok(wire::Answer::Ready)));
+    assert!(matches!(wire.answer().await, Ok(quorate_client::Answer::Ready)));
     // Each of the others may come late, and end what runs then.
     for late in 0..=requests {
         wire.query("select 1").await.expect("is sent");
         match wire.answer().await.expect("the session lives") {
-            wire::Answer::Columns(_) => return,
-            wire::Answer::Error(error) if error.code == "57014" => {}
+            quorate_client::Answer::Columns(_) => return,
+            quorate_client::Answer::Error(error) if error.code == "57014" => {}
             other => panic!("unexpected {other:?}"),
         }
-        assert!(matches!(wire.answer().await, Ok(wire::Answer::Ready)), "{late}");
+        assert!(matches!(wire.answer().await, Ok(quorate_client::Answer::Ready)), "{late}");
     }
     panic!("more queries were cancelled than requests were sent");
 }

@@ -2,17 +2,20 @@
 
 import * as api from "./api.js";
 import { overview, ranges } from "./cluster.js";
+import { node, table, tables } from "./details.js";
 import { button, failure, field, form, html, patch, remark } from "./dom.js";
 import { events, jobs, replication, sessions, statements } from "./work.js";
 
-const VIEWS = { overview, ranges, statements, sessions, jobs, replication, events };
+const VIEWS = { overview, ranges, tables, statements, sessions, jobs, replication, events };
+// The pages of one object, which the rest of the address names: `#node/2`.
+const PAGES = { ...VIEWS, node, table };
 const PAUSE_MS = 1500;
 const PATIENCE_MS = 4000;
 const NO_ANSWER = { error: { message: "The cluster has not answered yet." } };
 const PAUSE_MAX_MS = 10_000;
 
 const [header, main] = ["header", "main"].map((tag) => document.querySelector(tag));
-const options = { width: "bytes", minutes: "10", order: "total_ms" };
+const options = { width: "bytes", minutes: "10", order: "total_ms", search: "", statementSearch: "" };
 let [round, timer, redraw] = [0, undefined, () => {}];
 
 function drawHeader(identity, current) {
@@ -47,9 +50,17 @@ function set(changes) {
   refresh();
 }
 
+function decoded(part) {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part;
+  }
+}
+
 async function refresh() {
-  const [thisRound, began, name] = [++round, performance.now(), location.hash.slice(1)];
-  const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : overview;
+  const [thisRound, began, [name, ...path]] = [++round, performance.now(), location.hash.slice(1).split("/")];
+  const view = Object.hasOwn(PAGES, name) ? PAGES[name] : overview;
   clearTimeout(timer);
   const identity = await api.identity();
   if (thisRound !== round) return;
@@ -57,12 +68,13 @@ async function refresh() {
   let content = () => [failure(identity.error), remark("The page tries again by itself.")];
   if (!identity.error) {
     drawHeader(identity, view);
-    if (main.dataset.view !== view.title) main.replaceChildren(remark("Loading…"));
+    Object.assign(options, { path: path.map(decoded), isOpen: identity.open });
+    if (main.dataset.view !== location.hash) main.replaceChildren(remark("Loading…"));
     const wanted = Object.entries(view.reports(options));
     const reports = Object.fromEntries(wanted.map(([name]) => [name, NO_ANSWER]));
     content = () => view.draw(reports, options, set);
     // Without a majority some reports take long, so the others are shown meanwhile.
-    const drawing = setInterval(() => thisRound === round && draw(view, content), PATIENCE_MS);
+    const drawing = setInterval(() => thisRound === round && draw(content), PATIENCE_MS);
     await Promise.all(wanted.map(async ([name, given]) => (reports[name] = await api.run(name, given))));
     clearInterval(drawing);
     if (thisRound !== round) return;
@@ -70,11 +82,11 @@ async function refresh() {
   // The page asks less often if the answers take long, and not at all while it is hidden.
   const pause = Math.min(PAUSE_MS + 2 * (performance.now() - began), PAUSE_MAX_MS);
   timer = setTimeout(() => document.hidden || refresh(), pause);
-  draw(view, content);
+  draw(content);
 }
 
-function draw(view, content) {
-  main.dataset.view = view.title;
+function draw(content) {
+  main.dataset.view = location.hash;
   redraw = () => patch(main, html("div", {}, content()));
   redraw();
 }

@@ -45,6 +45,13 @@ export const button = (label, onclick, kind) =>
 
 export const badge = (label, tone) => html("span", { class: `badge ${tone}` }, label);
 
+// A link to a page of the console.
+export const link = (path, ...children) =>
+  html("a", { href: `#${path.map(encodeURIComponent).join("/")}` }, children);
+
+export const tile = (label, figure, tone) =>
+  html("div", { class: "tile" }, html("b", { class: tone }, figure), label);
+
 export const remark = (text) => html("p", { class: "remark" }, text);
 
 export const field = (label, attributes) => html("label", {}, label, html("input", attributes));

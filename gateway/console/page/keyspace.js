@@ -23,7 +23,7 @@ function place(ranges, column) {
 
 // The name of each table above its first range, as far as there is room.
 function labels(ranges) {
-  const nameOf = (range) => (range.start ?? "meta").replace(/ \(.*/s, "");
+  const nameOf = (range) => range.tables || (range.start ?? "meta").replace(/ \(.*/s, "");
   const firsts = ranges.filter((range, at) => at === 0 || nameOf(ranges[at - 1]) !== nameOf(range));
   return firsts.map((range, at) => {
     const room = Math.floor(((firsts[at + 1]?.x ?? WIDTH) - range.x - 6) / CHARACTER_WIDTH);

@@ -24,17 +24,21 @@ const statementTable = (rows, order) => table(rows.toSorted((a, b) => b[order] -
   ["Total", (row) => millis(row.total_ms), "number"],
   ["Mean", (row) => millis(row.mean_ms), "number"],
   ["Slowest", (row) => millis(row.max_ms), "number"],
+  ["Failures", (row) => row.failures > 0 && badge(`${count(row.failures)} · ${row.last_error}`, "bad"), "number"],
   ["", (row) => button("Plan", () => showPlan(row)), "controls"],
 ], "No statement has run yet.");
 
-const ORDERS = { total_ms: "by total", mean_ms: "by mean", max_ms: "by slowest", calls: "by calls" };
+const ORDERS = { total_ms: "by total", mean_ms: "by mean", max_ms: "by slowest", calls: "by calls", failures: "by failures" };
 
 export const statements = {
   title: "Statements",
   reports: () => ({ statements: {} }),
-  draw: (reports, { order }, set) =>
-    panel("Statements of all nodes", reports.statements, (rows) => statementTable(rows, order),
-      choice(ORDERS, order, (order) => set({ order }))),
+  draw: (reports, { order, statementSearch }, set) => {
+    const matches = (row) => row.statement.toLowerCase().includes(statementSearch.toLowerCase());
+    return panel("Statements of all nodes", reports.statements, (rows) => statementTable(rows.filter(matches), order),
+      form(set, field("Search", { name: "statementSearch", type: "search" })),
+      choice(ORDERS, order, (order) => set({ order })));
+  },
 };
 
 function signal({ pid, node, user, statement }, name, label, effect) {
@@ -114,6 +118,7 @@ const scheduleTable = (rows) => table(rows, [
   ["Schedule", (schedule) => schedule.name],
   ["Backup", (schedule) => clipped(schedule.backup), "code wide"],
   ["Recurring", (schedule) => schedule.recurring, "time"],
+  ["Keep", (schedule) => schedule.keep, "time"],
   ["State", state],
   ["Last backup", (schedule) => time(schedule.last_backup), "time"],
   ["Next", (schedule) => time(schedule.next), "time"],
@@ -156,13 +161,15 @@ export const replication = {
   ], "There is no replication slot. A subscriber or pg_recvlogical creates one.")),
 };
 
+export const eventTable = (rows) => table(rows, [
+  ["Time", (event) => time(event.time), "time"],
+  ["Recorded by", (event) => nodeName(event.node), "time"],
+  ["Role", (event) => event.role],
+  ["Event", (event) => (event.role ? html("code", {}, event.event) : event.event), "wide"],
+], "Nothing has happened.");
+
 export const events = {
   title: "Events",
   reports: () => ({ events: {} }),
-  draw: ({ events }) => panel("Recent events", events, (rows) => table(rows, [
-    ["Time", (event) => time(event.time), "time"],
-    ["Recorded by", (event) => nodeName(event.node), "time"],
-    ["Role", (event) => event.role],
-    ["Event", (event) => (event.role ? html("code", {}, event.event) : event.event), "wide"],
-  ], "Nothing has happened.")),
+  draw: ({ events }) => panel("Recent events", events, eventTable),
 };

@@ -112,13 +112,22 @@ pub(crate) async fn log_out(State(console): State<Arc<Console>>, headers: Header
     Ok(Json(Value::Null))
 }
 
+#[derive(Deserialize)]
+pub(crate) struct Request {
+    #[serde(flatten)]
+    statement: Statement,
+    /// Counts only in an open cluster. Elsewhere the login has named the database.
+    database: Option<String>,
+}
+
 pub(crate) async fn run(
     State(console): State<Arc<Console>>,
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
-    Json(statement): Json<Statement>,
+    Json(Request { statement, database: chosen }): Json<Request>,
 ) -> Answer {
     let (user, database) = console.caller(&headers, &peer)?;
+    let database = chosen.filter(|_| console.gateway.is_open()).unwrap_or(database);
     let text = statement.text().ok_or_else(|| SqlError::syntax("an id is a number"))?;
     let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let mut session = LocalSession::open(&console.gateway, Hello { user, database, settings })?;

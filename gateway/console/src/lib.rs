@@ -54,6 +54,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/console/api.js", SCRIPT, include_str!("../page/api.js")),
     ("/console/charts.js", SCRIPT, include_str!("../page/charts.js")),
     ("/console/cluster.js", SCRIPT, include_str!("../page/cluster.js")),
+    ("/console/details.js", SCRIPT, include_str!("../page/details.js")),
     ("/console/dom.js", SCRIPT, include_str!("../page/dom.js")),
     ("/console/format.js", SCRIPT, include_str!("../page/format.js")),
     ("/console/keyspace.js", SCRIPT, include_str!("../page/keyspace.js")),

@@ -1,5 +1,6 @@
 //! The statements that the page can ask for.
 
+use quorate_planner::names::identifier_sql;
 use quorate_planner::print::literal;
 use serde::Deserialize;
 
@@ -26,6 +27,14 @@ pub(crate) enum Statement {
         url: String,
     },
     Events,
+    Databases,
+    Tables {
+        search: String,
+    },
+    Table(TableName),
+    Columns(TableName),
+    Indexes(TableName),
+    TableRanges(TableName),
     ExplainRebalance,
     Rebalance,
     Drain {
@@ -56,6 +65,42 @@ pub(crate) enum Statement {
         pid: i32,
     },
 }
+
+/// A table of the session's database.
+#[derive(Debug, Deserialize)]
+pub(crate) struct TableName {
+    schema: String,
+    table: String,
+}
+
+impl TableName {
+    /// A query for the table's oid.
+    fn oid(&self) -> String {
+        format!(
+            "(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+                WHERE nspname = {} AND relname = {})",
+            literal(&self.schema),
+            literal(&self.table)
+        )
+    }
+}
+
+/// The tables that meet a condition. Each size costs a request, so their number is limited.
+fn tables(condition: &str) -> String {
+    format!(
+        "SELECT *, pg_total_relation_size(relid) AS bytes FROM (
+            SELECT relid, schemaname AS schema, s.relname AS \"table\", n_live_tup AS rows,
+                seq_scan, idx_scan, n_tup_ins + n_tup_upd + n_tup_del AS written,
+                array_to_string(reloptions, ', ') AS options
+            FROM pg_stat_user_tables s JOIN pg_class c ON c.oid = relid WHERE {condition}
+            ORDER BY n_live_tup DESC, 2, 3 LIMIT 100) t"
+    )
+}
+
+const COLUMNS: &str = "SELECT attname AS name, format_type(atttypid, atttypmod) AS type,
+        attnotnull AS is_required FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped";
+const INDEXES: &str = "SELECT indexrelname AS name, pg_get_indexdef(indexrelid) AS definition,
+        idx_scan, pg_relation_size(indexrelid) AS bytes FROM pg_stat_user_indexes";
 
 const SESSIONS: &str = "SELECT pid, pid >> 18 AS node, usename AS \"user\", datname AS database,
         application_name AS application, state, query AS statement,
@@ -91,6 +136,25 @@ impl Statement {
             Self::Slots => String::from(SLOTS),
             Self::Backups { url } => format!("SHOW BACKUPS FROM {}", literal(url)),
             Self::Events => String::from("SHOW EVENTS"),
+            Self::Databases => {
+                String::from("SELECT datname FROM pg_database WHERE NOT datistemplate ORDER BY oid")
+            }
+            Self::Tables { search } => tables(&format!(
+                "strpos(lower(schemaname || '.' || s.relname), lower({})) > 0",
+                literal(search)
+            )),
+            Self::Table(name) => tables(&format!("relid = {}", name.oid())),
+            Self::Columns(name) => {
+                format!("{COLUMNS} AND attrelid = {} ORDER BY attnum", name.oid())
+            }
+            Self::Indexes(name) => format!("{INDEXES} WHERE relid = {} ORDER BY 1", name.oid()),
+            Self::TableRanges(TableName { schema, table }) => {
+                format!(
+                    "SHOW RANGES FROM TABLE {}.{}",
+                    identifier_sql(schema),
+                    identifier_sql(table)
+                )
+            }
             Self::ExplainRebalance => String::from("EXPLAIN REBALANCE"),
             Self::Rebalance => String::from("REBALANCE"),
             Self::Drain { node } => format!("DRAIN NODE {node}"),

@@ -22,6 +22,7 @@ use quorate_txn::config::LOCK_KEEP_INTERVAL;
 use super::KvClient;
 use super::listing::Silent;
 use super::locks::Owner;
+use super::statement_info::GIVES_WAY;
 use crate::config::{
     DEADLOCK_CHECK_AFTER, DEADLOCK_CHECK_INTERVAL_MAX, LOCK_LIST_TIMEOUT, LOCK_OWNER_TICK,
 };
@@ -186,13 +187,14 @@ pub(crate) fn can_yield(cycle: &[pb::RowLock], place: usize) -> bool {
     wait.table_mode != 0 && wait.key == behind.key && !held.conflict_with(mode)
 }
 
-/// The victim in a cycle: a request that can step back, or else the youngest transaction. A schema
-/// change comes last, because it is not retried.
+/// The victim in a cycle: work that gives way, a request that can step back, or else the youngest
+/// transaction. A schema change comes last, because it is not retried.
 fn victim_of(cycle: &[pb::RowLock]) -> Option<TxnId> {
     let rank = |(place, lock): (usize, &pb::RowLock)| {
         let is_ordinary = TableMode::of_number(lock.table_mode).is_none_or(TableMode::is_weak);
         let who = lock.owner.as_ref()?;
-        Some((can_yield(cycle, place), is_ordinary, Timestamp(who.began), id_of(who)))
+        let gives_way = who.application == GIVES_WAY;
+        Some((gives_way, can_yield(cycle, place), is_ordinary, Timestamp(who.began), id_of(who)))
     };
     cycle.iter().enumerate().filter_map(rank).max().map(|(.., id)| id)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use quorate_catalog::kv::{KvTxn as _, ScanPage, ScanRequest, Span};
 use quorate_proto::pb::{range_request, range_response};
 use quorate_proto::{Timestamp, pb};
@@ -18,6 +18,8 @@ use crate::{KvClient, runtime};
 const PAGE_BYTES: u64 = 1 << 20;
 /// The same for all pages that are read in one round.
 const ROUND_BYTES: u64 = 4 << 20;
+/// So many scans of a round are repeated at once. After elections, thousands may have to be.
+const REPEATED_AT_ONCE: usize = 32;
 
 /// The history that a page includes, for backups; none if both timestamps are zero.
 #[derive(Debug, Clone, Copy, Default)]
@@ -128,6 +130,7 @@ impl Txn {
         let answers =
             if requests.is_empty() { Vec::new() } else { self.read_round(requests).await? };
         let (mut answers, mut pages) = (answers.into_iter(), Vec::with_capacity(scans.len()));
+        let mut obstructed = Vec::new();
         for (scan, asked) in scans.into_iter().zip(asked) {
             let page = match asked.and_then(|question| Some((question, answers.next()?))) {
                 Some(((clipped, read_ts), Ok(range_response::Body::Scan(page)))) => {
@@ -135,12 +138,18 @@ impl Txn {
                 }
                 _ => None,
             };
-            pages.push(match page {
-                Some(page) => page,
-                None => self.scan(scan).await?,
-            });
+            if page.is_none() {
+                obstructed.push((pages.len(), scan));
+            }
+            pages.push(page);
         }
-        Ok(pages)
+        for some in obstructed.chunks(REPEATED_AT_ONCE) {
+            let repeats = Vec::from_iter(some.iter().map(|(_, scan)| self.scan(scan.clone())));
+            for (page, (place, _)) in try_join_all(repeats).await?.into_iter().zip(some) {
+                pages[*place] = Some(page);
+            }
+        }
+        Ok(pages.into_iter().flatten().collect())
     }
 
     /// Reads one page of raw rows or program output from storage, and returns it with its read

@@ -148,6 +148,7 @@ impl Sender {
             relay: false,
             traceparent: String::new(),
             known_format: quorate_proto::NEWEST_FORMAT,
+            to_node: 0,
         }
     }
 

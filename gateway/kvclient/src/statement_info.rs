@@ -7,6 +7,10 @@ use quorate_proto::{NodeId, Timestamp, pb};
 
 use super::{KvClient, errors};
 
+/// The application of work that is tried again later, and so is the victim of its deadlocks. Only
+/// work from format 32 on may use it, because all gateways must choose the same victim.
+pub const GIVES_WAY: &str = "quorate background";
+
 /// The session's description of a statement.
 #[derive(Debug, Clone, Default)]
 pub struct StatementInfo {

@@ -10,11 +10,13 @@
 //! * [`command`]: the commands of a replication connection.
 //! * [`feed`]: the messages of the streaming protocol.
 //! * [`session`]: a session's slots, and its SQL functions.
+//! * [`incoming`]: the other direction, as far as it needs no session.
 
 #![allow(clippy::result_large_err, reason = "an SQL error carries its details")]
 
 pub mod command;
 pub mod feed;
+pub mod incoming;
 pub mod plugins;
 pub mod position;
 pub mod session;

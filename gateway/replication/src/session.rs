@@ -120,6 +120,21 @@ impl SessionSlots {
         Ok(group)
     }
 
+    /// Makes all nodes keep their index of changes until the claim is dropped (rule O2), by a
+    /// temporary slot whose name begins with `purpose`. Polls work without it too.
+    pub async fn index_changes(&self, purpose: &str) -> Option<Claim> {
+        let consumer = self.consumer.lock().clone();
+        let new = NewSlot {
+            name: format!("{purpose}_{:08x}", runtime::random_u128() as u32),
+            plugin: String::from("pgoutput"),
+            is_temporary: true,
+            snapshot: SnapshotUse::Nothing,
+        };
+        let created = self.slots.create(&new, self.database, &consumer).await;
+        let created = created.inspect_err(|error| tracing::info!(%error, "polls will scan"));
+        created.ok().map(|(claim, _)| claim)
+    }
+
     /// Drops a slot. With `waits`, it waits until the slot has no consumer.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 //! * [`sequences`]: reserved sequence values.
 //! * [`schema`]: this gateway's copy of the catalog, and schema changes.
 //! * [`statistics`]: gathers, stores and loads table statistics.
+//! * [`subscriptions`]: the stored subscriptions.
 //! * [`scram`]: password verifiers and their exchange.
 //!
 //! Tests that need a whole gateway are in `gateway/src/tests`.
@@ -24,3 +25,4 @@ pub mod schema;
 pub mod scram;
 pub mod sequences;
 pub mod statistics;
+pub mod subscriptions;

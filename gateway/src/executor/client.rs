@@ -7,6 +7,7 @@ use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::names::QualifiedName;
 use quorate_planner::parse::{ClusterCommand, Statement, StatementKind, reports};
+use quorate_planner::session::context::Restriction;
 use quorate_planner::session::node::Addresses;
 use quorate_planner::syntax::fingerprint::without_values_or_comments;
 use quorate_planner::watchdog::{Interrupt, watched};
@@ -39,6 +40,8 @@ pub(crate) struct Client {
     /// The role of that name at the time, if there was one.
     pub(super) role: Option<ObjectId>,
     pub(super) addresses: Addresses,
+    /// What no code of the session may do.
+    pub(super) restriction: Restriction,
     pub(crate) database: String,
     /// The database as the catalog names it.
     pub(super) home: DatabaseName,
@@ -68,6 +71,7 @@ impl Client {
             home,
             backend_pid: 0,
             is_internal: false,
+            restriction: Restriction::None,
             cluster: gateway.cluster.clone(),
             activity: Arc::default(),
             interrupts: interrupts(gateway, &Arc::default()),
@@ -133,6 +137,7 @@ impl Client {
             Kind::Ddl(_)
                 | Kind::Backup(_)
                 | Kind::Schedule(_)
+                | Kind::Subscription(_)
                 | Kind::Cluster(_)
                 | Kind::SplitAt(..)
                 | Kind::UnsplitAt(..)

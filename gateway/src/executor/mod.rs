@@ -12,6 +12,7 @@
 mod admin;
 mod admission;
 mod advisory;
+mod applying;
 mod channels;
 mod checkpoint;
 mod client;
@@ -73,7 +74,7 @@ pub use rows::{Params, RowSource, TextFormat};
 pub use settings::SessionSettings;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
-pub(crate) use settings::system_duration;
+pub(crate) use settings::{system_count, system_duration};
 pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
 pub use statement::prepared::PreparedStatement;
@@ -164,7 +165,8 @@ impl Executor {
     ///
     /// # Errors
     /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
-    pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
+    pub fn open(gateway: Arc<Gateway>, mut hello: Hello) -> Result<Self, SqlError> {
+        let loads = applying::take_load_as(&mut hello);
         let whole = gateway.catalog().current();
         let home: DatabaseName = match hello.database.as_str() {
             name if name == gateway.database() || name == "postgres" => None,
@@ -184,6 +186,9 @@ impl Executor {
         let usage = executor.gateway.planner().statistics().usage();
         executor.recorder.database = Some(usage.of(database_id.unwrap_or_default()));
         left_out.iter().for_each(|why| executor.notices.note(why));
+        if loads {
+            executor.confine()?;
+        }
         Ok(executor)
     }
 
@@ -238,6 +243,16 @@ impl Executor {
         self.client.activity.set_lock_session(self.advisory.session());
         self.client.update_application(&self.settings);
         self.describe_consumer();
+    }
+
+    /// The gateway of the session.
+    pub(crate) fn gateway(&self) -> &Gateway {
+        &self.gateway
+    }
+
+    /// Whether the current role is a superuser.
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.privileges().is_superuser()
     }
 
     /// Plans all queries for the batch engine.
@@ -301,7 +316,11 @@ impl Executor {
     /// Records an error of the running statement, if there is one.
     pub fn statement_failed(&mut self, error: &SqlError) {
         if !self.client.is_internal {
-            self.recorder.fail_statement(error, self.txn.open().map(|open| &*open.txn));
+            self.recorder.fail_statement(
+                (&self.client, &self.settings),
+                error,
+                self.txn.open().map(|open| &*open.txn),
+            );
         }
     }
 

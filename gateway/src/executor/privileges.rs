@@ -76,8 +76,11 @@ pub(super) fn begin_session(
     for (name, value) in
         stored.into_iter().filter(|(name, _)| *name != HBA && *name != SESSION_USER)
     {
-        let set =
-            privileges.check_role(name, value).and_then(|()| settings.set_at_start(name, value));
+        let is_of_system = access.system.0.get(name).is_some_and(|stored| stored == value);
+        let set = privileges.check_role(name, value).and_then(|()| match is_of_system {
+            true => settings.set_for_system(name, value),
+            false => settings.set_at_start(name, value),
+        });
         left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
     }
     for (name, value) in
@@ -326,7 +329,7 @@ impl Privileges {
             DdlOp::Role(RoleOp::SetForAll { setting: Some(name), value: Some(value) }) => {
                 match name == HBA {
                     true => drop(Rules::parse(value)?),
-                    false => settings.clone().set_at_start(name, value)?,
+                    false => settings.clone().set_for_system(name, value)?,
                 }
             }
             DdlOp::Role(RoleOp::SetInDatabase {

@@ -36,6 +36,10 @@ pub(crate) struct Recorder {
     previous: Timeline,
     /// The text and fingerprint of the statement being measured.
     running: Option<(Arc<str>, Arc<str>)>,
+    /// When that statement began.
+    began: Duration,
+    /// The last writer of a transaction whose commit has just failed.
+    uncommitted: Option<u64>,
     /// The keys of that statement are wanted for `SHOW HOT RANGES`.
     is_sampled: bool,
     /// The ids of the first statements that have written in the transaction.
@@ -62,6 +66,8 @@ impl Recorder {
             current,
             previous,
             running: None,
+            began: Duration::ZERO,
+            uncommitted: None,
             is_sampled: false,
             writers,
             written_bytes: 0,
@@ -102,7 +108,8 @@ impl Recorder {
 
     /// Records the start of a plan's execution.
     pub(super) fn begin_statement(&mut self, statement: &Statement, txn: &Txn, wants_keys: bool) {
-        self.current.statement(self.now(), &statement.text, txn.costs());
+        (self.began, self.uncommitted) = (self.now(), None);
+        self.current.statement(self.began, &statement.text, txn.costs());
         self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
         self.is_sampled = self.gateway.cancels.statements.samples.is_due();
         if self.is_sampled || wants_keys {
@@ -157,8 +164,28 @@ impl Recorder {
     }
 
     /// Counts an error, and adds it to the timeline if a transaction is open.
-    pub(super) fn fail_statement(&mut self, error: &SqlError, txn: Option<&Txn>) {
+    pub(super) fn fail_statement(
+        &mut self,
+        (client, settings): (&Client, &SessionSettings),
+        error: &SqlError,
+        txn: Option<&Txn>,
+    ) {
         self.gateway.metrics.failed(error.sqlstate);
+        let statements = &self.gateway.cancels.statements;
+        if let Some((text, fingerprint)) = self.running.take() {
+            let session = (&*client.user, &*client.database);
+            let took = self.now().saturating_sub(self.began);
+            let search_path = || settings.builtin("search_path").into_owned();
+            statements.note_failure(
+                session,
+                (&text, &fingerprint),
+                search_path,
+                took,
+                error.sqlstate,
+            );
+        } else if let Some(id) = self.uncommitted.take() {
+            statements.note_failed_commit(id, error.sqlstate);
+        }
         if let Some(txn) = txn {
             self.current.failed(self.now(), error.to_string(), txn.costs());
         }
@@ -173,7 +200,9 @@ impl Recorder {
     ) {
         let after = (self.now(), txn.costs());
         self.current.commit(before, after, done.clone().map_err(|error| error.to_string()));
+        self.uncommitted = self.writers.last().copied().filter(|_| done.is_err());
         if done.is_ok() {
+            self.running = None;
             self.count_end(Figure::Commits);
         }
         if done.as_ref().is_ok_and(|done| *done != Committed::Nothing) {
@@ -210,6 +239,8 @@ impl Recorder {
         let (now, rows_read) = (self.now(), response.costs.map_or(0, |costs| costs.rows_read));
         let costs = Costs { rpc_rounds: 1, rows_read, ..Costs::default() };
         if let Some(error) = &response.error {
+            self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
+            self.began = began;
             return self.current.failed(
                 now,
                 format!("{} (at node {})", error.message, node.0),
@@ -238,6 +269,7 @@ impl Recorder {
 
     /// Records a `ROLLBACK`.
     pub(super) fn rollback(&mut self) {
+        self.running = None;
         self.count_end(Figure::Rollbacks);
         self.current.rolled_back(self.now());
     }

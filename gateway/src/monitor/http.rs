@@ -1,13 +1,15 @@
-//! Health and metrics over HTTP: `/health` for load balancers, `/metrics` for Prometheus.
+//! Health and metrics over HTTP: `/health` for load balancers, `/health/live` and `/health/ready`
+//! for orchestrators, `/metrics` for Prometheus.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::extract::connect_info::Connected;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use futures::future::BoxFuture;
@@ -17,6 +19,7 @@ use quorate_proto::tls::incoming::{Guests, Incoming};
 use quorate_proto::tls::{self, Identity, Link};
 use quorate_services::scram::same;
 use tokio::net::TcpListener;
+use tower::ServiceExt as _;
 
 use super::metrics::Scrape;
 use crate::Gateway;
@@ -69,18 +72,32 @@ impl Connected<IncomingStream<'_, TcpListener>> for Peer {
     }
 }
 
-/// Serves until dropped, with the routes of the console. In a closed cluster only `/health` is
-/// public.
-pub fn serve(
-    listener: TcpListener,
+/// The routes of a node that has started. In a closed cluster only those of its health are public.
+pub fn routes(
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeService>,
-    console: Option<Router>,
-) -> BoxFuture<'static, ()> {
+    why_not_ready: impl Fn() -> Option<&'static str> + Clone + Send + Sync + 'static,
+) -> Router {
+    let ready = async move |state| match why_not_ready() {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        None => health(state).await.into_response(),
+    };
+    let routes = Router::new().route("/health", get(health)).route("/health/ready", get(ready));
+    routes.route("/metrics", get(guarded_metrics)).with_state(Shared { gateway, node })
+}
+
+async fn pass_on(State(routes): State<Arc<OnceLock<Router>>>, request: Request) -> Response {
+    match routes.get() {
+        Some(routes) => routes.clone().oneshot(request).await.into_response(),
+        None => (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n").into_response(),
+    }
+}
+
+/// Serves until dropped: `/health/live` at once, and the node's `routes` when they are set.
+pub fn serve(listener: TcpListener, routes: Arc<OnceLock<Router>>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let app =
-            Router::new().route("/health", get(health)).route("/metrics", get(guarded_metrics));
-        let app = app.with_state(Shared { gateway, node }).merge(console.unwrap_or_default());
+        let app = Router::new().route("/health/live", get(async || "ok\n"));
+        let app = app.fallback(pass_on).with_state(routes);
         let service = app.into_make_service_with_connect_info::<Peer>();
         let ended = match tls::node_certs() {
             None => axum::serve(listener, service).await,
@@ -104,6 +121,7 @@ fn token() -> Option<String> {
 async fn guarded_metrics(
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
+    uri: Uri,
     state: State<Shared>,
 ) -> Result<String, (StatusCode, &'static str)> {
     let sent = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
@@ -111,7 +129,7 @@ async fn guarded_metrics(
     let by_token =
         sent.zip(token()).is_some_and(|(sent, token)| same(sent.as_bytes(), token.as_bytes()));
     if state.gateway.is_open() || peer.identity.is_some() || by_token {
-        return Ok(metrics(state).await);
+        return Ok(metrics(state, uri.query() != Some("names=standard")).await);
     }
     let why = "a certificate of the cluster or the token of its metrics is needed\n";
     Err((StatusCode::UNAUTHORIZED, why))
@@ -131,7 +149,7 @@ async fn health(State(shared): State<Shared>) -> (StatusCode, &'static str) {
     }
 }
 
-async fn metrics(State(shared): State<Shared>) -> String {
+async fn metrics(State(shared): State<Shared>, with_earlier_names: bool) -> String {
     let scrape = Scrape::of(&shared.gateway);
     let call = pb::Call {
         node: Some(pb::NodeRequest {
@@ -144,5 +162,5 @@ async fn metrics(State(shared): State<Shared>) -> String {
     {
         scrape.add_node(&status);
     }
-    scrape.into_text()
+    scrape.into_text(with_earlier_names)
 }

@@ -1,10 +1,12 @@
 //! The metrics of a node for Prometheus. `metrics.txt` lists every name with its type and labels.
+//! A metric is also served under its [`standard_name`], if that differs.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Context;
 
 use prometheus::core::Collector;
+use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{
     Counter, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounterVec, Opts, Registry, TextEncoder,
 };
@@ -25,6 +27,32 @@ const ALERTED: [SqlState; 2] =
 
 fn options(name: &str, help: &str) -> Opts {
     Opts::new(name, help).namespace("quorate")
+}
+
+/// The name of a metric by the conventions of Prometheus, and what its values are divided by.
+pub fn standard_name(name: &str, is_counter: bool) -> (String, f64) {
+    let in_seconds =
+        |(unit, per_second)| Some((format!("{}_seconds", name.strip_suffix(unit)?), per_second));
+    let timed = [("_us", 1e6), ("_ms", 1e3)].into_iter().find_map(in_seconds);
+    let (name, divisor) = timed.unwrap_or((name.to_owned(), 1.0));
+    (if is_counter { name + "_total" } else { name }, divisor)
+}
+
+/// A copy of a family under its standard name, unless it has that already.
+fn with_standard_name(family: &MetricFamily) -> Option<MetricFamily> {
+    let is_counter = family.get_field_type() == MetricType::COUNTER;
+    let (name, divisor) = standard_name(family.get_name(), is_counter);
+    let mut renamed = (name != family.get_name()).then(|| family.clone())?;
+    renamed.set_name(name);
+    for metric in renamed.mut_metric() {
+        let mut counter = metric.get_counter().clone();
+        let mut gauge = metric.get_gauge().clone();
+        counter.set_value(counter.get_value() / divisor);
+        gauge.set_value(gauge.get_value() / divisor);
+        metric.set_counter(counter);
+        metric.set_gauge(gauge);
+    }
+    Some(renamed)
 }
 
 /// The metrics that sessions update.
@@ -139,6 +167,8 @@ impl Scrape {
         let resident = process::resident_bytes() as f64;
         scrape.gauge("process_resident_bytes", "Memory of the process.", resident);
         scrape.gauge("sessions", "Clients that are connected.", gateway.cancels.len() as f64);
+        let queued = gateway.queue.waiting() as f64;
+        scrape.gauge("queued_statements", "Transactions that wait for their start.", queued);
         let help = "Large queries of any gateway for which this node runs stages.";
         scrape.gauge(
             "distributed_queries",
@@ -155,6 +185,13 @@ impl Scrape {
         scrape.gauges("slot_lag_seconds", help, "slot", lags);
         let lost = slots.iter().filter(|slot| slot.is_lost).count() as f64;
         scrape.gauge("slots_lost", "Replication slots whose changes were given up.", lost);
+        let subscriptions = gateway.subscriptions.seen();
+        let failing = subscriptions.iter().filter(|(_, status)| status.error.is_some()).count();
+        scrape.gauge(
+            "subscriptions_failing",
+            "Subscriptions that stand at an error.",
+            failing as f64,
+        );
         if let Some(certs) = tls::node_certs() {
             let expiry =
                 certs.configs().validity.map(|validity| (validity.name, validity.not_after as f64));
@@ -189,9 +226,16 @@ impl Scrape {
         }
     }
 
-    /// Encodes the metrics in the text exposition format.
-    pub fn into_text(self) -> String {
-        let text = TextEncoder::new().encode_to_string(&self.0.gather());
+    /// Encodes the metrics in the text exposition format, under their standard names and
+    /// optionally under their earlier ones, too.
+    pub fn into_text(self, with_earlier_names: bool) -> String {
+        let mut families = Vec::new();
+        for family in self.0.gather() {
+            let renamed = with_standard_name(&family);
+            families.extend((with_earlier_names || renamed.is_none()).then_some(family));
+            families.extend(renamed);
+        }
+        let text = TextEncoder::new().encode_to_string(&families);
         text.expect("gathered families have a name and a sample")
     }
 
@@ -276,7 +320,7 @@ mod tests {
             gateway.metrics.statements.observe(std::time::Duration::from_micros(us).as_secs_f64());
         }
         gateway.metrics.failed(SqlState::SERIALIZATION_FAILURE);
-        let text = Scrape::of(&gateway).into_text();
+        let text = Scrape::of(&gateway).into_text(true);
         for line in [
             "quorate_statement_seconds_bucket{le=\"0.0005\"} 2",
             "quorate_statement_seconds_bucket{le=\"0.001\"} 3",
@@ -293,9 +337,12 @@ mod tests {
 
     #[tokio::test]
     async fn an_offset_has_its_node_as_a_label() {
-        let text = with_offset(true).into_text();
+        let text = with_offset(true).into_text(true);
         assert!(text.contains("quorate_shard_clock_offset_us{node=\"3\"} -812000\n"), "{text}");
-        let silent = with_offset(false).into_text();
+        let standard = with_offset(true).into_text(false);
+        assert!(standard.contains("quorate_shard_clock_offset_seconds{node=\"3\"} -0.812\n"));
+        assert!(standard.contains("\nquorate_commits_total 0\n") && !standard.contains("_us{"));
+        let silent = with_offset(false).into_text(true);
         assert!(!silent.contains("offset_us{"), "{silent}");
     }
 }

@@ -22,6 +22,14 @@ const SAMPLES_MAX: usize = 720;
 pub struct Rates(Mutex<VecDeque<pb::Rates>>);
 
 impl Rates {
+    fn add(&self, sample: pb::Rates) {
+        let mut samples = self.0.lock();
+        if samples.len() == SAMPLES_MAX {
+            samples.pop_front();
+        }
+        samples.push_back(sample);
+    }
+
     /// The samples, oldest first.
     pub fn all(&self) -> Vec<pb::Rates> {
         self.0.lock().iter().copied().collect()
@@ -114,12 +122,11 @@ pub async fn sample(gateway: Arc<Gateway>) {
         let second = ((now + INTERVAL / 2).as_secs() / interval + 1) * interval;
         runtime::pause(Duration::from_secs(second).saturating_sub(now)).await;
         let reading = Reading::of(&gateway);
-        let mut samples = gateway.sessions.rates.0.lock();
-        if samples.len() == SAMPLES_MAX {
-            samples.pop_front();
-        }
-        samples.push_back(reading.rates_since(&before, second));
+        gateway.sessions.rates.add(reading.rates_since(&before, second));
         before = reading;
+        // By then the other nodes have taken their samples, too.
+        runtime::pause(INTERVAL / 10).await;
+        runtime::within(INTERVAL / 4, gateway.sessions.copy_neighbours(second)).await;
     }
 }
 

@@ -11,6 +11,7 @@ use quorate_kvclient::advisory_keys::{Subject, subject_of};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
+use quorate_planner::row::table_spans::table_spans;
 use quorate_planner::rows::statistics::usage::Usage;
 use quorate_planner::session::activity::{
     ActivityAccess, ActivityRow, IndexProgress, StatementRow,
@@ -25,6 +26,7 @@ use quorate_services::schema::catalog::CatalogStore;
 use quorate_txn::keys::{advisory_lock, table_and_index};
 
 use super::cancel::{CancelRegistry, is_pid_of};
+use super::neighbours::{Neighbours, second_of};
 use super::rates::Rates;
 use crate::config::SESSION_LIST_TIMEOUT;
 
@@ -109,6 +111,7 @@ pub struct ClusterSessions {
     usage: Arc<Usage>,
     cluster: Arc<Cluster>,
     pub(super) rates: Rates,
+    neighbours: Neighbours,
 }
 
 impl fmt::Debug for ClusterSessions {
@@ -134,6 +137,7 @@ impl ClusterSessions {
             usage: usage.clone(),
             cluster: cluster.clone(),
             rates: Rates::default(),
+            neighbours: Neighbours::default(),
         })
     }
 
@@ -154,8 +158,22 @@ impl ClusterSessions {
             pb::SessionsRequest { example_of: id @ 1.., .. } => {
                 answer.statements = self.registry.statements.examples(id)
             }
-            pb::SessionsRequest { rates: true, .. } => answer.rates = self.rates.all(),
-            pb::SessionsRequest { events: true, .. } => answer.events = self.cluster.events.all(),
+            pb::SessionsRequest { history_after: Some(second), .. } => {
+                (answer.rates, answer.events) = (self.rates.all(), self.cluster.events.all());
+                answer.rates.retain(|rates| rates.second > second);
+                answer.events.retain(|event| second_of(event) >= second);
+            }
+            pb::SessionsRequest { rates: true, .. } => {
+                (answer.rates, answer.of_neighbours) =
+                    (self.rates.all(), self.neighbours.answers(request));
+            }
+            pb::SessionsRequest { events: true, .. } => {
+                (answer.events, answer.of_neighbours) =
+                    (self.cluster.events.all(), self.neighbours.answers(request));
+            }
+            pb::SessionsRequest { table_spans: true, .. } => {
+                answer.table_spans = table_spans(&self.catalog.current());
+            }
             _ => answer.sessions = self.ask_here(request).into_iter().map(to_pb).collect(),
         }
         answer
@@ -166,6 +184,47 @@ impl ClusterSessions {
         let mut answers = self.ask_others(request).await;
         answers.push(self.answer(&request));
         answers
+    }
+
+    /// Like `ask_all` for rates or events, with the copies that nodes keep for each other.
+    pub(crate) async fn histories(
+        &self,
+        request: pb::SessionsRequest,
+    ) -> Vec<pb::SessionsResponse> {
+        let mut answers = self.ask_all(request).await;
+        let copies =
+            answers.iter_mut().flat_map(|answer| std::mem::take(&mut answer.of_neighbours));
+        let copies = Vec::from_iter(copies);
+        answers.into_iter().chain(copies).collect()
+    }
+
+    /// Fetches the new rates and events of the nodes whose history this one keeps.
+    pub(super) async fn copy_neighbours(&self, second: u64) {
+        let connector = self.cluster.connector();
+        let Some(here) = connector.this_node() else { return };
+        let copy = async |(node, after)| {
+            // With `events`, an earlier release answers with those, and not with all its sessions.
+            let request = pb::SessionsRequest {
+                history_after: Some(after),
+                events: true,
+                ..Default::default()
+            };
+            self.neighbours.add(Vec::from_iter(self.ask_node(node, request).await), second);
+        };
+        join_all(self.neighbours.wanted(connector.nodes(), here).into_iter().map(copy)).await;
+    }
+
+    async fn ask_node(
+        &self,
+        node: NodeId,
+        request: pb::SessionsRequest,
+    ) -> Option<pb::SessionsResponse> {
+        let body = Some(node_request::Body::Sessions(request));
+        let call = self.kv.sender().call(node, Vec::new(), body, SESSION_LIST_TIMEOUT);
+        match runtime::within(SESSION_LIST_TIMEOUT, call).await?.ok()?.node?.body? {
+            node_response::Body::Sessions(answer) => Some(answer),
+            _ => None,
+        }
     }
 
     fn samples_here(&self) -> Vec<pb::StatementSample> {
@@ -208,14 +267,7 @@ impl ClusterSessions {
     /// The answers of the other nodes that a request concerns.
     async fn ask_others(&self, request: pb::SessionsRequest) -> Vec<pb::SessionsResponse> {
         let (sender, pid) = (self.kv.sender(), request.pid);
-        let ask_there = async |node| {
-            let body = Some(node_request::Body::Sessions(request));
-            let call = sender.call(node, Vec::new(), body, SESSION_LIST_TIMEOUT);
-            match runtime::within(SESSION_LIST_TIMEOUT, call).await?.ok()?.node?.body? {
-                node_response::Body::Sessions(answer) => Some(answer),
-                _ => None,
-            }
-        };
+        let ask_there = |node| self.ask_node(node, request);
         let may_have_it = |node: &NodeId| {
             Some(*node) != sender.connector().this_node()
                 && pid.is_none_or(|pid| is_pid_of(pid, *node))

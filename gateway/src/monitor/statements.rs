@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_planner::catalog::sharding::advice::Advice;
+use quorate_planner::error::SqlState;
 use quorate_planner::session::activity::StatementRow;
 use quorate_planner::syntax::fingerprint::{without_values, without_values_or_comments};
 use quorate_proto::pb;
@@ -48,6 +49,16 @@ struct Measured {
     example: (Option<Arc<str>>, String),
     /// The part of the row that other nodes have run, and report themselves.
     forwarded: Forwarded,
+    /// The executions that have failed. They are not in the row, as in PostgreSQL.
+    failed: Failed,
+}
+
+#[derive(Debug, Default)]
+struct Failed {
+    count: i64,
+    millis: f64,
+    most: f64,
+    last: Option<SqlState>,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +96,17 @@ fn without_comments(text: &str) -> String {
 }
 
 impl Measured {
+    fn slowest(&self) -> f64 {
+        self.row.most.max(self.failed.most)
+    }
+
+    fn note_failure(&mut self, took: Duration, state: SqlState) {
+        let failed = &mut self.failed;
+        let millis = took.as_secs_f64() * 1e3;
+        (failed.count, failed.last) = (failed.count + 1, Some(state));
+        (failed.millis, failed.most) = (failed.millis + millis, failed.most.max(millis));
+    }
+
     fn totals(&self) -> pb::StatementTotals {
         let row = &self.row;
         pb::StatementTotals {
@@ -94,8 +116,10 @@ impl Measured {
             text: without_comments(&row.text),
             calls: row.calls - self.forwarded.calls,
             rows: row.rows - self.forwarded.rows,
-            total_ms: (row.total - self.forwarded.millis).max(0.0),
-            max_ms: row.most,
+            total_ms: (row.total - self.forwarded.millis).max(0.0) + self.failed.millis,
+            max_ms: self.slowest(),
+            failures: self.failed.count,
+            last_error: self.failed.last.map(|state| state.code().to_owned()).unwrap_or_default(),
             ..Default::default()
         }
     }
@@ -119,20 +143,52 @@ impl Statements {
     /// Records a finished statement, and returns its id.
     pub fn note(
         &self,
+        session: (&str, &str),
+        texts: (&Arc<str>, &str),
+        search_path: impl FnOnce() -> String,
+        took: Duration,
+        rows: usize,
+    ) -> u64 {
+        self.record(session, texts, search_path, took, |measured| measured.note(took, rows))
+    }
+
+    /// Records a statement that has failed.
+    pub fn note_failure(
+        &self,
+        session: (&str, &str),
+        texts: (&Arc<str>, &str),
+        search_path: impl FnOnce() -> String,
+        took: Duration,
+        state: SqlState,
+    ) {
+        self.record(session, texts, search_path, took, |measured| {
+            measured.note_failure(took, state)
+        });
+    }
+
+    /// Records that the commit after a statement has failed.
+    pub fn note_failed_commit(&self, id: u64, state: SqlState) {
+        if let Some(measured) = self.all.lock().get_mut(&id) {
+            measured.note_failure(Duration::ZERO, state);
+        }
+    }
+
+    fn record(
+        &self,
         (user, database): (&str, &str),
         (text, fingerprint): (&Arc<str>, &str),
         search_path: impl FnOnce() -> String,
         took: Duration,
-        rows: usize,
+        note: impl FnOnce(&mut Measured),
     ) -> u64 {
         let long = (text.len() > TEXT_MAX).then(|| beginning(text));
         let key = hashed((user, database, long.unwrap_or(fingerprint)));
         let mut all = self.all.lock();
         if let Some(known) = all.get_mut(&key) {
-            if long.is_none() && took.as_secs_f64() * 1e3 > known.row.most {
+            if long.is_none() && took.as_secs_f64() * 1e3 > known.slowest() {
                 known.example.0 = Some(text.clone());
             }
-            known.note(took, rows);
+            note(known);
             return key;
         }
         if all.len() >= KINDS_MAX {
@@ -151,9 +207,10 @@ impl Statements {
             text: Arc::from(text),
             ..StatementRow::default()
         };
-        let forwarded = Forwarded::default();
-        let measured = Measured { row, squares: 0.0, votes: 0, shared_id, example, forwarded };
-        all.entry(key).or_insert(measured).note(took, rows);
+        let (forwarded, failed) = Default::default();
+        let measured =
+            Measured { row, squares: 0.0, votes: 0, shared_id, example, forwarded, failed };
+        note(all.entry(key).or_insert(measured));
         key
     }
 
@@ -196,18 +253,21 @@ impl Statements {
 
     /// The rows of `pg_stat_statements`.
     pub fn rows(&self) -> Vec<StatementRow> {
-        self.all.lock().values().map(|measured| measured.row.clone()).collect()
+        let all = self.all.lock();
+        all.values().filter(|known| known.row.calls > 0).map(|known| known.row.clone()).collect()
     }
 
     /// The statements that took longest in all, or once.
     pub fn costliest(&self) -> Vec<pb::StatementTotals> {
         let all = self.all.lock();
-        let mut sorted = Vec::from_iter(
-            all.values().filter(|measured| measured.row.calls > measured.forwarded.calls),
-        );
-        sorted.sort_unstable_by(|a, b| b.row.total.total_cmp(&a.row.total));
+        let mut sorted = Vec::from_iter(all.values().filter(|measured| {
+            measured.row.calls + measured.failed.count > measured.forwarded.calls
+        }));
+        sorted.sort_unstable_by(|a, b| {
+            (b.row.total + b.failed.millis).total_cmp(&(a.row.total + a.failed.millis))
+        });
         let rest = sorted.get_mut(REPORTED_MAX..).unwrap_or_default();
-        rest.sort_unstable_by(|a, b| b.row.most.total_cmp(&a.row.most));
+        rest.sort_unstable_by(|a, b| b.slowest().total_cmp(&a.slowest()));
         sorted.into_iter().take(2 * REPORTED_MAX).map(Measured::totals).collect()
     }
 
@@ -215,7 +275,7 @@ impl Statements {
     pub fn examples(&self, id: u64) -> Vec<pb::StatementTotals> {
         let all = self.all.lock();
         let found = all.values().filter(|known| known.shared_id == id);
-        let slowest = found.max_by(|a, b| a.row.most.total_cmp(&b.row.most));
+        let slowest = found.max_by(|a, b| a.slowest().total_cmp(&b.slowest()));
         Vec::from_iter(slowest.map(|known| pb::StatementTotals {
             example: known.example.0.as_deref().unwrap_or_default().to_owned(),
             search_path: known.example.1.clone(),

@@ -11,6 +11,7 @@ use super::frequent;
 use super::wire::{Phase, Wire, WireError, decode};
 use crate::notifications::Listener;
 use crate::session::portals::{Failure, violation};
+use crate::session::queue::{Entry, Turn};
 use crate::session::{Request, Session, ended_by_another, ends_session, node_stops, passed};
 use crate::shutdown::{Stage, Stopping};
 
@@ -27,6 +28,8 @@ pub struct Connection {
     singly: usize,
     /// The client may send the commands of the replication protocol.
     replicates: bool,
+    /// The place among the node's running requests, until the connection waits for its client.
+    turn: Option<Turn>,
 }
 
 /// What ends a connection's wait.
@@ -49,7 +52,7 @@ async fn notified(listener: Option<Arc<Listener>>) {
 impl Connection {
     /// Creates the connection of an authenticated client.
     pub(super) fn new(wire: Wire, session: Session, stopping: Stopping, replicates: bool) -> Self {
-        Self { wire, session, stopping, skipping_to_sync: false, singly: 0, replicates }
+        Self { wire, session, stopping, skipping_to_sync: false, singly: 0, replicates, turn: None }
     }
 
     /// Ends the session and returns its socket.
@@ -141,6 +144,7 @@ impl Connection {
             Ok(_) => {}
             Err(error) => return Event::Frame(Err(error)),
         }
+        self.turn = None;
         let (idle, too_long) = self.session.idle_timeout().unzip();
         let has_transaction = self.session.has_transaction();
         let ends_at = if has_transaction { Stage::Ending } else { Stage::Draining };
@@ -160,6 +164,15 @@ impl Connection {
 
     async fn terminate(&mut self, why: &SqlError) -> Result<(), WireError> {
         Ok(self.session.end(why, &mut self.wire).await?)
+    }
+
+    /// Fails a request that has not begun.
+    async fn refuse(&mut self, error: SqlError, is_extended: bool) -> Result<(), Failure> {
+        self.skipping_to_sync = is_extended;
+        match is_extended {
+            true => Err(error.into()),
+            false => self.session.end_request(Err(error.into()), &mut self.wire).await,
+        }
     }
 
     /// Handles one message. After an error in an extended-protocol message, everything up to `Sync`
@@ -201,6 +214,24 @@ impl Connection {
             return Ok(Box::pin(answer).await);
         }
         let is_extended = !matches!(request, Request::Sync | Request::Text(_));
+        if self.turn.is_none() && matches!(request, Request::Text(_) | Request::Execute { .. }) {
+            let turn = match self.session.enter_queue() {
+                Ok(Entry::Runs(turn)) => Ok(turn),
+                Ok(Entry::Waits(turn)) => {
+                    Box::pin(self.session.wait_for_turn(turn, &self.wire)).await
+                }
+                Err(error) => Err(error),
+            };
+            match turn {
+                Ok(turn) => self.turn = Some(turn),
+                // Statements that were sent behind a failed `BEGIN` would commit one by one.
+                Err(error) if self.session.may_begin_block(&request) => {
+                    Box::pin(self.terminate(&error)).await?;
+                    return Err(WireError::Closed);
+                }
+                Err(error) => return Ok(Box::pin(self.refuse(error, is_extended)).await),
+            }
+        }
         self.session.is_before_sync = is_extended && self.wire.unread().first() == Some(&b'S');
         let result = self.session.execute(request, &mut self.wire).await;
         self.session.is_before_sync = false;

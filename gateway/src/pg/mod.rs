@@ -33,16 +33,13 @@ use wire::{Wire, WireError};
 
 use crate::Gateway;
 use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
-use crate::executor::{Hello, Notice, Status};
+use crate::executor::{Hello, Notice, Status, system_count};
 use crate::monitor::audit::Event;
-use crate::monitor::cancel::Registration;
+use crate::monitor::cancel::{CancelRegistry, Registration};
 use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
 use crate::shutdown::{Stage, Stopping};
-
-/// The most concurrent sessions; further clients get `53300`. `max_connections` shows it.
-pub const SESSIONS_MAX: usize = 10_000;
 
 /// Serves until the node stops ([`Gateway::end_sessions`]) and the last session has ended.
 pub fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> BoxFuture<'static, ()> {
@@ -83,6 +80,27 @@ async fn accept(gateway: &Arc<Gateway>, listener: &TcpListener, sessions: &TaskT
     }
 }
 
+/// Tells all clients that the node has no cluster yet, until it is dropped.
+pub async fn refuse_all(listener: &TcpListener) {
+    let lobby = Lobby::default();
+    loop {
+        let Ok((socket, from)) = listener.accept().await else {
+            runtime::pause(ACCEPT_RETRY_PAUSE).await;
+            continue;
+        };
+        let Some(seat) = lobby.enter(from.ip()) else { continue };
+        runtime::spawn(runtime::within(STARTUP_TIMEOUT, async move {
+            let _seat = seat;
+            let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node has no cluster yet")
+                .with_hint("`quorate init` creates a new one.");
+            if let Ok(Some((mut wire, _))) = begin(socket, &CancelRegistry::default()).await {
+                // The client may have left.
+                let _ = startup::reject(&mut wire, &error).await;
+            }
+        }));
+    }
+}
+
 /// Returns when the node stops and the last session has ended.
 async fn ended(gateway: &Gateway, sessions: &TaskTracker) {
     let mut stopping = gateway.stop.stopping();
@@ -99,7 +117,7 @@ async fn ended(gateway: &Gateway, sessions: &TaskTracker) {
 /// Reads up to the startup packet; a client may also begin with encryption at once.
 async fn begin(
     socket: TcpStream,
-    gateway: &Gateway,
+    cancels: &CancelRegistry,
 ) -> Result<Option<(Wire, Hello)>, (Option<Wire>, WireError)> {
     let lost = |error: std::io::Error| (None, error.into());
     let link = match tls::node_certs() {
@@ -112,7 +130,7 @@ async fn begin(
         }
         _ => Link::Plain(socket),
     };
-    startup::receive(Wire::new(link), &gateway.cancels).await
+    startup::receive(Wire::new(link), cancels).await
 }
 
 fn open_to_all() -> Notice {
@@ -129,10 +147,20 @@ fn refusal_before_login(gateway: &Gateway, stopping: &Stopping, user: &str) -> O
     if user.is_empty() {
         return Some(startup::no_user());
     }
-    (gateway.cancels.len() >= SESSIONS_MAX).then(|| {
-        let message = format!("this node already serves {SESSIONS_MAX} sessions");
-        SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message)
-    })
+    refusal_of_session(gateway, gateway.cancels.len() + 1, true)
+}
+
+/// Why the node does not serve so many sessions, if it does not.
+fn refusal_of_session(gateway: &Gateway, sessions: usize, is_superuser: bool) -> Option<SqlError> {
+    let limit = |name| system_count(&gateway.catalog().current(), name);
+    let message = match limit("max_connections").checked_sub(sessions) {
+        None => "sorry, too many clients already",
+        Some(left) if !is_superuser && left < limit("superuser_reserved_connections") => {
+            "remaining connection slots are reserved for roles with the SUPERUSER attribute"
+        }
+        Some(_) => return None,
+    };
+    Some(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message))
 }
 
 async fn serve_one(
@@ -149,7 +177,7 @@ async fn serve_one(
     let late = stopping.has_reached(Stage::Draining);
     socket.set_nodelay(true)?;
     let (address, server) = (socket.peer_addr().ok(), socket.local_addr().ok());
-    let received = begin(socket, &gateway);
+    let received = begin(socket, &gateway.cancels);
     let received = tokio::select! {
         received = runtime::within(STARTUP_TIMEOUT, received) => received,
         () = stopping.reached(Stage::Draining), if !late => return Ok(()),
@@ -189,6 +217,12 @@ async fn serve_one(
     };
     let statuses = session.reported_settings();
     let registration = startup::welcome(&mut wire, &gateway.cancels, &statuses)?;
+    // Counting after the registration keeps clients that log in together within the limit.
+    if let Some(error) = refusal_of_session(&gateway, gateway.cancels.len(), session.is_superuser())
+    {
+        drop(registration);
+        return startup::reject(&mut wire, &error).await;
+    }
     session.registered(
         &registration,
         quorate_planner::session::node::Addresses { client: address, server },

@@ -13,6 +13,7 @@
 //! * **A slow client waits, the node does not grow.** Rows go to the output as batches arrive, and
 //!   the next batch is asked for when they are written out.
 
+pub(crate) mod applying;
 mod copying;
 mod extended;
 pub mod guests;
@@ -21,6 +22,8 @@ pub mod output;
 mod pipeline;
 mod portal_cursors;
 pub mod portals;
+pub mod queue;
+pub(crate) mod queueing;
 mod replication;
 pub mod retry;
 mod row_numbers;
@@ -166,6 +169,11 @@ impl Session {
     ) {
         self.executor.registered(registration, addresses);
         self.cancelled = registration.cancelled.clone();
+    }
+
+    /// Whether the current role is a superuser.
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.executor.is_superuser()
     }
 
     /// The session's activity, as others see it.

@@ -172,6 +172,8 @@ pub struct Buffer {
     given: Vec<Given>,
     /// The names of the last columns that were described.
     pub(super) columns: Vec<String>,
+    /// The input of a `COPY FROM`.
+    pub(super) input: Option<tokio::sync::mpsc::Receiver<Piece>>,
     /// The error of the statement that failed last.
     error: Option<SqlError>,
     flushes: u64,
@@ -182,7 +184,15 @@ pub struct Buffer {
 impl Buffer {
     /// Creates a buffer that treats its content as sent once it exceeds this number of answers.
     pub fn new(full_at: usize) -> Self {
-        Self { given: Vec::new(), columns: Vec::new(), error: None, flushes: 0, sent: 0, full_at }
+        Self {
+            given: Vec::new(),
+            columns: Vec::new(),
+            input: None,
+            error: None,
+            flushes: 0,
+            sent: 0,
+            full_at,
+        }
     }
 
     /// Returns the answers.
@@ -230,7 +240,11 @@ impl Output for Buffer {
     }
 
     async fn copied(&mut self) -> io::Result<Piece> {
-        Ok(Piece::Failed(String::from("nobody sends a file here")))
+        let piece = match &mut self.input {
+            Some(input) => input.recv().await,
+            None => None,
+        };
+        Ok(piece.unwrap_or_else(|| Piece::Failed(String::from("nobody sends a file here"))))
     }
 
     fn mark(&self) -> Mark {

@@ -151,6 +151,22 @@ impl Store for Folder {
         Ok(sizes)
     }
 
+    async fn delete(&self, folder: &str, file: &str) -> Result<(), SqlError> {
+        let path = self.path.join(folder).join(file);
+        let delete = async {
+            fs::remove_file(&path).await?;
+            self.sync_parent(&path).await?;
+            fs::remove_dir(self.path.join(folder)).await
+        };
+        use io::ErrorKind::{DirectoryNotEmpty, NotFound};
+        match delete.await {
+            Err(error) if !matches!(error.kind(), NotFound | DirectoryNotEmpty) => {
+                Err(failed("delete", &path, &error))
+            }
+            _ => Ok(()),
+        }
+    }
+
     async fn folders(&self) -> Result<Vec<String>, SqlError> {
         names(&self.path).await
     }

@@ -2,6 +2,7 @@
 //! node's file system, `Objects` are in a bucket.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+mod credentials;
 pub mod files;
 pub mod folder;
 mod objects;
@@ -64,6 +65,12 @@ pub trait Store: Send + Sync {
     /// The folder cannot be read.
     async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, SqlError>;
 
+    /// Deletes a file durably, and its folder with the last one. The file may be gone already.
+    ///
+    /// # Errors
+    /// The file cannot be deleted.
+    async fn delete(&self, folder: &str, file: &str) -> Result<(), SqlError>;
+
     /// The names of all folders.
     ///
     /// # Errors
@@ -105,6 +112,11 @@ pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
         }
     };
     Ok(Arc::new(Sealed::of_node(place)?))
+}
+
+/// Whether a URL asks for the credentials of the node's platform.
+pub fn has_implicit_credentials(url: &str) -> bool {
+    Url::parse(url).is_ok_and(|url| url.query() == Some(credentials::IMPLICIT))
 }
 
 /// The folders of all backups, the oldest first, including interrupted ones.

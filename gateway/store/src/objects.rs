@@ -18,6 +18,7 @@ use quorate_types::error::{SqlError, SqlState};
 use url::Url;
 
 use crate::Store;
+use crate::credentials::{IMPLICIT, with_credentials};
 
 /// How long one request to an object store may take, including its file.
 const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -25,10 +26,6 @@ const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const OBJECT_RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 /// How often a request is repeated after a transient failure, with pauses that double from 0.1 s.
 const RETRIES: usize = 6;
-
-const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
-const TOKEN: &str = "AWS_SESSION_TOKEN";
 
 /// A bucket, or a prefix within one.
 #[derive(Debug)]
@@ -61,34 +58,24 @@ impl Objects {
         let is_plain = url.username().is_empty()
             && url.password().is_none()
             && url.port().is_none()
-            && url.query().is_none()
+            && url.query().is_none_or(|query| query == IMPLICIT)
             && url.fragment().is_none();
         let bucket = url.host_str().filter(|_| is_plain);
-        let bucket = bucket.ok_or_else(|| invalid("it needs a bucket, and takes only a path"))?;
+        let bucket = bucket.ok_or_else(|| {
+            invalid("it needs a bucket, and takes only a path and ?auth=implicit")
+        })?;
         if !is_name(bucket) {
             return Err(invalid("a bucket's name has only letters, digits, '.', '_' and '-'"));
         }
         let prefix =
             Path::from_url_path(url.path()).map_err(|error| invalid(&error.to_string()))?;
-        // Without credentials the library would query the cloud's instance metadata address.
-        let (Some(id), Some(secret)) = (setting(KEY_ID), setting(SECRET_KEY)) else {
-            let message = format!("this node has no key for \"{url}\"");
-            let hint = format!("Start it with {KEY_ID} and {SECRET_KEY} in its environment.");
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(hint));
-        };
         let retry = RetryConfig {
             max_retries: RETRIES,
             retry_timeout: OBJECT_RETRY_TIMEOUT,
             ..RetryConfig::default()
         };
-        let mut builder = AmazonS3Builder::new()
-            .with_bucket_name(bucket)
-            .with_access_key_id(header_value(KEY_ID, id)?)
-            .with_secret_access_key(secret)
-            .with_retry(retry);
-        if let Some(token) = setting(TOKEN) {
-            builder = builder.with_token(header_value(TOKEN, token)?);
-        }
+        let builder = AmazonS3Builder::new().with_bucket_name(bucket).with_retry(retry);
+        let mut builder = with_credentials(builder, url, &setting)?;
         let first = |names: [&'static str; 2]| {
             names.into_iter().find_map(|name| Some((name, setting(name)?)))
         };
@@ -118,7 +105,7 @@ impl Objects {
 // goes into them is checked first.
 
 /// The value is left out of the message: it may be a secret.
-fn invalid_variable(name: &str, why: &str) -> SqlError {
+pub(crate) fn invalid_variable(name: &str, why: &str) -> SqlError {
     let message = format!("{name} in the environment of this node is invalid: {why}");
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
@@ -127,7 +114,7 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
 }
 
-fn header_value(name: &str, value: String) -> Result<String, SqlError> {
+pub(crate) fn header_value(name: &str, value: String) -> Result<String, SqlError> {
     match value.bytes().all(|b| b.is_ascii_graphic() || b == b' ') {
         true => Ok(value),
         false => {
@@ -137,7 +124,7 @@ fn header_value(name: &str, value: String) -> Result<String, SqlError> {
 }
 
 /// The endpoint in its normal form.
-fn endpoint(name: &str, text: &str) -> Result<String, SqlError> {
+pub(crate) fn endpoint(name: &str, text: &str) -> Result<String, SqlError> {
     let is_usable = |url: &Url| {
         let is_host = match url.host() {
             Some(url::Host::Domain(domain)) => is_name(domain),
@@ -192,6 +179,14 @@ impl Store for Objects {
         Ok(sized.collect())
     }
 
+    async fn delete(&self, folder: &str, file: &str) -> Result<(), SqlError> {
+        let path = self.path(folder, file);
+        match self.bucket.delete(&path).await {
+            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(failed("delete", &path, &error)),
+        }
+    }
+
     async fn folders(&self) -> Result<Vec<String>, SqlError> {
         let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
         let list = self.bucket.list_with_delimiter(prefix).await;
@@ -222,6 +217,7 @@ fn failed(what: &str, path: &Path, error: &Error) -> SqlError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::credentials::{KEY_ID, SECRET_KEY, TOKEN};
 
     fn open(url: &str, settings: &[(&str, &str)]) -> Result<Objects, SqlError> {
         let url = Url::parse(url).expect("a url");
@@ -275,6 +271,58 @@ mod tests {
         }
         assert!(open("s3://a\"b", &[(KEY_ID, "id"), (SECRET_KEY, "secret")]).is_err());
         assert_eq!(endpoint("", " HTTP://[::1]:9000/s3 "), Ok("http://[::1]:9000/s3".into()));
+    }
+
+    /// The mock is both the platform's service and the bucket. Its credentials expire at once.
+    #[tokio::test]
+    async fn the_platform_is_asked_for_credentials_only_on_request_and_again_when_they_expire() {
+        use std::sync::{Arc, Mutex};
+
+        use axum::extract::Request;
+
+        let seen = Arc::new(Mutex::new((0, Vec::new())));
+        let state = seen.clone();
+        let mock = axum::Router::new().fallback(async move |request: Request| {
+            let (issued, used) = &mut *state.lock().unwrap();
+            if let Some(token) = request.headers().get("x-amz-security-token") {
+                used.push(token.to_str().unwrap().to_owned());
+                return String::from("<ListBucketResult></ListBucketResult>");
+            }
+            if !request.uri().path().ends_with("/role") {
+                return String::from("role");
+            }
+            *issued += 1;
+            format!(
+                r#"{{"AccessKeyId":"id","SecretAccessKey":"secret","Token":"token {issued}",
+                    "Expiration":"2001-01-01T00:00:00Z"}}"#
+            )
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let server = tokio::spawn(axum::serve(listener, mock).into_future());
+        let token_file = tempfile::NamedTempFile::new().unwrap();
+        let role = format!("{address}/role");
+        let settings = [
+            ("AWS_ENDPOINT_URL", &*address),
+            ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &*address),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*role),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token_file.path().to_str().unwrap()),
+        ];
+        let refused = |url, settings: &[_]| open(url, settings).expect_err(url).sqlstate;
+        assert_eq!(refused("s3://b/c", &settings), SqlState::INSUFFICIENT_PRIVILEGE);
+        let url = "s3://b/c?auth=implicit";
+        assert_eq!(refused(url, &settings[..3]), SqlState::INVALID_PARAMETER_VALUE);
+        assert_eq!(seen.lock().unwrap().0, 0);
+        for settings in [&settings[..2], &settings[..]] {
+            let place = open(url, settings).unwrap();
+            place.folders().await.unwrap();
+            let first = seen.lock().unwrap().1.pop();
+            // The library asks at most ten times a second.
+            while seen.lock().unwrap().1.pop().is_none_or(|token| Some(token) == first) {
+                place.folders().await.unwrap();
+            }
+        }
+        server.abort();
     }
 
     #[tokio::test]

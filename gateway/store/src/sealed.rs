@@ -130,6 +130,10 @@ impl Store for Sealed {
         Ok(sizes)
     }
 
+    async fn delete(&self, folder: &str, file: &str) -> Result<(), SqlError> {
+        self.place.delete(folder, file).await
+    }
+
     async fn folders(&self) -> Result<Vec<String>, SqlError> {
         self.place.folders().await
     }

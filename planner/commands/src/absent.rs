@@ -20,7 +20,6 @@ const KINDS: &[(&str, SqlState)] = &[
     ("cast", SqlState::UNDEFINED_OBJECT),
     ("conversion", SqlState::UNDEFINED_OBJECT),
     ("language", SqlState::UNDEFINED_OBJECT),
-    ("subscription", SqlState::UNDEFINED_OBJECT),
     ("server", SqlState::UNDEFINED_OBJECT),
     ("foreign table", SqlState::UNDEFINED_TABLE),
     ("foreign data wrapper", SqlState::UNDEFINED_OBJECT),

@@ -46,6 +46,9 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         r.end()?;
         return Ok(Some(StatementKind::Schedule(command)));
     }
+    if let Some(command) = crate::subscriptions::command(&first, &mut r)? {
+        return Ok(Some(StatementKind::Subscription(Box::new(command))));
+    }
     if first == "alter"
         && let Some(found) = alter_ranges(&mut r)?
     {

@@ -18,6 +18,7 @@ use crate::maintenance::Maintenance;
 use crate::schedules::ScheduleCommand;
 use crate::sets::SetValue;
 use crate::split::SplitTarget;
+use crate::subscriptions::SubscriptionCommand;
 use crate::txn_status::TxnStatusCall;
 
 /// The kind of a statement, with the arguments of a command.
@@ -104,6 +105,8 @@ pub enum StatementKind {
     Do(Arc<str>, &'static str),
     /// A schedule of backups.
     Schedule(ScheduleCommand),
+    /// A statement on subscriptions.
+    Subscription(Box<SubscriptionCommand>),
     /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and so on
     Cluster(ClusterCommand),
     /// `COPY`

@@ -21,6 +21,7 @@ mod schedules;
 mod sets;
 mod split;
 mod statement;
+pub mod subscriptions;
 mod txn_status;
 
 pub use absent::LockTable;

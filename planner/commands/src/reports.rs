@@ -10,6 +10,7 @@ use crate::backups::BackupCommand;
 use crate::cluster::ClusterCommand;
 use crate::kind::StatementKind;
 use crate::schedules::ScheduleCommand;
+use crate::subscriptions::SubscriptionCommand;
 use crate::{command, statement};
 
 /// The names and types of a result's columns.
@@ -27,6 +28,8 @@ pub const NODES: Columns = &[
     ("bytes", Int8),
     ("release", Text),
     ("commit", Text),
+    ("disk_used", Int8),
+    ("disk_free", Int8),
 ];
 
 /// The columns of `SHOW RANGES`.
@@ -38,6 +41,8 @@ pub const RANGES: Columns = &[
     ("replicas", Text),
     ("bytes", Int8),
     ("requests", Int8),
+    ("state", Text),
+    ("tables", Text),
 ];
 
 /// The columns of `SHOW HOT RANGES`.
@@ -90,6 +95,8 @@ const STATEMENTS: Columns = &[
     ("total_ms", Float8),
     ("mean_ms", Float8),
     ("max_ms", Float8),
+    ("failures", Int8),
+    ("last_error", Text),
 ];
 
 /// The columns of `SHOW RATES`.
@@ -143,6 +150,22 @@ pub const SCHEDULES: Columns = &[
     ("next", TimestampTz),
     ("last_backup", TimestampTz),
     ("error", Text),
+    ("keep", Text),
+];
+
+/// The columns of `SHOW SUBSCRIPTIONS`.
+pub const SUBSCRIPTIONS: Columns = &[
+    ("database", Text),
+    ("name", Text),
+    ("state", Text),
+    ("node", Int8),
+    ("tables", Int8),
+    ("tables_copied", Int8),
+    ("bytes_copied", Int8),
+    ("position", Text),
+    ("lag_seconds", Float8),
+    ("missing_rows", Int8),
+    ("error", Text),
 ];
 
 /// The columns of a command that only lists something about the cluster.
@@ -168,6 +191,9 @@ pub fn columns(kind: &StatementKind) -> Option<Columns> {
         StatementKind::Cluster(command) => columns_of_cluster(command),
         StatementKind::Backup(BackupCommand::Show { .. }) => Some(BACKUPS),
         StatementKind::Schedule(ScheduleCommand::Show) => Some(SCHEDULES),
+        StatementKind::Subscription(command) if **command == SubscriptionCommand::Show => {
+            Some(SUBSCRIPTIONS)
+        }
         StatementKind::Show(Some(name)) if name == "locks" => Some(LOCKS),
         _ => None,
     }

@@ -69,9 +69,10 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
             Arc::from(fingerprint::without_values(&text))
         }
         // A url may have a secret, and a block a password.
-        StatementKind::Backup(_) | StatementKind::Schedule(_) | StatementKind::Do(..) => {
-            Arc::from(fingerprint::without_values(&text))
-        }
+        StatementKind::Backup(_)
+        | StatementKind::Schedule(_)
+        | StatementKind::Subscription(_)
+        | StatementKind::Do(..) => Arc::from(fingerprint::without_values(&text)),
         _ => text,
     };
     let mut statement = Statement {

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use quorate_bind::SystemTables;
 use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::databases::scopes::kept_in;
+use quorate_catalog::indexes::training::Training;
 use quorate_catalog::{CatalogChange, CatalogSnapshot, IndexId, ObjectId, Work};
 use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
 
 use crate::apply::{leave_altered_alone, raise_version};
+use crate::tables::buckets::{BucketChange, BucketCopy};
 use crate::tables::work;
 use crate::types::reshaping::{FieldEffect, follow_row_types};
 use crate::{conversion, grants, renames};
@@ -20,6 +22,8 @@ use crate::{conversion, grants, renames};
 pub enum Step {
     /// Begins the bulk load of a new index, or begins it again (rule I2).
     Load(Work),
+    /// Gives a vector index that is being loaded the centroids that have been stored (rule V1).
+    Train(ObjectId, Training),
     /// Advances a new index towards write-only (rules D1 and I2).
     Advance(Work),
     /// Completes a change whose scan of the rows has succeeded.
@@ -31,6 +35,10 @@ pub enum Step {
     /// Reserves a table for a transaction block that alters it. Other writers wait until the block
     /// ends.
     Hold(ObjectId),
+    /// Keeps writers from a shard group, for the end of its copy into other buckets (rule G6).
+    HoldGroup(BucketChange),
+    /// Gives the tables of a group that is held their copies, and ends the hold.
+    PublishBuckets(BucketCopy),
     /// Freezes a reference table.
     Freeze(ObjectId),
     /// Thaws a reference table.
@@ -82,11 +90,14 @@ impl Step {
         let mut change = CatalogChange { version: catalog.version(), ..CatalogChange::default() };
         match self {
             Self::Load(pending) => work::load(catalog, *pending, &mut change),
+            Self::Train(table, training) => work::train(catalog, *table, training, &mut change),
             Self::Advance(pending) => work::advance(catalog, *pending, &mut change),
             Self::Finish(pending) => work::finish(catalog, *pending, now, &mut change),
             Self::TakeBack(pending) => work::take_back(catalog, *pending, &mut change),
             Self::Withdraw(indexes) => work::withdraw(catalog, indexes, &mut change),
             Self::Hold(table) => work::hold(catalog, *table, &mut change),
+            Self::HoldGroup(group) => group.hold(catalog, &mut change),
+            Self::PublishBuckets(copy) => copy.publish(catalog, now, &mut change),
             Self::Freeze(table) => work::set_frozen(catalog, *table, true, &mut change),
             Self::Thaw(table) => work::set_frozen(catalog, *table, false, &mut change),
             Self::MoveDefaults => grants::defaults::move_to_databases(catalog, &mut change),
@@ -96,6 +107,7 @@ impl Step {
             Self::Finish(_) | Self::TakeBack(_) => {
                 follow_row_types(FieldEffect::MovesFields, catalog, &mut change)?;
             }
+            Self::PublishBuckets(_) => {}
             _ => leave_altered_alone(catalog, &change)?,
         }
         raise_version(catalog, &mut change);

@@ -10,6 +10,7 @@ use quorate_types::datetime::{self, DAY};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
 use quorate_types::numeric::{Numeric, out_of_range};
+use quorate_types::simple::vector::Precision;
 use quorate_types::simple::{money, network, object_ids, zoned_time};
 use quorate_types::{Element, PgType, Reg, RowType, Simple, text, zone};
 
@@ -45,7 +46,8 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (PgType::Json, PgType::Jsonb) | (PgType::Jsonb, PgType::Json) => Assignment,
         (PgType::Simple(Simple::Hstore), PgType::Json | PgType::Jsonb)
         | (PgType::Array(Element::Text), PgType::Simple(Simple::Hstore)) => Explicit,
-        (PgType::Array(of), PgType::Simple(Simple::Vector(_))) if of.ty().is_number() => Assignment,
+        (PgType::Array(of), _) if Precision::of(to).is_some() && of.ty().is_number() => Assignment,
+        (PgType::Simple(Simple::HalfVec(_)), PgType::Array(Element::Float4)) => Assignment,
         (PgType::Simple(Simple::Vector(_)), PgType::Array(Element::Float4)) => Implicit,
         (PgType::Simple(Simple::Citext), Text | Varchar(_)) => Implicit,
         // Earlier releases had the names of cursors as texts.
@@ -53,7 +55,9 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         | (Text | Varchar(_), PgType::Simple(Simple::RefCursor)) => Implicit,
         (Text | Varchar(_) | Char(_) | Bool, PgType::Simple(Simple::Citext)) => Assignment,
         (PgType::Simple(a), PgType::Simple(b)) => match (a, b) {
-            (Simple::Cidr, Simple::Inet)
+            (Simple::HalfVec(_), Simple::Vector(_)) => Assignment,
+            (Simple::Vector(_), Simple::HalfVec(_))
+            | (Simple::Cidr, Simple::Inet)
             | (Simple::MacAddr, Simple::MacAddr8)
             | (Simple::MacAddr8, Simple::MacAddr) => Implicit,
             (Simple::Inet, Simple::Cidr | Simple::Citext) => Assignment,
@@ -328,11 +332,11 @@ fn of_extension(
     explicit: bool,
 ) -> SqlResult<Datum<'static>> {
     match (from, to) {
-        (PgType::Array(of), PgType::Simple(Simple::Vector(dimensions))) => {
-            Ok(quorate_types::simple::vector::fit(vector::of_array(value, of.ty())?, dimensions)?
-                .into())
+        (PgType::Array(of), PgType::Simple(simple)) if let Some(precision) = Precision::of(to) => {
+            let stored = precision.pack(&vector::of_array(value, of.ty())?)?;
+            Ok(precision.fit(stored, simple.length())?.into())
         }
-        (PgType::Simple(Simple::Vector(_)), _) => vector::to_array(value),
+        _ if let Some(precision) = Precision::of(from) => vector::to_array(value, precision),
         (PgType::Simple(Simple::Hstore), _) => text::from_text(&hstore::to_json(value)?, to),
         (_, PgType::Simple(Simple::Hstore)) => hstore::of_array(value),
         _ => convert(&of_string(to_string(value, from)?), PgType::Text, to, explicit),
@@ -388,8 +392,9 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
         (Simple::Inet | Simple::Cidr, Simple::Inet | Simple::Cidr) => {
             crate::network::to_network(value, to)?
         }
-        (Simple::Vector(_), Simple::Vector(dimensions)) => {
-            quorate_types::simple::vector::fit(bytes.to_vec(), dimensions)?.into()
+        _ if let [Some(old), Some(new)] = [from, to].map(PgType::Simple).map(Precision::of) => {
+            let stored = if old == new { bytes.to_vec() } else { new.pack(&old.unpack(bytes))? };
+            new.fit(stored, to.length())?.into()
         }
         (Simple::Range(_), Simple::Multirange(_)) | (Simple::Reg(_), Simple::Reg(_)) => {
             owned(value.clone())

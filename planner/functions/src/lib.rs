@@ -37,6 +37,8 @@ pub mod text;
 pub mod time;
 pub mod transactions;
 
+pub use quorate_vectors as vectors;
+
 pub use registry::REGISTRY;
 
 /// What fills the registry. The first record of a name computes the calls that have no fixed

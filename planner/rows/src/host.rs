@@ -147,6 +147,9 @@ pub trait Session: Debug + Send + Sync {
     /// What the session's settings allow for large queries.
     fn parallelism(&self) -> Parallelism;
 
+    /// What the session's settings ask of a search in a vector index.
+    fn search_effort(&self) -> SearchEffort;
+
     /// The current rows of a system table that shows sessions or settings.
     fn rows_of(
         self: Arc<Self>,
@@ -207,6 +210,17 @@ impl Placement {
     pub fn forces_engine(self) -> bool {
         matches!(self, Self::Batches | Self::Parallel)
     }
+}
+
+/// How much of a vector index a search reads.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct SearchEffort {
+    /// The search reads all rows instead.
+    pub is_exact: bool,
+    /// For `hnsw`: `hnsw.ef_search` as a multiple of its default.
+    pub scale: f64,
+    /// For `ivfflat`: `ivfflat.probes`, unless that has its default.
+    pub probes: Option<usize>,
 }
 
 /// Where the [`Engine`] may run a large query.

@@ -23,6 +23,7 @@ pub mod guard;
 mod host;
 pub mod ops;
 pub mod plan;
+mod quantizers;
 pub mod relations;
 pub mod spans;
 mod spilled_values;
@@ -37,6 +38,6 @@ pub use detached::{Detached, Formula, Scalar};
 pub use executable::{Encoded, Encoder, Executable, Execution, Rows, supervised};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};
 pub use host::{
-    Engine, Firing, Nesting, Parallelism, Placement, Pushed, Reply, Returned, Run, Session,
-    Transition,
+    Engine, Firing, Nesting, Parallelism, Placement, Pushed, Reply, Returned, Run, SearchEffort,
+    Session, Transition,
 };

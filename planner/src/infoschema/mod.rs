@@ -178,7 +178,7 @@ const SOURCES: &[Source] = &[
 ];
 
 /// The tables whose rows the session supplies.
-const LIVE: [&str; 18] = [
+const LIVE: [&str; 22] = [
     "pg_cursors",
     "pg_locks",
     "pg_prepared_statements",
@@ -193,9 +193,13 @@ const LIVE: [&str; 18] = [
     "pg_stat_progress_create_index",
     "pg_stat_replication",
     "pg_stat_statements",
+    "pg_stat_subscription",
+    "pg_stat_subscription_stats",
     "pg_stat_user_indexes",
     "pg_stat_user_tables",
     "pg_stats",
+    "pg_subscription",
+    "pg_subscription_rel",
     "pg_timezone_names",
 ];
 

@@ -52,6 +52,8 @@ pub struct Settings {
     pub refreshes: bool,
     /// Whether the statement is the query of a cursor.
     pub cursor: bool,
+    /// The statement applies a change of a subscription.
+    pub replicates: bool,
     /// Which executor runs what both can run.
     pub placement: Placement,
     /// `check_function_bodies`
@@ -67,8 +69,8 @@ impl Settings {
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
-        let Self { past, fills, refreshes, cursor, viewer, .. } = *self;
-        Purpose { past, fills, refreshes, cursor, viewer }
+        let Self { past, fills, refreshes, cursor, replicates, viewer, .. } = *self;
+        Purpose { past, fills, refreshes, cursor, replicates, viewer }
     }
 }
 
@@ -82,6 +84,7 @@ impl Default for Settings {
             fills: false,
             refreshes: false,
             cursor: false,
+            replicates: false,
             placement: Placement::BySize,
             checks_bodies: true,
             viewer: None,

@@ -30,6 +30,7 @@ pub mod sequences;
 mod server;
 pub mod settings;
 mod statistics;
+pub mod subscriptions;
 
 use std::sync::Arc;
 
@@ -44,6 +45,7 @@ use quorate_functions::cast::string;
 use quorate_functions::inquiries;
 use quorate_functions::session::{self as names, SessionValue};
 use quorate_proto::Feature;
+use quorate_rows::SearchEffort;
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
 use quorate_rows::{Demands, Firing, Parallelism, Reply, Returned, Run, Session};
@@ -91,6 +93,8 @@ pub struct SessionValues {
     pub node: Option<Arc<dyn node::NodeAccess>>,
     /// The replication slots.
     pub slots: Option<Arc<dyn replication::SlotAccess>>,
+    /// The subscriptions.
+    pub subscriptions: Option<Arc<dyn subscriptions::SubscriptionAccess>>,
     /// Runs `SHOW` commands.
     pub reports: Option<Arc<dyn node::ReportAccess>>,
     /// The statistics of tables.
@@ -132,6 +136,7 @@ impl SessionValues {
             activity: None,
             node: None,
             slots: None,
+            subscriptions: None,
             reports: None,
             statistics: None,
             addresses: node::Addresses::default(),
@@ -373,6 +378,15 @@ impl Session for SessionValues {
         }
     }
 
+    fn search_effort(&self) -> SearchEffort {
+        let number = |name| self.setting(name)?.parse::<u16>().ok();
+        SearchEffort {
+            is_exact: self.setting(settings::INDEX_SCANS).as_deref() == Some("off"),
+            scale: number(settings::EF_SEARCH).map_or(1.0, |asked| f64::from(asked) / 40.0),
+            probes: number(settings::PROBES).map(usize::from).filter(|probes| *probes > 1),
+        }
+    }
+
     fn rows_of(self: Arc<Self>, table: Arc<SystemTable>) -> BoxFuture<'static, SqlResult<Rows>> {
         Box::pin(async move {
             let session = &*self;
@@ -393,6 +407,11 @@ impl Session for SessionValues {
                 "pg_prepared_statements" => settings::prepared(session, table),
                 "pg_replication_slots" => replication::slots(session, table).await?,
                 "pg_stat_replication" => replication::senders(session, table).await?,
+                "pg_subscription" => subscriptions::definitions(session, table).await?,
+                "pg_subscription_rel" => subscriptions::tables(session, table).await?,
+                "pg_stat_subscription" | "pg_stat_subscription_stats" => {
+                    subscriptions::workers(session, table).await?
+                }
                 "pg_locks" => locks::all(session, table).await,
                 "pg_stat_activity" => activity::sessions(session, table).await,
                 "pg_stat_progress_copy" => activity::copies(session, table),

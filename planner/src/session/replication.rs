@@ -149,7 +149,7 @@ pub fn check_replicates(catalog: &CatalogSnapshot, role: ObjectId, what: &str) -
     }
 }
 
-fn lsn(position: u64) -> Datum<'static> {
+pub(super) fn lsn(position: u64) -> Datum<'static> {
     position.to_be_bytes().to_vec().into()
 }
 

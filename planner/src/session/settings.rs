@@ -21,6 +21,15 @@ pub const PARALLEL_WORKERS: &str = "max_parallel_workers_per_gather";
 /// The setting that lets large queries run on other nodes.
 pub const DISTRIBUTE_QUERIES: &str = "quorate.distribute_queries";
 
+/// Without it, a search for the nearest vectors is exact.
+pub const INDEX_SCANS: &str = "enable_indexscan";
+
+/// Scales the lists that a search in an `hnsw` index reads. Its default is 40.
+pub const EF_SEARCH: &str = "hnsw.ef_search";
+
+/// The lists that a search in an `ivfflat` index reads first. With 1, the search chooses.
+pub const PROBES: &str = "ivfflat.probes";
+
 /// Whether a valid value of [`RESTRICTED_KINDS`] lists views.
 pub fn restricts_views(kinds: &str) -> bool {
     kinds.to_ascii_lowercase().contains("view")

@@ -12,7 +12,7 @@ use quorate_catalog::names::public_alone;
 use quorate_catalog::roles::On;
 use quorate_catalog::roles::privileges::check_needs;
 use quorate_catalog::row::{Decoding, RowLayout};
-use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef, describe_key};
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, TableDef, describe_key};
 use quorate_ddl::bind::Build;
 use quorate_ddl::tables::copying::{CopyPlan, Origin};
 use quorate_rows::write::entries::{Entry, Row, entries_of, entry_of};
@@ -199,6 +199,36 @@ impl Backfill {
                 ops.extend(entry.into_ops());
             }
             Ok(ops)
+        };
+        supervised(&*run.session, work).await
+    }
+
+    /// The vectors that a page of rows has in a column, or in an expression of an index.
+    ///
+    /// # Errors
+    /// Those of the indexes' expressions.
+    pub async fn vectors(
+        &self,
+        part: ColumnId,
+        rows: &Page,
+        txn: &Arc<dyn KvTxn>,
+    ) -> SqlResult<Vec<Vec<u8>>> {
+        let table = &self.shape.bound.def;
+        let session = SessionValues::of_owner(&self.catalog, table.id);
+        let run = background_run(Arc::clone(txn), Arc::new(session), &self.catalog);
+        let (mut detached, mut shape) = compiled(&self.shape, &run)?;
+        let place = table.part_place(part).ok_or_else(|| SqlError::internal("a part is gone"))?;
+        let work = async {
+            let mut row = Row::new();
+            let mut vectors = Vec::new();
+            for pair in rows {
+                self.decoder.read(pair, &mut row)?;
+                shape.add_parts(&mut row, &mut detached.frame).await?;
+                if !row[place].is_null() {
+                    vectors.push(row[place].bytes()?.to_vec());
+                }
+            }
+            Ok(vectors)
         };
         supervised(&*run.session, work).await
     }

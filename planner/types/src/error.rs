@@ -142,6 +142,7 @@ GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
     INVALID_OBJECT_DEFINITION = "42P17", "an index or a generated column that cannot be";
     INVALID_NAME = "42602", "not a name";
     NAME_TOO_LONG = "42622", "a name that was cut off";
+    INSUFFICIENT_RESOURCES = "53000", "insufficient resources";
     OUT_OF_MEMORY = "53200", "out of memory";
     DISK_FULL = "53100", "the disk is full";
     TOO_MANY_CONNECTIONS = "53300", "too many connections";

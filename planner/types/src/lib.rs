@@ -615,11 +615,18 @@ impl PgType {
                 }
             }
             (
-                PgType::Simple(simple @ (Simple::Bit(_) | Simple::VarBit(_) | Simple::Vector(_))),
+                PgType::Simple(
+                    simple @ (Simple::Bit(_)
+                    | Simple::VarBit(_)
+                    | Simple::Vector(_)
+                    | Simple::HalfVec(_)),
+                ),
                 [n],
             ) => {
                 let (name, most) = match simple {
-                    Simple::Vector(_) => (ty.typname(), simple::vector::DIMENSIONS_MAX),
+                    Simple::Vector(_) | Simple::HalfVec(_) => {
+                        (ty.typname(), simple::vector::DIMENSIONS_MAX)
+                    }
                     _ => (ty.typname(), simple::bits::BITS_MAX),
                 };
                 let n = u32::try_from(*n).ok().filter(|n| (1..=most).contains(n));

@@ -167,7 +167,24 @@ impl Recovery {
         self.surveys.keys().copied().collect()
     }
 
-    /// The nodes that do not.
+    /// The spans of the tables, from the first node that still knows the catalog.
+    pub async fn table_spans(&self) -> Vec<pb::TableSpan> {
+        for survey in self.surveys.values() {
+            let request = pb::SessionsRequest { table_spans: true, ..Default::default() };
+            let body = (node_request::Body::Sessions(request), survey.cluster_id.clone());
+            let node = survey.node.clone().unwrap_or_default();
+            // The system's span is always there.
+            if let Ok(node_response::Body::Sessions(answer)) =
+                call(&*self.dial, &node, body, STEP_TIMEOUT).await
+                && answer.table_spans.len() > 1
+            {
+                return answer.table_spans;
+            }
+        }
+        Vec::new()
+    }
+
+    /// The nodes that do not answer.
     pub fn silent(&self) -> Vec<u64> {
         self.silent.iter().copied().collect()
     }

@@ -12,6 +12,7 @@ use quorate_txn::config::{
 };
 
 use super::connector::Fabric;
+use super::newcomer::Newcomer;
 use crate::disk::{FreeSpace, Reserve};
 use crate::engine::{BlockCache, Engine, MemEngine};
 use crate::log::{LogStore, MemLog};
@@ -20,10 +21,20 @@ use crate::range::config::CALL_TIMEOUT_MAX;
 
 /// How often a node reports the ranges it leads to the meta range's leader, if nothing changed.
 pub const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// How often a report includes the ranges that were reported before.
+/// How often a report includes all routes while the meta range disagrees about them.
 pub const REPORT_ALL_EVERY: Duration = Duration::from_secs(10);
+/// With up to so many ranges, the frequent tasks look at all of them.
+pub const FEW_RANGES: usize = 500;
+/// A task that has looked at all ranges in vain pauses this long for each, up to a limit.
+pub const IDLE_PAUSE_PER_RANGE: Duration = Duration::from_micros(1_500);
+/// The limit of that pause.
+pub const IDLE_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// For how long the loads of nodes are not computed again if only sizes have changed.
+pub const LOADS_KEPT: Duration = Duration::from_secs(1);
 /// The least delay before a change is reported, so that several changes share a report.
 pub const REPORT_AFTER: Duration = Duration::from_millis(20);
+/// The same for each replica, because such a report looks at all of them.
+pub const REPORT_AFTER_PER_RANGE: Duration = Duration::from_micros(100);
 /// How often nodes ping each other to compare clocks.
 pub const PING_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of one ping.
@@ -110,6 +121,8 @@ pub const DISK_EVERY: Duration = Duration::from_secs(1);
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node tries to join before it reports that no seed responds.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a node without a cluster asks its seeds, and a successor looks after its predecessor.
+pub const SEEDS_ASKED_EVERY: Duration = Duration::from_millis(250);
 /// Between attempts to reach the meta range's leader.
 pub const META_RETRY: Duration = Duration::from_millis(100);
 /// How often a starting node checks whether its peers have admitted it.
@@ -258,6 +271,8 @@ pub struct NodeConfig {
     pub storage: Storage,
     /// What to do if there is no data.
     pub start: Start,
+    /// With it, a joining node waits until a cluster exists, and may be told to create it.
+    pub newcomer: Option<Arc<Newcomer>>,
     /// How nodes reach each other.
     pub network: Network,
     /// Advertised `host:port` of the RPC server.
@@ -319,6 +334,7 @@ impl NodeConfig {
         Self {
             storage,
             start,
+            newcomer: None,
             network: Network::Tcp,
             rpc_addr: rpc_addr.into(),
             sql_addr: String::new(),

@@ -168,7 +168,7 @@ impl Connector for NodeConnector {
         {
             return Some(remote.clone());
         }
-        let remote = Arc::new(RemoteNode::new(addr.clone()));
+        let remote = Arc::new(RemoteNode::of(node, addr.clone()));
         remotes.insert(node, (addr, remote.clone()));
         Some(remote)
     }

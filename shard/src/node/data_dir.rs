@@ -11,7 +11,8 @@ use futures::stream::FuturesUnordered;
 use quorate_proto::pb::{node_request, node_response};
 use quorate_proto::{NodeService, pb};
 
-use super::{OpenError, Start};
+use super::config::Start;
+use super::open_error::OpenError;
 
 /// The rows.
 pub(super) const ROWS: &str = "rows";

@@ -34,8 +34,9 @@ impl Node {
         self.format.fetch_max(format, Ordering::SeqCst);
     }
 
-    /// One step of raising the formats of what is led here.
-    pub(super) async fn raise_formats(&self) {
+    /// One step of raising the formats of what is led here. `format_of_all` is the format that all
+    /// those ranges had at the last look, so only a range that has become active can lack it.
+    pub(super) async fn raise_formats(&self, format_of_all: &mut u32) {
         if let Some(meta) = self.meta_leader_here() {
             // A new cluster has all steps before it, and its first statements need the last.
             for _ in format_of(&meta.state())..self.config.accepted_format() {
@@ -47,8 +48,12 @@ impl Node {
         }
         let format = self.format();
         let raise = pb::RaiseFormatCommand { format, node_ids: Vec::new() };
-        let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
-        for replica in led.filter(|replica| format_of(&replica.state()) < format) {
+        let replicas = if *format_of_all < format { self.led() } else { self.active() };
+        let led =
+            replicas.into_iter().filter(|replica| replica.range != META_RANGE && replica.serves());
+        *format_of_all = format;
+        for replica in led.filter(|replica| format_of(&replica.core.lock().state) < format) {
+            *format_of_all = 0;
             let command = Command::RaiseFormat(raise.clone());
             let raised = replica.replicate_own(command, Instant::now() + STEP_TIMEOUT).await;
             if let Err(why) = raised {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 
-use super::OpenError;
+use super::open_error::OpenError;
 use crate::incarnations::Incarnations;
 use crate::log::{LogBatch, LogError, LogStore};
 

@@ -1,6 +1,7 @@
 //! Places leadership. A range that one gateway uses far more than the others is led on that
 //! gateway's node. One that is mostly written together with another follows that one's leader. The
-//! rest are spread evenly. Each leader decides for the ranges it leads.
+//! rest are spread evenly. Each leader decides for the ranges it leads. If a locality is preferred
+//! and has a live replica, only the nodes within it are candidates.
 //!
 //! A range that is used from this node stays here, however many leaderships that makes, so the two
 //! goals do not move a leadership back and forth. A new leadership is left alone until its use is
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use futures::future::join_all;
-use quorate_proto::{NodeId, RangeId, pb};
+use quorate_proto::{Locality, NodeId, Placements, RangeId, pb};
 use quorate_txn::keys::{Bucket, next_key};
 use tokio::time::Instant;
 
@@ -49,49 +50,80 @@ fn favourite(uses: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
     (total >= USES_MIN && most * 100 >= total * USES_CLEAR_PERCENT).then_some(*node)
 }
 
-fn votes(replica: &Replica, node: NodeId) -> bool {
-    let replicas = replica.descriptor().replicas;
-    replicas.iter().any(|r| r.node_id == node.0 && r.role() == pb::ReplicaRole::Voter)
+/// The nodes that can lead, with their localities, and where leaders are preferred.
+struct Candidates {
+    live: BTreeMap<NodeId, Locality>,
+    placements: Arc<Placements>,
 }
+
+impl Candidates {
+    /// The live voters in the range's preferred locality or, if it has none, all of them.
+    fn of(&self, replica: &Replica) -> Vec<NodeId> {
+        let range = replica.descriptor();
+        let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
+        let live = voters.filter_map(|voter| self.live.get_key_value(&NodeId(voter.node_id)));
+        let wanted = &self.placements.of(&range.start, &range.end).leaders;
+        let has_preferred = live.clone().any(|(_, at)| at.is_within(wanted));
+        live.filter(|(_, at)| !has_preferred || at.is_within(wanted)).map(|(id, _)| *id).collect()
+    }
+}
+
+/// A range that is led here, and the nodes that may lead it.
+type Led = (Arc<Replica>, Vec<NodeId>);
 
 impl Node {
     /// One round: moves some leaderships to the nodes that use them, or else to nodes that have
-    /// few.
-    pub(super) async fn place_leads(&self, leads: &mut Leads) {
+    /// few. Returns whether the next round may have work.
+    pub(super) async fn place_leads(&self, leads: &mut Leads) -> bool {
         let settled = leads.settled(self.led());
+        let has_new = settled.len() < leads.0.len();
         let (mut wanted, mut free) = (Vec::new(), Vec::new());
         let live = self.live();
+        let Some(candidates) = self.candidates(&live) else { return true };
         for replica in settled {
+            let fit = candidates.of(&replica);
             match favourite(&replica.uses.take()) {
-                _ if replica.is_placed() => {}
-                Some(node) if node == self.id() => {}
-                Some(node) if votes(&replica, node) => wanted.push((replica, node)),
-                Some(_) | None => free.push(replica),
+                _ if replica.is_placed() || fit.is_empty() => {}
+                Some(node) if node == self.id() && fit.contains(&node) => {}
+                Some(node) if fit.contains(&node) => wanted.push((replica, node)),
+                _ if !fit.contains(&self.id()) => {
+                    let node = fit[replica.range.0 as usize % fit.len()];
+                    wanted.push((replica, node));
+                }
+                Some(_) | None => free.push((replica, fit)),
             }
         }
         let (counts, mut together) = (self.lead_counts(&live), BTreeSet::new());
         let fair = counts.values().sum::<u64>() / counts.len().max(1) as u64 + LEADS_AT_ONCE as u64;
         // Otherwise one range that all transactions write would draw every leader to its node.
         let is_below = |node, limit| counts.get(&node).is_some_and(|count| *count < limit);
-        for replica in &free {
+        for (replica, fit) in &free {
             match self.partner_of(replica).await {
                 Some((partner, node)) if node == self.id() && is_below(node, 2 * fair) => {
                     together.extend([replica.range, partner]);
                 }
-                Some((_, node)) if votes(replica, node) && is_below(node, fair * 3 / 2) => {
+                Some((_, node)) if fit.contains(&node) && is_below(node, fair * 3 / 2) => {
                     together.insert(replica.range);
                     wanted.push((replica.clone(), node));
                 }
                 Some(_) | None => {}
             }
         }
-        free.retain(|replica| !together.contains(&replica.range));
+        free.retain(|(replica, _)| !together.contains(&replica.range));
         let most = LEADS_AT_ONCE.max(leads.0.len() / LEADS_SHARE);
         wanted.retain(|(_, node)| live.contains(node));
         let wanted = wanted.into_iter().map(|(replica, node)| (replica.range, node)).collect();
-        if self.move_leads(wanted, most).await == 0 {
-            self.move_leads(self.spread(free, &live, most), most).await;
-        }
+        self.move_leads(wanted, most).await > 0
+            || self.move_leads(self.spread(free, &live, most), most).await > 0
+            || has_new
+    }
+
+    fn candidates(&self, live: &[NodeId]) -> Option<Candidates> {
+        let book = self.connector.book().into_iter().filter(|n| live.contains(&NodeId(n.node_id)));
+        let mut live = BTreeMap::from_iter(live.iter().map(|node| (*node, Locality::default())));
+        live.extend(book.map(|n| (NodeId(n.node_id), n.locality.parse().unwrap_or_default())));
+        live.insert(self.id(), self.config.locality.clone());
+        Some(Candidates { live, placements: self.placements()? })
     }
 
     /// The range that most transactions of this one are anchored in, and its leader.
@@ -144,25 +176,20 @@ impl Node {
 
     /// Up to `most` moves of these leaderships to the live nodes that lead the fewest, while that
     /// makes the numbers more even.
-    fn spread(
-        &self,
-        mut free: Vec<Arc<Replica>>,
-        live: &[NodeId],
-        most: usize,
-    ) -> Vec<(RangeId, NodeId)> {
+    fn spread(&self, mut free: Vec<Led>, live: &[NodeId], most: usize) -> Vec<(RangeId, NodeId)> {
         let mut leaders = self.lead_counts(live);
         let (led, mut moves) = (self.led().len(), Vec::new());
         // The last ranges move first. Clients may have connected to the leaders of shard groups.
-        free.sort_by_cached_key(|replica| Bucket::of(&replica.span().start).is_none());
+        free.sort_by_cached_key(|(replica, _)| Bucket::of(&replica.span().start).is_none());
         while moves.len() < most
             && let Some((count, node)) = leaders.iter().map(|(node, count)| (*count, *node)).min()
             // Other leaders transfer to the same nodes meanwhile, so each further transfer needs a
             // wider gap.
             && count + 1 < led.saturating_sub(2 * moves.len()) as u64
         {
-            match free.iter().rposition(|replica| votes(replica, node)) {
+            match free.iter().rposition(|(_, fit)| fit.contains(&node)) {
                 Some(at) => {
-                    moves.push((free.remove(at).range, node));
+                    moves.push((free.remove(at).0.range, node));
                     leaders.insert(node, count + 1);
                 }
                 None => drop(leaders.remove(&node)),

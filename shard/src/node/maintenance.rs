@@ -1,7 +1,7 @@
 //! The maintenance tasks of a node, which run as long as it does.
 //!
 //! * *keeper*: the clock's bound (T3) and the disk (S5). Nothing else may hold it up.
-//! * *reporter*: reports the ranges led here to the meta range.
+//! * *reporter*: reports the ranges led here to the meta range (`reporter`).
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
 //! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
 //! * *settler*: cleans up after merges (`merges`).
@@ -16,9 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_proto::pb::node_request::Body as Ask;
-use quorate_proto::pb::node_response::Body as Answer;
-use quorate_proto::{RangeId, pb};
+use quorate_proto::{Placements, RangeId, pb};
 use quorate_txn::apply::ViewError;
 use quorate_txn::config::{CLOCK_BOUND_AHEAD, CLOCK_BOUND_INTERVAL};
 use quorate_txn::recovery::AbandonedTxn;
@@ -51,23 +49,31 @@ impl Drop for Round {
 }
 
 /// Something done every so often.
-struct Every {
+pub(super) struct Every {
     period: Duration,
     due: Option<Instant>,
 }
 
 impl Every {
-    fn new(period: Duration) -> Self {
+    pub fn new(period: Duration) -> Self {
         Self { period, due: None }
     }
 
     /// Whether it is due; the first time after one period.
-    fn due(&mut self, now: Instant) -> bool {
+    pub fn due(&mut self, now: Instant) -> bool {
         let due = *self.due.get_or_insert(now + self.period);
         if now >= due {
             self.due = Some(now + self.period);
         }
         now >= due
+    }
+
+    /// Postpones the next time, because a look at so many ranges has found nothing to do.
+    pub fn rest(&mut self, ranges: usize) {
+        let pause = IDLE_PAUSE_PER_RANGE.saturating_mul(u32::try_from(ranges).unwrap_or(u32::MAX));
+        if pause > self.period {
+            self.due = Some(Instant::now() + pause.min(IDLE_PAUSE_MAX));
+        }
     }
 }
 
@@ -76,7 +82,9 @@ impl Node {
         let (keeper, reporter) = (self.clone(), self.clone());
         let (pinger, placer, asker) = (self.clone(), self.clone(), self.clone());
         let (rejoiner, settler, compactor) = (self.clone(), self.clone(), self.clone());
+        let successor = self.clone();
         let mut tasks = vec![
+            runtime::spawn(async move { successor.replace_predecessors().await }),
             runtime::spawn(async move { keeper.keep().await }),
             runtime::spawn(async move { reporter.report_on().await }),
             runtime::spawn(async move { pinger.ping_on().await }),
@@ -125,81 +133,6 @@ impl Node {
         crate::range::RangeEvents::failed(&*self.events, None, why);
     }
 
-    // ------------------------------------------------------------ reporter
-
-    async fn report_on(&self) {
-        let mut reported: BTreeMap<RangeId, pb::RangeRoute> = BTreeMap::new();
-        let mut again = Every::new(REPORT_ALL_EVERY);
-        loop {
-            // The report of a former leader may have arrived after this node's.
-            if again.due(Instant::now()) {
-                reported.clear();
-            }
-            let news = self.events.routes.notified();
-            let woken = tokio::time::timeout(REPORT_EVERY, news).await.is_ok();
-            if woken {
-                tokio::time::sleep(REPORT_AFTER).await;
-            }
-            let led: BTreeMap<_, _> = self.led_routes().into_iter().collect();
-            reported.retain(|range, _| led.contains_key(range));
-            let routes: Vec<_> = led
-                .iter()
-                .filter(|(range, route)| reported.get(range) != Some(route))
-                .map(|(_, route)| route.clone())
-                .collect();
-            let heartbeat = !woken;
-            if (heartbeat || !routes.is_empty()) && self.report(routes).await {
-                reported = led;
-            }
-        }
-    }
-
-    fn led_routes(&self) -> Vec<(RangeId, pb::RangeRoute)> {
-        let route = |replica: Arc<Replica>| {
-            let descriptor = Some(replica.descriptor());
-            (replica.range, pb::RangeRoute { descriptor, leader_node_id: self.id().0 })
-        };
-        self.led().into_iter().map(route).collect()
-    }
-
-    /// Sends a report to the meta range and returns whether it was accepted.
-    async fn report(&self, routes: Vec<pb::RangeRoute>) -> bool {
-        let now = self.ranges.clock.monotonic();
-        let size = |replica: &Arc<Replica>| {
-            let requests = replica.load.a_second(now);
-            let state = &replica.core.lock().state;
-            pb::RangeSize {
-                range_id: replica.range.0,
-                bytes: state.bytes,
-                requests,
-                apart: state.apart,
-            }
-        };
-        let request = Ask::Report(pb::ReportRequest {
-            node: Some(self.info()),
-            routes,
-            sizes: self.led().iter().map(size).collect(),
-            disk_full: self.disk_is_full(),
-        });
-        match self.at_meta(request, false, Instant::now() + STEP_TIMEOUT).await {
-            Ok(Answer::Report(answer)) => {
-                *self.loads.lock() = answer.loads;
-                self.observe_format(answer.format);
-                self.membership.update(self.id(), &answer.nodes);
-                self.learn(&answer.nodes).await;
-                true
-            }
-            Ok(_) => false,
-            Err(error) => {
-                tracing::debug!(node = %self.id(), why = error.message, "a report was not taken");
-                // Do not retry at once: the cause may affect all nodes.
-                self.events.routes.notify_one();
-                tokio::time::sleep(META_RETRY).await;
-                false
-            }
-        }
-    }
-
     /// Adopts addresses and persists new ones: a node that restarts without addresses cannot reply
     /// to vote requests.
     pub(super) async fn learn(&self, nodes: &[pb::NodeInfo]) {
@@ -233,6 +166,9 @@ impl Node {
         let mut merges = Every::new(MERGES_EVERY);
         let mut move_again = Instant::now();
         let mut busy = HashMap::new();
+        let mut format_of_all = 0;
+        let mut split_for = Arc::default();
+        let mut splits_until = Instant::now();
         let mut postponed = HashMap::new();
         let mut activity = HashMap::new();
         let mut cursors = HashMap::new();
@@ -251,23 +187,32 @@ impl Node {
             if self.leaves() {
                 self.hand_over_all().await;
             }
-            if spread.due(now) {
-                self.place_leads(&mut leads).await;
+            if spread.due(now) && !self.place_leads(&mut leads).await {
+                spread.rest(self.ranges.replica_count());
             }
             if floors.due(now) {
                 self.follow_slots().await;
                 self.raise_floors(&mut activity).await;
             }
             if formats.due(now) {
-                self.raise_formats().await;
+                self.raise_formats(&mut format_of_all).await;
             }
-            if sizes.due(now) {
+            let checks_sizes = sizes.due(now);
+            if let Some(placements) = self.placements() {
+                // A range that was just split off serves a moment later, and may need more splits.
+                if !Arc::ptr_eq(&placements, &split_for)
+                    || (checks_sizes || now < splits_until) && self.split_unlike(&placements).await
+                {
+                    splits_until = now + SIZES_EVERY;
+                }
+                split_for = placements;
+            }
+            if checks_sizes {
                 self.split_large(&mut postponed).await;
-                self.split_unlike().await;
                 self.split_busy(&mut busy).await;
             }
             if merges.due(now) {
-                self.merge_small();
+                merges.rest(self.merge_small());
             }
             if sweeps.due(now) {
                 self.sweep(SWEEP_AGE, &mut cursors);
@@ -291,7 +236,7 @@ impl Node {
     ) {
         let before = self.ranges.clock.now().bound_before(age);
         cursors.retain(|range, _| self.leads(*range));
-        self.finish_leftovers(&self.sweeping, |replica| {
+        self.finish_leftovers(&self.sweeping, self.led(), |replica| {
             replica.sweep(cursors.entry(replica.range).or_default(), before)
         });
     }
@@ -300,7 +245,7 @@ impl Node {
     /// would wait for them to expire one after the other (P11 counts from the first lookup).
     pub(super) fn ask_about_locks(self: &Arc<Self>, age: Duration) {
         let before = self.ranges.clock.now().bound_before(age);
-        self.finish_leftovers(&self.asking, |replica| Ok(replica.old_locks(before)));
+        self.finish_leftovers(&self.asking, self.active(), |replica| Ok(replica.old_locks(before)));
     }
 
     /// One round of a kind at a time. The two kinds do not wait for each other: locks whose anchor
@@ -308,12 +253,15 @@ impl Node {
     fn finish_leftovers(
         self: &Arc<Self>,
         rounds: &Rounds,
+        replicas: Vec<Arc<Replica>>,
         mut find: impl FnMut(&Replica) -> Result<Vec<AbandonedTxn>, ViewError>,
     ) {
         let Some(gateway) = self.gateway.get().cloned() else { return };
         let Some(round) = rounds.begin() else { return };
         let mut leftovers = Vec::new();
-        for replica in self.led().iter().filter(|replica| replica.range != META_RANGE) {
+        for replica in
+            replicas.iter().filter(|replica| replica.range != META_RANGE && replica.serves())
+        {
             match find(replica) {
                 Ok(found) => leftovers.extend(found),
                 Err(error) => self.fail(&error.to_string()),
@@ -369,24 +317,24 @@ impl Node {
         }
     }
 
-    /// Splits ranges that hold tables with different placements.
-    async fn split_unlike(&self) {
-        let placements = self.gateway.get().and_then(|gateway| gateway.placements());
-        let bounds = placements.into_iter().flatten().flat_map(|(span, _)| [span.start, span.end]);
+    /// Splits ranges that hold tables with different placements. Returns whether there were any.
+    async fn split_unlike(&self, placements: &Placements) -> bool {
         let by_start = || {
             let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
             led.map(|replica| (replica.span().start, replica)).collect::<BTreeMap<_, _>>()
         };
         let mut led = None;
-        for key in bounds {
+        let mut has_split = false;
+        for key in placements.bounds().cloned() {
             let before = led.get_or_insert_with(by_start).range(..key.clone()).next_back();
             if let Some((_, replica)) = before.filter(|(_, replica)| replica.span().contains(&key))
             {
                 let answer = self.split_at(replica, key).await;
                 tracing::info!(range = %replica.range, ?answer, "split between tables");
-                led = None;
+                (led, has_split) = (None, true);
             }
         }
+        has_split
     }
 
     /// Splits ranges with more client requests than one leader should serve.

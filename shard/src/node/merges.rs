@@ -15,7 +15,9 @@ use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
 use tokio::time::Instant;
 
+use super::config::IDLE_PAUSE_MAX;
 use super::config::{LONELY_AFTER, MERGE_AGAIN, MERGES_AT_ONCE, SETTLE_EVERY, STEP_TIMEOUT};
+use super::maintenance::Every;
 use super::{Node, runtime};
 use crate::raft::LeaseState;
 use crate::range::config::MERGED_BYTES_MAX;
@@ -75,15 +77,15 @@ fn has_leader(lease: &LeaseState) -> bool {
 type Lonely = HashMap<RangeId, Instant>;
 
 impl Node {
-    /// At the leader of the meta range: starts merges of small neighbours.
-    pub(super) fn merge_small(self: &Arc<Self>) {
+    /// At the leader of the meta range: starts merges of small neighbours. Returns the number of
+    /// ranges if it has looked at them in vain, and otherwise 0.
+    pub(super) fn merge_small(self: &Arc<Self>) -> usize {
         let paused = self.settings().is_ok_and(|settings| settings.moves_paused);
         if paused || self.meta_leader_here().is_none() {
-            return;
+            return 0;
         }
-        let placements = self.gateway.get().map_or_else(|| Some(Vec::new()), |g| g.placements());
-        let Some(placements) = placements else { return };
-        let Ok(stored) = self.stored_routes() else { return };
+        let Some(placements) = self.placements() else { return 0 };
+        let Ok(stored) = self.stored_routes() else { return 0 };
         let mut moves = self.moves.lock();
         let now = self.ranges.clock.monotonic();
         moves.forget_all_but(&stored, now);
@@ -91,20 +93,21 @@ impl Node {
             let descriptor = route.descriptor.clone().unwrap_or_default();
             let range = RangeId(descriptor.range_id);
             let size = moves.size(range).filter(|_| !moves.is_busy(range, now));
-            let start = &descriptor.start;
-            let bound =
-                placements.iter().any(|(keys, _)| keys.start == *start || keys.end == *start);
+            let bound = placements.has_bound(&descriptor.start);
             Neighbour { descriptor, leader: NodeId(route.leader_node_id), size, bound }
         };
         let ranges: Vec<Neighbour> = stored.iter().map(neighbour).collect();
         let limits = (self.config.range_bytes_max, self.config.range_requests_max);
+        let mut in_vain = ranges.len();
         for (left, right) in pairs(&ranges, limits.0, limits.1).into_iter().take(MERGES_AT_ONCE) {
+            in_vain = 0;
             let mut record = merged(left, right);
             record.began = self.ranges.clock.now().0;
             moves.begin_merge(RangeId(left.descriptor.range_id), record, now + MERGE_AGAIN);
             let (node, left, right) = (self.clone(), left.clone(), right.descriptor.range_id);
             runtime::spawn(async move { node.have_merged(left, right).await });
         }
+        in_vain
     }
 
     async fn have_merged(self: Arc<Self>, left: Neighbour, right: u64) {
@@ -132,15 +135,17 @@ impl Node {
             true => SETTLE_EVERY / 50,
             false => SETTLE_EVERY,
         };
+        let mut all = Every::new(IDLE_PAUSE_MAX);
         loop {
             tokio::time::sleep(every).await;
-            self.settle_merges(&mut lonely).await;
+            let replicas =
+                if all.due(Instant::now()) { self.ranges.replicas() } else { self.active() };
+            self.settle_merges(&replicas, &mut lonely).await;
         }
     }
 
-    async fn settle_merges(&self, lonely: &mut Lonely) {
+    async fn settle_merges(&self, replicas: &[Arc<Replica>], lonely: &mut Lonely) {
         let now = Instant::now();
-        let replicas = self.ranges.replicas();
         lonely.retain(|range, _| self.ranges.replica(*range).is_some());
         for replica in replicas.iter().filter(|replica| replica.range != META_RANGE) {
             // A replica that is merging another range and has fallen behind may be obsolete like

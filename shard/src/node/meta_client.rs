@@ -306,6 +306,7 @@ impl Node {
             | Ask::Statement(_)
             | Ask::Checksums(_)
             | Ask::Recovery(_)
+            | Ask::Init(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }
@@ -389,6 +390,7 @@ impl Node {
         request: pb::ReportRequest,
         deadline: Instant,
     ) -> Result<Answer, pb::RangeError> {
+        let reporter = request.node.as_ref().map_or(0, |node| node.node_id);
         if let Some(node) = request.node.filter(|node| node.node_id != 0) {
             let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
             self.moves.lock().record_report(NodeId(node.node_id), &request.sizes, full_at);
@@ -408,7 +410,14 @@ impl Node {
         replica.still_leads(term)?;
         let format = format_of(&replica.state());
         let replication_factor = self.config.replication_factor as u64;
-        Ok(Answer::Report(pb::ReportResponse { nodes, loads, format, replication_factor }))
+        let led_digest = self.moves.lock().led_digest(reporter);
+        Ok(Answer::Report(pb::ReportResponse {
+            nodes,
+            loads,
+            format,
+            replication_factor,
+            led_digest,
+        }))
     }
 }
 

@@ -38,21 +38,24 @@ mod membership;
 mod merges;
 mod meta_client;
 mod mover;
+mod newcomer;
 mod offsets;
 mod open;
+mod open_error;
 mod pinger;
 mod placement;
 mod recovery;
 mod rejoin;
 mod releases;
+mod reporter;
 mod runtime;
 pub mod server;
 mod service;
+mod succession;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -61,8 +64,10 @@ use bytes::Bytes;
 pub use clock::SystemClock;
 pub use config::{MemoryDisk, Network, OpenDisk, Start, Storage};
 pub use connector::{Fabric, LocalNetwork};
+pub use newcomer::Newcomer;
+pub use open_error::OpenError;
 use parking_lot::Mutex;
-use quorate_proto::{Connector, Locality, NodeId, RangeId, Timestamp, pb};
+use quorate_proto::{Connector, NodeId, Placements, RangeId, Timestamp, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::recovery::AbandonedTxn;
 use tokio::sync::{Notify, watch};
@@ -71,116 +76,11 @@ use self::config::NodeConfig;
 use self::connector::NodeConnector;
 use self::identity::Identity;
 use crate::disk::DiskGuard;
-use crate::engine::{EngineError, KeySpan};
+use crate::engine::KeySpan;
 use crate::incarnations::Incarnations;
-use crate::log::{LogError, LogStore};
+use crate::log::LogStore;
 use crate::raft::{RaftHandle, Running};
 use crate::range::{RangeEvents, Ranges};
-
-/// Why a node could not be opened. The text says what to do about it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OpenError {
-    /// Another process has locked the folder.
-    #[error("the data folder {0} is in use by another process")]
-    Locked(PathBuf),
-    /// The folder is empty, and neither bootstrap nor join was requested.
-    #[error("the data folder {0} holds no node: say --bootstrap to begin a cluster or --join")]
-    NoNode(String),
-    /// The folder was written by a newer release.
-    #[error(
-        "the data folder has format {found}, this release reads up to format {known}: \
-         start it with the newer release"
-    )]
-    NewerFormat {
-        /// In the folder.
-        found: u32,
-        /// The newest this release knows.
-        known: u32,
-    },
-    /// The format cannot be held, because it has already risen.
-    #[error(
-        "the data folder has format {found}, so --max-format {held} comes too late: a release of \
-         format {held} cannot open it any more. Leave the setting out, or say {found}"
-    )]
-    FormatPassed {
-        /// In the folder.
-        found: u32,
-        /// The value that the node was started with.
-        held: u32,
-    },
-    /// Another process already runs as this node: one of the two folders is a copy.
-    #[error(
-        "{node} runs already, at {addr}: one of the two folders is a copy of the other. Stop one \
-         of them; to add a node, start it with an empty folder and --join"
-    )]
-    RunsElsewhere {
-        /// The node's id.
-        node: NodeId,
-        /// The address of the other process.
-        addr: String,
-    },
-    /// No node has begun in the folder, and it is not empty.
-    #[error(
-        "the data folder {} is neither empty nor a node's: it contains `{name}`", dir.display()
-    )]
-    ForeignFiles {
-        /// The folder.
-        dir: PathBuf,
-        /// One of the files.
-        name: String,
-    },
-    /// The folder belongs to another cluster than the one to join.
-    #[error(
-        "the data folder {dir} belongs to cluster {folder}, the nodes of --join are of cluster \
-         {others}: start it without --join to go on in its own, or join with an empty folder"
-    )]
-    OtherCluster {
-        /// The folder.
-        dir: String,
-        /// In the folder.
-        folder: String,
-        /// Of the seeds.
-        others: String,
-    },
-    /// `max_clock_offset` is the cluster's, not a node's.
-    #[error(
-        "this node was started with max-clock-offset {asked:?}, its cluster was begun with \
-         {cluster:?}: leave the setting out, or say {cluster:?}"
-    )]
-    OtherClockOffset {
-        /// The value that the node was started with.
-        asked: Duration,
-        /// What the cluster has.
-        cluster: Duration,
-    },
-    /// No cluster may have this `max_clock_offset`.
-    #[error("max-clock-offset: {0}")]
-    ClockOffset(String),
-    /// No seed admitted the node.
-    #[error("no node of the cluster could be joined: {0}")]
-    NotJoined(String),
-    /// What is on disk does not fit together.
-    #[error("the data folder is damaged: {0}")]
-    Damaged(String),
-    /// The storage engine.
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    /// The Raft log.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// An operating system error.
-    #[error("{0}")]
-    System(String),
-}
-
-/// How the replicas of some keys are placed.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Placement {
-    /// The number of replicas; `None` uses the cluster's default.
-    pub copies: Option<usize>,
-    /// The replicas must be on nodes within this locality.
-    pub within: Locality,
-}
 
 /// Handles the requests that concern the SQL side of a node.
 #[async_trait::async_trait]
@@ -254,10 +154,9 @@ pub trait GatewayHook: Send + Sync {
         Some(Vec::new())
     }
 
-    /// Spans whose replicas are placed otherwise than the cluster's settings say, in the order of
-    /// their keys; `None` while that is not known.
-    fn placements(&self) -> Option<Vec<(KeySpan, Placement)>> {
-        Some(Vec::new())
+    /// The placement of all keys; `None` while that is not known.
+    fn placements(&self) -> Option<Arc<Placements>> {
+        Some(Arc::default())
     }
 
     /// Moves ids and sequences past the commits that these spans may have lost (rule U1).

@@ -13,17 +13,18 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_move::State;
-use quorate_proto::{Feature, NodeId, RangeId, pb};
+use quorate_proto::{Feature, NodeId, Placements, RangeId, pb};
 use tokio::time::Instant;
 
 use super::config::{
-    LEAVING_REST, LEAVING_REST_MAX, LIVE_FOR, MOVE_TIMEOUT, MOVED_REMEMBERED, MOVES_LISTED_MAX,
-    MOVES_PER_NODE, STEP_TIMEOUT,
+    LEAVING_REST, LEAVING_REST_MAX, LIVE_FOR, LOADS_KEPT, MOVE_TIMEOUT, MOVED_REMEMBERED,
+    MOVES_LISTED_MAX, MOVES_PER_NODE, STEP_TIMEOUT,
 };
 use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View, Why};
-use super::{Node, Placement, runtime};
+use super::reporter::digest_of;
+use super::{Node, runtime};
 use crate::engine::KeySpan;
-use crate::range::{META_RANGE, Replica, errors, format_of, meta, span_of};
+use crate::range::{META_RANGE, Replica, errors, format_of, meta};
 
 /// What the leader of the meta range knows of moves.
 #[derive(Debug, Default)]
@@ -44,6 +45,18 @@ pub(crate) struct Moves {
     rebalancing: Option<KeySpan>,
     /// The stored routes, and the index of the meta range at which they were read.
     routes: Option<(u64, Arc<[pb::RangeRoute]>)>,
+    sums: Option<Sums>,
+}
+
+/// What each node has, summed up from the routes and the sizes.
+#[derive(Debug)]
+struct Sums {
+    of: Arc<[pb::RangeRoute]>,
+    at: Duration,
+    /// Sizes have been reported since.
+    is_stale: bool,
+    loads: Vec<pb::NodeLoad>,
+    digests: BTreeMap<u64, u64>,
 }
 
 impl Moves {
@@ -59,12 +72,50 @@ impl Moves {
         sizes: &[pb::RangeSize],
         full_at: Option<Duration>,
     ) {
+        let known = self.sizes.len();
         self.sizes.extend(sizes.iter().map(|size| (RangeId(size.range_id), *size)));
+        self.sums.take_if(|_| self.sizes.len() != known);
+        self.sums.iter_mut().for_each(|sums| sums.is_stale |= !sizes.is_empty());
         if let Some(now) = full_at {
             self.full.entry(node).or_insert(now);
         } else {
             self.full.remove(&node);
         }
+    }
+
+    /// The load of each node. It is summed up again only after a change.
+    fn loads(
+        &mut self,
+        nodes: &[pb::NodeInfo],
+        routes: Arc<[pb::RangeRoute]>,
+        now: Duration,
+    ) -> Vec<pb::NodeLoad> {
+        let holds = |sums: &&Sums| {
+            Arc::ptr_eq(&sums.of, &routes)
+                && sums.loads.len() == nodes.len()
+                && !(sums.is_stale && now > sums.at + LOADS_KEPT)
+        };
+        if let Some(sums) = self.sums.as_ref().filter(holds) {
+            return sums.loads.clone();
+        }
+        let loads = meta::loads(nodes, &routes, |range| self.bytes(range));
+        let mut digests = BTreeMap::new();
+        for route in routes.iter() {
+            let sized = route
+                .descriptor
+                .iter()
+                .filter(|range| self.sizes.contains_key(&RangeId(range.range_id)));
+            let digest: &mut u64 = digests.entry(route.leader_node_id).or_default();
+            *digest = sized.map(digest_of).fold(*digest, u64::wrapping_add);
+        }
+        self.sums =
+            Some(Sums { of: routes, at: now, is_stale: false, loads: loads.clone(), digests });
+        loads
+    }
+
+    /// The digest of the ranges that a node leads, as of the last sum of the loads.
+    pub fn led_digest(&self, node: u64) -> u64 {
+        self.sums.as_ref().and_then(|sums| sums.digests.get(&node).copied()).unwrap_or(0)
     }
 
     /// The bytes of a range, as reported by its leader.
@@ -155,6 +206,7 @@ impl Node {
             let mut moves = self.moves.lock();
             moves.since = None;
             moves.sizes.clear();
+            moves.sums = None;
             moves.full.clear();
             return;
         }
@@ -288,6 +340,11 @@ impl Node {
         Ok(routes)
     }
 
+    /// The placement of all keys; `None` while the gateway does not know it.
+    pub(super) fn placements(&self) -> Option<Arc<Placements>> {
+        self.gateway.get().map_or_else(|| Some(Arc::default()), |gateway| gateway.placements())
+    }
+
     /// The cluster as it is known here.
     fn view(&self) -> Result<View, pb::RangeError> {
         let nodes = self.stored_nodes()?;
@@ -303,12 +360,15 @@ impl Node {
         let nodes: BTreeMap<_, _> = nodes.collect();
         let bytes = |range| self.moves.lock().bytes(range);
         // Falling back to the cluster's settings would remove replicas that a table requires.
-        let placements = self.gateway.get().map_or_else(|| Some(Vec::new()), |g| g.placements());
+        let placements = self.placements();
         let placements =
             placements.ok_or_else(|| errors::unavailable("the tables' settings are not known"))?;
         let range = |route: &pb::RangeRoute| {
             let descriptor = route.descriptor.as_ref()?;
-            let placement = placement_of(&span_of(descriptor), &placements);
+            if awaits_split(descriptor, &placements) {
+                return None;
+            }
+            let placement = placements.of(&descriptor.start, &descriptor.end);
             let range = RangeId(descriptor.range_id);
             let voter = |r: &pb::Replica| r.role() == pb::ReplicaRole::Voter;
             Some(RangeView {
@@ -324,7 +384,7 @@ impl Node {
                     .filter(|leader| leader.0 != 0 && self.silent_for(*leader) < LIVE_FOR)?,
                 bytes: bytes(range),
                 copies: placement.copies.unwrap_or(self.config.replication_factor),
-                within: placement.within,
+                placement: placement.clone(),
             })
         };
         let ranges: Vec<_> = stored.iter().filter_map(range).collect();
@@ -387,10 +447,7 @@ impl Node {
     /// The load of each node, for the response to a report.
     pub(super) fn node_loads(&self) -> Result<Vec<pb::NodeLoad>, pb::RangeError> {
         let (nodes, routes) = (self.stored_nodes()?, self.stored_routes()?);
-        let mut loads = {
-            let moves = self.moves.lock();
-            meta::loads(&nodes, &routes, |range| moves.bytes(range))
-        };
+        let mut loads = self.moves.lock().loads(&nodes, routes, self.ranges.clock.monotonic());
         for load in &mut loads {
             let node = NodeId(load.node_id);
             let silent = self.silent_for(node).as_millis();
@@ -432,7 +489,7 @@ impl Node {
         meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await.map(drop)
     }
 
-    /// Has a node leave that a recovery has declared lost (rule U1).
+    /// Has a node leave that a recovery has declared lost (rule U1), or that has a successor (N8).
     pub(super) async fn give_up(
         &self,
         meta: &Arc<Replica>,
@@ -457,6 +514,13 @@ impl Node {
         let node = NodeId(request.node_id);
         let stored = self.stored_nodes()?.into_iter().find(|n| n.node_id == node.0);
         let standing = stored.map(|stored| stored.standing());
+        // A successor may have had the node removed before the operator asks for that (rule N8).
+        if standing == Some(pb::NodeStanding::Removed)
+            && request.standing() == pb::NodeStanding::Leaving
+        {
+            let warnings = vec![format!("node {} has left the cluster already", node.0)];
+            return Ok(Answer::Standing(pb::StandingResponse { warnings, ..Default::default() }));
+        }
         if standing.is_none_or(|standing| standing == pb::NodeStanding::Removed) {
             return Err(errors::invalid(format!("there is no {node} in the cluster")));
         }
@@ -534,15 +598,15 @@ impl Node {
     }
 }
 
-/// How the replicas of a range are placed: as its table asks for. A range that has other keys, too,
-/// is placed like any until it is cut there, so that no other table loses replicas.
-pub(super) fn placement_of(span: &KeySpan, placements: &[(KeySpan, Placement)]) -> Placement {
-    let has_all = |keys: &KeySpan| {
-        let ends = keys.end.is_empty() || (!span.end.is_empty() && span.end <= keys.end);
-        keys.start <= span.start && ends
-    };
-    let found = placements.iter().find(|(keys, _)| has_all(keys));
-    found.map(|(_, placement)| placement.clone()).unwrap_or_default()
+/// Whether a range has keys with binding constraints and others. It has no placement until it is
+/// split, and so it stays where it is.
+pub(super) fn awaits_split(range: &pb::RangeDescriptor, placements: &Placements) -> bool {
+    let spans = &placements.spans;
+    let ended = spans.partition_point(|span| !span.end.is_empty() && span.end <= range.start);
+    let mut overlapping =
+        spans[ended..].iter().take_while(|span| range.end.is_empty() || span.start < range.end);
+    !placements.of(&range.start, &range.end).is_binding
+        && overlapping.any(|span| span.placement.is_binding)
 }
 
 /// Why a node cannot leave.
@@ -552,16 +616,19 @@ fn obstacles(view: &View, node: NodeId) -> Vec<String> {
         .nodes
         .iter()
         .filter(|(id, seen)| **id != node && !matches!(seen.health, Health::Gone(_)));
-    let stay = stay.count();
+    let stay = Vec::from_iter(stay.map(|(_, seen)| &seen.locality));
+    let left = |range: &RangeView| stay.iter().filter(|at| range.placement.admits(at)).count();
     let here = |range: &&RangeView| range.replicas.iter().any(|(at, _)| *at == node);
     let held = |range: &RangeView| range.copies.min(range.replicas.len());
     let short: Vec<&RangeView> =
-        view.ranges.iter().filter(here).filter(|range| held(range) > stay).collect();
+        view.ranges.iter().filter(here).filter(|range| held(range) > left(range)).collect();
     if let Some(range) = short.first() {
         why.push(format!(
-            "{} ranges have {} replicas each, and only {stay} other nodes are left",
+            "{} ranges have {} replicas each, and only {} other nodes are left{}",
             short.len(),
-            held(range)
+            held(range),
+            left(range),
+            if range.placement.is_binding { " within their binding constraints" } else { "" }
         ));
     }
     if !view.ranges.iter().any(|range| range.range == META_RANGE) {

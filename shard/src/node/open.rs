@@ -21,7 +21,8 @@ use super::connector::NodeConnector;
 use super::identity::{self, Identity};
 use super::maintenance::Rounds;
 use super::membership::Membership;
-use super::{Events, Node, OpenError, data_dir, doubles, releases, runtime};
+use super::newcomer::Entry;
+use super::{Events, Node, OpenError, data_dir, doubles, releases, runtime, succession};
 use crate::disk::{DiskGuard, FolderSpace};
 use crate::engine::{Engine, EngineError, RocksConfig, RocksEngine};
 use crate::incarnations::Incarnations;
@@ -119,8 +120,9 @@ impl Node {
         if let Storage::Folder(dir) = &config.storage
             && data_dir::is_new(dir, &config.start)?
         {
-            if let Start::Join(seeds) = &config.start {
-                reach(&config, seeds).await?;
+            if let Start::Join(_) = &config.start {
+                // Wrong addresses of seeds leave no folder behind.
+                entry(&config).await?;
             }
             data_dir::make(dir)?;
         }
@@ -372,18 +374,19 @@ async fn begin(
 ) -> Result<Identity, OpenError> {
     let identity = match &config.start {
         Start::Restart => return Err(OpenError::NoNode(opened.name.clone())),
-        Start::Bootstrap => {
-            let cluster_id = runtime::cluster_id(config.seed);
-            let format = config.accepted_format();
-            Identity::new(format, &cluster_id, BOOTSTRAP_NODE, true, clock.max_offset())
-        }
-        Start::Join(seeds) => {
+        Start::Join(seeds) if entry(config).await? == Entry::Join => {
             let joined = join(config, seeds, clock).await?;
             identity::store_addresses(&*opened.log, joined.nodes.clone())?;
+            succession::store(&*opened.log, succession::predecessors(&joined, &config.rpc_addr))?;
             let max_offset = offset_of(&joined);
             agreed(config, max_offset)?;
             let format = joined.format.max(OLDEST_FORMAT);
             Identity::new(format, &joined.cluster_id, NodeId(joined.node_id), false, max_offset)
+        }
+        Start::Bootstrap | Start::Join(_) => {
+            let cluster_id = runtime::cluster_id(config.seed);
+            let format = config.accepted_format();
+            Identity::new(format, &cluster_id, BOOTSTRAP_NODE, true, clock.max_offset())
         }
     };
     identity.store(&*opened.log)?;
@@ -411,18 +414,11 @@ pub(super) fn seed_nodes(
     }
 }
 
-/// Waits until any seed responds, so that wrong seed addresses leave no folder behind.
-async fn reach(config: &NodeConfig, seeds: &[String]) -> Result<(), OpenError> {
-    let ends = config.clock.monotonic() + JOIN_TIMEOUT;
-    loop {
-        let mut whys = Vec::new();
-        for (name, node) in seed_nodes(config, seeds) {
-            match data_dir::ask(&*node).await {
-                Ok(_) => return Ok(()),
-                Err(why) => whys.push(format!("{name}: {why}")),
-            }
-        }
-        try_again(config.clock.monotonic() < ends, &whys).await?;
+/// How a node with an empty folder and seeds gets its cluster.
+async fn entry(config: &NodeConfig) -> Result<Entry, OpenError> {
+    match &config.newcomer {
+        Some(newcomer) => newcomer.entry().await,
+        None => Ok(Entry::Join),
     }
 }
 

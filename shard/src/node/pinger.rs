@@ -118,7 +118,7 @@ impl Node {
     }
 
     /// Pings a node. Returns its state and the nodes that it knows.
-    async fn ping(&self, node: NodeId) -> Option<(Seen, Vec<pb::NodeInfo>)> {
+    pub(super) async fn ping(&self, node: NodeId) -> Option<(Seen, Vec<pb::NodeInfo>)> {
         let clock = &self.ranges.clock;
         let reported = self.own_incarnations();
         let request =

@@ -4,13 +4,16 @@
 //! # What is asked for, the first that applies to a range
 //! 1. A change that was begun and not ended is ended.
 //! 2. Replicas on nodes that are lost or leave are replaced, and missing ones are added. If no open
-//!    node meets the table's constraints, the node that comes closest gets the replica.
+//!    node meets the table's constraints, the node that comes closest gets the replica, unless they
+//!    are binding.
 //! 3. Surplus replicas are removed, and so are those that violate the table's constraints.
-//! 4. Replicas are as far apart as the nodes' localities allow.
+//! 4. One replica is where leaders are preferred, and all are as far apart as the localities allow.
 //! 5. Nodes have about the same weight.
 //!
 //! # Invariants
-//! * A range never has fewer replicas that count than before: others are added first.
+//! * A range never has fewer replicas that count than before: others are added first. Only a
+//!   replica outside of binding constraints is removed without another.
+//! * No replica is added outside of binding constraints.
 //! * A move for balance takes less weight than two nodes are apart, so the sum of the squares of
 //!   all weights falls with each: the moves come to an end, and none is taken back.
 
@@ -18,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use quorate_proto::locality::{Locality, nearness, total_nearness};
-use quorate_proto::{NodeId, RangeId};
+use quorate_proto::{NodeId, Placement, RangeId};
 
 #[cfg(test)]
 mod tests;
@@ -77,8 +80,8 @@ pub struct RangeView {
     pub bytes: u64,
     /// The wanted number of replicas.
     pub copies: usize,
-    /// The locality that the replicas must be within.
-    pub within: Locality,
+    /// Where the replicas and the leader belong.
+    pub placement: Placement,
 }
 
 /// The cluster.
@@ -111,6 +114,8 @@ pub enum Why {
     Gone(Gone),
     /// The table's constraints require other locations.
     Misplaced,
+    /// No replica is where the leader is preferred.
+    Unpreferred,
     /// Other nodes are further apart.
     TooNear,
     /// One node has more than another.
@@ -127,6 +132,7 @@ impl fmt::Display for Why {
             Self::Gone(Gone::Leaves) => "the node leaves the cluster",
             Self::Gone(Gone::Full) => "the node's disk has been full for too long",
             Self::Misplaced => "the table asks for other places",
+            Self::Unpreferred => "no replica is where the leader is preferred",
             Self::TooNear => "replicas stand in the same place",
             Self::Balance => "the node has more than others",
         })
@@ -339,6 +345,9 @@ impl<'a> Plan<'a> {
             return self.begin(range, None, None, Why::Unfinished);
         }
         let counted = nodes().filter(|node| self.gone(*node).is_none()).count();
+        if let Some(node) = self.outlaw(range).filter(|_| !self.view.paused) {
+            return self.begin(range, Some(node), None, Why::Misplaced);
+        }
         if counted < range.copies {
             let Some(to) = self.place_for_repair(range) else { return };
             return match gone {
@@ -359,6 +368,7 @@ impl<'a> Plan<'a> {
                 (
                     closed,
                     !self.fits(range, *node),
+                    !self.is_only_preferred(range, *node),
                     self.nearness_to(*node, nodes()),
                     weight(*node),
                     *node,
@@ -372,12 +382,58 @@ impl<'a> Plan<'a> {
         {
             return self.begin(range, Some(from), Some(to), Why::Misplaced);
         }
+        if let Some((from, to)) = self.toward_leaders(range) {
+            return self.begin(range, Some(from), Some(to), Why::Unpreferred);
+        }
         self.part(range);
+    }
+
+    /// A replica outside of binding constraints, if all nodes within them have a replica and one
+    /// of those can lead.
+    fn outlaw(&self, range: &RangeView) -> Option<NodeId> {
+        let nodes = || range.replicas.iter().map(|(node, _)| *node);
+        let outside =
+            nodes().find(|node| range.placement.is_binding && !self.fits(range, *node))?;
+        let all = self.view.nodes.keys().copied();
+        let inside =
+            Vec::from_iter(all.filter(|n| self.fits(range, *n) && self.gone(*n).is_none()));
+        let holds = |node: &NodeId| range.replicas.contains(&(*node, true)) && self.takes(*node);
+        (!inside.is_empty() && inside.iter().all(holds)).then_some(outside)
+    }
+
+    /// Whether a node is where the range's leader is preferred, and stays.
+    fn is_preferred(&self, range: &RangeView, node: NodeId) -> bool {
+        let is_there = |node: &NodeView| node.locality.is_within(&range.placement.leaders);
+        self.view.nodes.get(&node).is_some_and(is_there) && self.gone(node).is_none()
+    }
+
+    /// Whether no other replica is where the leader is preferred.
+    fn is_only_preferred(&self, range: &RangeView, node: NodeId) -> bool {
+        let mut others = range.replicas.iter().filter(|(other, _)| *other != node);
+        self.is_preferred(range, node) && !others.any(|(other, _)| self.is_preferred(range, *other))
+    }
+
+    /// Whether a move leaves a replica where the leader is preferred, if there was one.
+    fn keeps_preferred(&self, range: &RangeView, from: NodeId, to: NodeId) -> bool {
+        !self.is_only_preferred(range, from) || self.is_preferred(range, to)
+    }
+
+    /// The move that gives a range its first replica where the leader is preferred.
+    fn toward_leaders(&self, range: &RangeView) -> Option<(NodeId, NodeId)> {
+        let nodes = || range.replicas.iter().map(|(node, _)| *node);
+        if nodes().any(|node| self.is_preferred(range, node)) {
+            return None;
+        }
+        let from = nodes().max_by_key(|node| (self.nearness_to(*node, nodes()), *node))?;
+        Some((from, self.place_for(range, from).filter(|to| self.is_preferred(range, *to))?))
     }
 
     /// Whether a node meets the range's locality constraints.
     fn fits(&self, range: &RangeView, node: NodeId) -> bool {
-        self.view.nodes.get(&node).is_none_or(|node| node.locality.is_within(&range.within))
+        self.view
+            .nodes
+            .get(&node)
+            .is_none_or(|node| node.locality.is_within(&range.placement.within))
     }
 
     /// Whether a replica that does not vote yet is worth its promotion.
@@ -395,8 +451,8 @@ impl<'a> Plan<'a> {
     fn place_for_repair(&self, range: &RangeView) -> Option<NodeId> {
         let here = |node: NodeId| range.replicas.iter().any(|(at, _)| *at == node);
         let open = self.view.nodes.iter().filter(|(id, _)| self.takes(**id) && !here(**id));
-        let unmet = open.map(|(_, node)| node.locality.lacks(&range.within)).min()?;
-        self.best_place(range, None, unmet)
+        let unmet = open.map(|(_, node)| node.locality.lacks(&range.placement.within)).min()?;
+        self.best_place(range, None, if range.placement.is_binding { 0 } else { unmet })
     }
 
     /// The best of the nodes that fail at most `unmet` of the table's constraints.
@@ -406,7 +462,8 @@ impl<'a> Plan<'a> {
         without: Option<NodeId>,
         unmet: usize,
     ) -> Option<NodeId> {
-        let meets = |node: &NodeId| self.view.nodes[node].locality.lacks(&range.within) <= unmet;
+        let meets =
+            |node: &NodeId| self.view.nodes[node].locality.lacks(&range.placement.within) <= unmet;
         let others = || {
             let nodes = range.replicas.iter().map(|(node, _)| *node);
             nodes.filter(|node| Some(*node) != without && self.gone(*node).is_none())
@@ -416,8 +473,11 @@ impl<'a> Plan<'a> {
             .loads
             .iter()
             .filter(|(node, load)| load.budget > 0 && !here(**node) && meets(node));
-        let best = free
-            .min_by_key(|(node, load)| (self.nearness_to(**node, others()), load.weight, **node));
+        let has_preferred = others().any(|node| self.is_preferred(range, node));
+        let best = free.min_by_key(|(node, load)| {
+            let lacks_preferred = !has_preferred && !self.is_preferred(range, **node);
+            (lacks_preferred, self.nearness_to(**node, others()), load.weight, **node)
+        });
         best.map(|(node, _)| *node)
     }
 
@@ -432,7 +492,7 @@ impl<'a> Plan<'a> {
             let to = self.place_for(range, from)?;
             let rest = || nodes().filter(move |node| *node != from);
             let (old, new) = (self.nearness_to(from, rest()), self.nearness_to(to, rest()));
-            (new < old).then_some((new, from, to))
+            (new < old && self.keeps_preferred(range, from, to)).then_some((new, from, to))
         };
         if let Some((_, from, to)) = nodes().filter_map(better).min() {
             self.begin(range, Some(from), Some(to), Why::TooNear);
@@ -510,6 +570,7 @@ impl<'a> Plan<'a> {
                 && weight(range.bytes) / 4 * 5 <= gap
                 && nodes().all(|node| node != to)
                 && self.fits(range, to)
+                && self.keeps_preferred(range, from, to)
                 && self.nearness_to(to, nodes()) <= self.nearness_to(from, nodes())
         };
         let best = ranges.iter().filter(fits).min_by_key(|range| {

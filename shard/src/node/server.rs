@@ -8,23 +8,35 @@ use async_trait::async_trait;
 use quorate_proto::client::MESSAGE_BYTES_MAX;
 use quorate_proto::pb::node_server::{Node as Service, NodeServer};
 use quorate_proto::tls::incoming::{Guests, Incoming, is_from_user, require_node};
-use quorate_proto::{CallServer, pb, tls};
+use quorate_proto::{CallServer, NodeService, pb, tls};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::config::SERVER_GRACE;
-use super::{Node, runtime};
+use super::{Newcomer, Node, runtime};
+use crate::raft::RaftHandle;
 use crate::transport::remote::{serve_raft, serve_snapshot};
 
 /// Reply frames of one stream that wait for the network.
 const REPLIES_QUEUED: usize = 64;
 
 struct Server {
-    node: Arc<Node>,
+    calls: Arc<dyn NodeService>,
+    /// `None` while the node has no cluster.
+    raft: Option<RaftHandle>,
+    /// Ends the streams of calls.
+    ended: Option<watch::Receiver<()>>,
+}
+
+impl Server {
+    fn driver<T>(&self, request: &Request<T>) -> Result<&RaftHandle, Status> {
+        require_node(request)?;
+        self.raft.as_ref().ok_or_else(|| Status::unavailable("the node has no cluster yet"))
+    }
 }
 
 #[async_trait]
@@ -36,9 +48,18 @@ impl Service for Server {
         request: Request<Streaming<pb::CallFrame>>,
     ) -> Result<Response<Self::CallsStream>, Status> {
         let (replies, stream) = mpsc::channel(REPLIES_QUEUED);
-        let server = CallServer::new(self.node.clone()).status_only(is_from_user(&request));
+        // The administrator may also create the cluster.
+        let status_only = is_from_user(&request) && self.raft.is_some();
+        let server = CallServer::new(self.calls.clone()).status_only(status_only);
+        let ended = self.ended.clone();
         // Ends with the stream: the client's, or ours when the server stops.
-        runtime::spawn(async move { server.run(request.into_inner(), replies).await });
+        runtime::spawn(async move {
+            let run = server.run(request.into_inner(), replies);
+            match ended {
+                Some(mut ended) => tokio::select! { () = run => {}, _ = ended.changed() => {} },
+                None => run.await,
+            }
+        });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
@@ -46,8 +67,7 @@ impl Service for Server {
         &self,
         request: Request<Streaming<pb::RaftFrame>>,
     ) -> Result<Response<pb::RaftEnd>, Status> {
-        require_node(&request)?;
-        let end = serve_raft(self.node.raft(), request.into_inner()).await?;
+        let end = serve_raft(self.driver(&request)?, request.into_inner()).await?;
         Ok(Response::new(end))
     }
 
@@ -55,8 +75,7 @@ impl Service for Server {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotEnd>, Status> {
-        require_node(&request)?;
-        let end = serve_snapshot(self.node.raft(), request.into_inner()).await?;
+        let end = serve_snapshot(self.driver(&request)?, request.into_inner()).await?;
         Ok(Response::new(end))
     }
 }
@@ -76,7 +95,38 @@ pub async fn serve(
     others: Routes,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), tonic::transport::Error> {
-    let service = NodeServer::new(Server { node })
+    let server = Server { raft: Some(node.raft().clone()), calls: node, ended: None };
+    run(listener, server, guests, others, stop).await
+}
+
+/// Serves a node that has no cluster yet. When `stop` is ready, its connections end, so that their
+/// clients find the server that follows it on the port.
+///
+/// # Errors
+/// The listener failed.
+pub async fn serve_newcomer(
+    listener: TcpListener,
+    newcomer: Arc<Newcomer>,
+    guests: Guests,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), tonic::transport::Error> {
+    let (end, ended) = watch::channel(());
+    let server = Server { calls: newcomer, raft: None, ended: Some(ended) };
+    let stop = async move {
+        stop.await;
+        drop(end);
+    };
+    run(listener, server, guests, Routes::default(), stop).await
+}
+
+async fn run(
+    listener: TcpListener,
+    server: Server,
+    guests: Guests,
+    others: Routes,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), tonic::transport::Error> {
+    let service = NodeServer::new(server)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let (stopping, mut stopped) = mpsc::channel::<()>(1);

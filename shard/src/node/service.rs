@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
+use quorate_proto::Placements;
 use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
@@ -20,15 +21,14 @@ use quorate_proto::{
 use quorate_txn::clock::NodeClock;
 use tokio::time::Instant;
 
+use super::config::FEW_RANGES;
 use super::config::{
     LISTED_LOCKS_BYTES_MAX, LISTED_LOCKS_MAX, LIVE_FOR, OWN_CALLS_LIVE, RELAYED_TO, Storage,
 };
-use super::mover::placement_of;
-use super::{Node, Placement, runtime};
+use super::{Node, runtime};
 use crate::disk::{FolderSpace, FreeSpace as _};
-use crate::engine::KeySpan;
 use crate::range::config::{CALL_TIMEOUT_DEFAULT, CALL_TIMEOUT_MAX};
-use crate::range::{META_RANGE, Replica, errors, meta, span_of};
+use crate::range::{META_RANGE, Replica, errors, meta};
 
 /// A call under way, counted so that a drain can wait for it.
 struct InFlight<'a>(&'a Node);
@@ -178,9 +178,12 @@ impl Node {
         }
     }
 
-    /// Whether the whole call is refused: another cluster, a release that is not accepted (N6), or
-    /// a clock too far ahead (T3).
+    /// Whether the whole call is refused: another node or cluster, a release that is not accepted
+    /// (N6), or a clock too far ahead (T3).
     fn refuse(&self, call: &pb::Call) -> Option<pb::RangeError> {
+        if ![0, self.id().0].contains(&call.to_node) {
+            return Some(errors::unavailable("another node has this address"));
+        }
         let cluster_id = &self.identity.cluster_id;
         let stranger = call.cluster_id.is_empty() && call.requests.is_empty();
         if !stranger && call.cluster_id != cluster_id[..] {
@@ -256,6 +259,7 @@ impl Node {
                 }
                 Ok(self.ping_answer(self.connector.book(), refusal))
             }
+            Some(Ask::Init(_)) => Err(errors::unavailable("the node has a cluster already")),
             None => Err(errors::invalid("a request this release does not know")),
         };
         pb::NodeResponse { body: Some(outcome.unwrap_or_else(Answer::Error)) }
@@ -480,8 +484,7 @@ impl Node {
         let counters = raft.into_iter().chain(self.ranges.metrics.snapshot());
         let counters = counters.map(|(name, value, help)| metric(name, value, help, true));
         let engine = self.ranges.engine.metrics();
-        let placements = self.gateway.get().and_then(|gateway| gateway.placements());
-        let placements = placements.unwrap_or_default();
+        let placements = self.placements().unwrap_or_default();
         let (mut leaderless, mut short, mut misplaced) = (0, 0, 0);
         let nodes = self.connector.book();
         for replica in self.ranges.replicas() {
@@ -509,7 +512,7 @@ impl Node {
             ("disk_free_bytes", disk_free, "What is free on its disk.", now),
             ("disk_below_reserve", self.disk_is_full().into(), "1 if the disk is full.", now),
             ("ranges_misplaced", misplaced, "Ranges led here that break their constraints.", now),
-            ("ranges_here", self.ranges.replicas().len() as u64, "Replicas here.", now),
+            ("ranges_here", self.ranges.replica_count() as u64, "Replicas here.", now),
             ("ranges_led", self.led().len() as u64, "Ranges that this node leads.", now),
             ("ranges_without_leader", leaderless, "Replicas here that know no leader.", now),
             ("ranges_short", short, "Ranges led here with too few replicas that answer.", now),
@@ -527,37 +530,42 @@ impl Node {
     }
 
     /// Whether fewer replicas of a range respond than it should have.
-    fn is_short(&self, replica: &Replica, placements: &[(KeySpan, Placement)]) -> bool {
+    fn is_short(&self, replica: &Replica, placements: &Placements) -> bool {
         let range = replica.descriptor();
-        let wanted = placement_of(&span_of(&range), placements).copies;
+        let wanted = placements.of(&range.start, &range.end).copies;
         let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
         let answer = voters.filter(|r| self.silent_for(NodeId(r.node_id)) < LIVE_FOR);
         answer.count() < wanted.unwrap_or(self.config.replication_factor)
     }
 
-    /// The replicas that lead with a valid lease now.
     /// Whether this node serves a range as its leader.
     pub(super) fn leads(&self, range: quorate_proto::RangeId) -> bool {
         self.ranges.replica(range).is_some_and(|replica| replica.serves())
     }
 
+    /// The replicas that lead with a valid lease now.
     pub(super) fn led(&self) -> Vec<Arc<crate::range::Replica>> {
-        let replicas = self.ranges.replicas();
-        replicas.into_iter().filter(|replica| replica.serves()).collect()
+        self.ranges.led()
+    }
+
+    /// All replicas if there are few. Of many, only those that have changed in the last seconds.
+    pub(super) fn active(&self) -> Vec<Arc<Replica>> {
+        match self.ranges.replica_count() <= FEW_RANGES {
+            true => self.ranges.replicas(),
+            false => {
+                self.raft.active().into_iter().filter_map(|id| self.ranges.replica(id)).collect()
+            }
+        }
     }
 }
 
 /// Whether a replica of the range is on a node that does not meet its table's constraints.
-fn is_misplaced(
-    replica: &Replica,
-    placements: &[(KeySpan, Placement)],
-    nodes: &[pb::NodeInfo],
-) -> bool {
+fn is_misplaced(replica: &Replica, placements: &Placements, nodes: &[pb::NodeInfo]) -> bool {
     let range = replica.descriptor();
-    let within = placement_of(&span_of(&range), placements).within;
+    let within = &placements.of(&range.start, &range.end).within;
     let holds = |node: &&pb::NodeInfo| range.replicas.iter().any(|r| r.node_id == node.node_id);
     let mut places = nodes.iter().filter(holds).filter_map(|n| n.locality.parse::<Locality>().ok());
-    places.any(|locality| !locality.is_within(&within))
+    places.any(|locality| !locality.is_within(within))
 }
 
 fn metric(name: &str, value: u64, help: &str, counter: bool) -> pb::Metric {

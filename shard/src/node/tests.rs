@@ -29,6 +29,7 @@ mod formats;
 mod incarnations;
 mod merging;
 mod moving;
+mod newcomers;
 mod relay;
 mod releases;
 mod row_locks;

@@ -36,6 +36,14 @@ const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS, "two lost heartbeats
 pub const QUIET_AFTER_TICKS: u32 = 15;
 /// A pair of nodes wakes its groups when no heartbeat or reply has arrived for this long.
 pub const PAIR_SILENCE: Duration = Duration::from_millis(700);
+/// The quiet groups of a silent leader that a worker wakes in one tick without a request.
+pub const ORPHANS_PER_TICK: usize = 25;
+/// The followers of a silent leader campaign so many ticks after each other.
+pub const SUCCESSOR_TICKS: u32 = 2;
+/// A group may go quiet without a member whose node has sent nothing for this long.
+pub const MEMBER_ABSENT_AFTER: Duration = Duration::from_secs(3);
+/// A group counts as recently active for so long after it has gone quiet.
+pub const ACTIVE_FOR: Duration = Duration::from_secs(15);
 /// Buckets of ranges: a bucket belongs to one worker on every node, however many it runs.
 pub const BUCKETS: usize = 16;
 /// The most workers of a node, unless configured.
@@ -93,8 +101,8 @@ pub const SNAPSHOTS_SENDING_MAX: usize = 2;
 pub const EXPORT_TRIES: usize = 5;
 /// Bytes in one chunk of a snapshot.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
-/// Rate limit of all snapshots a node sends.
-pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
+/// The rate at which a busy node sends all its snapshots together, and the most for an idle one.
+pub const SNAPSHOT_BYTES_PER_SECOND: std::ops::RangeInclusive<u64> = 32 << 20..=512 << 20;
 
 /// How often the driver reads back what is durable and truncates its logs below it.
 pub const COMPACT_EVERY: Duration = Duration::from_secs(2);

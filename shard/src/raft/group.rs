@@ -21,6 +21,7 @@ use super::deferred::Deferred;
 use super::handle::{Answer, NodeShared};
 use super::lease::LeaseRounds;
 use super::machine::{Handover, LeaseState, RangeMachine, RoleEvent};
+use super::quiet::CohortKey;
 use super::shared::{GroupShared, RaftMetrics};
 use super::storage::GroupLog;
 use crate::transport::SnapshotFile;
@@ -52,13 +53,14 @@ pub(crate) struct Transfer {
 
 /// A quiet group's entry in the sets of its pairs.
 pub(crate) struct Quiet {
+    /// When the group went quiet, or as a follower last answered its leader's own heartbeat.
     pub since: Duration,
     pub term: u64,
     pub last_index: u64,
     pub led: bool,
     pub nodes: Vec<NodeId>,
-    /// The voters, which do not change while the group is quiet.
-    pub voters: [Vec<u64>; 2],
+    /// The cohort of a group that is led here.
+    pub cohort: Option<CohortKey>,
 }
 
 /// A received snapshot that Raft has taken but the driver has not installed.
@@ -340,10 +342,8 @@ impl Group {
 
     /// When the lease ends by what was answered, whether or not it is served under.
     fn lease_end(&self, now: Duration) -> Duration {
-        let end = |[incoming, outgoing]: &[Vec<u64>; 2]| {
-            self.rounds.end(self.peer.0, [incoming, outgoing], now).unwrap_or_default()
-        };
-        self.quiet.as_ref().map_or_else(|| end(&self.voters()), |quiet| end(&quiet.voters))
+        let [incoming, outgoing] = self.voters();
+        self.rounds.end(self.peer.0, [&incoming, &outgoing], now).unwrap_or_default()
     }
 
     /// Shows request tasks the current role and lease.
@@ -497,6 +497,20 @@ impl Group {
         }
     }
 
+    /// Has a follower whose leader is silent campaign as soon as it may. The followers take turns,
+    /// so that they do not split the vote.
+    pub fn campaign_soon(&mut self) {
+        let [mut successors, _] = self.voters();
+        successors.retain(|peer| *peer != self.raw.raft.leader_id);
+        successors.sort_unstable();
+        if let Some(at) = successors.iter().position(|peer| *peer == self.peer.0) {
+            // Ids of ranges often share their lowest bits.
+            let first = (self.range.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize;
+            let turn = (at + first) % successors.len();
+            self.election_ticks = ELECTION_TICKS + SUCCESSOR_TICKS * turn as u32;
+        }
+    }
+
     /// Starts a pre-election.
     pub fn campaign(&mut self, node: &NodeShared, rng: &mut StdRng) {
         let raft = &self.raw.raft;
@@ -537,8 +551,9 @@ impl Group {
     }
 
     /// Whether the leader may announce to its members that the group is quiet (rule L6): all hold
-    /// and committed the last entry, nothing is under way, nothing happened lately.
-    pub fn may_quiet(&self) -> bool {
+    /// and committed the last entry, nothing is under way, nothing happened lately. A minority on
+    /// absent nodes is not waited for.
+    pub fn may_quiet(&self, is_absent: impl Fn(NodeId) -> bool, now: Duration) -> bool {
         let raft = &self.raw.raft;
         let last = self.last_index();
         let Some(lead) = &self.lead else { return false };
@@ -551,9 +566,11 @@ impl Group {
             && !raft.has_pending_conf()
             && raft.lead_transferee.is_none()
             && self.voters()[1].is_empty()
+            && self.lease_end(now) > now
             && raft.prs().iter().all(|(peer, progress)| {
                 *peer == self.peer.0
                     || (progress.matched == last && progress.committed_index == last)
+                    || self.node_of(*peer).is_some_and(&is_absent)
             })
     }
 

@@ -1,6 +1,6 @@
 //! [`RaftHandle`]: what the rest of a node asks of its workers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,6 +11,7 @@ use quorate_proto::{NodeId, PeerId, RangeId, pb};
 use quorate_txn::clock::NodeClock;
 use tokio::sync::{mpsc, oneshot};
 
+use super::bounds::Bounds;
 use super::config::UNCOMMITTED_BYTES_MAX;
 use super::held::{Proposal, Urgency};
 use super::machine::{
@@ -132,6 +133,10 @@ pub(crate) enum Input {
         range: RangeId,
         index: u64,
     },
+    /// A request has come to a replica that does not lead.
+    Wanted {
+        range: RangeId,
+    },
     /// Rule U1.
     CommitLog {
         range: RangeId,
@@ -145,61 +150,6 @@ pub(crate) enum Input {
 
 /// The channel for the outcome of a change.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, ChangeError>>;
-
-/// The bounds of the replicas on this node, so that none is made over another.
-///
-/// # Invariants
-/// * No two entries overlap.
-#[derive(Debug, Default)]
-pub(crate) struct Bounds {
-    by_start: BTreeMap<Vec<u8>, (Vec<u8>, RangeId)>,
-}
-
-impl Bounds {
-    /// A range here that overlaps `[start, end)` and is not `except`; an empty end is infinite.
-    pub fn overlapping(&self, start: &[u8], end: &[u8], except: RangeId) -> Option<RangeId> {
-        self.by_start
-            .iter()
-            .filter(|(_, (_, range))| *range != except)
-            .find(|(other_start, (other_end, _))| {
-                (end.is_empty() || other_start.as_slice() < end)
-                    && (other_end.is_empty() || start < other_end.as_slice())
-            })
-            .map(|(_, (_, range))| *range)
-    }
-
-    /// Whether the range has a replica here, or is about to.
-    pub fn has(&self, range: RangeId) -> bool {
-        self.by_start.values().any(|(_, known)| *known == range)
-    }
-
-    /// The range has these bounds now.
-    pub fn set(&mut self, range: RangeId, start: &[u8], end: &[u8]) {
-        self.remove(range);
-        assert!(self.overlapping(start, end, range).is_none(), "no two entries overlap");
-        self.by_start.insert(start.to_vec(), (end.to_vec(), range));
-    }
-
-    /// Reserves what a range is about to have.
-    ///
-    /// # Errors
-    /// Another range still has some of the keys.
-    pub fn grow(&mut self, to: &pb::RangeDescriptor) -> Result<(), RangeId> {
-        let range = RangeId(to.range_id);
-        match self.overlapping(&to.start, &to.end, range) {
-            Some(other) => Err(other),
-            None => {
-                self.set(range, &to.start, &to.end);
-                Ok(())
-            }
-        }
-    }
-
-    /// The range is gone.
-    pub fn remove(&mut self, range: RangeId) {
-        self.by_start.retain(|_, (_, other)| *other != range);
-    }
-}
 
 /// Everything the workers of a node share.
 pub(crate) struct NodeShared {
@@ -225,6 +175,8 @@ pub(crate) struct NodeShared {
     pub timers: Vec<tokio::sync::Notify>,
     /// For each worker, the proposals that it has not been sent yet.
     pub held: Vec<Mutex<Vec<Proposal>>>,
+    /// For each worker, the groups that are awake or were not long ago.
+    pub active: Vec<Mutex<Vec<RangeId>>>,
     inboxes: Vec<mpsc::UnboundedSender<Input>>,
 }
 
@@ -253,6 +205,7 @@ impl NodeShared {
             disks: RwLock::default(),
             timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
             held: (0..workers).map(|_| Mutex::default()).collect(),
+            active: (0..workers).map(|_| Mutex::default()).collect(),
             inboxes,
         };
         (Arc::new(shared), receivers)
@@ -435,6 +388,18 @@ impl RaftHandle {
             return Err(ChangeError::Unknown);
         }
         outcome.await.unwrap_or(Err(ChangeError::Unknown))
+    }
+
+    /// Tells a follower that a request needs its range. If its leader is silent, the range then
+    /// holds its election before those that nobody asks for.
+    pub fn want(&self, range: RangeId) {
+        self.shared.post(range, Input::Wanted { range });
+    }
+
+    /// The ranges that are not quiet, or were not in the last seconds. The list may be half a
+    /// second old.
+    pub fn active(&self) -> BTreeSet<RangeId> {
+        self.shared.active.iter().flat_map(|ranges| ranges.lock().clone()).collect()
     }
 
     /// One replica in detail.

@@ -11,6 +11,11 @@ use super::config::LEASE;
 /// Rounds remembered; older answers count for nothing.
 const ROUNDS_MAX: usize = 64;
 
+/// How long a lease runs from its start.
+pub fn lease_length() -> Duration {
+    if Bug::LeaseTooLong.is_injected() { 5 * LEASE } else { LEASE }
+}
+
 /// Rounds of one leader. Readings are of `PhysicalClock::monotonic`.
 ///
 /// # Invariants
@@ -82,8 +87,7 @@ impl LeaseRounds {
 
     /// When the lease ends: exclusive.
     pub fn end(&self, me: u64, sets: [&[u64]; 2], now: Duration) -> Option<Duration> {
-        let lease = if Bug::LeaseTooLong.is_injected() { 5 * LEASE } else { LEASE };
-        Some(self.start(me, sets, now)? + lease)
+        Some(self.start(me, sets, now)? + lease_length())
     }
 }
 

@@ -1,18 +1,16 @@
 //! Handles messages from other nodes: messages of groups, messages for replicas that are not (or no
-//! longer) here, and the heartbeats of pairs with the quiet groups they keep.
+//! longer) here.
 
 use std::time::Duration;
 
 use protobuf::Message as _;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
-use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::config::*;
-use super::group::{Arrived, Group, HeartbeatNote, Quiet};
+use super::group::{Arrived, Group, HeartbeatNote};
 use super::handle::Input;
-use super::quiet::bucket_of;
 use super::shared::RaftMetrics;
 use super::snapshot::hull;
 use super::start::Tombstone;
@@ -224,11 +222,13 @@ impl Worker {
                 }
                 message.context = bytes::Bytes::new();
                 if leaves_quiet {
+                    group.publish(now);
                     return Ok(());
                 }
             }
             MessageType::MsgHeartbeat => {
                 quiet_at = HeartbeatNote::decode(&message.context).and_then(|note| note.quiet_at);
+                group.quiet.iter_mut().for_each(|quiet| quiet.since = now);
             }
             MessageType::MsgAppend if !message.entries.is_empty() => group.touch(),
             _ => {}
@@ -317,7 +317,10 @@ impl Worker {
 
     pub(super) fn on_unreachable(&mut self, node: NodeId, now: Duration) {
         self.pairs.entry(node).or_default().lost_at = Some(now);
-        for group in self.groups.values_mut().filter(|group| group.leading()) {
+        for range in &self.awake {
+            let Some(group) = self.groups.get_mut(range).filter(|group| group.leading()) else {
+                continue;
+            };
             let replicas = group.state.descriptor.iter().flat_map(|d| &d.replicas);
             let peers: Vec<u64> = replicas
                 .into_iter()
@@ -328,167 +331,6 @@ impl Worker {
                 group.raw.report_unreachable(peer);
             }
         }
-    }
-
-    /// A pair's heartbeat, or the answer to ours.
-    pub(super) fn on_heartbeat(
-        &mut self,
-        from: NodeId,
-        heartbeat: pb::PairHeartbeat,
-        now: Duration,
-    ) {
-        let node = self.node.clone();
-        let number = self.number;
-        let mine = |bucket: usize| node.worker_of_bucket(bucket) == number;
-        let pair = self.pairs.entry(from).or_default();
-        if heartbeat.answer {
-            for bucket in pair.answered(&heartbeat, mine, now) {
-                self.wake_bucket(from, bucket, true, now);
-            }
-        } else {
-            let (answer, unequal) = pair.receive(&heartbeat, mine, now);
-            for bucket in unequal {
-                self.wake_bucket(from, bucket, false, now);
-            }
-            if let Some(answer) = answer {
-                self.outbox.push_heartbeat(from, answer);
-            }
-        }
-    }
-
-    pub(super) fn send_pair_heartbeats(&mut self) {
-        let now = self.now();
-        for (to, pair) in &mut self.pairs {
-            if let Some(heartbeat) = pair.heartbeat(now) {
-                self.outbox.push_heartbeat(*to, heartbeat);
-            }
-        }
-    }
-
-    /// Silence of a pair wakes its groups; leases of the others are published again.
-    pub(super) fn tick_quiet(&mut self, now: Duration) {
-        let mut silent = Vec::new();
-        for (node, pair) in &self.pairs {
-            for (number, bucket) in pair.buckets.iter().enumerate() {
-                if bucket.led_silent(now) {
-                    silent.push((*node, number, true));
-                }
-                if bucket.followed_silent(now) {
-                    silent.push((*node, number, false));
-                }
-            }
-        }
-        for (node, bucket, led) in silent {
-            self.wake_bucket(node, bucket, led, now);
-        }
-        let may_lead = self.node.may_lead.load(std::sync::atomic::Ordering::SeqCst);
-        if !may_lead {
-            let led: Vec<_> = self.quiet_ranges(|quiet| quiet.led);
-            for range in led {
-                self.wake(range, now);
-            }
-        }
-    }
-
-    pub(super) fn renew_quiet_leases(&mut self, now: Duration) {
-        for (range, group) in &mut self.groups {
-            let Some(quiet) = group.quiet.as_ref().filter(|quiet| quiet.led) else { continue };
-            let bucket = bucket_of(*range);
-            let replicas = group.state.descriptor.iter().flat_map(|d| &d.replicas);
-            for replica in replicas {
-                let pair = self.pairs.get(&NodeId(replica.node_id));
-                let unheard = Bug::QuietLeaseUnheard.is_injected().then_some(now);
-                let renewed = pair.and_then(|p| p.buckets[bucket].renewed_at(quiet.since));
-                if let Some(at) = unheard.or(renewed) {
-                    group.rounds.answer_sent_at(replica.peer_id, at);
-                }
-            }
-            group.publish(now);
-        }
-    }
-
-    fn quiet_ranges(&self, which: impl Fn(&Quiet) -> bool) -> Vec<RangeId> {
-        let quiet = self.groups.iter().filter(|(_, g)| g.quiet.as_ref().is_some_and(&which));
-        quiet.map(|(range, _)| *range).collect()
-    }
-
-    fn wake_bucket(&mut self, node: NodeId, bucket: usize, led: bool, now: Duration) {
-        let ranges = self.quiet_ranges(|quiet| quiet.led == led && quiet.nodes.contains(&node));
-        for range in ranges.into_iter().filter(|range| bucket_of(*range) == bucket) {
-            self.wake(range, now);
-        }
-    }
-
-    /// The quiet mark has just been put into this group's heartbeats.
-    pub(super) fn become_quiet_leader(&mut self, range: RangeId, now: Duration) {
-        let Some(group) = self.groups.get_mut(&range) else { return };
-        group.quiet_announced = false;
-        let nodes = group.other_nodes();
-        self.become_quiet(range, true, nodes, now);
-    }
-
-    /// The leader announces that the group is quiet. The follower accepts that only if it has
-    /// applied everything.
-    fn become_quiet_follower(
-        &mut self,
-        range: RangeId,
-        from: u64,
-        term: u64,
-        index: u64,
-        now: Duration,
-    ) {
-        self.apply_deferred(&[range]);
-        let Some(group) = self.groups.get(&range) else { return };
-        let raft = &group.raw.raft;
-        let agreed = raft.state == StateRole::Follower
-            && raft.term == term
-            && raft.leader_id == from
-            && group.last_index() == index
-            && group.settled()
-            && group.quiet.is_none()
-            && group.initialised();
-        if let Some(node) = group.node_of(from).filter(|_| agreed) {
-            self.become_quiet(range, false, vec![node], now);
-        }
-    }
-
-    fn become_quiet(&mut self, range: RangeId, led: bool, nodes: Vec<NodeId>, now: Duration) {
-        let Some(group) = self.groups.get_mut(&range) else { return };
-        let (term, last_index) = (group.term(), group.last_index());
-        for node in &nodes {
-            let pair = self.pairs.entry(*node).or_default();
-            let bucket = &mut pair.buckets[bucket_of(range)];
-            match led {
-                true => bucket.add_led((range, term, last_index), now),
-                false => bucket.add_followed((range, term, last_index), now),
-            }
-        }
-        let voters = group.voters();
-        group.quiet = Some(Quiet { since: now, term, last_index, led, nodes, voters });
-        group.raw.mut_store().shrink();
-        group.raw.raft.maybe_free_inflight_buffers();
-        RaftMetrics::inc(&self.node.metrics.groups_quieted);
-    }
-
-    /// Wakes a group if it is quiet. The election timer restarts: a follower may have responded for
-    /// this group until now, so it must not vote for a whole timeout.
-    pub(super) fn wake(&mut self, range: RangeId, _now: Duration) {
-        let Some(group) = self.groups.get_mut(&range) else { return };
-        let Some(quiet) = group.quiet.take() else { return };
-        self.awake.insert(range);
-        group.touch();
-        for node in &quiet.nodes {
-            let pair = self.pairs.entry(*node).or_default();
-            let bucket = &mut pair.buckets[bucket_of(range)];
-            let set = if quiet.led { &mut bucket.led } else { &mut bucket.followed };
-            set.remove(range, quiet.term, quiet.last_index);
-        }
-        group.raw.raft.election_elapsed = 0;
-        if quiet.led {
-            group.raw.ping();
-        }
-        RaftMetrics::inc(&self.node.metrics.groups_woken);
-        self.dirty.insert(range);
     }
 }
 

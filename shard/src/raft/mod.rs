@@ -16,6 +16,7 @@
 
 mod appends;
 mod apply;
+mod bounds;
 pub mod config;
 mod control;
 mod deferred;
@@ -29,6 +30,7 @@ mod maintain;
 mod messages;
 mod outbox;
 pub mod quiet;
+mod resting;
 pub mod runtime;
 pub mod shared;
 mod snapshot;

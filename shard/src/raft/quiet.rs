@@ -6,12 +6,15 @@
 //! and, where that member had applied everything, in the member's set of groups led by that node.
 //! One heartbeat per pair compares the sets: count and a hash over (range, term, last index). An
 //! equal answer renews the leases of the groups that were in the set when the heartbeat left;
-//! anything else wakes the groups of that bucket, on the side that noticed.
+//! an unequal one wakes the groups of that bucket, on the side that noticed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_proto::{RangeId, pb};
+use quorate_proto::{NodeId, RangeId, pb};
+use quorate_txn::injected_bugs::Bug;
 
 use super::config::{BUCKETS, PAIR_SILENCE};
 
@@ -105,7 +108,12 @@ impl PairBucket {
         self.answered_sent_at.filter(|sent_at| *sent_at >= since)
     }
 
-    /// No equal answer for too long: the groups led here wake.
+    /// When this node last answered that the groups led there are quiet.
+    pub fn received_at(&self) -> Duration {
+        self.received_at
+    }
+
+    /// No equal answer for too long: the groups led here wake, unless others are a majority.
     pub fn led_silent(&self, now: Duration) -> bool {
         !self.led.is_empty() && now.saturating_sub(self.led_good_at) > PAIR_SILENCE
     }
@@ -116,11 +124,74 @@ impl PairBucket {
     }
 }
 
+/// The lease that the groups of a [`Cohort`] share.
+#[derive(Debug, Default)]
+pub struct SharedLease(AtomicU64);
+
+impl SharedLease {
+    /// The sending time of the newest heartbeat that a majority has answered equal. It vouches only
+    /// for the groups that were quiet by then.
+    pub fn start(&self, since: Duration) -> Option<Duration> {
+        Some(Duration::from_nanos(self.0.load(Ordering::SeqCst))).filter(|at| *at > since)
+    }
+}
+
+/// What the quiet groups of a [`Cohort`] have in common.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CohortKey {
+    /// The bucket of the groups.
+    pub bucket: usize,
+    /// The nodes of the voters, without this one.
+    pub voters: Vec<NodeId>,
+}
+
+/// Quiet groups that are led here and depend on the same answers. Their leases are renewed
+/// together, so an idle node does no work for each group.
+#[derive(Debug, Default)]
+pub struct Cohort {
+    /// The lease of all of them.
+    pub lease: Arc<SharedLease>,
+    /// The groups.
+    pub ranges: BTreeSet<RangeId>,
+}
+
+impl CohortKey {
+    fn buckets<'a>(
+        &'a self,
+        pairs: &'a BTreeMap<NodeId, Pair>,
+    ) -> impl Iterator<Item = &'a PairBucket> {
+        self.voters.iter().filter_map(|node| Some(&pairs.get(node)?.buckets[self.bucket]))
+    }
+
+    /// How many of the other voters make a majority with this one.
+    fn needed(&self) -> usize {
+        self.voters.len().div_ceil(2)
+    }
+
+    /// Renews the cohort's lease by what the other voters have answered.
+    pub fn renew(&self, lease: &SharedLease, pairs: &BTreeMap<NodeId, Pair>, now: Duration) {
+        let answers = self.buckets(pairs).filter_map(|bucket| bucket.answered_sent_at);
+        let mut answers = Vec::from_iter(answers.chain([now]));
+        answers.sort_unstable_by(|a, b| b.cmp(a));
+        let unheard = Bug::QuietLeaseUnheard.is_injected().then_some(now);
+        if let Some(start) = unheard.or(answers.get(self.needed()).copied()) {
+            lease.0.fetch_max(u64::try_from(start.as_nanos()).unwrap_or(0), Ordering::SeqCst);
+        }
+    }
+
+    /// Whether so many voters are silent that the others are no majority.
+    pub fn lacks_majority(&self, pairs: &BTreeMap<NodeId, Pair>, now: Duration) -> bool {
+        self.buckets(pairs).filter(|bucket| !bucket.led_silent(now)).count() < self.needed()
+    }
+}
+
 /// All buckets of one worker towards one other node.
 #[derive(Debug)]
 pub struct Pair {
     /// By bucket; those of other workers stay empty.
     pub buckets: Vec<PairBucket>,
+    /// When the last frame of the other node arrived.
+    pub heard_at: Duration,
     /// When the other node could not be reached last.
     pub lost_at: Option<Duration>,
     last_round: u64,
@@ -131,6 +202,7 @@ impl Default for Pair {
     fn default() -> Self {
         Self {
             buckets: (0..BUCKETS).map(|_| PairBucket::default()).collect(),
+            heard_at: Duration::ZERO,
             lost_at: None,
             last_round: 0,
             sent: VecDeque::new(),
@@ -276,6 +348,23 @@ mod tests {
         assert!(!a.buckets[3].led_silent(ms(10) + PAIR_SILENCE));
         assert!(a.buckets[3].led_silent(ms(11) + PAIR_SILENCE));
         assert!(b.buckets[3].followed_silent(ms(12) + PAIR_SILENCE));
+    }
+
+    #[test]
+    fn a_cohort_needs_the_answers_of_a_majority() {
+        let key = CohortKey { bucket: 3, voters: Vec::from_iter((2..=5).map(NodeId)) };
+        let mut pairs = BTreeMap::from_iter(key.voters.iter().map(|node| (*node, agreed().0)));
+        let lease = SharedLease::default();
+        for (node, sent_at, start) in [(2, 900, None), (5, 800, Some(800)), (3, 950, Some(900))] {
+            let pair = pairs.get_mut(&NodeId(node)).unwrap();
+            let heartbeat = pair.heartbeat(ms(sent_at)).unwrap();
+            let (answer, _) = agreed().1.receive(&heartbeat, all, ms(sent_at));
+            pair.answered(&answer.unwrap(), all, ms(960));
+            key.renew(&lease, &pairs, ms(960));
+            assert_eq!(lease.start(ms(10)), start.map(ms));
+            assert_eq!(key.lacks_majority(&pairs, ms(960)), start.is_none());
+        }
+        assert_eq!(lease.start(ms(901)), None);
     }
 
     #[test]

@@ -1,13 +1,20 @@
 //! What request tasks read of a replica without asking its worker: [`GroupShared`]; and the
 //! node-wide counters, [`RaftMetrics`].
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_proto::{PeerId, RangeId};
 
+use super::lease::lease_length;
 use super::machine::LeaseState;
+use super::quiet::SharedLease;
 use crate::counters::counters;
+
+/// The lease of a cohort, and since when a group is in it.
+type LeaseShare = (Arc<SharedLease>, Duration);
 
 /// One replica as request tasks see it. Written by its worker only.
 ///
@@ -18,7 +25,8 @@ use crate::counters::counters;
 pub struct GroupShared {
     range: RangeId,
     peer: PeerId,
-    lease: Mutex<LeaseState>,
+    /// The share is there while the group is led here and quiet.
+    lease: Mutex<(LeaseState, Option<LeaseShare>)>,
     queued_bytes: AtomicU64,
     takes_part: AtomicBool,
     replayed: AtomicBool,
@@ -29,7 +37,7 @@ impl GroupShared {
         Self {
             range,
             peer,
-            lease: Mutex::new(LeaseState::default()),
+            lease: Mutex::default(),
             queued_bytes: AtomicU64::new(0),
             takes_part: AtomicBool::new(true),
             replayed: AtomicBool::new(false),
@@ -48,7 +56,15 @@ impl GroupShared {
 
     /// Role, term and lease in one consistent copy.
     pub fn lease(&self) -> LeaseState {
-        *self.lease.lock()
+        let (state, quiet) = &*self.lease.lock();
+        let shared = quiet.as_ref().filter(|_| state.serving);
+        let renewed = shared.and_then(|(lease, since)| Some(lease.start(*since)? + lease_length()));
+        LeaseState { lease_end: state.lease_end.max(renewed.unwrap_or_default()), ..*state }
+    }
+
+    /// Lets the lease of a cohort renew this one from a time on, or with `None` no longer.
+    pub(crate) fn share_lease(&self, shared: Option<LeaseShare>) {
+        self.lease.lock().1 = shared;
     }
 
     /// Whether the replica votes, appends and leads.
@@ -79,7 +95,10 @@ impl GroupShared {
             state.serving || state.lease_end.is_zero(),
             "lease_end is non-zero only while serving"
         );
-        let mut slot = self.lease.lock();
+        let (slot, quiet) = &mut *self.lease.lock();
+        if slot.term != state.term {
+            *quiet = None;
+        }
         assert!(slot.term <= state.term, "the term never goes back");
         *slot = state;
     }

@@ -4,6 +4,7 @@ mod deferring;
 mod harness;
 mod members;
 mod merges;
+mod quiet;
 mod real;
 
 use std::time::Duration;

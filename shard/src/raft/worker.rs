@@ -23,7 +23,7 @@ use super::handle::{Input, NodeShared};
 use super::held::Proposal;
 use super::machine::{ProposeError, RoleEvent};
 use super::outbox::Outbox;
-use super::quiet::Pair;
+use super::quiet::{Cohort, CohortKey, Pair};
 use super::shared::RaftMetrics;
 use super::start::Tombstone;
 use crate::log::LogBatch;
@@ -42,6 +42,11 @@ pub(crate) struct Worker {
     pub groups: BTreeMap<RangeId, Group>,
     pub tombstones: HashMap<RangeId, Tombstone>,
     pub pairs: BTreeMap<NodeId, Pair>,
+    pub cohorts: BTreeMap<CohortKey, Cohort>,
+    /// Quiet groups whose leader is silent, in the reverse order of their turn.
+    pub orphans: Vec<RangeId>,
+    /// When the groups went quiet that did so recently.
+    pub rested: BTreeMap<RangeId, Duration>,
     pub rng: StdRng,
     pub outbox: Outbox,
     pub dirty: BTreeSet<RangeId>,
@@ -68,6 +73,9 @@ impl Worker {
             groups: BTreeMap::new(),
             tombstones: HashMap::new(),
             pairs: BTreeMap::new(),
+            cohorts: BTreeMap::new(),
+            orphans: Vec::new(),
+            rested: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             outbox: Outbox::default(),
             dirty: BTreeSet::new(),
@@ -129,6 +137,7 @@ impl Worker {
                 held.into_iter().chain(last).for_each(|proposal| self.propose(proposal, now));
             }
             Input::Frame { from, messages, heartbeat } => {
+                self.pairs.entry(from).or_default().heard_at = now;
                 for message in messages {
                     self.on_message(message, None, now);
                 }
@@ -149,6 +158,7 @@ impl Worker {
                     self.dirty.insert(range);
                 }
             }
+            Input::Wanted { range } => self.wake_if_orphan(range, now),
             Input::Unreachable { node } => self.on_unreachable(node, now),
             Input::Transfer { range, to, answer } => self.transfer(range, to, answer, now),
             Input::Change { range, change, answer } => self.change(range, change, answer, now),
@@ -217,7 +227,12 @@ impl Worker {
             if group.shared.takes_part() {
                 group.tick(&self.node, now, &mut self.rng);
                 group.publish(now);
-                if group.may_quiet() {
+                let is_absent = |node| {
+                    self.pairs.get(&node).map_or(Duration::ZERO, |pair| pair.heard_at)
+                        + MEMBER_ABSENT_AFTER
+                        < now
+                };
+                if group.may_quiet(is_absent, now) {
                     group.quiet_announced = true;
                     group.raw.ping();
                 }
@@ -236,6 +251,9 @@ impl Worker {
         } else {
             // Once for each round of heartbeats, however many nodes answer.
             self.renew_quiet_leases(now);
+        }
+        if self.ticks.is_multiple_of(u64::from(ELECTION_TICKS / 2)) {
+            self.publish_active(now);
         }
         self.look_after_logs(now);
     }

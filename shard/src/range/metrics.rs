@@ -17,6 +17,8 @@ counters! {
         timestamps_closed,
         /// Rows looked at by scans.
         scan_rows,
+        /// Ranges in the reports to the meta range.
+        ranges_reported,
         /// Rows that scans took from the column cache.
         scan_rows_cached,
         /// Blocks of the column cache that were decoded from rows.

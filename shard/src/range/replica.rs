@@ -366,6 +366,7 @@ impl Replica {
     pub(crate) fn lead(&self) -> Result<u64, pb::RangeError> {
         let lease = self.group.lease();
         if !lease.leader {
+            self.node.raft.get().inspect(|raft| raft.want(self.range));
             return Err(self.not_leader());
         }
         if !lease.valid_at(self.node.clock.monotonic()) {
@@ -565,6 +566,16 @@ impl Ranges {
     /// All replicas here, by range.
     pub fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
+    }
+
+    /// The replicas that serve as leaders now.
+    pub fn led(&self) -> Vec<Arc<Replica>> {
+        self.replicas.read().values().filter(|replica| replica.serves()).cloned().collect()
+    }
+
+    /// The number of replicas.
+    pub fn replica_count(&self) -> usize {
+        self.replicas.read().len()
     }
 
     pub(crate) fn add(&self, replica: &Arc<Replica>) {

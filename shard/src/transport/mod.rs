@@ -11,6 +11,7 @@ use quorate_proto::{NodeId, pb};
 use crate::raft::RaftHandle;
 
 pub mod local;
+mod pace;
 pub mod remote;
 
 /// One SST file of a range snapshot.

@@ -19,11 +19,10 @@ use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::pace::Pace;
 use super::{OutgoingSnapshot, RaftTransport, Resolver, SnapshotFile, remove_files};
 use crate::raft::RaftHandle;
-use crate::raft::config::{
-    FRAME_QUEUE_LEN, RECONNECT_AFTER, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES,
-};
+use crate::raft::config::{FRAME_QUEUE_LEN, RECONNECT_AFTER, SNAPSHOT_CHUNK_BYTES};
 
 /// Sends Raft traffic to nodes over the network.
 ///
@@ -35,9 +34,11 @@ pub struct RemoteTransport {
     resolver: Arc<dyn Resolver>,
     handle: Arc<OnceLock<RaftHandle>>,
     peers: Mutex<HashMap<NodeId, mpsc::Sender<pb::RaftFrame>>>,
-    /// One snapshot is paced at a time, so that the rate limit holds for all of them together.
-    pace: Arc<tokio::sync::Mutex<()>>,
+    pace: Arc<Pace>,
 }
+
+/// So many frames in the queue of a live peer mean that the network is congested.
+const CONGESTED_FRAMES: usize = 16;
 
 impl RemoteTransport {
     /// Tasks run on this runtime; nothing is connected before the first frame.
@@ -61,9 +62,14 @@ impl RemoteTransport {
 
 impl RaftTransport for RemoteTransport {
     fn send(&self, node: NodeId, frame: pb::RaftFrame) {
+        let frame = pb::RaftFrame { to_node: node.0, ..frame };
         let mut peers = self.peers.lock();
         let queue = peers.entry(node).or_insert_with(|| self.start_peer(node));
         match queue.try_send(frame) {
+            // The queue of a dead peer passes this length once, or is emptied before.
+            Ok(()) if FRAME_QUEUE_LEN - queue.capacity() == CONGESTED_FRAMES => {
+                self.pace.note_congestion()
+            }
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
                 tracing::debug!(%node, "a Raft frame was dropped: the queue is full");
@@ -196,7 +202,7 @@ async fn stream_snapshot(
     node: NodeId,
     resolver: &dyn Resolver,
     handle: &OnceLock<RaftHandle>,
-    pace: Arc<tokio::sync::Mutex<()>>,
+    pace: Arc<Pace>,
     snapshot: &OutgoingSnapshot,
 ) -> Result<(), String> {
     let handle = handle.get().ok_or("the node is not started")?;
@@ -237,7 +243,7 @@ async fn feed_file(
     head: pb::SnapshotHead,
     file: &SnapshotFile,
     chunks: &mpsc::Sender<pb::SnapshotChunk>,
-    pace: &tokio::sync::Mutex<()>,
+    pace: &Pace,
 ) -> Result<(), String> {
     send_part(chunks, Part::Head(head)).await?;
     let mut from = tokio::fs::File::open(&file.path).await.map_err(|e| e.to_string())?;
@@ -250,11 +256,7 @@ async fn feed_file(
             break;
         }
         crc.update(&data);
-        {
-            let _turn = pace.lock().await;
-            let nanos = read as u64 * 1_000_000_000 / SNAPSHOT_BYTES_PER_SECOND;
-            tokio::time::sleep(Duration::from_nanos(nanos)).await;
-        }
+        pace.admit(read).await;
         send_part(chunks, Part::Data(data.into())).await?;
     }
     send_part(chunks, Part::Tail(pb::SnapshotTail { crc32: crc.finalize() })).await
@@ -263,13 +265,17 @@ async fn feed_file(
 /// The server's side of `Raft`: hands each frame to the driver until the stream ends.
 ///
 /// # Errors
-/// An error of the stream.
+/// An error of the stream, or a frame for another node. Its sender then resolves the name again.
 pub async fn serve_raft(
     handle: &RaftHandle,
     mut frames: Streaming<pb::RaftFrame>,
 ) -> Result<pb::RaftEnd, Status> {
     while let Some(frame) = frames.next().await {
-        handle.receive(frame?);
+        let frame = frame?;
+        if ![0, handle.node().0].contains(&frame.to_node) {
+            return Err(Status::failed_precondition("another node has this address"));
+        }
+        handle.receive(frame);
     }
     Ok(pb::RaftEnd {})
 }

@@ -43,6 +43,8 @@ pub struct Habits {
     pub follower_read_age: Duration,
     /// The disk runs full now and then.
     pub fills_up: bool,
+    /// The node has its region as its locality.
+    pub has_locality: bool,
     /// The sizes at which transactions spill and commit in parts.
     pub limits: Limits,
     /// The node holds the cluster at this format until it first restarts.
@@ -434,6 +436,7 @@ mod tests {
     fn life(dir: &tempfile::TempDir, forgets: u32) -> Arc<Life> {
         let dir = dir.path().join("m1");
         let habits = Habits {
+            has_locality: false,
             format_max: None,
             limits: Limits::default(),
             fills_up: false,

@@ -10,7 +10,7 @@ use quorate_gateway::Gateway;
 use quorate_gateway::session::guests;
 use quorate_planner::kv::Span;
 use quorate_planner::program::ProgramEngine;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{Placements, Timestamp, pb};
 use quorate_shard::disk::SetSpace;
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
@@ -82,6 +82,10 @@ impl GatewayHook for Hook {
         Some(quorate_shard::range::StreamHold { oldest: seen.oldest, has_slots })
     }
 
+    fn placements(&self) -> Option<Arc<Placements>> {
+        self.0.catalog().placements()
+    }
+
     fn gc_windows(&self) -> Option<Vec<(KeySpan, Duration)>> {
         let windows = self.0.catalog().gc_windows()?;
         let said = |(span, window): (Span, Duration)| (KeySpan::new(span.start, span.end), window);
@@ -127,6 +131,8 @@ struct State {
     last_reading: Timestamp,
     /// An older copy of the disk, which the next incarnation gets.
     copy: Option<MemoryDisk>,
+    /// The number of the machine whose address this one has.
+    address: usize,
     /// The machine's node has left the cluster, and is not started again.
     has_left: bool,
 }
@@ -149,6 +155,7 @@ impl Machine {
             up: None,
             last_reading: Timestamp::ZERO,
             copy: None,
+            address: number,
             has_left: false,
         };
         Arc::new(Self {
@@ -233,6 +240,11 @@ impl Machine {
     pub fn lose(&self) {
         self.state.lock().has_left = true;
         self.life().inspect(|life| life.end(&self.trace, "for good"));
+    }
+
+    /// Takes the address of a machine that is lost.
+    pub fn succeed(&self, lost: &Self) {
+        self.state.lock().address = lost.number;
     }
 
     /// Starts a machine that a recovery has declared lost.
@@ -328,10 +340,11 @@ impl Machine {
     fn config(&self, life: &Arc<Life>, how: Start) -> NodeConfig {
         let disk = disk::open(life, &self.trace);
         let programs = Arc::new(ProgramEngine);
+        let address = self.state.lock().address;
         let mut config = NodeConfig::new(
             Storage::Open(disk),
             how,
-            format!("m{}", self.number),
+            format!("m{address}"),
             self.clock.clone(),
             programs,
         );
@@ -339,6 +352,9 @@ impl Machine {
         config.seed = Some(self.state.lock().rng.random());
         config.gc_window = self.habits.gc_window;
         config.free_space = self.space.clone().map(|space| space as _);
+        if self.habits.has_locality {
+            config.locality = super::regions::locality(self.number);
+        }
         config.workers = 2;
         config.workers_as_tasks = true;
         config

@@ -26,7 +26,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::disk::Life;
 use super::trace::{Fnv, Trace};
-use super::{runtime, system};
+use super::{regions, runtime, system};
 
 /// Added to a call's own timeout, as the real client does.
 const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
@@ -181,6 +181,8 @@ struct Present {
 struct Inner {
     rng: StdRng,
     weather: Weather,
+    /// What a message between two regions takes longer.
+    between_regions: Duration,
     queue: BTreeMap<(Duration, u64), (usize, usize, Parcel)>,
     next: u64,
     last_arrival: BTreeMap<(usize, usize), Duration>,
@@ -193,10 +195,12 @@ struct Inner {
 }
 
 impl Inner {
-    fn draw_delay(&mut self) -> Duration {
+    fn draw_delay(&mut self, from: usize, to: usize) -> Duration {
+        let is_far = regions::of(from) != regions::of(to);
+        let distance = if is_far { self.between_regions } else { Duration::ZERO };
         let (min, max) = (self.weather.delay_min, self.weather.delay_max);
         let spread = u64::try_from((max - min).as_micros()).unwrap_or(0);
-        min + Duration::from_micros(self.rng.random_range(0..=spread))
+        distance + min + Duration::from_micros(self.rng.random_range(0..=spread))
     }
 
     fn draws(&mut self, per_mille: u32) -> bool {
@@ -245,6 +249,7 @@ impl Net {
         let inner = Inner {
             rng: StdRng::seed_from_u64(seed),
             weather: Weather::FAIR,
+            between_regions: Duration::ZERO,
             queue: BTreeMap::new(),
             next: 0,
             last_arrival: BTreeMap::new(),
@@ -260,6 +265,11 @@ impl Net {
     /// Changes the network conditions.
     pub fn set_weather(&self, weather: Weather) {
         self.inner.lock().weather = weather;
+    }
+
+    /// Puts the regions so far apart.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.inner.lock().between_regions = round_trip / 2;
     }
 
     /// Nothing passes from the first to the second any more.
@@ -381,7 +391,7 @@ impl Net {
         }
         let mut inner = self.inner.lock();
         let lost = inner.loses();
-        let at = system::now() + inner.draw_delay();
+        let at = system::now() + inner.draw_delay(to, from);
         if !lost {
             inner.push(at, to, from, Parcel::Reply(Box::new(reply), answer));
             drop(inner);
@@ -487,7 +497,7 @@ impl RaftTransport for Frames {
         let mut inner = self.0.net.inner.lock();
         let Some(to) = inner.machine_of.get(&node).copied() else { return };
         let lost = inner.loses() || inner.cut.contains(&(from, to));
-        let delay = inner.draw_delay();
+        let delay = inner.draw_delay(from, to);
         let disorder = inner.weather.disorder_per_mille;
         let disorder = inner.draws(disorder);
         if lost {
@@ -515,7 +525,7 @@ impl RaftTransport for Frames {
         let Some(to) = to.filter(|_| self.0.leaves()) else { return snapshot.finish(false) };
         let mut inner = self.0.net.inner.lock();
         let lost = inner.loses();
-        let at = system::now() + inner.draw_delay() * 4;
+        let at = system::now() + inner.draw_delay(from, to) * 4;
         if lost {
             drop(inner);
             return snapshot.finish(false);
@@ -567,7 +577,7 @@ impl Caller {
     fn dispatch(&self, call: pb::Call, answer: Answer) -> TxnStatusCall {
         let (from, to) = (self.life.machine, self.to);
         let mut inner = self.net.inner.lock();
-        let delay = inner.draw_delay();
+        let delay = inner.draw_delay(from, to);
         let Weather { late_per_mille, late_files_per_mille, .. } = inner.weather;
         let is_late_file = has_file(&call) && inner.draws(late_files_per_mille);
         let late = inner.draws(late_per_mille) || is_late_file;

@@ -17,6 +17,7 @@ usage: simulate [--seed N | --seeds N,N,… | --from N --count K] [--fresh K]
   --seconds S      how long things go wrong, in simulated time (default 30, or the scenario's)
   --plant NAME     a mistake to be found, in its scenario (an unknown name lists them)
   --scenario NAME  the scenario of a plant, without its mistake
+  --size N,R       measures N nodes with R ranges, of which one node dies
   --tail K         lines of the trace shown after a violation (default 80)
   --trace          show the tail of the trace in any case, with the Raft messages
   --log LEVEL      what the nodes log goes to standard error: error, warn, info, debug or trace
@@ -51,6 +52,8 @@ pub struct Options {
     pub plant: Option<&'static Plant>,
     /// The plant whose scenario runs, if not that of `plant` or of the seed.
     pub scenario: Option<&'static Plant>,
+    /// The nodes and ranges of a measurement, in place of a scenario.
+    pub size: Option<(usize, usize)>,
     /// Lines of the trace shown after a violation.
     pub tail: usize,
     /// Show them in any case.
@@ -76,6 +79,12 @@ fn number_within(
 
 fn size(of: &str, number: u64) -> Result<usize, String> {
     usize::try_from(number).map_err(|e| format!("{of}: {e}"))
+}
+
+fn nodes_and_ranges(of: &str, text: Option<&String>) -> Result<(usize, usize), String> {
+    let (nodes, ranges) = text.and_then(|text| text.split_once(',')).ok_or("--size needs N,R")?;
+    let part = |text: &str, allowed| size(of, number_within(of, Some(&text.to_owned()), allowed)?);
+    Ok((part(nodes, 4..=100)?, part(ranges, 1_000..=SEEDS_MAX)?))
 }
 
 fn plant(of: &str, text: Option<&String>) -> Result<&'static Plant, String> {
@@ -131,6 +140,7 @@ impl Options {
             seconds: None,
             plant: None,
             scenario: None,
+            size: None,
             tail: 80,
             show_trace: false,
             log: None,
@@ -160,6 +170,7 @@ impl Options {
                     options.seconds = Some(number_within(of, rest.next(), 0..=SECONDS_MAX)?);
                 }
                 "--tail" => options.tail = size(of, number(of, rest.next())?)?,
+                "--size" => options.size = Some(nodes_and_ranges(of, rest.next())?),
                 "--trace" => options.show_trace = true,
                 "--log" => options.log = Some(level(of, rest.next())?),
                 "--plant" => options.plant = Some(plant(of, rest.next())?),
@@ -182,6 +193,7 @@ impl Options {
     pub fn setup(&self, seed: u64) -> Setup {
         let named = self.scenario.or(self.plant);
         let scenario = named.and_then(|plant| plant.scenario.clone());
+        let scenario = self.size.map(Scenario::of_size).or(scenario);
         let scenario = scenario.unwrap_or_else(|| Scenario::of_seed(seed));
         Setup {
             streams: Streams::new(named.map(|plant| plant.name), seed),
@@ -194,7 +206,9 @@ impl Options {
     fn names(&self) -> impl Iterator<Item = String> {
         let options = [("--plant", self.plant), ("--scenario", self.scenario)].into_iter();
         let given = options.filter_map(|(option, plant)| Some([option, plant?.name]));
-        given.flatten().map(String::from)
+        let size =
+            self.size.map(|(nodes, ranges)| ["--size".to_owned(), format!("{nodes},{ranges}")]);
+        given.flatten().map(String::from).chain(size.into_iter().flatten())
     }
 
     /// The arguments that make a process run one of the seeds; as long for every seed, so that the

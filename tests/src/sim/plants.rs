@@ -316,6 +316,12 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Tenants], &[]),
         ),
         plant(
+            "last-changes-uncopied",
+            "G6",
+            &[Bug::LastChangesUncopied],
+            Scenario::new(&[Tenants], &[]),
+        ),
+        plant(
             "deferred-overtaken",
             "S8",
             &[Bug::DeferredOvertaken],
@@ -440,8 +446,8 @@ fn of_moves() -> [Plant; 8] {
     ]
 }
 
-/// The plants that the consumers of replication slots find.
-fn of_feeds() -> [Plant; 4] {
+/// The plants that the consumers of replication slots and the workers of subscriptions find.
+fn of_feeds() -> [Plant; 5] {
     let feeds = |faults: &[_]| Scenario::new(&[Transfers, Feeds], faults);
     [
         plant("poll-unnoted", "O1", &[Bug::PollUnnoted], feeds(&[JumpClock, Weather, Pause])),
@@ -462,6 +468,12 @@ fn of_feeds() -> [Plant; 4] {
             "O4",
             &[Bug::SlotsUnheld],
             feeds(&[MoveLead, Calm]).stressed(&[Splits, Merges]).stored(collecting()),
+        ),
+        plant(
+            "progress-uncompared",
+            "O6",
+            &[Bug::ProgressUncompared],
+            Scenario::new(&[Transfers, super::scenario::Workload::Subscribers], &[Pause, MoveLead]),
         ),
     ]
 }

@@ -265,7 +265,7 @@ pub fn print_report(seed: u64, report: &Report, trace: &Trace, options: &Options
     println!(
         "seed {seed}: trace {:016x} of {} events in {:.0} s: {} acknowledged, {} refused, \
          {} unknown ({} done), {} audits, {} looks back \
-         ({} pages by followers); lists at {}: {} acknowledged, {} refused, {} unknown",
+         ({} pages by followers); lists at {}: {} acknowledged, {} refused, {} unknown{}",
         report.hash,
         report.events,
         report.lasted.as_secs_f64(),
@@ -280,6 +280,7 @@ pub fn print_report(seed: u64, report: &Report, trace: &Trace, options: &Options
         report.lists.ended[0],
         report.lists.ended[1],
         report.lists.ended[2],
+        trace.figures(),
     );
     if options.show_trace {
         for (reason, count) in &figures.reasons {

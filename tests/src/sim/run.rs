@@ -24,7 +24,7 @@ use super::streams::Streams;
 use super::trace::Trace;
 use super::watch::COPIES;
 use super::workloads::Load;
-use super::{disaster, formats, lists, runtime, system, watch};
+use super::{disaster, formats, lists, regions, runtime, scale, system, watch};
 
 /// How long the cluster may take to come up, and to be well again after the faults.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
@@ -78,7 +78,8 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
         watch::look(&watched, &watching, &mut untiled);
         formats::check_holds(&watched).unwrap_or_else(|why| watching.violation(why));
     };
-    system::before_time_passes(Some(Box::new(look)));
+    // That look at all ranges after each step would take days in a large cluster.
+    system::before_time_passes(setup.scenario.ranges.is_none().then(|| Box::new(look) as _));
     let load = Load::new(&setup, &machines, trace);
     let faults = Faults {
         machines: machines.clone(),
@@ -111,17 +112,25 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
 async fn live(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), String> {
     let scenario = &setup.scenario;
     let trace = faults.trace.clone();
+    if let Some(ranges) = scenario.ranges {
+        return Box::pin(scale::run(&faults.machines, ranges, &trace)).await;
+    }
     if scenario.loses_majority {
         let spares = faults.machines.split_off(scenario.machines - disaster::LOST);
         come_up(&faults.machines, load, &trace).await?;
         return Box::pin(disaster::run(faults, &spares, setup.faults / 3)).await;
     }
     let mut members = faults.machines.clone();
+    faults.net.set_round_trip(Duration::from_millis(scenario.round_trip_ms.unwrap_or(0)));
     let founders = members.len() - usize::from(scenario.leaver.is_some());
     come_up(&members[..founders], load, &trace).await?;
     work(setup, faults, load).await?;
     if let Some(leaver) = scenario.leaver.map(|at| members.remove(at)) {
         until("the node has left", || leaver.has_left().then_some(())).await?;
+    }
+    if scenario.has_successor {
+        let is_ready = || members.last()?.up().filter(|up| up.node.why_not_ready().is_none());
+        until("the lost node is replaced", is_ready).await?;
     }
     if scenario.is_healthy {
         drop_is_seen(&members).await?;
@@ -158,6 +167,7 @@ fn machines(setup: &Setup, dir: &Path, net: &Arc<Net>, trace: &Arc<Trace>) -> Ve
             gc_window: Duration::from_millis(gc_window_ms),
             follower_read_age: Duration::from_millis(read_age_ms),
             fills_up: scenario.stresses.contains(&Stress::FullDisks),
+            has_locality: scenario.round_trip_ms.is_some(),
             limits: if scenario.has_tiny_limits { TINY_LIMITS } else { Limits::default() },
             format_max: scenario.raises_format.then_some(formats::HELD),
             forgets_sync_per_mille: if Bug::SyncForgotten.is_injected() { 500 } else { 0 },
@@ -234,7 +244,11 @@ async fn work(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), Stri
         let rng = &mut streams.of(&format!("{workload:?}"));
         tasks.extend(load.start(*workload, &faults.machines[0], rng).await?);
     }
-    if let Some(leaver) = scenario.leaver {
+    if let Some(lost) = scenario.leaver.filter(|_| scenario.has_successor) {
+        faults.machines[lost].lose();
+        faults.machines[COPIES].succeed(&faults.machines[lost]);
+        start(&faults.machines[COPIES]).await?;
+    } else if let Some(leaver) = scenario.leaver {
         start(&faults.machines[COPIES]).await?;
         let after = setup.faults.mul_f64(streams.of("leaver").random_range(0.0..0.5));
         runtime::spawn(decommission(faults.machines[leaver].clone(), load.bank.clone(), after));
@@ -251,7 +265,10 @@ async fn work(setup: &Setup, mut faults: Faults, load: &Load) -> Result<(), Stri
             Stress::FullDisks => runtime::spawn(faults.fill_disks_until(rng, ends)),
         };
     }
-    faults.inject(&scenario.faults, ends).await;
+    match scenario.round_trip_ms.map(Duration::from_millis) {
+        Some(round_trip) => Box::pin(regions::run(&mut faults, round_trip)).await?,
+        None => faults.inject(&scenario.faults, ends).await,
+    }
     faults.cease();
     // The load goes on for a while on a cluster that heals.
     runtime::pause(Duration::from_secs(3)).await;

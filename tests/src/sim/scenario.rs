@@ -47,6 +47,8 @@ pub enum Workload {
     Reports,
     /// Consumers keep copies of the bank through replication slots.
     Feeds,
+    /// Workers take a subscription from each other.
+    Subscribers,
 }
 
 /// A fault that strikes once.
@@ -158,8 +160,14 @@ pub struct Scenario {
     pub machines: usize,
     /// The last machine joins while clients work, and the one with this index leaves.
     pub leaver: Option<usize>,
+    /// The leaver is lost instead, and the last machine joins at its address.
+    pub has_successor: bool,
     /// Machines are lost for good, in place of all workloads and faults.
     pub loses_majority: bool,
+    /// The machines are in three regions, this round trip apart, and one region is lost.
+    pub round_trip_ms: Option<u64>,
+    /// The cluster is measured with so many ranges, in place of all workloads and faults.
+    pub ranges: Option<usize>,
     /// Nothing fails, so a conflict under `READ COMMITTED` is a violation.
     pub is_healthy: bool,
     /// Nearly every transaction spills and commits in parts, and every index is loaded in bulk.
@@ -183,7 +191,10 @@ impl Scenario {
             seconds: 30,
             machines: COPIES,
             leaver: None,
+            has_successor: false,
             loses_majority: false,
+            round_trip_ms: None,
+            ranges: None,
             is_healthy: false,
             has_tiny_limits: false,
             raises_format: false,
@@ -200,6 +211,26 @@ impl Scenario {
     /// A cluster of so many machines loses two for good.
     pub fn disaster(founders: usize) -> Self {
         Self { machines: founders + disaster::LOST, loses_majority: true, ..Self::new(&[], &[]) }
+    }
+
+    /// A measurement of so many machines and ranges.
+    pub fn of_size((machines, ranges): (usize, usize)) -> Self {
+        let calm = Storage {
+            gc_window_ms: Some(10_000),
+            flush_per_mille: Some(0),
+            compact_per_mille: Some(0),
+            ..Storage::default()
+        };
+        // The seconds only set the time after which the run counts as hung.
+        let base = Self::new(&[], &[]).stored(calm).lasting(ranges as u64 / 20);
+        Self { machines, ranges: Some(ranges), ..base }
+    }
+
+    /// Two machines in each of three regions.
+    pub fn of_regions(round_trip_ms: u64) -> Self {
+        use Workload::{Audits, Lists, Transfers};
+        let clients = Self::new(&[Transfers, Audits, Lists], &[]);
+        Self { machines: 6, round_trip_ms: Some(round_trip_ms), ..clients }
     }
 
     /// All migrations, while machines pause, crash and are cut off, and old versions are collected.
@@ -253,6 +284,9 @@ impl Scenario {
         if seed > 120 && seed % 20 == 1 {
             return Self::disaster(COPIES + (seed / 20 % 3) as usize);
         }
+        if seed > 120 && seed % 20 == 3 {
+            return Self::of_regions([60, 150][(seed / 20 % 2) as usize]);
+        }
         if seed % 20 == 8 {
             return Self { has_tiny_limits: seed % 3 == 1, ..Self::of_moves().lasting(30) };
         }
@@ -275,6 +309,7 @@ impl Scenario {
             (Workload::Comparisons, seed % 4 == 1),
             (Workload::Reports, seed % 4 == 3),
             (Workload::Feeds, seed % 5 == 2),
+            (Workload::Subscribers, seed % 10 == 4),
         ]);
         let stresses = chosen([
             (Stress::Splits, seed % 8 == 5 || seed % 4 == 2),
@@ -295,6 +330,7 @@ impl Scenario {
             stresses,
             machines: COPIES + usize::from(seed % 3 == 1 || leaver.is_some()),
             leaver,
+            has_successor: seed % 12 == 9,
             is_healthy,
             has_tiny_limits: seed % 3 == 2,
             raises_format: seed % 20 == 7,

@@ -35,6 +35,13 @@ impl Store for Shelf {
         Ok(files.map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect())
     }
 
+    async fn delete(&self, folder: &str, file: &str) -> Result<(), SqlError> {
+        self.0.lock().retain(|name, files| {
+            name != folder || files.remove(file).is_none() || !files.is_empty()
+        });
+        Ok(())
+    }
+
     async fn folders(&self) -> Result<Vec<String>, SqlError> {
         Ok(self.0.lock().keys().cloned().collect())
     }

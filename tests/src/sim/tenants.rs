@@ -1,6 +1,7 @@
 //! Wallets of tenants in a shard group (rule G1). Money moves within a tenant and between tenants,
-//! wallets change their tenant, and buckets are isolated. Every snapshot has each wallet once,
-//! and no payment that was forwarded to its tenant's node is made twice (G3).
+//! wallets change their tenant, and buckets are isolated and change in number (G6). Every snapshot
+//! has each wallet once, no acknowledged payment is lost, and no payment that was forwarded to its
+//! tenant's node is made twice (G3).
 
 use std::sync::Arc;
 
@@ -69,10 +70,19 @@ pub async fn start(
     Ok((0..CLIENTS).map(|_| runtime::spawn(work(bank.clone(), rng.random()))).collect())
 }
 
-fn change(rng: &mut StdRng) -> String {
+/// The audit, and the number of a client's acknowledged payments that are missing.
+fn audit(paid: &[i64]) -> String {
+    format!(
+        "SELECT *, (SELECT count(*) FROM unnest(ARRAY{paid:?}::int8[]) n \
+         WHERE n NOT IN (SELECT number FROM payment)) FROM ({AUDIT}) a"
+    )
+}
+
+fn change(rng: &mut StdRng, number: i64) -> String {
     let (tenant, other) = (rng.random_range(0..TENANTS), rng.random_range(0..TENANTS));
-    let (wallet, number) = (rng.random_range(1..=WALLETS), rng.random_range(1 << 32..i64::MAX));
+    let wallet = rng.random_range(1..=WALLETS);
     match rng.random_range(0..20) {
+        0 if other < 2 => format!("ALTER TABLE wallet SET (shard_buckets = {})", 2 << (wallet % 3)),
         0 => format!("ALTER TABLE wallet ISOLATE VALUES ({tenant})"),
         1..4 => format!("UPDATE wallet SET tenant = {tenant} WHERE id = {wallet}"),
         4..6 => format!("INSERT INTO wallet VALUES ({wallet}, {tenant}, 1)"),
@@ -86,17 +96,22 @@ fn change(rng: &mut StdRng) -> String {
 /// One client. It keeps its session for as long as the node lives.
 async fn work(bank: Arc<Bank>, seed: u64) {
     let (mut rng, mut session) = (StdRng::seed_from_u64(seed), None);
+    let mut paid = Vec::new();
     while !bank.stopped() {
         bank.pause(rng.random_range(1..PAUSE_MAX_MS)).await;
         let connect = || Client::connect(&bank.up_from(rng.random())?).ok();
         let Some(mut client) = session.take().or_else(connect) else { continue };
         let is_audit = rng.random_range(0..5) == 0;
-        let sql = if is_audit { AUDIT.to_owned() } else { change(&mut rng) };
+        let number = rng.random_range(1 << 32..i64::MAX);
+        let sql = if is_audit { audit(&paid) } else { change(&mut rng, number) };
         match runtime::within(STUCK_AFTER, client.query(&sql)).await {
-            Some(Ok(rows)) if is_audit && rows != [[WALLETS, WALLETS, 0, 0, 0].map(Some)] => {
+            Some(Ok(rows)) if is_audit && rows != [[WALLETS, WALLETS, 0, 0, 0, 0].map(Some)] => {
                 bank.trace().violation(format_args!("the audit of wallets finds {rows:?}"));
             }
-            Some(Ok(_)) => bank.trace().event(format_args!("{sql}: done")),
+            Some(Ok(_)) => {
+                paid.extend(sql.starts_with("SELECT pay").then_some(number));
+                bank.trace().event(format_args!("{sql}: done"));
+            }
             Some(Err(Failed::Sql(why))) => bank.trace().event(format_args!("{sql}: {why}")),
             Some(Err(Failed::Broken)) | None => continue,
         }

@@ -43,6 +43,7 @@ struct State {
     events: u64,
     tail: VecDeque<(Duration, String)>,
     violation: Option<String>,
+    figures: Vec<String>,
 }
 
 /// The trace of a run.
@@ -73,6 +74,17 @@ impl Trace {
             state.tail.pop_front();
         }
         state.tail.push_back((now, line));
+    }
+
+    /// Records a measurement, which the summary of the run shows.
+    pub fn figure(&self, what: impl fmt::Display) {
+        self.event(&what);
+        self.state.lock().figures.push(what.to_string());
+    }
+
+    /// The measurements, each on a line of its own.
+    pub fn figures(&self) -> String {
+        self.state.lock().figures.iter().flat_map(|figure| ["\n  ", figure]).collect()
     }
 
     /// A detail that explains the preceding event.

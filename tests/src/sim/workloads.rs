@@ -97,6 +97,9 @@ impl Load {
             Workload::Fills => spawn(1, || super::fills::work(bank.clone(), rng.random())),
             Workload::Reports => spawn(2, || super::reports::work(bank.clone(), rng.random())),
             Workload::Feeds => spawn(2, || super::feeds::work(bank.clone(), rng.random())),
+            Workload::Subscribers => {
+                spawn(2, || super::subscribers::work(bank.clone(), rng.random()))
+            }
             Workload::Drops => spawn(1, || bank.clone().drop_on(rng.random())),
             Workload::Migrations => {
                 migrations::open(&up)

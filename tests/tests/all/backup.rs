@@ -8,6 +8,7 @@ use quorate_tests::bank::{self, Bank, History, sqlstate};
 use quorate_tests::bucket::Bucket;
 use quorate_tests::cluster::{self, Cluster, Demo, Options};
 use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
 
 const ACCOUNTS: i64 = 40;
@@ -100,4 +101,81 @@ async fn a_bucket_holds_backups_as_a_folder_does() {
         let error = client.batch_execute(&restore).await.expect_err("nothing is there");
         assert_eq!(sqlstate(&error), state, "{url}: {error:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schedule_deletes_its_old_backups_and_no_others() {
+    let _permit = permit::light().await;
+    let bucket = Bucket::serve().await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = Cluster::start(Options { env: bucket.env(), ..Options::replicated(1, 1) }).await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let run = async |sql: &str| client.batch_execute(sql).await.expect(sql);
+    run("CREATE TABLE t AS SELECT 1 AS a").await;
+    for url in [format!("file://{}", folder.path().display()), format!("s3://{}/b", Bucket::NAME)] {
+        let times = async || {
+            let sql = format!("SELECT timestamp::text FROM (SHOW BACKUPS FROM '{url}')");
+            let rows = client.query(&sql, &[]).await.unwrap_or_default();
+            BTreeSet::from_iter(rows.iter().map(|row| row.get::<_, String>(0)))
+        };
+        run(&format!("BACKUP INTO '{url}'")).await;
+        let manual = times().await;
+        let mut seen = BTreeSet::new();
+        let rule = "RECURRING '* * * * * *' FULL BACKUP ALWAYS KEEP LAST 2";
+        run(&format!("CREATE SCHEDULE s FOR BACKUP INTO '{url}' {rule}")).await;
+        wait_until_async("there were five backups", PATIENCE, async || {
+            seen.extend(times().await);
+            seen.len() >= 5
+        })
+        .await;
+        run("PAUSE SCHEDULE s").await;
+        let ended = "SELECT FROM (SHOW SCHEDULES)
+            WHERE state = 'paused' AND keep = 'LAST 2' AND error IS NULL";
+        wait_until_async("no backup runs", PATIENCE, async || {
+            client.query_one(ended, &[]).await.is_ok()
+        })
+        .await;
+        let left = times().await;
+        assert!(left.len() == 3 && left.is_superset(&manual), "{left:?} of {seen:?}");
+        run("DROP SCHEDULE s").await;
+        run("DROP TABLE t").await;
+        run(&format!("RESTORE TABLE t FROM '{url}'")).await;
+    }
+    assert_eq!(std::fs::read_dir(folder.path()).expect("the folder is there").count(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_table_refers_to_the_tables_that_exist_or_warns() {
+    let _permit = permit::light().await;
+    let folder = tempfile::tempdir().expect("a folder for backups");
+    let url = format!("'file://{}'", folder.path().display());
+    let demo = Demo::start(&["--nodes", "1"]).expect("the cluster starts");
+    let warnings = |statements: &[&str]| {
+        let arguments = statements.iter().flat_map(|statement| ["-c", statement]);
+        let mut shell = Command::new(cluster::binary());
+        let output = shell.args(["sql", demo.url()]).args(arguments).output().expect("it runs");
+        assert!(output.status.success(), "{statements:?}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    let restore = format!("RESTORE TABLE orders FROM {url}");
+    let schema = r#"CREATE TABLE "Buyers" (id int PRIMARY KEY); INSERT INTO "Buyers" VALUES (1);
+        CREATE TABLE orders (id int PRIMARY KEY, buyer int REFERENCES "Buyers" ON UPDATE CASCADE);
+        INSERT INTO orders VALUES (1, 1)"#;
+    assert_eq!(
+        warnings(&[schema, &format!("BACKUP INTO {url}"), "DROP TABLE orders", &restore]),
+        ""
+    );
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    let orphan = async || {
+        let refused = client.batch_execute("INSERT INTO orders VALUES (2, 7)").await;
+        assert_eq!(sqlstate(&refused.expect_err("it has no parent")), "23503");
+    };
+    orphan().await;
+    let beside = warnings(&[&format!("RESTORE TABLE orders AS old FROM {url}")]);
+    assert!(beside.contains("\"orders_buyer_fkey\" of table \"old\" is not restored"), "{beside}");
+    let unmatched = warnings(&[r#"UPDATE "Buyers" SET id = 2"#, "DROP TABLE orders", &restore]);
+    assert!(unmatched.contains("NOT VALID"), "{unmatched}");
+    orphan().await;
+    let alone = warnings(&[r#"DROP TABLE orders, "Buyers""#, &restore]);
+    assert!(alone.contains("is not restored: relation"), "{alone}");
 }

@@ -218,3 +218,77 @@ async fn the_console_refuses_the_requests_of_other_sites() {
     wait_until_async("it is healthy", PATIENCE, async || status("health").await == Some(200)).await;
     assert_eq!(status("").await, Some(404));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_and_the_status_show_trouble_first() {
+    let _permit = permit::busy().await;
+    let Some(browser) = Browser::start().await else { return };
+    let mut cluster = Cluster::start(options(3, &[])).await;
+    let first = connect(&cluster.url(0)).await.expect("it answers");
+    let third = connect(&cluster.url(2)).await.expect("it answers");
+    text(
+        &third,
+        "CREATE TABLE orders (id int PRIMARY KEY, note text); CREATE INDEX ON orders (note)",
+    )
+    .await;
+    text(&first, "INSERT INTO orders SELECT n, md5(n::text) FROM generate_series(1, 2000) n").await;
+    text(&first, "ALTER TABLE orders SPLIT AT VALUES (777)").await;
+    text(&first, &format!("CREATE TABLE \"{MARKUP}/%\" (id int)")).await;
+    assert_eq!(refusal(&first, "INSERT INTO orders VALUES (1, 'again')").await, "23505");
+    cluster.wait_until_replicated(PATIENCE).await;
+    let status = |cluster: &Cluster| {
+        let mut admin = std::process::Command::new(quorate_tests::cluster::binary());
+        admin.args(["admin", "--rpc-addr", cluster.rpc_addr(0), "status", "--strict"]);
+        admin.output().expect("it runs").status.code()
+    };
+    wait_until_async("all is well", PATIENCE, async || status(&cluster) == Some(0)).await;
+
+    browser.open(&url_of(&cluster)).await;
+    browser.see(&format!("{}[td='23505']", row("failed-statements", "INSERT INTO orders"))).await;
+    browser.click("//nav/a[.='Tables']").await;
+    browser.click(&format!("//a[contains(., '{MARKUP}')]")).await;
+    browser.see(&row("columns", "integer")).await;
+    browser.click("//nav/a[.='Tables']").await;
+    browser.see("//a[.='public.orders']").await;
+    browser.screenshot("tables").await;
+    browser.click("//a[.='public.orders']").await;
+    browser.see(&row("indexes", "orders_note_idx")).await;
+    browser.see(&row("ranges-of-its-rows", "(id)=(777)")).await;
+    browser.screenshot("table").await;
+
+    // The other nodes have copied a sample of the third once it has taken two more.
+    let samples = "SELECT count(*) > 3 FROM (SHOW RATES) WHERE node = 3";
+    wait_until_async("it has a past", PATIENCE, async || text(&first, samples).await == "t").await;
+    cluster.kill(2);
+    browser.click("//nav/a[.='Overview']").await;
+    browser.see(&format!("{}[td='under-replicated']", row("ranges-in-trouble", "orders"))).await;
+    browser.screenshot("under-replicated").await;
+    browser.click("//section[@id='nodes']//a[.='3']").await;
+    browser.see("//*[@aria-label='Statements per second']/*[@class='line node2']").await;
+    browser.see(&row("events", "CREATE INDEX ON orders")).await;
+    browser.screenshot("node").await;
+
+    assert_eq!(
+        refusal(&first, "ALTER TABLE orders ALTER note TYPE int USING note::int").await,
+        "22P02"
+    );
+    text(&first, "CREATE ROLE watcher IN ROLE pg_monitor; SET ROLE watcher").await;
+    for report in ["JOBS", "EVENTS", "SCHEDULES"] {
+        text(&first, &format!("SHOW {report}")).await;
+    }
+    assert!(!text(&first, "SHOW JOBS").await.contains("invalid input"));
+    assert_eq!(refusal(&first, "SHOW BACKUPS FROM 'file:///'").await, "42501");
+    let bounds = text(&first, "SELECT string_agg(start, ' ') FROM (SHOW RANGES)").await;
+    assert!(bounds.contains("orders (…)") && !bounds.contains("777"), "{bounds}");
+
+    cluster.kill(1);
+    browser.click("//nav/a[.='Overview']").await;
+    browser.see("//div[@class='tile'][contains(., 'unavailable')]/b[@class='bad']").await;
+    browser.screenshot("unavailable").await;
+    wait_until_async("the status fails", PATIENCE, async || status(&cluster) == Some(1)).await;
+    let mut recover = std::process::Command::new(quorate_tests::cluster::binary());
+    let plan = recover.args(["admin", "--rpc-addr", cluster.rpc_addr(0), "recover"]).output();
+    let plan = String::from_utf8_lossy(&plan.expect("it runs").stdout).into_owned();
+    assert!(plan.contains("orders") && !plan.contains("/table/"), "{plan}");
+    assert_eq!(browser.evaluate("document.title").await, "Quorate");
+}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_gateway::monitor::metrics::standard_name;
 use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::process::wait_until_async;
 
@@ -10,6 +11,12 @@ use crate::security::{Shown, http_answer};
 
 /// One line for each metric: its name, its type and its labels.
 const RELEASED: &str = include_str!("../../../gateway/src/monitor/metrics.txt");
+
+/// A line of [`RELEASED`] with the standard name of its metric.
+fn standard(line: &str) -> String {
+    let (name, rest) = line.split_once(' ').expect("a name and a type");
+    format!("{} {rest}", standard_name(name, rest.starts_with("counter")).0)
+}
 
 /// The metrics of a scrape in the form of [`RELEASED`].
 fn listed(text: &str) -> BTreeSet<String> {
@@ -50,7 +57,8 @@ async fn a_node_serves_exactly_the_released_metrics() {
         wait_until_async(sample, PATIENCE, async || scrape().await.contains(sample)).await;
     }
     let released = RELEASED.lines().filter(|line| !line.contains("_certificate_"));
-    assert_eq!(listed(&scrape().await), released.map(str::to_owned).collect());
+    let both = released.clone().map(str::to_owned).chain(released.map(standard));
+    assert_eq!(listed(&scrape().await), both.collect());
 }
 
 /// Three nodes that serve their metrics, with every range on all of them.
@@ -65,7 +73,8 @@ pub async fn three_with_metrics() -> Cluster {
 fn the_dashboard_and_the_alerts_use_only_real_metrics() {
     let dashboard = include_str!("../../../docs/monitoring/grafana.json");
     serde_json::from_str::<serde_json::Value>(dashboard).expect("it is JSON");
-    let series = RELEASED.lines().flat_map(|line| {
+    let lines = Vec::from_iter(RELEASED.lines().map(standard));
+    let series = lines.iter().flat_map(|line| {
         let (name, kind) = line.split_once(' ').expect("a name and a type");
         let ends = if kind == "histogram" { &["_bucket", "_count", "_sum"][..] } else { &[""] };
         ends.iter().map(move |end| format!("{name}{end}"))

@@ -82,10 +82,18 @@ async fn the_values_of_a_sequence_ascend_across_nodes() {
     let database = Database::create().await;
     let (one, other) = sessions(&database).await;
     text(&one, "CREATE SEQUENCE s; CREATE SEQUENCE cached CACHE 10").await;
-    for value in 1..=70 {
-        let session = if value % 2 == 0 { &one } else { &other };
-        assert_eq!(text(session, "SELECT nextval('s')").await, value.to_string());
+    // A change of the range's leader leaves a gap, so only one of some runs must have none.
+    let mut has_gaps = true;
+    for _ in 0..5 {
+        text(&one, "SELECT setval('s', 1, false)").await;
+        let mut values = Vec::new();
+        for session in [&other, &one].into_iter().cycle().take(70) {
+            values.push(text(session, "SELECT nextval('s')").await.parse().expect("a number"));
+        }
+        assert!(values.is_sorted_by(|earlier: &i64, later| earlier < later), "{values:?}");
+        has_gaps &= !values.into_iter().eq(1..=70);
     }
+    assert!(!has_gaps, "every run has left a gap");
     for session in [&one, &other] {
         text(session, "SELECT setval('s', 100)").await;
         let many = "SELECT min(n), count(DISTINCT n) FROM (SELECT nextval('s') n \
@@ -97,6 +105,8 @@ async fn the_values_of_a_sequence_ascend_across_nodes() {
     assert_eq!(text(&one, "SELECT nextval('cached')").await, "1");
     assert_eq!(text(&other, "SELECT nextval('cached')").await, "11");
     assert_eq!(text(&one, "SELECT nextval('cached')").await, "2");
+    // A dump must not set the sequence back below the other node's values.
+    assert_eq!(text(&one, "SELECT last_value FROM cached").await, "20");
 }
 
 /// Q1. Another session may have had the row's lock, and a greater value, just before.

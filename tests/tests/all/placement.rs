@@ -174,8 +174,14 @@ async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_r
     })
     .await;
     client.batch_execute("PAUSE MOVES").await.expect("they are paused");
+    wait_until_async("no move runs", PATIENCE, async || {
+        let running = "SELECT FROM (SHOW MOVES) WHERE state = 'running'";
+        client.query(running, &[]).await.is_ok_and(|moves| moves.is_empty())
+    })
+    .await;
     let relocate =
         |nodes: &str| warnings(&url, &format!("ALTER RANGE {range} RELOCATE TO ({nodes})"));
+    assert_eq!(relocate("1, 2, 3, 4"), "");
     assert_eq!(relocate("1, 2, 4"), "");
     assert!(warnings(&url, "DECOMMISSION NODE 4 DRY RUN").contains("zone=b"));
     assert!(relocate("1, 2, 3").contains("the same zone"));
@@ -248,4 +254,77 @@ async fn a_job_is_paused_canceled_and_resumed_from_another_node() {
     }
     let counted = operator.query_one("SELECT count(*) FROM t WHERE v > 0", &[]).await;
     assert_eq!(counted.expect("it is read").get::<_, i64>(0), 2000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_and_tenants_are_placed_and_binding_constraints_hold() {
+    let _permit = permit::light().await;
+    let at = |locality: &str, nodes| {
+        let env = vec![("QUORATE_LOCALITY".to_owned(), locality.to_owned())];
+        Options { env, ..Options::replicated(nodes, 3) }
+    };
+    let mut cluster = Cluster::start(at("region=us", 3)).await;
+    cluster.add_node(&at("region=eu", 4));
+    let url = cluster.url(0);
+    let client = bank::connect(&url).await.expect("it answers");
+    let refusal =
+        async |sql: &str| sqlstate(&client.batch_execute(sql).await.expect_err(sql)).to_owned();
+    let leader = async |table: &str, value: i64| {
+        let sql = format!("SHOW LEADER FROM TABLE {table} FOR VALUES ({value})");
+        client.query_one(&sql, &[]).await.ok()?.get::<_, Option<i64>>(1)
+    };
+    for sql in [
+        "CREATE TABLE plain (a int8 PRIMARY KEY)",
+        "CREATE TABLE near (a int8 PRIMARY KEY) WITH (leaders = 'region=eu')",
+        "CREATE TABLE tenants (a int8 PRIMARY KEY) WITH (shard_key = 'a', shard_bounds = '{10,20}',
+            \"leaders.15\" = 'region=eu')",
+        "ALTER DATABASE quorate SET quorate.leaders = 'region=us'",
+    ] {
+        client.batch_execute(sql).await.expect(sql);
+    }
+    wait_until_async("the leaders are where they are preferred", PATIENCE, async || {
+        let mut is_in_eu = Vec::new();
+        for (table, value) in
+            [("plain", 1), ("near", 1), ("tenants", 5), ("tenants", 12), ("tenants", 25)]
+        {
+            is_in_eu.extend(leader(table, value).await.map(|node| node == 4));
+        }
+        is_in_eu == [false, true, false, true, false]
+    })
+    .await;
+    let options = "SELECT reloptions[1] FROM pg_class WHERE relname = 'tenants'";
+    let shown: String = client.query_one(options, &[]).await.expect(options).get(0);
+    assert_eq!(shown, "leaders.15=region=eu");
+    for wrong in [
+        "ALTER TABLE tenants SET (\"leaders.12\" = 'region=us')",
+        "ALTER TABLE tenants RESET (shard_key)",
+        "ALTER TABLE near SET (\"leaders.1\" = 'region=us')",
+        "ALTER TABLE near SET (leaders = 'eu')",
+        "ALTER TABLE near SET (binding_constraints)",
+        "ALTER DATABASE quorate SET quorate.leaders = 'eu'",
+    ] {
+        assert_eq!(refusal(wrong).await, "22023", "{wrong}");
+    }
+
+    let bound = "CREATE TABLE bound (a int8 PRIMARY KEY, b int4)
+        WITH (constraints = 'region=us', binding_constraints = true)";
+    let is_placed = warnings(&url, bound).is_empty();
+    wait_until_async("the table is within its constraints", PATIENCE, async || {
+        let is_there = replicas_of(&client, "bound").await == ["1,2,3"];
+        assert!(is_there || !is_placed, "the statement has neither waited nor warned");
+        is_there
+    })
+    .await;
+    let ranges = client.query_one("SHOW RANGES FROM TABLE bound", &[]).await.expect("one range");
+    let range: i64 = ranges.get("range");
+    assert_eq!(refusal(&format!("ALTER RANGE {range} RELOCATE TO (1, 2, 4)")).await, "22023");
+    assert_eq!(refusal("DECOMMISSION NODE 3").await, "55000");
+    assert_eq!(refusal("ALTER TABLE bound ALTER b TYPE text").await, "0A000");
+    // A dump adds the key after the rows.
+    let dumped =
+        "CREATE TABLE dumped (a int8) WITH (constraints = 'zone=z', binding_constraints = true)";
+    client.batch_execute(dumped).await.expect("it is made");
+    assert!(
+        warnings(&url, "ALTER TABLE dumped ADD PRIMARY KEY (a)").contains("while they are copied")
+    );
 }

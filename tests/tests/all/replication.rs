@@ -13,9 +13,9 @@ use tokio_postgres::Client;
 
 use crate::snapshots::text;
 
-const LIMIT: Duration = Duration::from_secs(300);
+pub const LIMIT: Duration = Duration::from_secs(300);
 
-async fn run(client: &Client, sql: &str) {
+pub async fn run(client: &Client, sql: &str) {
     client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
 }
 
@@ -47,7 +47,10 @@ async fn digest(client: &Client, rows: &str) -> String {
     text(client, &sql).await
 }
 
-async fn wait_until_equal((source, rows): (&Client, &str), (subscriber, table): (&Client, &str)) {
+pub async fn wait_until_equal(
+    (source, rows): (&Client, &str),
+    (subscriber, table): (&Client, &str),
+) {
     let expected = digest(source, rows).await;
     let what = format!("{table} has the rows of {rows}");
     wait_until_async(&what, LIMIT, async || {
@@ -122,6 +125,16 @@ async fn a_publication_without_some_changes_refuses_what_it_would_send_wrongly()
     run(&client, "SELECT pg_logical_emit_message(false, 'p', '\\x00ff'::bytea)").await;
     let message = text(&client, "SELECT data FROM pg_logical_slot_get_changes('s', NULL, NULL)");
     assert!(message.await.ends_with("content:\u{fffd}\u{fffd}"));
+    // The insert is made while no publication has its table.
+    run(&client, "SELECT pg_create_logical_replication_slot('gap', 'pgoutput')").await;
+    for sql in
+        ["DROP PUBLICATION p", "INSERT INTO t VALUES (99)", "CREATE PUBLICATION p FOR TABLE t"]
+    {
+        run(&client, sql).await;
+    }
+    let peek = "SELECT FROM pg_logical_slot_peek_binary_changes('gap', NULL, NULL,
+        'proto_version', '1', 'publication_names', 'p')";
+    assert_eq!(sqlstate(&client.batch_execute(peek).await.expect_err(peek)), "42704");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -188,7 +201,7 @@ const TPCC_TABLES: [&str; 9] = [
     "stock",
 ];
 
-fn tpcc(urls: &[String], args: &[&str]) -> Command {
+pub fn tpcc(urls: &[String], args: &[&str]) -> Command {
     let mut command = Command::new(cluster::binary());
     command.args(["bench", "tpcc", "--warehouses", "2", "--terminals", "4", "--items", "1000"]);
     command.args(["--customers-per-district", "30"]).args(args).stdin(Stdio::null());
@@ -196,7 +209,7 @@ fn tpcc(urls: &[String], args: &[&str]) -> Command {
     command
 }
 
-fn assert_success(output: &Output) {
+pub fn assert_success(output: &Output) {
     let said = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text)).concat();
     assert!(output.status.success(), "{said}");
 }

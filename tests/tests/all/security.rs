@@ -74,7 +74,7 @@ pub(crate) fn admin(rpc_addr: &str, folder: Option<&Path>) -> bool {
 }
 
 /// The status of an answer over HTTP; none if there is no answer.
-async fn http(addr: &str, path: &str, how: Shown<'_>) -> Option<u16> {
+pub(crate) async fn http(addr: &str, path: &str, how: Shown<'_>) -> Option<u16> {
     http_answer(addr, path, how).await?.split_whitespace().nth(1)?.parse().ok()
 }
 

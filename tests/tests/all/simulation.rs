@@ -179,3 +179,21 @@ fn a_simulator_that_is_told_to_stop_leaves_nothing_behind() {
     let left = std::fs::read_dir(folder.path()).expect("the folder is there").count();
     assert_eq!(left, 0);
 }
+
+/// Three regions, 60 and 150 ms apart. The scenario checks the time of a commit and of the outage.
+#[tokio::test]
+async fn commits_take_one_round_trip_and_survive_the_loss_of_their_region() {
+    let _permit = permit::busy().await;
+    let output = simulate(&["--seeds", "123,143"]).await;
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.matches("without writes").count() == 2, "{said}");
+}
+
+/// The scenario checks the reports of an idle cluster, and the outage after a node's death.
+#[tokio::test]
+async fn a_thousand_ranges_rest_and_get_over_the_loss_of_a_node() {
+    let _permit = permit::busy().await;
+    let output = simulate(&["--seed", "1", "--size", "4,1000"]).await;
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.contains("are replaced"), "{output:?}");
+}

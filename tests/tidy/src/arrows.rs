@@ -23,12 +23,14 @@ const ARROWS: &[Arrow] = &[
         may_use: &[],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion", "pgwire"],
     },
+    Arrow { crate_folder: "proto/client", may_use: &["proto"], knows_nothing_of: WITHOUT_IO },
     Arrow {
         crate_folder: "txn",
         may_use: &["proto"],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "tonic", "tokio", "datafusion"],
     },
     Arrow { crate_folder: "planner/types", may_use: &[], knows_nothing_of: WITHOUT_DATAFUSION },
+    Arrow { crate_folder: "planner/vectors", may_use: &[], knows_nothing_of: WITHOUT_DATAFUSION },
     Arrow {
         crate_folder: "planner/spill",
         may_use: &["types"],
@@ -36,7 +38,7 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow {
         crate_folder: "planner/functions",
-        may_use: &["types"],
+        may_use: &["types", "vectors"],
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
@@ -130,12 +132,12 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow {
         crate_folder: "gateway/services",
-        may_use: &["kvclient", "planner", "txn", "proto"],
+        may_use: &["kvclient", "planner", "spill", "txn", "proto"],
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
         crate_folder: "gateway/replication",
-        may_use: &["services", "kvclient", "planner", "spill", "txn", "proto"],
+        may_use: &["services", "kvclient", "planner", "spill", "txn", "client", "proto"],
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
@@ -158,6 +160,7 @@ const ARROWS: &[Arrow] = &[
             "kvclient",
             "planner",
             "txn",
+            "client",
             "proto",
         ],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion"],
@@ -212,6 +215,7 @@ const GATEWAY_LAYERS: &[&str] = &[
     "shutdown",
     "executor",
     "session",
+    "subscriber",
     "recovery",
     "pg",
 ];

@@ -10,7 +10,7 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 18] = [
+const RULES: [(char, usize, usize); 19] = [
     ('T', 1, 4),
     ('L', 1, 7),
     ('P', 1, 16),
@@ -22,12 +22,13 @@ const RULES: [(char, usize, usize); 18] = [
     ('R', 1, 9),
     ('S', 1, 9),
     ('B', 1, 5),
-    ('N', 1, 6),
-    ('G', 1, 5),
+    ('N', 1, 8),
+    ('G', 1, 6),
+    ('V', 1, 1),
     ('C', 1, 1),
     ('U', 1, 1),
     ('Z', 1, 3),
-    ('O', 1, 5),
+    ('O', 1, 7),
     ('X', 1, 3),
 ];
 

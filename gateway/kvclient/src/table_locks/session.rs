@@ -86,7 +86,13 @@ impl TableLocks {
 
     /// Creates an empty set for work that has no session.
     pub fn in_background(kv: &Arc<KvClient>) -> Arc<Self> {
-        Self::new(kv, u64::try_from(runtime::random_u128() >> 64).unwrap_or_default().max(1), None)
+        Self::interruptible(kv, None)
+    }
+
+    /// The same for work whose waits end if it is interrupted.
+    pub fn interruptible(kv: &Arc<KvClient>, interrupt: Option<Arc<dyn Interrupt>>) -> Arc<Self> {
+        let session = u64::try_from(runtime::random_u128() >> 64).unwrap_or_default().max(1);
+        Self::new(kv, session, interrupt)
     }
 
     /// Takes locks in order as long as they need neither a call nor a wait. Returns whether the

@@ -16,7 +16,7 @@ use bytes::Bytes;
 pub use client::{Names, cluster, cluster_of, node_clock};
 pub use clock::TestClock;
 use parking_lot::Mutex;
-use quorate_proto::pb::node_request::Body::{Checksums, Recovery};
+use quorate_proto::pb::node_request::Body::{Checksums, Init, Recovery};
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, node_request, node_response, range_error, range_request};
 use quorate_proto::{CallError, Connector, NodeId, NodeService, Timestamp};
@@ -346,7 +346,9 @@ impl FakeNode {
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
-            Checksums(_) | Recovery(_) => node_response::Body::Checksums(Default::default()),
+            Checksums(_) | Recovery(_) | Init(_) => {
+                node_response::Body::Checksums(Default::default())
+            }
             node_request::Body::Statement(_) => {
                 node_response::Body::Statement(pb::StatementResponse::default())
             }

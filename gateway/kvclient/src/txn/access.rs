@@ -298,6 +298,12 @@ impl KvTxn for Txn {
         Ok(buffered.into_iter().map(Option::flatten).collect())
     }
 
+    async fn get_constants(&self, keys: Vec<Bytes>) -> SqlResult<Vec<Option<Bytes>>> {
+        let values = Self::begin(self.kv.clone(), true).get(keys.clone()).await?;
+        // They may have been dropped since the snapshot.
+        if values.contains(&None) { self.get(keys).await } else { Ok(values) }
+    }
+
     fn expect_rows(&self, key: &Bytes, entry_layout: &dyn Fn() -> Bytes) {
         if self.is_remote(key) {
             self.current.behind.lock().expect(key, entry_layout);

@@ -167,6 +167,9 @@ pub(super) async fn rewind(
     (store, folder): (&dyn Store, &str),
     moment: Timestamp,
 ) -> Result<(), SqlError> {
+    if moment < manifest.timestamp {
+        manifest.subscriptions.iter_mut().for_each(quorate_services::subscriptions::Saved::detach);
+    }
     let Some(earlier) = manifest.earlier.take().filter(|_| moment < manifest.timestamp) else {
         return Ok(());
     };

@@ -16,7 +16,7 @@ use quorate_planner::catalog::databases::selection::with_partitions;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::{OLDEST_FORMAT, Timestamp};
+use quorate_proto::{Feature, OLDEST_FORMAT, Timestamp};
 use quorate_services::cluster::Cluster;
 use quorate_services::jobs::Jobs;
 use quorate_services::schema::catalog::CatalogStore;
@@ -197,7 +197,7 @@ impl Backups {
     }
 
     /// The cluster's id, in hexadecimal.
-    fn cluster_id(&self) -> String {
+    pub(super) fn cluster_id(&self) -> String {
         hex::encode(self.kv.sender().cluster_id())
     }
 
@@ -236,6 +236,10 @@ impl Backups {
             cluster: self.cluster_id(),
             base: base.as_ref().map(|base| (base.folder.clone(), base.length)),
             schedules: if tables.is_empty() { self.schedules.list().await? } else { Vec::new() },
+            subscriptions: match tables.is_empty() && Feature::Subscriptions.is_in(cluster_format) {
+                true => quorate_services::subscriptions::saved(&txn, &catalog).await?,
+                false => Vec::new(),
+            },
             since: None,
             earlier: None,
             unauthenticated: false,

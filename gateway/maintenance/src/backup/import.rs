@@ -20,10 +20,12 @@ use quorate_services::cluster::Cluster;
 use quorate_services::schema::catalog::CatalogStore;
 use quorate_services::schema::changer::SchemaChanger;
 use quorate_services::statistics;
+use quorate_services::subscriptions::{Saved, Subscriptions};
 
 use super::chain::Chain;
 use super::earlier::rewind;
 use super::files::{self, FileInfo, damaged, states};
+use super::left_keys::{LeftKey, left_keys};
 use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup, prefix_of};
 use super::markers::{RestoreMarker, RestoreMarkers};
@@ -68,7 +70,7 @@ pub struct Restores {
 }
 
 fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
-    TableDef { id: id.unmarked(), storage_id: id, ..table.definition.clone() }
+    TableDef { id: id.unmarked(), storage_id: id, ..table.definition.clone().untrained() }
 }
 
 impl Restores {
@@ -95,7 +97,7 @@ impl Restores {
 
     /// Restores tables, a database, or all, as of `upto` if a backup at the URL covers that
     /// timestamp, and otherwise from the newest backup before it. Also returns warnings for the
-    /// client.
+    /// client, and the foreign keys to other tables.
     ///
     /// # Errors
     /// `58P01` if there is no backup, `42P01` for a table that the backup lacks, `42P07` for a name
@@ -105,9 +107,10 @@ impl Restores {
         wanted: &Restored,
         url: &str,
         upto: Option<Timestamp>,
-    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+    ) -> Result<((Summary, Vec<SqlError>), Vec<LeftKey>), SqlError> {
         self.cluster.require(Feature::Parts).await?;
-        self.restore_from(store::open(url)?, wanted, url, upto).await
+        let mut left = Vec::new();
+        Ok((self.restore_from(store::open(url)?, wanted, url, upto, &mut left).await?, left))
     }
 
     /// Like [`Self::restore`], for a store that is already open.
@@ -117,16 +120,23 @@ impl Restores {
         wanted: &Restored,
         url: &str,
         upto: Option<Timestamp>,
+        left: &mut Vec<LeftKey>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
         manifest.check_cluster(self.cluster.report().await?.format)?;
         rewind(&mut manifest, (&*store, &folder), timestamp).await?;
-        select(&mut manifest, wanted, &*self.catalog.refresh().await?)?;
+        let target = self.catalog.refresh().await?;
+        let saved = Vec::from_iter(manifest.tables.iter().map(|table| table.definition.clone()));
+        select(&mut manifest, wanted, &target)?;
+        let is_origin = manifest.cluster == hex::encode(self.kv.sender().cluster_id());
+        let restored = Vec::from_iter(manifest.tables.iter().map(|table| &table.definition));
+        *left = left_keys(&restored, &saved, &target, is_origin);
         let mut summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
         warnings.extend(check_origin(&*store, &chain)?);
-        let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
+        let Manifest { tables, tokens, definitions: others, schedules, subscriptions, .. } =
+            manifest;
         let count = tables.len() as u64;
         let ids = count.max(1) + others.ids(tables.iter().map(|table| &table.definition));
         let first = self.cluster.allocate_storage_ids(ids).await?;
@@ -186,7 +196,16 @@ impl Restores {
         for schedule in schedules {
             warnings.extend(self.schedules.restore(schedule).await.err());
         }
+        warnings.extend(self.restore_subscriptions(subscriptions).await.err());
         Ok((summary, warnings))
+    }
+
+    async fn restore_subscriptions(&self, all: Vec<Saved>) -> Result<(), SqlError> {
+        let subscriptions = Subscriptions::new(&self.kv, &self.cluster);
+        for saved in all {
+            subscriptions.restore(saved, &*self.catalog.refresh().await?).await?;
+        }
+        Ok(())
     }
 
     /// Stores the statistics of the restored tables, whose ids begin with `first`.

@@ -14,9 +14,9 @@ use super::store::Store;
 use super::{Schedule, Summary};
 
 /// The file's name.
-const FILE: &str = "MANIFEST";
+pub(super) const FILE: &str = "MANIFEST";
 /// The partial manifest of a running backup, from which a later backup can continue.
-const PARTIAL_FILE: &str = "PARTIAL";
+pub(super) const PARTIAL_FILE: &str = "PARTIAL";
 /// The backup format that this release writes. The release reads this format and all earlier ones.
 /// New fields get a default; a higher number keeps out releases that must not ignore them.
 pub const FORMAT: u32 = 1;
@@ -73,6 +73,9 @@ pub struct Manifest {
     /// The backup schedules, if the backup covers the whole cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<Schedule>,
+    /// The subscriptions, if the backup covers the whole cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subscriptions: Vec<quorate_services::subscriptions::Saved>,
     /// The earliest timestamp that can be restored with these tables and definitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
@@ -285,6 +288,7 @@ mod tests {
             cluster: String::new(),
             base: None,
             schedules: Vec::new(),
+            subscriptions: Vec::new(),
             since: None,
             earlier: None,
             unauthenticated: false,

@@ -47,11 +47,13 @@ mod earlier;
 mod export;
 mod history;
 mod import;
+mod left_keys;
 pub mod listing;
 pub mod manifest;
 pub mod markers;
 mod merge;
 mod publish;
+mod retention;
 mod scheduler;
 mod schedules;
 mod selection;
@@ -59,11 +61,13 @@ mod table_load;
 
 pub use export::Backups;
 pub use import::Restores;
+pub use left_keys::LeftKey;
 use manifest::Kind;
 pub use markers::{DeadRestores, RestoreMarkers};
 use quorate_backup_store::{self as store, files, sealed};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
+pub use retention::Retention;
 pub use scheduler::Scheduler;
 pub use schedules::{Schedule, Schedules, missing};
 

@@ -16,9 +16,9 @@ use quorate_planner::error::SqlError;
 use quorate_proto::Timestamp;
 use quorate_services::schema::builds::Builds;
 
-use super::Wanted;
 use super::export::Backups;
 use super::schedules::{Schedule, Schedules};
+use super::{Wanted, retention};
 
 /// Checks the schedules, and keeps the history that their next backups need.
 pub struct Scheduler {
@@ -109,7 +109,16 @@ impl Scheduler {
                 }
             }
             let timestamp = made.map(|(summary, _)| summary.timestamp);
-            if let Err(error) = schedules.end_scheduled(&schedule, wanted, timestamp).await {
+            let not_deleted = match timestamp {
+                Ok(made) => retention::apply(&schedule, &backups.cluster_id(), made).await.err(),
+                Err(_) => None,
+            };
+            if let Some(error) = &not_deleted {
+                tracing::warn!(%error, name = schedule.name, "old backups are not deleted");
+            }
+            if let Err(error) =
+                schedules.end_scheduled(&schedule, wanted, timestamp, not_deleted).await
+            {
                 tracing::warn!(%error, name = schedule.name, "the end of a backup is not noted");
             }
         });

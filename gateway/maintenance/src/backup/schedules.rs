@@ -16,13 +16,13 @@ use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_planner::names::QualifiedName;
-use quorate_proto::Timestamp;
+use quorate_proto::{Feature, Timestamp};
 use quorate_services::cluster::Cluster;
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use super::crontab::{self, next_time};
-use super::{Wanted, is_retryable, store};
+use super::{Retention, Wanted, is_retryable, store};
 
 /// How often an update of a schedule is attempted when it conflicts with others.
 const ATTEMPTS_MAX: usize = 20;
@@ -59,6 +59,9 @@ pub struct Schedule {
     pub last: Option<Timestamp>,
     /// Why the last attempt failed.
     pub error: Option<String>,
+    /// Which of its backups stay; all if `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
 }
 
 fn key(name: &str) -> Bytes {
@@ -156,6 +159,14 @@ impl Schedules {
             *line = crontab::to_store(line, now)?;
         }
         store::open(&schedule.url)?;
+        if schedule.retention.is_some() && schedule.full.is_none() && !schedule.always_full {
+            let warning =
+                "without FULL BACKUP, a chain has up to 100 backups, and goes only as a whole";
+            warnings.push(warning.to_owned());
+        }
+        if schedule.retention.is_some() || store::has_implicit_credentials(&schedule.url) {
+            self.cluster.require(Feature::Retention).await?;
+        }
         Ok((self.store_schedule(schedule).await?, warnings))
     }
 
@@ -258,6 +269,7 @@ impl Schedules {
         schedule: &Schedule,
         wanted: Wanted,
         made: Result<Timestamp, SqlError>,
+        not_deleted: Option<SqlError>,
     ) -> Result<(), SqlError> {
         let now = self.kv.clock().now();
         let ended = |stored: Option<Schedule>| {
@@ -268,7 +280,10 @@ impl Schedules {
             (new.running, new.since) = (None, now);
             match &made {
                 Ok(timestamp) => {
-                    (new.last, new.error) = (Some(*timestamp), None);
+                    (new.last, new.error) = (
+                        Some(*timestamp),
+                        not_deleted.as_ref().map(|error| format!("old backups stay: {error}")),
+                    );
                     if !wanted.changes {
                         new.full_since = now;
                     }
@@ -338,6 +353,7 @@ mod tests {
     fn a_full_backup_comes_at_its_own_time() {
         let made = at("2026-12-18T10:20:30Z");
         let schedule = Schedule {
+            retention: None,
             name: String::from("s"),
             id: 1,
             tables: Vec::new(),

@@ -49,6 +49,7 @@ pub(super) fn select(
     }
     manifest.tokens.clear();
     manifest.schedules.clear();
+    manifest.subscriptions.clear();
     Ok(())
 }
 

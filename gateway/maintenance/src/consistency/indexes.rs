@@ -69,6 +69,7 @@ impl<'a> IndexCheck<'a> {
             }
         }
         for tally in &mut tallies {
+            self.check_centroids(tally).await?;
             let mut entries = Unread::new(self.table.index_spans(tally.index.id));
             let mut count = 0;
             while let Some(page) = self.next_page(&mut entries).await? {
@@ -81,13 +82,29 @@ impl<'a> IndexCheck<'a> {
         Ok(tallies.into_iter().flat_map(|tally| tally.findings).collect())
     }
 
+    /// Compares the centroids of a vector index with their digest.
+    async fn check_centroids(&self, tally: &mut Tally<'_>) -> SqlResult<()> {
+        if let Some(index) = self.table.vector_index(tally.index)
+            && let Some(training) = index.training
+            && !training.fits(&self.txn.get(index.centroid_keys(training.chunks)?).await?)
+        {
+            let finding = Finding::difference(None, "the centroids of the lists are damaged");
+            tally.findings.push(finding.in_part(&tally.index.name.dotted()));
+        }
+        Ok(())
+    }
+
     async fn next_page(&self, left: &mut Unread) -> SqlResult<Option<Vec<(Bytes, Bytes)>>> {
         let Some(span) = left.pop() else { return Ok(None) };
         let request = ScanRequest { rows_max: Some(PAGE_ROWS), ..ScanRequest::all(span) };
         let page = self.txn.scan(request).await?;
         left.resume(page.resume);
         self.pace.step(page.rows.len()).await?;
-        Ok(Some(page.rows))
+        let mut rows = page.rows;
+        for index in self.table.vector_indexes() {
+            rows.retain(|(key, _)| !index.is_of_centroids(key));
+        }
+        Ok(Some(rows))
     }
 
     /// The entries that some rows should have, also if they violate a unique index.
@@ -106,6 +123,9 @@ impl<'a> IndexCheck<'a> {
 
     /// The key of the row that an entry names, unless the entry is damaged.
     fn row_of(&self, index: &IndexDef, key: &[u8], value: &[u8]) -> Option<Bytes> {
+        if let Some(vectors) = self.table.vector_index(index) {
+            return vectors.row_key(key).ok();
+        }
         if index.inverted.is_none() {
             return primary_key_of_entry(self.table, index, key, value).ok();
         }
@@ -135,6 +155,9 @@ impl<'a> IndexCheck<'a> {
                 let value = value.as_deref().unwrap_or_default();
                 let row = |value| self.row_of(index, key, value);
                 match stored.as_deref() {
+                    Some(stored) if stored != value && index.is_for_vectors() => {
+                        self.report(tally, (key, value), "the entry for row {} has a wrong code");
+                    }
                     Some(stored) if stored == value || row(stored) == row(value) => {
                         tally.matched += 1;
                     }

@@ -1,6 +1,6 @@
 //! The output plugins: how a stream writes its transactions.
 
-mod pgoutput;
+pub(crate) mod pgoutput;
 mod test_decoding;
 
 use std::sync::Arc;
@@ -57,6 +57,8 @@ pub struct LogicalMessage<'m> {
 pub struct Selection {
     /// The names of the publications; `None` for all changes of all tables.
     pub publications: Option<Vec<String>>,
+    /// Whether the consumer wants no changes that came from a subscription.
+    pub is_only_local: bool,
     /// Whether logical messages are sent.
     pub has_messages: bool,
     /// Whether the ranges scan for changes. Tests compare that with the index of changes.

@@ -71,8 +71,8 @@ impl PgOutput {
                 ("two_phase", _) if truth(name, value)? => {
                     return Err(SqlError::unsupported("two-phase decoding"));
                 }
-                // No change has an origin.
-                ("binary" | "two_phase" | "streaming", _) | ("origin", Some("any" | "none")) => {}
+                ("origin", Some("none")) => selection.is_only_local = true,
+                ("binary" | "two_phase" | "streaming", _) | ("origin", Some("any")) => {}
                 _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
             }
         }

@@ -62,10 +62,9 @@ impl TestDecoding {
                 "include-timestamp" => &mut plugin.has_times,
                 "force-binary" => &mut plugin.is_binary,
                 "force-scan" => &mut plugin.selection.scans,
-                // Empty transactions, origins, rewrites and unfinished transactions are never sent.
-                "skip-empty-xacts" | "only-local" | "include-rewrites" | "stream-changes" => {
-                    &mut false
-                }
+                "only-local" => &mut plugin.selection.is_only_local,
+                // Empty transactions, rewrites and unfinished transactions are never sent.
+                "skip-empty-xacts" | "include-rewrites" | "stream-changes" => &mut false,
                 _ => {
                     let value = value.as_deref().unwrap_or("(null)");
                     return Err(invalid(format!("option \"{name}\" = \"{value}\" is unknown")));

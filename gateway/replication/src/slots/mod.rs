@@ -65,7 +65,8 @@ impl std::fmt::Debug for Slots {
     }
 }
 
-fn check_name(name: &str) -> SqlResult<()> {
+/// Checks that a slot may have a name.
+pub fn check_name(name: &str) -> SqlResult<()> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     let (state, flaw) = match name.len() {
         0 => (SqlState::INVALID_NAME, "is too short"),

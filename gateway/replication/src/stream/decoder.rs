@@ -58,8 +58,12 @@ fn replacement(old: Option<&Arc<TableDef>>, new: &TableDef, is_copy: bool) -> Op
 }
 
 impl Decoder {
-    pub fn new(catalog: Arc<CatalogSnapshot>) -> Self {
-        let path = quorate_planner::catalog::names::public_alone();
+    pub fn new(catalog: Arc<CatalogSnapshot>, plugin: &dyn Plugin) -> Self {
+        // A subscriber reads a `regclass` without a search path.
+        let path = match plugin.selection().publications {
+            Some(_) => Arc::default(),
+            None => quorate_planner::catalog::names::public_alone(),
+        };
         Self { names: names_of(&catalog, &path), catalog, tables: BTreeMap::new() }
     }
 

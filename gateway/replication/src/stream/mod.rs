@@ -17,12 +17,13 @@ use bytes::Bytes;
 use decoder::Decoder;
 use quorate_kvclient::errors::too_old;
 use quorate_kvclient::polls::{Poller, Wanted};
-use quorate_kvclient::runtime;
+use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::stream_records::StreamRecord;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::types::style;
 use quorate_proto::Timestamp;
+use quorate_services::subscriptions;
 pub use relation::Shape;
 use tokio::sync::mpsc;
 use transaction::{Described, Entry, Phase, Transaction};
@@ -246,14 +247,34 @@ impl Stream {
             after,
             start,
             wanted: version.wanted(database, plugin.selection()),
-            decoder: Decoder::new(version.catalog.clone()),
+            decoder: Decoder::new(version.catalog.clone(), &*plugin),
             version,
             plugin,
             length: WINDOW_MIN,
             indexed_after: Timestamp::ZERO,
         };
         Self::check_publications(slots, database, &*stream.plugin, &stream.version).await?;
+        if stream.plugin.selection().is_only_local {
+            // No change has an origin, so those of a subscription would go back to their source.
+            let all = subscriptions::definitions(&Txn::begin(slots.kv.clone(), true)).await?;
+            if all.iter().any(|subscription| subscription.database == database) {
+                let what = "leaving out the changes that this database's subscriptions have made";
+                return Err(SqlError::unsupported(what));
+            }
+        }
         Ok(stream)
+    }
+
+    /// Refuses to go past a commit that drops or renames a publication of the consumer, which
+    /// would miss the changes until one of that name exists again.
+    fn check_still_published(&self, next: &Version) -> SqlResult<()> {
+        let names = self.plugin.selection().publications.iter().flatten();
+        let mut known = names.filter(|name| self.version.catalog.publication(name).is_ok());
+        known.try_for_each(|name| next.catalog.publication(name).map(drop)).map_err(|error| {
+            error.with_hint(
+                "Use other publications, or skip ahead with pg_replication_slot_advance.",
+            )
+        })
     }
 
     /// A publication publishes nothing of the time before it was created. One that does not exist
@@ -288,8 +309,9 @@ impl Stream {
             let transaction = match version {
                 None => self.decoder.transaction((plugin, &poller), changes, None).await?,
                 Some(version) => {
+                    self.check_still_published(&version)?;
                     Self::check_publications(&self.slots, self.database, plugin, &version).await?;
-                    let mut next = Decoder::new(version.catalog.clone());
+                    let mut next = Decoder::new(version.catalog.clone(), plugin);
                     let before = Some((&mut self.decoder, &version.changed[..]));
                     let transaction = next.transaction((plugin, &poller), changes, before).await?;
                     self.wanted = version.wanted(self.database, plugin.selection());

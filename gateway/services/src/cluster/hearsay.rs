@@ -71,7 +71,17 @@ impl Hearsay {
             let descriptor = range.descriptor.clone()?;
             let leader = if range.lease { range.leader_node_id } else { 0 };
             let (start, bytes, requests) = (descriptor.start.clone(), range.bytes, range.requests);
-            Some((start, PlacedRange { descriptor, leader, bytes, requests, apart: range.apart }))
+            Some((
+                start,
+                PlacedRange {
+                    descriptor,
+                    leader,
+                    bytes,
+                    requests,
+                    apart: range.apart,
+                    is_served: range.lease,
+                },
+            ))
         });
         placed.collect::<BTreeMap<_, _>>().into_values().collect()
     }

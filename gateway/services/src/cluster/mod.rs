@@ -1,5 +1,6 @@
 //! Requests to the cluster about its nodes and ranges.
 
+mod constraints;
 pub mod events;
 mod features;
 pub mod hearsay;

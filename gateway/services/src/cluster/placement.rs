@@ -1,13 +1,11 @@
 //! Lists ranges, and changes the placement of replicas and the standing of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::runtime;
 use quorate_kvclient::sender::Outgoing;
-use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
@@ -28,6 +26,8 @@ pub struct PlacedRange {
     pub descriptor: pb::RangeDescriptor,
     /// The leader's node; 0 if unknown.
     pub leader: u64,
+    /// A leader has answered for it.
+    pub is_served: bool,
     /// The size of the range's rows.
     pub bytes: u64,
     /// Client requests per second.
@@ -51,7 +51,7 @@ fn wrong_answer() -> SqlError {
     SqlError::internal("the leader of the meta range gave another answer")
 }
 
-fn locality(node: &pb::NodeInfo) -> Locality {
+pub(super) fn locality(node: &pb::NodeInfo) -> Locality {
     node.locality.parse().unwrap_or_default()
 }
 
@@ -65,7 +65,9 @@ fn relocation_warning(
     let from: BTreeSet<u64> = voters.map(|replica| replica.node_id).collect();
     let to: BTreeSet<u64> = to.iter().copied().collect();
     let id = range.range_id;
-    if to.len() < from.len() {
+    // A move that is half done leaves an even number, which survives no more than one fewer.
+    let drops_surplus = from.len() == to.len() + 1 && to.len() % 2 == 1 && to.len() > 1;
+    if to.len() < from.len() && !drops_surplus {
         return Some(format!(
             "range {id} now has fewer replicas ({} instead of {}) and survives fewer failures; \
              the cluster adds replicas again if the table asks for more",
@@ -86,50 +88,7 @@ fn relocation_warning(
     })
 }
 
-/// A warning if fewer nodes meet a table's constraints than it has replicas.
-fn constraints_warning(report: &pb::ReportResponse, table: &TableDef) -> Option<String> {
-    let within: Locality = table.constraints.as_ref()?.parse().ok()?;
-    let stays = |node: &&pb::NodeInfo| {
-        matches!(node.standing(), pb::NodeStanding::Member | pb::NodeStanding::Drained)
-    };
-    let nodes = report.nodes.iter().filter(stays);
-    let meeting = nodes.filter(|node| locality(node).is_within(&within)).count() as u64;
-    let replicas = table.replicas.map_or(report.replication_factor, u64::from);
-    let nodes = match meeting {
-        0 => String::from("no node meets"),
-        _ if meeting >= replicas => return None,
-        _ => format!("only {meeting} of the {replicas} nodes that are needed meet"),
-    };
-    let name = table.name.dotted();
-    Some(format!(
-        "{nodes} the constraints \"{within}\" of table \"{name}\"; replicas are placed on other \
-         nodes until enough do"
-    ))
-}
-
 impl Cluster {
-    /// Warnings for tables whose placement changed between two catalogs, and whose constraints too
-    /// few nodes meet. There are none if the nodes cannot be listed: the change is already made.
-    pub async fn unmet_constraints(
-        &self,
-        before: &CatalogSnapshot,
-        after: &CatalogSnapshot,
-    ) -> Vec<String> {
-        let is_changed = |table: &&Arc<TableDef>| {
-            table.constraints.is_some()
-                && before.table_by_id(table.id).is_none_or(|old| {
-                    (&old.constraints, old.replicas) != (&table.constraints, table.replicas)
-                })
-        };
-        let changed: Vec<&Arc<TableDef>> =
-            after.linked_tables(Link::Placed).filter(is_changed).collect();
-        if changed.is_empty() {
-            return Vec::new();
-        }
-        let Ok(report) = self.report().await else { return Vec::new() };
-        changed.into_iter().filter_map(|table| constraints_warning(&report, table)).collect()
-    }
-
     /// The ranges that overlap `[start, end)`, in the order of their keys.
     ///
     /// # Errors
@@ -162,7 +121,7 @@ impl Cluster {
                 if let Some(status) = known.get(&descriptor.range_id) {
                     placed.leader = status.leader_node_id;
                     (placed.bytes, placed.requests) = (status.bytes, status.requests);
-                    placed.apart = status.apart;
+                    (placed.apart, placed.is_served) = (status.apart, true);
                 }
                 Some(PlacedRange { descriptor, ..placed })
             }));
@@ -311,7 +270,11 @@ impl Cluster {
         Ok(())
     }
 
-    async fn range_by_id(&self, range: u64) -> Result<PlacedRange, SqlError> {
+    /// A range by its id.
+    ///
+    /// # Errors
+    /// `42704`
+    pub async fn range_by_id(&self, range: u64) -> Result<PlacedRange, SqlError> {
         let is_meant = |placed: &PlacedRange| placed.descriptor.range_id == range;
         if let Some(found) = self.led_ranges().await?.find(is_meant) {
             return Ok(found);

@@ -54,12 +54,23 @@ impl SchemaChanger {
         for work in under_way {
             let since = orphans.entry(work).or_insert(now);
             let state = self.index_state(work);
+            let is_due = now.saturating_sub(*since) >= ABANDONED_AFTER;
+            let is_silent =
+                async || is_due && self.builds.is_built(work.table()).await != Some(true);
             if state.is_some_and(|state| state == IndexState::WriteOnly || !state.gets_entries()) {
-                let is_due = now.saturating_sub(*since) >= ABANDONED_AFTER;
-                if is_due && self.builds.is_built(work.table()).await != Some(true) {
+                if is_silent().await {
                     self.resume(work);
                 }
-            } else if self.builds.is_abandoned(work.table(), since).await {
+                continue;
+            }
+            // Writers wait for a hold, and little work is lost with it.
+            let is_abandoned = match work {
+                Work::Held(_) => is_silent().await,
+                Work::Table(..) | Work::Index(..) => {
+                    self.builds.is_abandoned(work.table(), since).await
+                }
+            };
+            if is_abandoned {
                 tracing::warn!(?work, "takes back an abandoned change of a table");
                 self.roll_back(work).await;
             }

@@ -188,10 +188,10 @@ impl Backfiller {
         Ok(Indexing { backfill, catalog: catalog.clone(), index })
     }
 
-    /// Writes what a transformation makes of a table's rows, into storage that has no readers.
+    /// Writes what a transformation makes of some rows, into storage that has no readers.
     pub(super) async fn write_all(
         &self,
-        table: &TableDef,
+        rows: Unread,
         reader: Reader<'_>,
         transformation: Arc<impl OfTable>,
     ) -> Result<(), SqlError> {
@@ -206,7 +206,7 @@ impl Backfiller {
         };
         let commit = OneCommit::new(&self.kv, &self.cluster);
         let mut sink = Load::new(&self.kv, &self.cluster, commit).await?;
-        bulk::run_in_parallel(Scan { left: rows_of(table), reader }, &fill, &mut sink).await
+        bulk::run_in_parallel(Scan { left: rows, reader }, &fill, &mut sink).await
     }
 
     /// Does the pending work of a committed change for its author, or for the table's owner if the
@@ -261,7 +261,7 @@ impl Backfiller {
         transformation: impl OfTable,
     ) -> Result<(), SqlError> {
         if let Reader::Newest(_) = reader {
-            return self.write_all(table, reader, Arc::new(transformation)).await;
+            return self.write_all(rows_of(table), reader, Arc::new(transformation)).await;
         }
         jobs::phase("reading rows");
         bulk::run(&mut Scan { left: rows_of(table), reader }, &transformation, &mut IntoReader)

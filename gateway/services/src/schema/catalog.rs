@@ -20,7 +20,7 @@ use quorate_planner::catalog::{
 };
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
-use quorate_proto::{Locality, NodeId, pb};
+use quorate_proto::{NodeId, Placements, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, table_prefix};
 use tokio::sync::Notify;
@@ -32,15 +32,6 @@ use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
     CONFLICT_ATTEMPTS_MAX, REPAIR_WINDOW,
 };
-
-/// The replica placement that a table requests.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Placement {
-    /// The number of replicas, if the table sets it.
-    pub replicas: Option<u32>,
-    /// The locality that the replicas' nodes must be in.
-    pub within: Locality,
-}
 
 /// The catalog as this gateway knows it.
 ///
@@ -57,6 +48,8 @@ pub struct CatalogStore {
     current: RwLock<Committed>,
     has_groups: AtomicBool,
     has_references: AtomicBool,
+    /// The placements, and the stamp of their catalog. Storage parameters raise no version.
+    placements: Mutex<((u64, u64), Arc<Placements>)>,
     pub(super) pins: Mutex<PinTable>,
     pub(super) unpinned: Notify,
     /// The last change that this gateway has committed, for its barrier.
@@ -91,6 +84,7 @@ impl CatalogStore {
             current: RwLock::default(),
             has_groups: AtomicBool::new(false),
             has_references: AtomicBool::new(false),
+            placements: Mutex::default(),
             pins: Mutex::default(),
             unpinned: Notify::new(),
             last_delta: Mutex::default(),
@@ -266,31 +260,22 @@ impl CatalogStore {
         Some(spans)
     }
 
-    /// The spans whose replica placement differs from the cluster's settings, in key order; `None`
-    /// while the copy is stale.
-    pub fn placements(&self) -> Option<Vec<(Span, Placement)>> {
+    /// The placement of all keys; `None` while the copy is stale.
+    pub fn placements(&self) -> Option<Arc<Placements>> {
         if !self.is_fresh() {
             return None;
         }
         let catalog = self.current();
-        let spans = catalog.linked_tables(Link::Placed);
-        let spans = spans.filter(|t| t.replicas.is_some() || t.constraints.is_some());
-        let mut spans: Vec<_> = spans
-            .flat_map(|table| {
-                let within = table.constraints.as_ref().and_then(|places| places.parse().ok());
-                let placement =
-                    Placement { replicas: table.replicas, within: within.unwrap_or_default() };
-                // The tables of a group share their ranges, and thus one placement.
-                let spans = [
-                    Some(Span::of_prefix(table.prefix())),
-                    table.group().map(|group| group.span()),
-                ];
-                spans.into_iter().flatten().map(move |span| (span, placement.clone()))
-            })
-            .collect();
-        spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
-        spans.dedup_by(|a, b| a.0 == b.0);
-        Some(spans)
+        let mut known = self.placements.lock();
+        if known.0 != catalog.stamp() {
+            let derived = catalog.placements();
+            // The nodes look for ranges to split when they get another pointer.
+            *known = (
+                catalog.stamp(),
+                if derived == *known.1 { known.1.clone() } else { Arc::new(derived) },
+            );
+        }
+        Some(known.1.clone())
     }
 
     /// Refreshes the copy periodically until the caller holds the last reference to the store.

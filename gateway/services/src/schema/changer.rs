@@ -186,6 +186,16 @@ impl SchemaChanger {
         let op = bound.op.clone();
         let operation = Operation::statement(bound, home);
         let catalog = operation.scope(&self.catalog.current());
+        if let Some(change) = self.bucket_change(&op, &catalog).await? {
+            operation.check(&catalog)?;
+            Self::lock_group(&change, locker).await?;
+            // The locks may have waited for another change.
+            let catalog = operation.scope(&self.catalog.refresh().await?);
+            operation.check(&catalog)?;
+            if let Some(change) = self.bucket_change(&op, &catalog).await? {
+                return self.change_buckets(change, &catalog, locker).await.map(Vec::from_iter);
+            }
+        }
         let step = match is_online(&op) && operation.check(&catalog).is_ok() {
             true => {
                 let tried = op.apply(&catalog, &System, &mut unused_ids(), Timestamp::ZERO);
@@ -281,6 +291,7 @@ impl SchemaChanger {
         lock.during(self.barrier.wait_for_all(version.max(self.catalog.current().version())))
             .await?;
         if state == Some(IndexState::Loading) {
+            Box::pin(self.train(work, locker)).await?;
             Box::pin(self.load_index(work, locker)).await?;
         } else {
             if state == Some(IndexState::DeleteOnly) {
@@ -301,7 +312,7 @@ impl SchemaChanger {
     }
 
     /// Commits a later step of a change. Other work than on an index keeps its locks throughout.
-    async fn commit_locked(
+    pub(super) async fn commit_locked(
         &self,
         step: Step,
         work: Work,

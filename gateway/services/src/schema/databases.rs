@@ -100,7 +100,7 @@ impl SchemaChanger {
         let storage_since = self.kv.clock().now();
         let new = |table: &TableDef| {
             let id = ids.get(&table.id).copied().unwrap_or(table.id);
-            TableDef { id: id.unmarked(), storage_id: id, storage_since, ..table.clone() }
+            TableDef { id: id.unmarked(), storage_since, ..table.clone().copied_to(id) }
         };
         let mut tables: Vec<TableDef> = before.iter().map(new).collect();
         let created = Arc::new(after(whole, creation)?).of(&Some(to.into()));
@@ -113,6 +113,12 @@ impl SchemaChanger {
         let empty = Arc::new(empty);
         sharding::rejoin(&empty, &mut tables)?;
         let oids = Arc::new(renumbering.oids(&before));
+        for table in &mut tables {
+            // The entries of renumbered rows are computed anew, and the centroids are not copied.
+            if Renumbered::new(table, &oids)?.is_some() {
+                *table = table.clone().untrained();
+            }
+        }
         let copy = Arc::new(others.added_to(&empty, &tables)?);
         let mut definitions = others.writes()?;
 

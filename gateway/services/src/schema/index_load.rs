@@ -64,7 +64,8 @@ impl SchemaChanger {
         let fill = OnlineFill::new(&self.kv, &self.backfiller, &catalog, table, index)?;
         // The snapshot stays readable, and the changes since then known, for as long as this lives.
         let snapshot = Arc::new(Txn::begin_fixed(self.kv.clone()));
-        self.backfiller.write_all(table, Reader::In(&snapshot), fill.indexing.clone()).await?;
+        let indexing = fill.indexing.clone();
+        self.backfiller.write_all(rows_of(table), Reader::In(&snapshot), indexing).await?;
         self.advance(work, locker).await?;
         if !Bug::StaleEntriesKept.is_injected() {
             fill.remove_stale(&snapshot).await?;

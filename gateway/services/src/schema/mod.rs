@@ -12,6 +12,8 @@
 //!   that do not answer.
 //! * `backfill`: builds indexes and rewrites tables; `index_load`: builds the index of a large
 //!   table from a snapshot; `online_fill`: completes an index beside writers.
+//! * `buckets`: gives a shard group other buckets; `group_copy`: copies its rows for that.
+//! * [`training`]: finds the lists of vector indexes.
 //! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
 //!   work of dead gateways.
 //! * [`databases`]: copies a template into a new database.
@@ -23,6 +25,7 @@ pub mod abandoned;
 mod backfill;
 pub mod barrier;
 pub mod block_commit;
+mod buckets;
 pub mod builds;
 pub mod catalog;
 pub mod changer;
@@ -30,6 +33,8 @@ pub mod databases;
 mod deltas;
 pub mod fencing;
 pub mod garbage;
+mod giving_way;
+mod group_copy;
 pub mod holds;
 pub mod in_block;
 mod index_load;
@@ -44,6 +49,7 @@ mod references;
 mod repair;
 mod statement_commit;
 pub mod step_locks;
+pub mod training;
 pub mod upgrade;
 pub mod view;
 

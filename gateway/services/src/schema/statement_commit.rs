@@ -17,6 +17,7 @@ use quorate_planner::kv::KvTxn as _;
 use quorate_proto::Feature;
 
 use super::block_commit::take_turn;
+use super::buckets::add_to_publication;
 use super::changer::SchemaChanger;
 use super::operation::Operation;
 use super::reading::{Committed, check_writes};
@@ -70,6 +71,9 @@ impl SchemaChanger {
                 let copy = self.copied_database(&txn, (&newest.catalog, &change), (from, name));
                 let copied = self.jobs.run(description, copy).await;
                 change.writes.extend(copied.inspect_err(|_| self.suspect_leak())?);
+            }
+            if let Operation::Step(Step::PublishBuckets(copy)) = operation {
+                add_to_publication(&txn, &newest.catalog, copy).await?;
             }
             if change.writes.is_empty() {
                 return Ok((change, false));

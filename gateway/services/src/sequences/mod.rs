@@ -499,7 +499,9 @@ impl SequenceAccess for Access {
                 let state = self.sequences.kv.counter_position(&def).await?;
                 return Ok((state.last, state.called));
             }
-            if let Some(last) = self.sequences.last(def.id).filter(|_| keeper.is_none()) {
+            // With a cache, other nodes may be further on. PostgreSQL shows the reserved end too.
+            let shows_stored = keeper.is_some() || def.cache > 1;
+            if let Some(last) = self.sequences.last(def.id).filter(|_| !shows_stored) {
                 return Ok((last, true));
             }
             let txn = Txn::begin(self.sequences.kv.clone(), true);

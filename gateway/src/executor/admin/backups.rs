@@ -3,17 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_maintenance::backup::{Summary, Wanted};
-use quorate_planner::error::SqlError;
+use futures::future::BoxFuture;
+use quorate_maintenance::backup::{LeftKey, Summary, Wanted};
+use quorate_planner::catalog::roles::FIRST_NAME;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{AsOf, BackupCommand, Restored};
 use quorate_planner::types::{PgType, style};
 use quorate_proto::Timestamp;
 
 use super::Admin;
-use crate::executor::OutColumn;
+use crate::Gateway;
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
+use crate::executor::{Executor, Hello, OutColumn, Situation};
 
 const DONE: [(&str, PgType); 4] = [
     ("tables", PgType::Int8),
@@ -45,13 +48,51 @@ fn value(summary: &Summary, column: &str) -> Datum<'static> {
     }
 }
 
+/// Adds a foreign key from a restored table to an existing one. Returns a warning if the key is not
+/// as it was.
+fn add_key(gateway: Arc<Gateway>, key: LeftKey) -> BoxFuture<'static, Option<SqlError>> {
+    Box::pin(async move {
+        let run = async |sql: String| {
+            let database = key.table.database().unwrap_or(gateway.database());
+            let settings = vec![(String::from("statement_timeout"), String::from("0"))];
+            let hello =
+                Hello { user: FIRST_NAME.to_owned(), database: database.to_owned(), settings };
+            let mut session = Executor::open(gateway.clone(), hello)?;
+            session.client.is_internal = true;
+            for statement in session.split(&sql)?.iter() {
+                let prepared = session.prepare(statement.clone(), &[]).await?;
+                session.run(&prepared, Vec::new(), Situation::default()).await?;
+            }
+            session.finish_implicit().await
+        };
+        let outcome = match &key.statement {
+            Err(why) => format!("is not restored: {why}"),
+            Ok(sql) => match run(sql.clone()).await.err()? {
+                error
+                    if error.sqlstate == SqlState::FOREIGN_KEY_VIOLATION
+                        && run(format!("{sql} NOT VALID")).await.is_ok() =>
+                {
+                    String::from("is restored as NOT VALID, because some rows have no parent")
+                }
+                error => format!("is not restored: {}", error.message),
+            },
+        };
+        let name = &key.name;
+        let table = key.table.local();
+        let message = format!("foreign key \"{name}\" of table \"{table}\" {outcome}");
+        Some(SqlError::new(SqlState::WARNING, message))
+    })
+}
+
 impl Admin<'_> {
     /// Runs a backup command.
     pub(crate) async fn backup_command(
         &mut self,
         command: &BackupCommand,
     ) -> Result<Outcome, SqlError> {
-        self.privileges().check_superuser("back up and restore")?;
+        if !self.may_list(command).await? {
+            self.privileges().check_superuser("back up and restore")?;
+        }
         self.gateway.check_clock()?;
         let (tag, (found, warnings)) = match command {
             BackupCommand::Backup { tables, url, changes, history } => {
@@ -73,7 +114,11 @@ impl Admin<'_> {
                 }
                 let before = self.txn.catalog();
                 let restore = self.gateway.restores.restore(&what, url, upto);
-                let (summary, warnings) = self.gateway.jobs.run("RESTORE".into(), restore).await?;
+                let ((summary, mut warnings), left) =
+                    self.gateway.jobs.run("RESTORE".into(), restore).await?;
+                for key in left {
+                    warnings.extend(add_key(self.gateway.clone(), key).await);
+                }
                 self.warn_of_constraints(&before).await;
                 ("RESTORE", (vec![summary], warnings))
             }
@@ -84,6 +129,15 @@ impl Admin<'_> {
         let row = |summary| shape.iter().map(|(name, _)| value(summary, name)).collect();
         let rows = RowSource::of_values(shape, found.iter().map(row).collect::<Vec<_>>());
         Ok(Outcome::Command { tag: String::from(tag), rows: Some(rows) })
+    }
+
+    /// Whether a monitoring role only lists the backups of a schedule. It may name no other place.
+    async fn may_list(&self, command: &BackupCommand) -> Result<bool, SqlError> {
+        let BackupCommand::Show { url } = command else { return Ok(false) };
+        if self.privileges().is_superuser() || !self.reads_all_stats() {
+            return Ok(false);
+        }
+        Ok(self.gateway.schedules.list().await?.iter().any(|schedule| schedule.url == *url))
     }
 
     /// The end of the given microsecond, because timestamps are displayed truncated to

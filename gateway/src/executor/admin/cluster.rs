@@ -5,19 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::runtime;
-use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::reports::{MOVES, columns_of_cluster};
 use quorate_planner::parse::{ClusterCommand, SplitTarget, key_span};
-use quorate_planner::row::describe::describe_bucket;
 use quorate_planner::types::PgType;
 use quorate_proto::pb::moves_request::Pause;
 use quorate_proto::pb::range_move::State;
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_services::cluster::placement::PlacedRange;
-use quorate_txn::keys::Pretty;
 
 use super::Admin;
 use crate::config::{MAJORITY_TIMEOUT, NODE_SILENT_AFTER};
@@ -47,7 +45,7 @@ pub(super) fn id(n: u64) -> Datum<'static> {
     if n == 0 { Datum::Null } else { int8(n) }
 }
 
-fn text(text: impl Into<String>) -> Datum<'static> {
+pub(super) fn text(text: impl Into<String>) -> Datum<'static> {
     Datum::from(text.into())
 }
 
@@ -81,6 +79,8 @@ fn node_row(
         int8(load.bytes),
         reported(status.map(|status| &status.version)),
         reported(status.map(|status| &status.commit)),
+        status.map_or(Datum::Null, |status| int8(status.disk_used)),
+        status.map_or(Datum::Null, |status| int8(status.disk_free)),
     ]
 }
 
@@ -121,33 +121,6 @@ fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<Datum<'static>> {
     ];
     row.truncate(columns);
     row
-}
-
-/// A range boundary in readable form: `account (id)=(500)`.
-pub(super) fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
-    if key.is_empty() {
-        return Datum::Null;
-    }
-    text(match describe_bound(catalog, key) {
-        Some(found) if found.columns.is_empty() => found.place(),
-        Some(found) => format!("{} {}", found.place(), found.key()),
-        None => describe_bucket(catalog, key).unwrap_or_else(|| Pretty(key).to_string()),
-    })
-}
-
-fn range_row(catalog: &CatalogSnapshot, placed: &PlacedRange) -> Vec<Datum<'static>> {
-    let mut nodes: Vec<u64> = placed.descriptor.replicas.iter().map(|r| r.node_id).collect();
-    nodes.sort_unstable();
-    let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
-    vec![
-        id(placed.descriptor.range_id),
-        bound(catalog, &placed.descriptor.start),
-        bound(catalog, &placed.descriptor.end),
-        id(placed.leader),
-        text(nodes.join(",")),
-        int8(placed.bytes),
-        int8(placed.requests),
-    ]
 }
 
 impl Admin<'_> {
@@ -218,7 +191,12 @@ impl Admin<'_> {
             ClusterCommand::ShowLeader(..)
             | ClusterCommand::ShowStatements
             | ClusterCommand::ExplainStatement(_) => Ok(()),
-            ClusterCommand::ShowNodes | ClusterCommand::ShowMoves | ClusterCommand::ShowRates
+            ClusterCommand::ShowNodes
+            | ClusterCommand::ShowMoves
+            | ClusterCommand::ShowRates
+            | ClusterCommand::ShowRanges(_)
+            | ClusterCommand::ShowJobs
+            | ClusterCommand::ShowEvents
                 if self.reads_all_stats() =>
             {
                 Ok(())
@@ -258,6 +236,12 @@ impl Admin<'_> {
         body: Body,
     ) -> Result<Outcome, SqlError> {
         self.may_change_the_cluster("ALTER RANGE")?;
+        if let Body::ChangeReplicas(_) = body {
+            let keys = self.gateway.cluster.range_by_id(range).await?.descriptor;
+            let placements = self.gateway.catalog().refresh().await?.placements();
+            let keys = quorate_planner::kv::Span::new(keys.start, keys.end);
+            self.gateway.cluster.check_binding(&placements, &keys, nodes).await?;
+        }
         self.notices.warn_all(self.gateway.cluster.change_range(range, nodes, body).await?);
         Ok(tag("ALTER RANGE"))
     }
@@ -265,7 +249,11 @@ impl Admin<'_> {
     /// Warns of tables whose constraints were set since that catalog, if too few nodes meet them.
     pub(crate) async fn warn_of_constraints(&mut self, before: &CatalogSnapshot) {
         let after = self.txn.catalog();
-        self.notices.warn_all(self.gateway.cluster.unmet_constraints(before, &after).await);
+        let is_committed = self.txn.is_idle();
+        let store = self.gateway.catalog();
+        let committed = || store.placements().filter(|_| is_committed);
+        let unmet = self.gateway.cluster.unmet_constraints(before, &after, committed);
+        self.notices.warn_all(Box::pin(unmet).await);
     }
 
     async fn rebalance(&self, table: Option<&SplitTarget>) -> Result<Outcome, SqlError> {
@@ -281,7 +269,7 @@ impl Admin<'_> {
     }
 
     /// The key span of a table or index; without a target, the whole keyspace.
-    fn keys_of(
+    pub(super) fn keys_of(
         &self,
         catalog: &Arc<CatalogSnapshot>,
         of: Option<&SplitTarget>,
@@ -307,7 +295,10 @@ impl Admin<'_> {
     }
 
     /// Runs work that needs a majority. Without one, it warns and returns `None`.
-    async fn by_majority<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Option<T> {
+    pub(super) async fn by_majority<T>(
+        &self,
+        work: impl Future<Output = Result<T, SqlError>>,
+    ) -> Option<T> {
         let done = runtime::within(MAJORITY_TIMEOUT, work).await.and_then(Result::ok);
         if done.is_none() {
             let warning =
@@ -338,25 +329,5 @@ impl Admin<'_> {
             node_row(node, &load, status.as_ref())
         };
         Ok(futures::future::join_all(stay.map(row)).await)
-    }
-
-    async fn range_rows(
-        &self,
-        of: Option<&SplitTarget>,
-    ) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
-        let store = self.gateway.catalog();
-        let cluster = &self.gateway.cluster;
-        let fresh = futures::future::try_join(store.refresh(), cluster.report());
-        let has_majority = self.by_majority(fresh).await.is_some();
-        let catalog = store.current();
-        let (start, end) = self.keys_of(&catalog, of)?;
-        let mut placed = match has_majority {
-            true => cluster.placed_ranges(&start, &end).await?,
-            false => cluster.hearsay().await.ranges(),
-        };
-        placed.retain(|PlacedRange { descriptor: range, .. }| {
-            (end.is_empty() || range.start < end) && (range.end.is_empty() || start < range.end)
-        });
-        Ok(placed.iter().map(|range| range_row(&catalog, range)).collect())
     }
 }

@@ -7,7 +7,8 @@ use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
 
 use super::Admin;
-use super::cluster::{bound, id};
+use super::cluster::id;
+use super::ranges::bound;
 use crate::executor::rows::int8;
 
 /// The most ranges that are shown.

@@ -46,7 +46,12 @@ fn row(job: pb::Job) -> Vec<Datum<'static>> {
 impl Admin<'_> {
     pub(crate) async fn job_rows(&self) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
         let moves = self.gateway.cluster.moves(pb::MovesRequest::default()).await?;
-        let jobs = self.gateway.jobs.list(pb::JobsRequest::default()).await?;
+        let mut jobs = self.gateway.jobs.list(pb::JobsRequest::default()).await?;
+        // An error may quote a row.
+        let is_superuser = self.privileges().is_superuser();
+        for job in jobs.iter_mut().filter(|job| !is_superuser && !job.error.is_empty()) {
+            job.error = String::from("<insufficient privilege>");
+        }
         Ok(moves_job(&moves).into_iter().chain(jobs).map(row).collect())
     }
 

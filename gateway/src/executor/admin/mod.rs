@@ -8,10 +8,12 @@ mod hot_ranges;
 mod jobs;
 mod maintenance;
 mod monitoring;
+mod ranges;
 pub(super) mod schedules;
 mod shards;
 pub(super) mod show;
 mod splits;
+pub(super) mod subscriptions;
 
 use super::client::Client;
 use super::notices::Notices;

@@ -45,6 +45,8 @@ impl Admin<'_> {
         for more in answers.into_iter().flat_map(|answer| answer.statements) {
             let sum = by_id.entry(more.id).or_default();
             (sum.calls, sum.rows) = (sum.calls + more.calls, sum.rows + more.rows);
+            sum.failures += more.failures;
+            sum.last_error = std::mem::take(&mut sum.last_error).max(more.last_error);
             (sum.total_ms, sum.max_ms) =
                 (sum.total_ms + more.total_ms, sum.max_ms.max(more.max_ms));
             (sum.id, sum.user, sum.database, sum.text) =
@@ -55,9 +57,18 @@ impl Admin<'_> {
         all.sort_by(|a, b| b.total_ms.total_cmp(&a.total_ms));
         #[expect(clippy::cast_precision_loss, reason = "figures for people: 53 bits will do")]
         let row = |sum: pb::StatementTotals| {
-            let times = [sum.total_ms, sum.total_ms / sum.calls as f64, sum.max_ms].map(rounded);
+            let mean = sum.total_ms / (sum.calls + sum.failures) as f64;
+            let times = [sum.total_ms, mean, sum.max_ms].map(rounded);
+            let error = if sum.failures == 0 { Datum::Null } else { sum.last_error.into() };
             let texts = [sum.user, sum.database, sum.text].map(Datum::from);
-            [&[int8(sum.id)][..], &texts, &[sum.calls, sum.rows].map(Datum::Int), &times].concat()
+            [
+                &[int8(sum.id)][..],
+                &texts,
+                &[sum.calls, sum.rows].map(Datum::Int),
+                &times,
+                &[Datum::Int(sum.failures), error],
+            ]
+            .concat()
         };
         all.into_iter().map(row).collect()
     }
@@ -88,10 +99,11 @@ impl Admin<'_> {
     pub(super) async fn rate_rows(&self) -> Rows {
         let request = pb::SessionsRequest { rates: true, ..Default::default() };
         let mut all = Vec::new();
-        for answer in self.gateway.sessions.ask_all(request).await {
+        for answer in self.gateway.sessions.histories(request).await {
             all.extend(answer.rates.into_iter().map(|rates| (answer.node_id, rates)));
         }
         all.sort_by_key(|(node, rates)| (rates.second, *node));
+        all.dedup_by_key(|(node, rates)| (rates.second, *node));
         let row = |(node, rates): (u64, pb::Rates)| {
             let at = Timestamp::from_duration(Duration::from_secs(rates.second));
             let counts = [rates.statements, rates.commits, rates.errors].map(rounded);
@@ -106,10 +118,11 @@ impl Admin<'_> {
     pub(super) async fn event_rows(&self) -> Rows {
         let request = pb::SessionsRequest { events: true, ..Default::default() };
         let mut all = Vec::new();
-        for answer in self.gateway.sessions.ask_all(request).await {
+        for answer in self.gateway.sessions.histories(request).await {
             all.extend(answer.events.into_iter().map(|event| (answer.node_id, event)));
         }
-        all.sort_by_key(|(_, event)| event.at);
+        all.sort_by(|a, b| (a.1.at, a.0, &a.1.description).cmp(&(b.1.at, b.0, &b.1.description)));
+        all.dedup();
         let row = |(node, pb::Event { at, user, description })| {
             let user = if user.is_empty() { Datum::Null } else { user.into() };
             vec![timestamptz(Some(Timestamp(at))), id(node), user, description.into()]

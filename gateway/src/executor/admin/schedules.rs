@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_maintenance::backup::{Schedule, missing};
+use quorate_maintenance::backup::{Retention, Schedule, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::reports::SCHEDULES;
@@ -36,12 +36,13 @@ fn shown(schedule: &Schedule) -> Vec<Datum<'static>> {
         timestamptz(schedule.next()),
         timestamptz(schedule.last),
         schedule.error.clone().map_or(Datum::Null, Datum::from),
+        schedule.retention.map_or(Datum::Null, |retention| retention.to_string().into()),
     ]
 }
 
 impl Admin<'_> {
     /// Turns an error into a notice if the statement has `IF [NOT] EXISTS`.
-    fn skip(&mut self, allowed: bool, mut error: SqlError) -> Result<(), SqlError> {
+    pub(super) fn skip(&mut self, allowed: bool, mut error: SqlError) -> Result<(), SqlError> {
         if !allowed {
             return Err(error);
         }
@@ -55,14 +56,16 @@ impl Admin<'_> {
         &mut self,
         command: &ScheduleCommand,
     ) -> Result<Outcome, SqlError> {
-        self.privileges().check_superuser("schedule backups")?;
+        if *command != ScheduleCommand::Show || !self.reads_all_stats() {
+            self.privileges().check_superuser("schedule backups")?;
+        }
         match command {
             ScheduleCommand::Show => {
                 let rows: Vec<_> = self.gateway.schedules.list().await?.iter().map(shown).collect();
                 let rows = RowSource::of_values(SCHEDULES, rows);
                 Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
             }
-            ScheduleCommand::Create { name, if_not_exists, backup, recurring, full } => {
+            ScheduleCommand::Create { name, if_not_exists, backup, recurring, full, keep } => {
                 self.restrictions.outside_a_block("CREATE SCHEDULE")?;
                 let BackupCommand::Backup { tables, url, changes, history } = backup else {
                     return Err(SqlError::internal("a schedule of something else"));
@@ -82,6 +85,10 @@ impl Admin<'_> {
                     running: None,
                     last: None,
                     error: None,
+                    retention: keep
+                        .last
+                        .or(keep.seconds)
+                        .map(|_| Retention { last: keep.last, seconds: keep.seconds }),
                 };
                 let (created, warnings) = self.gateway.schedules.create(schedule).await?;
                 self.notices.warn_all(warnings);

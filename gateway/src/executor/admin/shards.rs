@@ -42,6 +42,9 @@ impl Admin<'_> {
         let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
         let bucket = bucket_of(&catalog, table, values)?;
         let cluster = &self.gateway.cluster;
+        let placements = self.gateway.catalog().current().placements();
+        let keys = quorate_planner::kv::Span::new(bucket.start(), bucket.end());
+        cluster.check_binding(&placements, &keys, node.as_slice()).await?;
         cluster.split_at(vec![bucket.start(), bucket.end()]).await?;
         if let Some(node) = node {
             cluster.lead_at(&bucket.start(), &bucket.end(), node).await?;

@@ -173,7 +173,8 @@ impl Executor {
 
     /// Handles an error: rolls back an implicit transaction, or marks the block as failed.
     pub fn fail(&mut self) {
-        (self.in_use, self.nesting, self.restriction) = Default::default();
+        (self.in_use, self.nesting) = Default::default();
+        self.restriction = self.client.restriction;
         // A block with a savepoint keeps its settings and cursors until it is resumed or ends.
         if !self.txn.fail(&self.settings) {
             self.settings.transaction_ended(false);

@@ -6,11 +6,13 @@ use std::time::Duration;
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
+use quorate_planner::catalog::indexes::Method;
 use quorate_planner::catalog::names::{Names, is_temporary};
 use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::triggers::Timing;
 use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::ddl::grants::{AccessOp, Objects};
+use quorate_planner::ddl::indexes::NewIndex;
 use quorate_planner::ddl::indexes::{IndexOp, reindex};
 use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::partitions::attach::missing_indexes;
@@ -33,6 +35,7 @@ use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_planner::watchdog::Interrupt as _;
 use quorate_proto::{Feature, pb};
+use quorate_replication::slots::Claim;
 use quorate_services::jobs;
 use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
@@ -103,6 +106,14 @@ impl Executor {
         let for_older_nodes;
         let op = match op {
             DdlOp::Index(IndexOp::Create(new))
+                if new.inverted.is_some_and(Method::is_for_vectors)
+                    && !self.gateway.cluster.has(Feature::VectorIndexes).await? =>
+            {
+                let recorded = NewIndex { inverted: None, ..new.clone() };
+                for_older_nodes = Box::new(DdlOp::Index(IndexOp::Create(recorded)));
+                &*for_older_nodes
+            }
+            DdlOp::Index(IndexOp::Create(new))
                 if new.inverted.is_some()
                     && !self.gateway.cluster.has(Feature::SearchTrees).await? =>
             {
@@ -128,6 +139,9 @@ impl Executor {
                 bound.check(&self.txn.catalog())?;
                 Box::pin(self.refuse_scheduled(name)).await?;
                 Box::pin(self.wait_until_unused(name, to)).await?;
+            }
+            if let DatabaseOp::Drop { name, .. } = database {
+                Box::pin(self.refuse_subscribed(name)).await?;
             }
         }
         if op.temporary().is_some() {
@@ -311,6 +325,20 @@ impl Executor {
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_hint(hint))
     }
 
+    /// Refuses to drop a database with a subscription, whose slot would stay on the publisher.
+    async fn refuse_subscribed(&self, database: &str) -> Result<(), SqlError> {
+        let Ok(On::Database(id)) = self.txn.catalog().database_named(database) else {
+            return Ok(());
+        };
+        if self.gateway.subscriptions.survey().await?.iter().all(|(found, _)| found.database != id)
+        {
+            return Ok(());
+        }
+        let message =
+            format!("database \"{database}\" is being used by logical replication subscription");
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+    }
+
     /// Waits for the sessions of the old name to end, and for those of a dropped database of the
     /// new name. One that this misses ends at its next statement.
     async fn wait_until_unused(&self, name: &str, to: &str) -> Result<(), SqlError> {
@@ -469,6 +497,7 @@ impl Executor {
             State::Idle | State::Failed(_) => {
                 let home = Some(&self.client.home);
                 let locker = self.locker(bound.op.tag());
+                let _slot = Box::pin(self.slot_for(&bound)).await?;
                 let change = Box::pin(self.gateway.schema.change_for(bound, home, style, &locker));
                 (jobs::obeying(interrupts, change).await?, true)
             }
@@ -476,6 +505,17 @@ impl Executor {
         self.txn.open().map_or(Ok(()), refuse_dropped_triggers)?;
         notices.iter().for_each(|notice| self.notices.note(notice));
         Ok(changed)
+    }
+
+    /// A slot for a change of buckets, so that the ranges find their changes without a scan.
+    async fn slot_for(&self, bound: &BoundDdl) -> Result<Option<Claim>, SqlError> {
+        let catalog = self.txn.catalog();
+        let Some(change) = self.gateway.schema.bucket_change(&bound.op, &catalog).await? else {
+            return Ok(None);
+        };
+        bound.check(&catalog)?;
+        change.check(&catalog)?;
+        Ok(self.slots.index_changes("new_buckets").await)
     }
 
     /// `DISCARD TEMP`

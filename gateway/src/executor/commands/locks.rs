@@ -54,7 +54,8 @@ impl Executor {
         let is_alone = self.txn.is_idle()
             && !self.situation.in_list
             && op.parts(&catalog).is_ok_and(|parts| !needs_transaction(op, &parts));
-        if is_alone && is_online(op) {
+        let schema = &self.gateway.schema;
+        if is_alone && (is_online(op) || schema.bucket_change(op, &catalog).await?.is_some()) {
             trial.locks.limit(TableMode::ShareUpdateExclusive);
         }
         let Locker { locks, info } = self.locker(text);

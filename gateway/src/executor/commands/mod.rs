@@ -94,6 +94,9 @@ impl Executor {
             }
             Kind::Backup(command) => Box::pin(self.admin().backup_command(command)).await,
             Kind::Schedule(command) => Box::pin(self.admin().schedule_command(command)).await,
+            Kind::Subscription(command) => {
+                Box::pin(self.admin().subscription_command(command)).await
+            }
             Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
             Kind::Channel(command) => self.channel(command),
             Kind::Noted(done, why) => Ok(self.noted(done, why)),

@@ -8,6 +8,7 @@ use quorate_planner::parse::StatementKind;
 use quorate_planner::plan::Prepared;
 use quorate_planner::plan::home::{Call, Course, Values};
 use quorate_planner::plan::reach::{Known, Reach};
+use quorate_planner::session::context::Restriction;
 use quorate_planner::syntax::fingerprint::Literal;
 use quorate_proto::Feature;
 use quorate_txn::keys::TABLE_TAG;
@@ -74,6 +75,8 @@ impl Executor {
         let (settings, catalog) = (self.settings.cached(), || self.txn.catalog());
         let rehearses = settings.rehearses_forwarding && !described.has_to_stay();
         let stays = !rehearses && matches!(described.reach(catalog), Known::Stays);
+        // The other node would not restrict the statement's code.
+        let stays = stays || self.restriction != Restriction::None;
         if stays || !settings.forwards_statements || !self.can_travel() {
             return None;
         }

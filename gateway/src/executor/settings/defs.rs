@@ -4,6 +4,7 @@
 //! that cannot change a result is accepted; for [`inert`] settings the client gets a notice.
 
 use quorate_planner::catalog::names::search_path::SearchPath;
+use quorate_planner::catalog::tables::places::LEADERS_SETTING;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::fulltext::config::Config;
@@ -54,18 +55,22 @@ pub(crate) enum Kind {
     Encoding,
     /// A locale; only C is supported.
     Locale,
+    /// A locality of nodes.
+    Locality,
     /// A role name, case-sensitive.
     Role,
     /// Cannot be set.
     Fixed,
     /// An integer that cannot be set.
     Limit,
+    /// An integer within these inclusive bounds, which only `ALTER SYSTEM` sets.
+    System(i32, i32),
 }
 
 impl Kind {
-    /// Whether nobody can set it.
+    /// Whether no session can set it.
     pub fn is_fixed(self) -> bool {
-        matches!(self, Self::Fixed | Self::Limit)
+        matches!(self, Self::Fixed | Self::Limit | Self::System(..))
     }
 
     /// The type name in `pg_settings`.
@@ -73,9 +78,12 @@ impl Kind {
         match self {
             Self::Bool | Self::Only("on" | "off") => "bool",
             Self::OneOf(_) | Self::Part(..) => "enum",
-            Self::Int(..) | Self::Millis | Self::Seconds | Self::Memory(_) | Self::Limit => {
-                "integer"
-            }
+            Self::Int(..)
+            | Self::Millis
+            | Self::Seconds
+            | Self::Memory(_)
+            | Self::Limit
+            | Self::System(..) => "integer",
             Self::Real(..) => "real",
             _ => "string",
         }
@@ -182,7 +190,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("enable_hashjoin", Kind::Bool, "on"),
     inert("enable_incremental_sort", Kind::Bool, "on"),
     inert("enable_indexonlyscan", Kind::Bool, "on"),
-    inert("enable_indexscan", Kind::Bool, "on"),
+    setting("enable_indexscan", Kind::Bool, "on"),
     inert("enable_material", Kind::Bool, "on"),
     inert("enable_memoize", Kind::Bool, "on"),
     inert("enable_mergejoin", Kind::Bool, "on"),
@@ -210,6 +218,10 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("gin_fuzzy_search_limit", Kind::Int(0, 2_147_483_647), "0"),
     inert("gin_pending_list_limit", Kind::Memory(1), "4MB"),
     inert("hash_mem_multiplier", Kind::Real(1.0, 1000.0), "2"),
+    setting("hnsw.ef_search", Kind::Int(1, 1_000), "40"),
+    inert("hnsw.iterative_scan", Kind::OneOf(&["off", "relaxed_order", "strict_order"]), "off"),
+    inert("hnsw.max_scan_tuples", Kind::Int(1, 2_147_483_647), "20000"),
+    inert("hnsw.scan_mem_multiplier", Kind::Real(1.0, 1000.0), "1"),
     setting("idle_in_transaction_session_timeout", Kind::Millis, "0"),
     setting("idle_session_timeout", Kind::Millis, "0"),
     setting("ignore_checksum_failure", Kind::Only("off"), "off"),
@@ -217,6 +229,9 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("integer_datetimes", Kind::Fixed, "on").reported(),
     setting("IntervalStyle", Kind::OneOf(INTERVAL_STYLES), "postgres").reported(),
     setting("is_superuser", Kind::Fixed, "on").reported(),
+    inert("ivfflat.iterative_scan", Kind::OneOf(&["off", "relaxed_order"]), "off"),
+    inert("ivfflat.max_probes", Kind::Int(1, 32_768), "32768"),
+    setting("ivfflat.probes", Kind::Int(1, 32_768), "1"),
     setting("jit", Kind::Bool, "off"),
     inert("jit_above_cost", Kind::Real(-1.0, f64::MAX), "100000"),
     inert("jit_dump_bitcode", Kind::Bool, "off"),
@@ -255,7 +270,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     inert("maintenance_io_concurrency", Kind::Int(0, 1_000), "10"),
     inert("maintenance_work_mem", Kind::Memory(1), "64MB"),
     setting("max_clock_offset", Kind::Fixed, ""),
-    setting("max_connections", Kind::Limit, "10000"),
+    setting("max_connections", Kind::System(1, 100_000), "10000"),
     setting("max_function_args", Kind::Limit, "100"),
     setting("max_identifier_length", Kind::Limit, "63"),
     setting("max_index_keys", Kind::Limit, "32"),
@@ -281,10 +296,14 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("quorate.ctid_output", Kind::OneOf(&["auto", "key", "number"]), "auto"),
     setting("quorate.distribute_queries", Kind::Bool, "on"),
     setting("quorate.forward_statements", Kind::Bool, "on"),
+    setting(LEADERS_SETTING, Kind::Locality, ""),
+    setting(LOAD_AS, Kind::Fixed, ""),
+    setting("quorate.max_queued_statements", Kind::System(0, 100_000), "10000"),
     setting("quorate.max_slot_age", Kind::Millis, "1d"),
     setting("quorate.rehearse", Kind::OneOf(&["off", "forwarding", "restarts"]), "off"),
     setting("quorate.repeat_statements", Kind::Bool, "on"),
     setting("quorate.repeat_transactions", Kind::Bool, "on"),
+    setting("quorate.running_statements", Kind::System(0, 100_000), "0"),
     setting("quote_all_identifiers", Kind::Only("off"), "off"),
     inert("random_page_cost", Kind::Real(0.0, f64::MAX), "4"),
     inert("recursive_worktable_factor", Kind::Real(0.001, 1e6), "10"),
@@ -303,7 +322,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("standard_conforming_strings", Kind::Only("on"), "on").reported(),
     setting("statement_timeout", Kind::Millis, "0"),
     setting("stats_fetch_consistency", Kind::OneOf(&["none", "cache", "snapshot"]), "cache"),
-    setting("superuser_reserved_connections", Kind::Limit, "0"),
+    setting("superuser_reserved_connections", Kind::System(0, 100_000), "3"),
     setting("synchronize_seqscans", Kind::Bool, "on"),
     inert("synchronous_commit", Kind::OneOf(DURABILITIES), "on"),
     inert("tcp_keepalives_count", Kind::Int(0, 2_147_483_647), "0"),
@@ -371,6 +390,12 @@ pub(crate) fn cannot_be_changed(def: &SettingDef) -> SqlError {
 }
 
 impl SettingDef {
+    /// Validates the value of a setting that only `ALTER SYSTEM` sets; `None` for other settings.
+    pub fn check_for_system(&self, value: &str) -> Option<Result<String, SqlError>> {
+        let Kind::System(least, most) = self.kind else { return None };
+        Some(Self { kind: Kind::Int(least, most), ..*self }.check(value, self.default))
+    }
+
     /// Validates a new value and returns its display form. `now` is the current value.
     ///
     /// # Errors
@@ -388,6 +413,7 @@ impl SettingDef {
             Kind::Text if self.name == RESTRICTED_KINDS && !lists_kinds(value) => Err(invalid()),
             Kind::Text => Ok(value.to_owned()),
             Kind::Fixed | Kind::Limit => Err(cannot_be_changed(self)),
+            Kind::System(..) => Err(cannot_be_changed(self).with_hint("ALTER SYSTEM sets it.")),
             Kind::Bool => bool_of(self, value).map(str::to_owned),
             Kind::Only(only) => match value.eq_ignore_ascii_case(only) {
                 true => Ok(only.to_owned()),
@@ -421,6 +447,10 @@ impl SettingDef {
                 None => Err(invalid().with_detail("List syntax is invalid.")),
             },
             Kind::Encoding => encoding(self, value),
+            Kind::Locality => match value.parse::<quorate_proto::Locality>() {
+                Ok(locality) => Ok(locality.to_string()),
+                Err(error) => Err(invalid().with_detail(format!("{error}."))),
+            },
             Kind::Locale => match value {
                 "" | "C" | "POSIX" | "C.UTF-8" | "C.utf8" => Ok(value.to_owned()),
                 _ => Err(refused(self, value, "C")),
@@ -579,6 +609,8 @@ pub(crate) fn counted(def: &SettingDef, shown: &str) -> (String, Option<&'static
 
 /// The setting of `SET ROLE`.
 pub(crate) const ROLE: &str = "role";
+/// The startup parameter that confines a session to a role.
+pub(crate) const LOAD_AS: &str = "quorate.load_as";
 /// The setting of `SET SESSION AUTHORIZATION`.
 pub(crate) const SESSION_USER: &str = "session_authorization";
 

@@ -31,6 +31,16 @@ pub(crate) fn system_duration(
     Duration::from_millis(millis.unwrap_or(0))
 }
 
+/// The value of a setting of the cluster that is a count.
+pub(crate) fn system_count(
+    catalog: &quorate_planner::catalog::CatalogSnapshot,
+    name: &str,
+) -> usize {
+    let Some(def) = find(name) else { return 0 };
+    let set = catalog.access().system.0.get(name).and_then(|set| def.check_for_system(set)?.ok());
+    set.as_deref().unwrap_or(def.default).parse().unwrap_or(0)
+}
+
 /// The settings that apply to a single transaction.
 const PER_TRANSACTION: &[&str] = &[
     "quorate.commit_token",
@@ -248,6 +258,17 @@ impl SessionSettings {
             .extend(values.map(|(name, to)| (name.into(), to.clone())));
     }
 
+    /// Like [`Self::set_at_start`], for a value of `ALTER SYSTEM`.
+    pub fn set_for_system(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        let Some((def, value)) =
+            find(name).and_then(|def| Some((def, def.check_for_system(value)?)))
+        else {
+            return self.set_at_start(name, value);
+        };
+        Arc::make_mut(&mut self.at_start).insert(def.name.into(), value?);
+        Ok(())
+    }
+
     /// Whether a setting was set or restored since the last [`Self::take_changes`].
     pub fn has_changed(&self, name: &str) -> bool {
         self.changed.contains(name)
@@ -344,7 +365,11 @@ impl SessionSettings {
                 name: def.name.to_owned(),
                 setting,
                 unit,
-                context: if def.kind.is_fixed() { "internal" } else { "user" },
+                context: match def.kind {
+                    Kind::System(..) => "sighup",
+                    kind if kind.is_fixed() => "internal",
+                    _ => "user",
+                },
                 vartype: def.kind.vartype(),
                 boot_val: counted(def, def.default).0,
             }

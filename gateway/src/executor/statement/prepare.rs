@@ -18,7 +18,7 @@ use quorate_planner::types::PgType;
 
 use super::prepared::{PreparedStatement, Settled};
 use crate::executor::Executor;
-use crate::executor::admin::{backups, cluster, schedules, show};
+use crate::executor::admin::{backups, cluster, schedules, show, subscriptions};
 use crate::executor::outcome::Outcome;
 use crate::executor::rows::Params;
 use crate::executor::transaction::{State, tokens};
@@ -110,6 +110,7 @@ impl Executor {
             }
             StatementKind::Backup(command) => (None, Some(backups::columns(command))),
             StatementKind::Schedule(command) => (None, schedules::columns(command)),
+            StatementKind::Subscription(command) => (None, subscriptions::columns(command)),
             StatementKind::Cluster(command) => (None, cluster::columns(command)),
             _ => (None, None),
         };

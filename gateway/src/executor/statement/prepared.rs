@@ -131,6 +131,7 @@ impl PreparedStatement {
                 | StatementKind::TxnStatus(_)
                 | StatementKind::Backup(_)
                 | StatementKind::Schedule(_)
+                | StatementKind::Subscription(_)
                 | StatementKind::Do(..)
                 | StatementKind::Cluster(_)
                 | StatementKind::Copy(_)

@@ -376,6 +376,7 @@ impl Executor {
             channels: self.channels.names(),
             activity: Some(self.gateway.sessions.clone()),
             node: Some(self.gateway.cluster.clone()),
+            subscriptions: Some(self.gateway.clone()),
             reports: Some(self.gateway.clone()),
             statistics: Some(self.gateway.planner().statistics().clone()),
             addresses: self.client.addresses,

@@ -9,6 +9,7 @@ mod implicit;
 mod ingestion;
 mod privileges;
 mod statistics;
+mod subscribing;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -50,6 +50,9 @@ const DENIED: &str = "SELECT * FROM t
     ALTER TABLE t UNSPLIT ALL
     BACKUP INTO 'file:///nowhere'
     SHOW SCHEDULES
+    SHOW SUBSCRIPTIONS
+    CREATE SUBSCRIPTION n CONNECTION 'host=/nowhere' PUBLICATION n WITH (connect = false)
+    DROP SUBSCRIPTION IF EXISTS n
     CREATE TABLE n (a int)
     DROP TABLE t CASCADE
     CREATE INDEX ON t (c)
@@ -101,7 +104,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 41;
+const GUARDED: usize = 42;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -111,7 +114,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
     Some(match kind {
         K::Plan => 1, K::Copy(_) => 2, K::Declare(_) => 3, K::LockTable(_) => 4, K::Do(..) => 5,
         K::Show(_) => 6, K::Cluster(_) => 7, K::SplitAt(..) => 8, K::UnsplitAt(..) => 9,
-        K::Backup(_) => 10, K::Schedule(_) => 11, K::Reindex(_) => 33,
+        K::Backup(_) => 10, K::Schedule(_) => 11, K::Reindex(_) => 33, K::Subscription(_) => 41,
         K::Ddl(op) => match op {
             D::Table(T::Create { .. }) => 12, D::Table(T::Drop { .. }) => 13,
             D::Table(T::Truncate { .. }) => 20, D::Table(T::SetOptions { .. }) => 21,

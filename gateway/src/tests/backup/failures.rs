@@ -221,7 +221,13 @@ async fn a_first_or_new_key_begins_a_new_chain() {
         let done = to
             .gateway
             .restores
-            .restore_from(with_key(digit, only), &quorate_planner::parse::Restored::All, "", None)
+            .restore_from(
+                with_key(digit, only),
+                &quorate_planner::parse::Restored::All,
+                "",
+                None,
+                &mut Vec::new(),
+            )
             .await;
         done.map(|(summary, warnings)| (summary.rows, warnings.len())).map_err(|e| e.sqlstate)
     };
@@ -273,7 +279,7 @@ async fn a_schedule_that_is_created_again_outlives_the_backup_of_the_old_one() {
     from.ok(&create("@daily")).await;
     let new = from.gateway.schedules.list().await.unwrap();
     for made in [Ok(Timestamp(5)), Err(SqlError::internal("it failed"))] {
-        from.gateway.schedules.end_scheduled(&old, LATEST, made).await.unwrap();
+        from.gateway.schedules.end_scheduled(&old, LATEST, made, None).await.unwrap();
         assert_eq!(from.gateway.schedules.list().await.unwrap(), new);
     }
 }

@@ -14,10 +14,12 @@ use quorate_bind::tree::{Col, Cols, Expr, Op, SetOperator, SortKey, Table};
 use quorate_catalog::kv::Span;
 use quorate_rows::ops::Builder;
 use quorate_rows::ops::keys::{KeySet, ScanKeys};
+use quorate_rows::plan::nearest::Distance;
 use quorate_rows::plan::{Node, Plan, Planned, Scan};
 use quorate_rows::{Frame, Placement};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
 
 pub use self::join::integer_column;
 use crate::constants::{is_detached, with_constants};
@@ -33,7 +35,7 @@ use crate::values::is_ordinary;
 pub fn runs(plan: &Plan) -> bool {
     let is_runnable = match &plan.node {
         Node::Scan(scan) => scan.reads_rows() && !scan.reverse && scan.table.key.is_none(),
-        Node::Op(Op::Filter(_) | Op::Compute(_) | Op::Sort(_)) => true,
+        Node::Op(Op::Filter(_) | Op::Compute(_) | Op::Sort(_)) => !plan.is_nearest(),
         Node::Op(Op::SetOperation(SetOperator::Append, ..)) => plan.inputs.len() > 1,
         // DataFusion keeps the order of rows in neither a join nor a grouping that spills.
         Node::Op(Op::Distinct(keys)) => !plan.inputs[0].is_sorted && !keys.is_empty(),
@@ -101,6 +103,7 @@ pub fn lower(plan: &Plan, builder: &mut Builder<'_>, limit: Option<usize>) -> Sq
         rows_to_read: 0.0,
         needs_order: false,
         key_filters: Vec::new(),
+        nearest: None,
         last_number: planned.columns.len(),
     };
     let root = lowerer.plan(plan, limit)?;
@@ -119,6 +122,8 @@ struct Lowerer<'a, 'b> {
     needs_order: bool,
     /// The filters of the joins above: the scan and the column that each is for, and its number.
     key_filters: Vec<(Arc<Scan>, Col, usize)>,
+    /// The scan below a sort with a limit, the sort's first key, and that limit.
+    nearest: Option<(Arc<Scan>, SortKey, usize)>,
     /// The last number of a further column or a filter.
     last_number: usize,
 }
@@ -143,6 +148,19 @@ impl Computed {
         let mut columns = input.columns.clone();
         columns.extend(values.iter().map(|(col, _, yields)| (*col, yields.ty())));
         Step { columns, ..input.then(Work::Compute(values)) }
+    }
+}
+
+/// The scan whose rows a plan returns, and a key of their order in terms of the scan's columns.
+fn key_over_scan(plan: &Plan, key: &SortKey) -> Option<(Arc<Scan>, SortKey)> {
+    match &plan.node {
+        Node::Scan(scan) => Some((Arc::clone(scan), key.clone())),
+        Node::Op(Op::Compute(values)) => {
+            let value = values.iter().find(|(col, _)| key.expr.as_column() == Some(*col));
+            let expr = value.map_or(&key.expr, |(_, value)| value).clone();
+            key_over_scan(&plan.inputs[0], &SortKey { expr, ..*key })
+        }
+        _ => None,
     }
 }
 
@@ -279,8 +297,15 @@ impl Lowerer<'_, '_> {
     fn scan(&mut self, plan: &Plan, scan: &Arc<Scan>, counter: usize) -> SqlResult<Step> {
         let mut wanted = scan.table.columns.clone();
         wanted.retain(|(_, col)| plan.live.contains(col));
-        let (reader, rest) =
+        let (mut reader, rest) =
             Reader::new(&scan.table, &conditions(scan, self.builder.frame)?, &wanted)?;
+        if let Some((_, key, count)) = self.nearest.take_if(|sort| Arc::ptr_eq(&sort.0, scan))
+            && let Some(distance) = Distance::of(&key, &self.defined).filter(|_| rest.is_empty())
+            && let Some(col) = distance.plain_vector().as_column()
+            && let Some(Ok(query)) = self.bound(distance.query)?.as_const().map(Datum::bytes)
+        {
+            reader.keep_nearest(distance, (col, query), count)?;
+        }
         let columns = self.typed(reader.columns().iter().map(|(_, col)| *col));
         let table = self.table((plan, scan), reader, counter)?;
         self.filter(Step::leaf(Work::Scan(Box::new(table)), columns), &rest)
@@ -311,6 +336,8 @@ impl Lowerer<'_, '_> {
     }
 
     fn sort(&mut self, plan: &Plan, order: &[SortKey], limit: Option<usize>) -> SqlResult<Step> {
+        let scanned = order.first().and_then(|key| key_over_scan(&plan.inputs[0], key));
+        self.nearest = scanned.zip(limit).map(|((scan, key), count)| (scan, key, count));
         let mut rows = Computed::of(self.plan(&plan.inputs[0], None)?);
         let mut keys = Vec::new();
         for SortKey { expr, direction } in order {

@@ -28,7 +28,7 @@ struct Arrays {
 }
 
 /// An array without memory that its values do not need.
-fn compact(mut array: ArrayRef) -> ArrayRef {
+pub(super) fn compact(mut array: ArrayRef) -> ArrayRef {
     match array.data_type() {
         DataType::Utf8View => Arc::new(array.as_string_view().gc()),
         DataType::BinaryView => Arc::new(array.as_binary_view().gc()),

@@ -6,17 +6,20 @@
 //! parameters replaced by their values; functions travel by name and must be ones every node has.
 //! The output is an Arrow IPC stream.
 //!
-//! A node of an older release ignores aggregates, a sample or the keys of a join, and puts out the
-//! rows. So the output is tagged with its kind, and the gateway does what was left undone.
+//! A node of an older release ignores aggregates, a sample, the keys of a join or a choice of the
+//! nearest rows, and puts out the rows. So the output is tagged with its kind, and the gateway does
+//! what was left undone.
 
 mod bounds;
 mod codec;
+mod codes;
 mod columns;
 mod filter;
 mod functions;
 mod key_filter;
 mod membership;
 pub mod narrowing;
+mod nearest;
 mod reader;
 mod summary;
 
@@ -26,6 +29,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use codes::CodeSearch;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::{and, filter_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
@@ -36,9 +40,12 @@ use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 pub(crate) use key_filter::{KeyFilter, SharedFilter};
 use narrowing::Narrowing;
+use nearest::NearestFilter;
+pub(crate) use nearest::NearestRows;
 use quorate_catalog::kv::ScanProgram;
 use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
 use quorate_proto::programs::{ColumnReader, ScanEngine, ScanRun};
+use quorate_rows::ops::candidates;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::watchdog::watched;
 pub(crate) use reader::{Reader, Rows};
@@ -74,6 +81,8 @@ struct Parts {
     /// Each with the place of its column in the layout.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     key_filters: Vec<(usize, KeyFilter)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    nearest: Option<NearestRows>,
 }
 
 impl Parts {
@@ -106,6 +115,9 @@ impl ProgramEngine {
             Some((&narrowing::KIND, body)) => {
                 return Narrowing::new(body).map(ProgramRun::Narrowing);
             }
+            Some((&candidates::PROGRAM_KIND, body)) => {
+                return CodeSearch::new(body).map(ProgramRun::Codes);
+            }
             _ => return Err(bad("its version is unknown".into())),
         };
         let parts: Parts = serde_json::from_slice(body).map_err(|error| bad(error.to_string()))?;
@@ -124,6 +136,7 @@ impl ProgramEngine {
             decoder: TableDecoder::new(Arc::new(Decoding::new(parts.layout)), 0)?,
             filter,
             key_filters: parts.key_filters,
+            nearest: parts.nearest.map(NearestFilter::new).transpose()?,
             projection: parts.projection,
             left: parts.limit,
             schema: projected,
@@ -155,6 +168,7 @@ impl ScanRun for ProgramRun {
         // A sample needs the keys, and a limit must not read the rows behind it.
         match self {
             Self::Query(run) if run.halvings == 0 && run.left.is_none() => Some(&mut **run),
+            Self::Codes(run) => Some(run),
             Self::Query(_) | Self::Narrowing(_) => None,
         }
     }
@@ -182,6 +196,8 @@ pub enum ProgramRun {
     Query(Box<QueryRun>),
     /// See [`narrowing`].
     Narrowing(Narrowing),
+    /// A search in a vector index.
+    Codes(CodeSearch),
 }
 
 /// The part of a query that runs beside the data.
@@ -189,6 +205,7 @@ pub struct QueryRun {
     decoder: TableDecoder,
     filter: Arc<dyn PhysicalExpr>,
     key_filters: Vec<(usize, KeyFilter)>,
+    nearest: Option<NearestFilter>,
     projection: Vec<usize>,
     /// Rows that may still be put out.
     left: Option<u64>,
@@ -196,6 +213,12 @@ pub struct QueryRun {
     done: Vec<RecordBatch>,
     summary: Option<Summary>,
     halvings: u32,
+}
+
+/// A batch without the bytes of the rows that a filter has dropped, which would be sent too.
+fn without_spare_bytes(rows: &RecordBatch) -> SqlResult<RecordBatch> {
+    let arrays = rows.columns().iter().cloned().map(columns::compact).collect();
+    crate::values::batch(rows.schema_ref(), arrays, rows.num_rows())
 }
 
 /// Whether a row is among those that are left after halving all so often.
@@ -211,6 +234,7 @@ impl ProgramRun {
         match self {
             Self::Query(run) => run.row(key, value),
             Self::Narrowing(run) => run.row(key, value).map(|()| true),
+            Self::Codes(run) => run.add(key, value).map(|()| true),
         }
     }
 
@@ -219,6 +243,7 @@ impl ProgramRun {
         match self {
             Self::Query(run) => run.output(),
             Self::Narrowing(run) => Ok(run.output()),
+            Self::Codes(run) => Ok(run.best()),
         }
     }
 }
@@ -266,6 +291,9 @@ impl QueryRun {
         }
         if let Some(mask) = mask {
             kept = filter_record_batch(&kept, &mask)?;
+        }
+        if let Some(nearest) = &mut self.nearest {
+            kept = without_spare_bytes(&filter_record_batch(&kept, &nearest.test(&kept)?)?)?;
         }
         if let Some(left) = &mut self.left {
             let rows = kept.num_rows().min(usize::try_from(*left).unwrap_or(usize::MAX));

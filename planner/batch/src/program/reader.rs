@@ -9,13 +9,16 @@ use datafusion::arrow::ipc::reader::StreamReader;
 use quorate_bind::tree::{Col, Expr, Table};
 use quorate_catalog::kv::{ScanPage, ScanProgram};
 use quorate_catalog::row::RowLayout;
+use quorate_functions::vectors::Metric;
+use quorate_rows::plan::nearest::Distance;
 use quorate_rows::{Pushed, RowBuffer};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::owned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
-    Aggregates, KeyFilter, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary, codec, filter,
+    Aggregates, KeyFilter, NearestRows, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary,
+    codec, filter,
 };
 use crate::values;
 
@@ -87,6 +90,7 @@ impl Reader {
             aggregates: None,
             halvings: 0,
             key_filters: Vec::new(),
+            nearest: None,
         };
         Ok((Self::of(parts, columns)?, rest))
     }
@@ -94,6 +98,21 @@ impl Reader {
     /// The program returns the states of aggregates instead of rows.
     pub fn summarizing(self, aggregates: Aggregates) -> SqlResult<Self> {
         Self::of(Parts { aggregates: Some(aggregates), ..self.parts }, self.columns)
+    }
+
+    /// The program may drop the rows that are not among so many nearest to a stored vector.
+    pub fn keep_nearest(
+        &mut self,
+        Distance { metric, precision, .. }: Distance<'_>,
+        (col, query): (Col, &[u8]),
+        count: usize,
+    ) -> SqlResult<()> {
+        let column = self.columns.iter().position(|(_, known)| *known == col);
+        let metric = Metric::ALL.iter().position(|known| *known == metric);
+        let Some((column, metric)) = column.zip(metric) else { return Ok(()) };
+        let query = precision.widened(query).into_owned();
+        self.parts.nearest = Some(NearestRows { column, metric, precision, query, count });
+        self.parts.program().map(|program| self.program = program)
     }
 
     /// The program keeps one row in 2^`halvings`.

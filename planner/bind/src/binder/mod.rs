@@ -125,6 +125,9 @@ pub struct Purpose {
     pub refreshes: bool,
     /// The statement is the query of a cursor.
     pub cursor: bool,
+    /// The statement applies a subscription's change as the table's owner. It may set identity
+    /// columns, and `FORCE ROW LEVEL SECURITY` does not bind it.
+    pub replicates: bool,
     /// The role whose policies apply; `None` for definitions and constraints, which see all rows.
     pub viewer: Option<Viewer>,
 }

@@ -311,8 +311,8 @@ impl Binder<'_> {
                         column.name
                     )));
                 }
-                if value.is_some() && (column.generated.is_some() || column.identity == Some(true))
-                {
+                let is_fixed = column.identity == Some(true) && !self.purpose.replicates;
+                if value.is_some() && (column.generated.is_some() || is_fixed) {
                     return Err(generated_always(
                         column,
                         format!("column \"{}\" can only be updated to DEFAULT", column.name),

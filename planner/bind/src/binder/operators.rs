@@ -10,6 +10,7 @@ use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
+use quorate_types::simple::vector::Precision;
 use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
@@ -396,9 +397,9 @@ impl Binder<'_> {
             (left, right) => (vec![self.side_value(left)?], vec![self.side_value(right)?]),
         };
         check_lengths(&left, &right)?;
-        let is_vector = |expr: &Expr| matches!(expr.ty, PgType::Simple(Simple::Vector(_)));
+        let is_vector = |expr: &Expr| Precision::of(expr.ty).is_some();
         if is_operator && left.iter().chain(&right).any(is_vector) {
-            return self.call("cosine_distance", [left, right].concat());
+            return self.call("pg_cosine", [left, right].concat());
         }
         let pair = |(left, right): (Expr, Expr)| match (left, right) {
             (null, value) | (value, null)

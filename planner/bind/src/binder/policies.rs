@@ -59,7 +59,9 @@ impl Binder<'_> {
         self.is_for_viewer = true;
         let catalog = self.context.catalog;
         let role = role_of.map_or(viewer.role, |view| catalog.access().owner(On::Object(view)));
-        if !catalog.has_row_security(def, role) {
+        let is_exempt =
+            self.purpose.replicates && catalog.access().owner(On::Object(def.id)) == viewer.role;
+        if is_exempt || !catalog.has_row_security(def, role) {
             return Ok(None);
         }
         if !viewer.row_security {

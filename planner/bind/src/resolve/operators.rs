@@ -12,6 +12,7 @@ use quorate_syntax::names::folded;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::{tree, walk};
 use quorate_types::array::element_of;
+use quorate_types::simple::vector::Precision;
 use quorate_types::{PgType, Simple};
 use sqlparser::ast::{
     self, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, ObjectNamePart, VisitMut,
@@ -24,7 +25,7 @@ use crate::places::{address, address_of_query};
 
 /// The extension whose operator takes these operands.
 fn extension_of(symbol: &str, operands: [PgType; 2]) -> Option<&'static str> {
-    if operands.iter().any(|ty| matches!(ty, PgType::Simple(Simple::Vector(_)))) {
+    if operands.iter().any(|ty| Precision::of(*ty).is_some()) {
         return Some("vector");
     }
     let fits = |(ty, side): (&PgType, &str), row: Row| match ty {
@@ -150,13 +151,14 @@ impl Resolver<'_> {
         }
     }
 
-    /// Writes the schema of a function of `citext` that has the name of one of PostgreSQL's.
+    /// Writes the schema of a function of an extension that has the name of one of PostgreSQL's.
     fn qualify_overload(&self, call: &mut ast::Function, ty: impl Fn(&Expr) -> Option<PgType>) {
         let ast::FunctionArguments::List(list) = &call.args else { return };
         if let [ObjectNamePart::Identifier(local)] = &call.name.0[..]
             && let Some(first) = list.args.first().and_then(unnamed)
-            && ty(first) == Some(PgType::Simple(Simple::Citext))
+            && let Some(first @ PgType::Simple(_)) = ty(first)
             && let Some(extension) = extensions::of_overload(&folded(local))
+            && extensions::of_type(first.typname()) == Some(extension)
             && let Some(schema) = self.unsearched_schema(extension)
         {
             call.name.0.insert(0, ObjectNamePart::Identifier(Ident::new(name(schema))));

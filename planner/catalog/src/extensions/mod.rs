@@ -86,9 +86,11 @@ pub fn of_function(name: &str) -> Option<&'static str> {
     is_added.then(|| PG_PROC.named(name).find_map(Row::extension)).flatten()
 }
 
-/// `citext`, if it has a function of this name.
+/// `citext` or `vector`, if it has a function with this name of one of PostgreSQL's.
 pub fn of_overload(name: &str) -> Option<&'static str> {
-    PG_PROC.named(name).filter_map(Row::extension).find(|extension| *extension == "citext")
+    let is_aggregate = matches!(name, "avg" | "sum");
+    let overloads = |extension: &&str| *extension == "citext" || is_aggregate;
+    PG_PROC.named(name).filter_map(Row::extension).find(overloads)
 }
 
 impl CatalogSnapshot {
@@ -125,7 +127,7 @@ impl CatalogSnapshot {
         self.extension(name).and_then(|def| self.name_of_home(def.home)).unwrap_or(PUBLIC)
     }
 
-    /// The extension whose function a name with a schema stands for. `citext` has functions with
+    /// The extension whose function a name with a schema stands for. Some have functions with
     /// the names of PostgreSQL's own.
     pub fn extension_of_call(&self, schema: &str, name: &str) -> Option<&'static str> {
         let is_free = || self.routines_named(&QualifiedName::new(schema, name)).next().is_none();

@@ -21,6 +21,15 @@ use crate::store::change::{CatalogChange, after};
 use crate::store::codec::{RowChange, catalog_span};
 use crate::store::objects::Object;
 use crate::store::snapshot::CatalogSnapshot;
+use crate::tables::places::LEADERS_SETTING;
+
+/// The settings that nodes of an earlier format would not enforce.
+const LIMIT_SETTINGS: [&str; 4] = [
+    "max_connections",
+    "superuser_reserved_connections",
+    "quorate.running_statements",
+    "quorate.max_queued_statements",
+];
 
 /// Collects the newest feature that some definitions need.
 struct Needs<'c> {
@@ -59,7 +68,12 @@ impl<'c> Needs<'c> {
             RowChange::Object(_, Some(Object::Routine(routine))) => self.routine(routine),
             RowChange::Role(_, Some(role)) => self.role(role),
             RowChange::Rights(_, Some(access)) => self.access(access),
-            RowChange::System(_) => self.add(Feature::SystemSettings),
+            RowChange::System(settings) => {
+                self.add(Feature::SystemSettings);
+                let has = |name: &str| settings.0.contains_key(name);
+                self.add_if(has(LEADERS_SETTING), Feature::Regions);
+                self.add_if(LIMIT_SETTINGS.into_iter().any(has), Feature::ConnectionLimits);
+            }
         }
     }
 }

@@ -179,8 +179,9 @@ impl Needs<'_> {
         self.add(Feature::Roles);
         let on_columns = columns.iter().flat_map(|(_, grants)| grants);
         grants.iter().flatten().chain(on_columns).for_each(|grant| self.grant(grant));
-        for DatabaseSetting { role: _, name: _, value: _ } in settings {
+        for DatabaseSetting { role: _, name, value: _ } in settings {
             self.add(Feature::DatabaseSettings);
+            self.add_if(name == crate::tables::places::LEADERS_SETTING, Feature::Regions);
         }
         for DefaultPrivileges { maker: _, scope, sort: _, grants: _ } in defaults {
             let (Scope::Database | Scope::Public | Scope::Schema(_)) = scope;

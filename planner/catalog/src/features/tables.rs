@@ -13,6 +13,7 @@ use crate::sharding::{Buckets, Reference, ShardGroup, Sharding};
 use crate::tables::columns::{CheckDef, ColumnDef, DefaultExpr, DomainUse};
 use crate::tables::foreign_keys::referring;
 use crate::tables::key_types::KeyTypes;
+use crate::tables::places::Places;
 use crate::tables::rules::Rules;
 use crate::tables::{Action, ForeignKeyDef, TableDef};
 use crate::triggers::{Deferral, Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction};
@@ -26,8 +27,9 @@ impl Needs<'_> {
             next_index_id: _, comment, gc_window_s: _, replicas: _, constraints: _,
             storage_since: _, checks, foreign_keys, computed, materialized, before,
             not_null_then: _, valid_then: _, fills, held, partitioning, partition_of, resolved: _,
-            sharding, reference, rules, locale, recorded: _, damage: _,
+            sharding, reference, rules, locale, recorded: _, damage: _, places,
         } = table;
+        self.add_if(*places != Places::default(), Feature::Regions);
         self.add_if(locale.is_some(), Feature::Locales);
         self.add_if(storage_id.0 & SHORT_KEYS != 0, Feature::ShortKeys);
         let has_dropped_column = *next_column_id as usize > columns.len() + computed.len() + 1;
@@ -123,7 +125,7 @@ impl Needs<'_> {
         let IndexDef {
             id: _, name: _, columns, unique: _, constraint: _, state, primary: _, comment,
             predicate, include, nulls_equal, deferred, hash, noted, inverted, replaces, oid_number,
-            stale, exclusion, ordered_as, recorded: _,
+            stale, exclusion, ordered_as, training: _, recorded: _,
         } = index;
         for IndexColumn { column, descending: _, nulls_first, class, collation: _ } in columns {
             self.add_if(nulls_first.is_some() || class.is_some(), Feature::Expressions);
@@ -152,6 +154,7 @@ impl Needs<'_> {
             None => {}
             Some(Method::Gin | Method::Gist) => self.add(Feature::InvertedIndexes),
             Some(Method::SpGist | Method::Brin) => self.add(Feature::SearchTrees),
+            Some(Method::Hnsw | Method::IvfFlat) => self.add(Feature::VectorIndexes),
         }
         let mut schemes = columns.iter().filter_map(|column| table.scheme(column));
         let has_new_terms =

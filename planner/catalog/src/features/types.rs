@@ -107,6 +107,7 @@ impl Needs<'_> {
             Simple::Hstore | Simple::Ltree | Simple::Lquery | Simple::Vector(_) => {
                 Feature::ExtensionTypes
             }
+            Simple::HalfVec(_) => Feature::HalfVectors,
             Simple::Collated(_) => Feature::Collations,
             Simple::Reg(_) | Simple::AclItem | Simple::Xid | Simple::Lsn | Simple::RefCursor => {
                 Feature::CatalogTypes

@@ -106,6 +106,7 @@ fn needed_by_simple(bytes: &[u8], simple: Simple) -> Needed {
         | Simple::Ltree
         | Simple::Lquery
         | Simple::Vector(_)
+        | Simple::HalfVec(_)
         | Simple::Collated(_)
         | Simple::Reg(_)
         | Simple::RefCursor

@@ -1,10 +1,13 @@
 //! The definitions of indexes.
 
 pub mod exclusions;
+pub mod training;
+pub mod vectors;
 
 use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
+use self::training::Training;
 use crate::ids::{ColumnId, IndexId};
 use crate::tables::recorded::{self, RecordedIndex};
 
@@ -73,6 +76,17 @@ pub enum Method {
     SpGist,
     /// `USING brin`
     Brin,
+    /// `USING hnsw`
+    Hnsw,
+    /// `USING ivfflat`
+    IvfFlat,
+}
+
+impl Method {
+    /// Whether the method is one of pgvector's.
+    pub fn is_for_vectors(self) -> bool {
+        matches!(self, Self::Hnsw | Self::IvfFlat)
+    }
 }
 
 /// An index that is only recorded: it is shown, and has no entries.
@@ -125,9 +139,12 @@ pub struct IndexDef {
     /// Set for an index that is only recorded, and while `REINDEX` builds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub noted: Option<Noted>,
-    /// Set for an index whose entries are those of [`crate::row::inverted`].
+    /// Set for an index whose entries are those of [`crate::row::inverted`], or of [`vectors`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inverted: Option<Method>,
+    /// The lists of a vector index. [`crate::TableDef::vector_index`] tells whether they count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub training: Option<Training>,
     /// The method that an ordered index stands in for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered_as: Option<Method>,
@@ -186,6 +203,7 @@ impl IndexDef {
             hash: false,
             noted: None,
             inverted: None,
+            training: None,
             ordered_as: None,
             replaces: None,
             oid_number: None,
@@ -206,6 +224,11 @@ impl IndexDef {
             && self.predicate.is_none()
             && self.noted.is_none()
             && self.inverted.is_none()
+    }
+
+    /// Whether the index is built for one of pgvector's methods.
+    pub fn is_for_vectors(&self) -> bool {
+        self.inverted.is_some_and(Method::is_for_vectors)
     }
 
     /// Whether writers keep entries in the index.
@@ -234,6 +257,8 @@ impl IndexDef {
             (Some(Method::Gist), _) => "gist",
             (Some(Method::SpGist), _) => "spgist",
             (Some(Method::Brin), _) => "brin",
+            (Some(Method::Hnsw), _) => "hnsw",
+            (Some(Method::IvfFlat), _) => "ivfflat",
             (None, Some(noted)) => noted.sql.split(' ').nth(1).unwrap_or_default(),
             _ if let Some(exclusion) = &self.exclusion => &exclusion.method,
             (None, None) if self.hash => "hash",

@@ -190,6 +190,11 @@ pub trait KvTxn: Send + Sync + Debug {
         Ok(self.get(keys).await?.iter().map(Option::is_some).collect())
     }
 
+    /// Reads keys that never change once they are written, and that may be newer than the snapshot.
+    async fn get_constants(&self, keys: Vec<Bytes>) -> SqlResult<Vec<Option<Bytes>>> {
+        self.get(keys).await
+    }
+
     /// Under READ COMMITTED: a handle of the same statement with a new snapshot, which shows what
     /// the transactions have done that it has waited for.
     fn latest(&self) -> Option<Arc<dyn KvTxn>> {

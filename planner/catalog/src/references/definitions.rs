@@ -167,6 +167,7 @@ impl Referrer for TableDef {
             before: _, not_null_then: _, valid_then: _, fills: _, held: _,
             id: _, name: _, version: _, storage_id: _, storage_since: _, next_column_id: _,
             next_index_id: _, comment: _, gc_window_s: _, replicas: _, constraints: _, resolved: _,
+            places: _,
             sharding: _, reference: _, recorded: _, locale: _, damage: _,
         } = self;
         defaults(all_columns, visit);

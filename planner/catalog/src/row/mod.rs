@@ -13,6 +13,7 @@ mod decoder;
 pub mod describe;
 mod entry_layout;
 pub mod inverted;
+pub mod table_spans;
 pub mod version;
 
 use bytes::Bytes;

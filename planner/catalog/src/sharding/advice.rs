@@ -134,7 +134,9 @@ pub fn advise(catalog: &CatalogSnapshot, writes: &[Written<'_>]) -> Advice {
         let definition = table.definition;
         let new_key = definition.sharding.is_none() && !definition.has_hidden_key();
         let indexes = table.indexes.iter().copied().chain(new_key.then(|| definition.primary()));
-        let outside = indexes.filter(|index| index.inverted.is_some() || !has_column(index, key));
+        let outside = indexes.filter(|index| {
+            !index.is_for_vectors() && (index.inverted.is_some() || !has_column(index, key))
+        });
         let outside: Vec<String> = outside.map(|index| index.name.sql()).collect();
         let is_member =
             table.group() == Some(group) || tables.len() == 1 && definition.sharding.is_some();

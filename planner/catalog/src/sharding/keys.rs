@@ -23,7 +23,10 @@ impl TableDef {
     /// The group that an index lies in, and the place of the shard key among its columns.
     pub fn group_of(&self, index: IndexId) -> Option<(&ShardGroup, usize)> {
         let sharding = self.sharding.as_ref()?;
-        let index = self.index(index).filter(|index| index.inverted.is_none())?;
+        let index = self.index(index)?;
+        if index.inverted.is_some() {
+            return index.is_for_vectors().then_some((&sharding.group, 0));
+        }
         let place = index.columns.iter().position(|part| part.column == sharding.key)?;
         // The rows that may conflict must be adjacent.
         let is_spread =
@@ -40,7 +43,7 @@ impl TableDef {
         let ty = |place: usize| Some(self.key_type(index, self.part(index.columns[place].column)?));
         let skip = |rest, place| Some(keyenc::decode(rest, ty(place)?).ok()?.1);
         let from = (0..place).try_fold(columns, skip)?;
-        let ty = ty(place)?;
+        let ty = if index.is_for_vectors() { self.shard_key()?.ty } else { ty(place)? };
         let (value, rest) = keyenc::decode(from, ty).ok()?;
         let bucket = group.bucket_of_column(&value, ty, &from[..from.len() - rest.len()]);
         Some((bucket, &key[..key.len() - rest.len()]))

@@ -68,8 +68,8 @@ impl TableDef {
     /// Refuses placements that contradict each other, because a group's ranges have only one.
     pub fn check_group_placement(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
         let placement = |table: &TableDef| {
-            Some((table.replicas, table.constraints.clone()))
-                .filter(|placement| *placement != (None, None))
+            let asked = || (table.replicas, table.constraints.clone(), table.places.clone());
+            table.is_placed().then(asked)
         };
         let (Some(wanted), Some(group)) = (placement(self), self.group()) else { return Ok(()) };
         let mut fellows = self.fellows(catalog, group.name.as_deref());
@@ -80,7 +80,7 @@ impl TableDef {
         };
         let name = other.name.local();
         Err(invalid(format!("table \"{name}\" sets another placement for the shard group"))
-            .with_hint("Set replicas and constraints on one table of the group."))
+            .with_hint("Set replicas, constraints and leaders on one table of the group."))
     }
 }
 
@@ -99,7 +99,10 @@ pub fn joined(member: &TableDef, ty: PgType, buckets: Option<&Buckets>) -> SqlRe
     if buckets.is_some_and(|buckets| *buckets != group.buckets) {
         return Err(invalid(format!("shard group \"{name}\" has other buckets"))
             .with_detail(format!("Table \"{table}\" is in that group."))
-            .with_hint("To change the buckets, move each table into a group of another name."));
+            .with_hint(format!(
+                "ALTER TABLE … SET ({BUCKETS}) changes them for the whole group, if it sets \
+                 nothing else and runs outside a transaction block."
+            )));
     }
     Ok(group.clone())
 }

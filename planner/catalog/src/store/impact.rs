@@ -51,6 +51,7 @@ fn enforced(key: &ForeignKeyDef) -> ForeignKeyDef {
 fn for_writers(table: &TableDef) -> TableDef {
     let mut table = TableDef { version: 0, comment: None, ..table.clone() };
     (table.gc_window_s, table.replicas, table.constraints) = (None, None, None);
+    table.places = Default::default();
     // A writer looks at the state when it commits (rule G2).
     table.reference = table.reference.map(|_| Default::default());
     table.recorded = Default::default();

@@ -5,7 +5,7 @@
 //!   `loading`: makes a snapshot from them;
 //!   `damage`, `stand_in`: the definitions that cannot be used.
 //! * [`change`]: the writes that make the next snapshot; [`impact`]: whom they disturb.
-//! * [`lookups`]: what a plan depends on.
+//! * [`lookups`]: what a plan depends on; `placements`: where keys belong.
 
 pub mod change;
 pub mod codec;
@@ -14,6 +14,7 @@ pub mod impact;
 pub(crate) mod loading;
 pub mod lookups;
 pub(crate) mod objects;
+mod placements;
 pub(crate) mod snapshot;
 pub(crate) mod stand_in;
 pub(crate) mod type_rows;

@@ -55,6 +55,8 @@ pub enum Link {
     Placed,
     /// A table is in a shard group.
     Sharded,
+    /// A table has a vector index.
+    VectorIndex,
     /// A table is or has been a reference table.
     Reference,
     /// A table or a view is being changed, or waits to be converted from an earlier format.
@@ -160,8 +162,7 @@ impl Object {
 pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
     let has_rows =
         |column: &ColumnDef| RowType::in_type(element_of(column.ty).unwrap_or(column.ty)).is_some();
-    let is_placed =
-        table.gc_window_s.is_some() || table.replicas.is_some() || table.constraints.is_some();
+    let is_placed = table.gc_window_s.is_some() || table.is_placed();
     let is_unfinished = table.before.is_some()
         || table.held
         || !table.resolved
@@ -174,6 +175,7 @@ pub(super) fn links_of(table: &TableDef) -> Vec<Link> {
         is_placed.then_some(Link::Placed),
         table.rules.policies.first().map(|_| Link::Policies),
         table.sharding.as_ref().map(|_| Link::Sharded),
+        table.vector_indexes().next().map(|_| Link::VectorIndex),
         table.reference.map(|_| Link::Reference),
         is_unfinished.then_some(Link::Unfinished),
         table.damage.as_ref().map(|_| Link::Damaged),

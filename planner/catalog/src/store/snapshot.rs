@@ -42,8 +42,7 @@ type ByName<T> = HashTrieMapSync<QualifiedName, T>;
 #[derive(Debug, Clone, Default)]
 pub struct CatalogSnapshot {
     pub(crate) version: u64,
-    /// A sum of hashes of the tables' `gc_window`, a storage parameter that changes without raising
-    /// the version.
+    /// A sum of hashes of the tables' storage parameters, which change without raising the version.
     parameters: u64,
     tables: ById<TableDef>,
     /// The ids of tables, views and sequences by name.
@@ -79,7 +78,8 @@ pub struct CatalogSnapshot {
 
 fn parameters_of(table: &TableDef) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (table.id, table.gc_window_s).hash(&mut hasher);
+    let TableDef { id, gc_window_s, replicas, constraints, places, .. } = table;
+    (id, gc_window_s, replicas, constraints, places).hash(&mut hasher);
     hasher.finish()
 }
 

@@ -29,6 +29,7 @@ pub fn bare_table(id: ObjectId, name: &QualifiedName, defs: Vec<ColumnDef>) -> T
         gc_window_s: None,
         replicas: None,
         constraints: None,
+        places: Default::default(),
         storage_since: Timestamp::ZERO,
         checks: Vec::new(),
         foreign_keys: Vec::new(),

@@ -39,8 +39,12 @@ impl TableDef {
         column.ty.ordered_by(self.locale.filter(|_| !is_bytewise))
     }
 
-    /// The columns of an index's keys with their [`Self::key_type`]: its own, then its suffix.
+    /// The columns of an index's keys with their [`Self::key_type`]: its own, then its suffix. Of
+    /// a vector index, only the shard key is one.
     pub fn key_columns(&self, index: &IndexDef) -> Vec<(ColumnId, PgType)> {
+        if index.is_for_vectors() {
+            return Vec::from_iter(self.shard_key().map(|column| (column.id, column.ty)));
+        }
         let ids = index.columns.iter().map(|part| part.column).chain(self.key_suffix(index));
         ids.filter_map(|id| Some((id, self.key_type(index, self.part(id)?)))).collect()
     }

@@ -7,6 +7,8 @@ pub mod foreign_keys;
 mod key_order;
 pub mod key_types;
 pub mod options;
+mod place_checks;
+pub mod places;
 pub mod recorded;
 pub(crate) mod rules;
 
@@ -20,6 +22,7 @@ use quorate_types::names::QualifiedName;
 use serde::{Deserialize, Serialize};
 
 use self::columns::{CheckDef, ColumnDef};
+use self::places::Places;
 use self::recorded::RecordedTable;
 use self::rules::Rules;
 use crate::ids::{ColumnId, IndexId, ObjectId};
@@ -125,6 +128,9 @@ pub struct TableDef {
     /// Placement constraints for the replicas; `None`: anywhere.
     #[serde(default)]
     pub constraints: Option<String>,
+    /// Where its leaders and its tenants belong.
+    #[serde(default, skip_serializing_if = "recorded::is_empty")]
+    pub places: Places,
     /// The timestamp at which the table got its storage. Earlier contents are not under its keys.
     /// Zero in definitions that lack the field.
     #[serde(default)]

@@ -3,6 +3,7 @@
 use quorate_types::error::{SqlError, SqlState};
 
 use super::TableDef;
+use super::places::{BINDING, LEADERS, Places, TenantPlaces};
 
 /// How long old versions of a table's rows stay readable.
 pub const GC_WINDOW: &str = "gc_window";
@@ -19,7 +20,20 @@ pub fn shown(table: &TableDef) -> Vec<String> {
     let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));
     let constraints = table.constraints.as_ref().map(|places| format!("{CONSTRAINTS}={places}"));
     let all = table.recorded.parameters.shown().into_iter().chain(window).chain(replicas);
-    all.chain(constraints).chain(table.shard_parameters()).collect()
+    all.chain(constraints).chain(table.places.shown()).chain(table.shard_parameters()).collect()
+}
+
+impl Places {
+    /// The parameters as in `pg_class.reloptions`.
+    fn shown(&self) -> Vec<String> {
+        let mut shown = Vec::from_iter(self.leaders.iter().map(|at| format!("{LEADERS}={at}")));
+        shown.extend(self.is_binding.then(|| format!("{BINDING}=true")));
+        for (value, TenantPlaces { leaders, constraints }) in &self.tenants {
+            shown.extend(leaders.iter().map(|at| format!("{LEADERS}.{value}={at}")));
+            shown.extend(constraints.iter().map(|at| format!("{CONSTRAINTS}.{value}={at}")));
+        }
+        shown
+    }
 }
 
 /// `22023`

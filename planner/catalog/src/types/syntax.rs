@@ -168,7 +168,7 @@ fn is_recent(name: &str) -> bool {
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
-    const LACKING: &str = "box circle halfvec line lseg ltxtquery sparsevec path \
+    const LACKING: &str = "box circle line lseg ltxtquery sparsevec path \
         polygon cid xid8 pg_snapshot txid_snapshot";
     let undefined = || match LACKING.split(' ').any(|name| name == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),

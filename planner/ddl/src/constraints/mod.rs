@@ -3,7 +3,7 @@
 pub(crate) mod exclusion_syntax;
 pub(crate) mod exclusions;
 pub mod foreign_keys;
-mod print;
+pub mod print;
 pub(crate) mod syntax;
 pub(crate) mod use_index;
 

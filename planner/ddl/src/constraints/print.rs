@@ -53,27 +53,36 @@ impl Shown<'_> {
     /// A foreign key.
     pub fn foreign_key(&self, table: &TableDef, key: &ForeignKeyDef) -> Option<String> {
         let parent = self.catalog.table_by_id(key.parent)?;
-        let mut text = format!(
-            "FOREIGN KEY ({}) REFERENCES {}({}){}",
-            columns(table, key.columns.iter().copied()),
-            self.relation(&parent.name, false),
-            columns(parent, key.parent_columns.iter().copied()),
-            if key.full { " MATCH FULL" } else { "" },
-        );
-        for (on, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
-            let action = match action {
-                Action::NoAction => continue,
-                Action::Restrict => "RESTRICT",
-                Action::Cascade => "CASCADE",
-                Action::SetNull => "SET NULL",
-                Action::SetDefault => "SET DEFAULT",
-            };
-            text.push_str(&format!(" ON {on} {action}"));
-        }
-        if !key.set_on_delete.is_empty() {
-            text.push_str(&format!(" ({})", columns(table, key.columns_set_on_delete())));
-        }
-        text.push_str(deferral(key.deferrable.then_some(key.deferred)));
-        Some(text + if key.valid { "" } else { " NOT VALID" })
+        Some(foreign_key_to(table, key, parent, &self.relation(&parent.name, false)))
     }
+}
+
+/// A foreign key to a parent, whose name is written as `relation`.
+pub fn foreign_key_to(
+    table: &TableDef,
+    key: &ForeignKeyDef,
+    parent: &TableDef,
+    relation: &str,
+) -> String {
+    let mut text = format!(
+        "FOREIGN KEY ({}) REFERENCES {relation}({}){}",
+        columns(table, key.columns.iter().copied()),
+        columns(parent, key.parent_columns.iter().copied()),
+        if key.full { " MATCH FULL" } else { "" },
+    );
+    for (on, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
+        let action = match action {
+            Action::NoAction => continue,
+            Action::Restrict => "RESTRICT",
+            Action::Cascade => "CASCADE",
+            Action::SetNull => "SET NULL",
+            Action::SetDefault => "SET DEFAULT",
+        };
+        text.push_str(&format!(" ON {on} {action}"));
+    }
+    if !key.set_on_delete.is_empty() {
+        text.push_str(&format!(" ({})", columns(table, key.columns_set_on_delete())));
+    }
+    text.push_str(deferral(key.deferrable.then_some(key.deferred)));
+    text + if key.valid { "" } else { " NOT VALID" }
 }

@@ -75,7 +75,8 @@ fn named_at(
     }
     // The functions of an extension with a type need a value of it, and have common names.
     let has_type = |extension: &&str| extensions::of_type(extension).is_some();
-    let called = extensions::of_function(&name).filter(|of| !has_type(of) || name == "text2ltree");
+    let needs_none = ["text2ltree", "hamming_distance", "jaccard_distance"].contains(&&*name);
+    let called = extensions::of_function(&name).filter(|of| !has_type(of) || needs_none);
     let is_taken = || catalog.routines().any(|def| def.name.local() == name);
     called.filter(|_| is_call && !is_taken()).or_else(|| of_view(&name))
 }

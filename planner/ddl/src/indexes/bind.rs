@@ -2,6 +2,7 @@
 
 use quorate_catalog::TableDef;
 use quorate_catalog::expressions::texts::Role;
+use quorate_catalog::indexes::Method;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -40,8 +41,9 @@ pub(crate) fn settle_index(
     match settle_index_expressions(new, table, build) {
         // An index on a function that Quorate lacks is recorded, so that a schema still loads.
         Err(error)
-            if ![SqlState::INSUFFICIENT_PRIVILEGE, SqlState::UNDEFINED_FUNCTION]
-                .contains(&error.sqlstate)
+            if error.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE
+                && (error.sqlstate != SqlState::UNDEFINED_FUNCTION
+                    || new.inverted.is_some_and(Method::is_for_vectors))
                 && new.inverted.take().is_some() =>
         {
             Ok(())

@@ -2,6 +2,7 @@
 
 use quorate_catalog::indexes::Method;
 use quorate_catalog::indexes::Noted;
+use quorate_catalog::indexes::vectors::shape_of;
 use quorate_catalog::names::generated::{free_name, taken};
 use quorate_catalog::store::change::changed;
 use quorate_catalog::tables::key_types::check_type;
@@ -58,6 +59,10 @@ impl NewIndex {
 
     /// Whether the index can be built as an inverted one.
     fn is_inverted(&self, table: &TableDef) -> bool {
+        if self.inverted.is_some_and(Method::is_for_vectors) {
+            let [part] = &self.parts[..] else { return false };
+            return part.ty(table).and_then(|ty| shape_of(ty, part.class.as_deref())).is_some();
+        }
         let has_terms = |part: &NewPart| {
             let scheme = part.ty(table).and_then(|ty| Scheme::of(ty, part.class.as_deref()));
             scheme.is_some_and(|scheme| !self.is_for_older_nodes || scheme.is_of_earlier_formats())
@@ -163,9 +168,9 @@ impl NewIndex {
         let noted = Noted { sql: sql.to_owned(), columns: columns.collect::<SqlResult<_>>()? };
         let name = &index.name;
         let message = format!("index \"{name}\" is recorded but not built, so no query uses it");
-        let hint = "Indexes on ranges, hstore and ltree, and those of brin and spgist, are \
-                    built once all nodes are upgraded. REINDEX builds one that was \
-                    recorded earlier.";
+        let hint = "Indexes on ranges, hstore and ltree, on a vector with dimensions, and those of \
+                    brin and spgist, are built once all nodes are upgraded. REINDEX builds one \
+                    that was recorded earlier.";
         change
             .notices
             .push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_hint(hint));

@@ -36,6 +36,7 @@ pub(crate) fn begin(
         comment: None,
         oid_number: None,
         stale: false,
+        training: None,
         recorded: index.recorded.for_copy(),
         ..index.clone()
     });
@@ -57,6 +58,8 @@ pub(crate) fn exchange(table: &mut TableDef, copy: IndexId) {
         let index = &mut table.indexes[place];
         (index.oid_number, index.id) = (Some(index.number()), id);
     }
+    let training = table.indexes[new].training.take();
+    table.indexes[new].training = std::mem::replace(&mut table.indexes[old].training, training);
     // Until it is dropped, the original is what is left of the stale entries.
     table.indexes[new].stale = std::mem::take(&mut table.indexes[old].stale);
     table.indexes[new].state = IndexState::Withdrawn;

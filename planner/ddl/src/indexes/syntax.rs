@@ -91,6 +91,8 @@ pub(crate) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
             Some(IndexType::GiST) => Some(Method::Gist),
             Some(IndexType::SPGiST) => Some(Method::SpGist),
             Some(IndexType::BRIN) => Some(Method::Brin),
+            Some(IndexType::Custom(name)) if folded(name) == "hnsw" => Some(Method::Hnsw),
+            Some(IndexType::Custom(name)) if folded(name) == "ivfflat" => Some(Method::IvfFlat),
             _ => None,
         },
         is_for_older_nodes: false,

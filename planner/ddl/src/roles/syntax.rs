@@ -132,13 +132,23 @@ fn assignment(r: &mut Reader<'_>) -> SqlResult<Option<(Option<String>, Option<St
     if r.take("default") {
         return Ok(Some((setting, None)));
     }
+    let tokens = r.rest();
+    // In a search path, a text is the name of one schema. A lone text may also be the whole list.
+    let is_path = setting.as_ref().is_some_and(|name| name.eq_ignore_ascii_case("search_path"));
+    let is_name = |text: &str| is_path && (tokens.len() > 1 || !text.contains([',', '"']));
     let part = |token: &Token| match token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if is_name(text) => {
+            quorate_types::names::identifier_sql(text)
+        }
+        Token::Word(word) if is_path && word.quote_style.is_some() => {
+            quorate_types::names::identifier_sql(&word.value)
+        }
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text.clone(),
         Token::DollarQuotedString(text) => text.value.clone(),
         Token::Comma => String::from(", "),
         other => other.to_string(),
     };
-    Ok(Some((setting, Some(r.rest().iter().map(|token| part(&token.token)).collect()))))
+    Ok(Some((setting, Some(tokens.iter().map(|token| part(&token.token)).collect()))))
 }
 
 fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {

@@ -79,7 +79,10 @@ pub(super) fn alter(
     if table == *before {
         return Ok(());
     }
+    table.check_places()?;
+    check_vector_indexes(&table)?;
     if must_copy(before, &table) {
+        change.notices.extend(super::places::check_copy(catalog, before, &table)?);
         table.storage_id = ObjectId(ids());
     }
     if needs_work(before, &table) {
@@ -128,6 +131,17 @@ pub(crate) fn drop_dependent_column(
     drop_column(catalog, table, &column.name, false, change)
 }
 
+/// Refuses a type that a vector index on its column cannot have.
+fn check_vector_indexes(table: &TableDef) -> SqlResult<()> {
+    let is_unfit =
+        |index: &&IndexDef| index.is_for_vectors() && table.vector_index(index).is_none();
+    let Some(index) = table.indexes.iter().find(is_unfit) else { return Ok(()) };
+    let message = format!("index \"{}\" does not accept the new type of its column", index.name);
+    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+        .with_detail("It needs the type of its operator class, with dimensions.")
+        .with_hint("Drop the index first."))
+}
+
 /// Whether the stored form of the rows has changed.
 fn must_copy(before: &TableDef, now: &TableDef) -> bool {
     let generated = |column: &&ColumnDef| {
@@ -143,7 +157,10 @@ fn must_copy(before: &TableDef, now: &TableDef) -> bool {
         let both = before.column(part.column).zip(now.column(part.column));
         both.is_some_and(|(old, new)| !is_kept_alike(old.ty, new.ty, true))
     });
+    let dimensions = |table: &TableDef, id| Some(table.vector_index(table.index(id)?)?.dimensions);
+    let mut kept = before.indexes.iter().filter(|index| now.index(index.id).is_some());
     !now.fills.is_empty()
+        || kept.any(|index| dimensions(before, index.id) != dimensions(now, index.id))
         || is_widened
         || now.columns.iter().any(|c| generated(&c))
         || key(before) != key(now)

@@ -156,6 +156,7 @@ pub(crate) fn create_table(
         }
         options.apply(&mut table)?;
         options.sharding.apply(catalog, &mut table, ids)?;
+        table.check_places()?;
         stored_key::put_in(catalog, &mut table, None);
         table.storage_since = now;
         change.tables.push(table.id);
@@ -195,6 +196,7 @@ pub(crate) fn set_options(
     let mut table = TableDef::clone(before);
     options.apply(&mut table)?;
     if table != **before {
+        table.check_places()?;
         table.check_group_placement(catalog)?;
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);

@@ -179,7 +179,8 @@ impl Like {
         index: &IndexDef,
         table: &mut TableDef,
     ) {
-        let mut new = IndexDef { id: IndexId(table.next_index_id), ..index.clone() };
+        let mut new =
+            IndexDef { id: IndexId(table.next_index_id), training: None, ..index.clone() };
         let names = index.columns.iter().filter_map(|part| source.part(part.column));
         let label = |part: &ColumnDef| match &part.generated {
             Some(sql) if part.hidden => {

@@ -1,11 +1,10 @@
 //! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
-//! and `constraints` take effect, as do those of [`super::sharding`]. PostgreSQL's own storage
-//! parameters are only recorded.
+//! and `constraints` take effect, as do those of [`super::sharding`] and of `places`. PostgreSQL's
+//! own storage parameters are only recorded.
 
 use quorate_catalog::TableDef;
 use quorate_catalog::names::reader::Reader;
 use quorate_catalog::tables::options::{CONSTRAINTS, GC_WINDOW, REPLICAS, invalid};
-use quorate_proto::{Locality, NoLocality};
 use quorate_syntax::print::ToSql;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
@@ -14,6 +13,7 @@ use quorate_types::text::from_text;
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
+use super::places::{PlaceOptions, locality};
 use super::recording::Recording;
 use super::sharding::ShardOptions;
 
@@ -84,6 +84,8 @@ pub struct TableOptions {
     pub replicas: Option<Option<u32>>,
     /// Placement constraints; `Some(None)` removes them.
     pub constraints: Option<Option<String>>,
+    /// The places of the leaders and of tenants.
+    pub places: Box<PlaceOptions>,
     /// What happens to a temporary table when a transaction commits.
     pub on_commit: Option<OnCommit>,
     /// The shard key and group. `ALTER TABLE` sets them by an alteration, which copies the rows.
@@ -107,13 +109,17 @@ impl TableOptions {
     /// # Errors
     /// `22023` for one that does not exist or a value it cannot have.
     pub fn take(&mut self, name: &str, value: Option<&str>) -> SqlResult<()> {
+        if self.places.take(name, value)? {
+            return Ok(());
+        }
         let name = name.to_lowercase();
         let name = name.as_str();
         match name {
             GC_WINDOW => replace_once(&mut self.gc_window_s, name, value.map(seconds).transpose()?),
             REPLICAS => replace_once(&mut self.replicas, name, value.map(replicas).transpose()?),
             CONSTRAINTS => {
-                replace_once(&mut self.constraints, name, value.map(places).transpose()?)
+                let at = value.map(|text| locality(name, text)).transpose()?;
+                replace_once(&mut self.constraints, name, at)
             }
             _ if self.sharding.take(name, value)? => Ok(()),
             _ => {
@@ -136,7 +142,13 @@ impl TableOptions {
         table.gc_window_s = self.gc_window_s.unwrap_or(table.gc_window_s);
         table.replicas = self.replicas.unwrap_or(table.replicas);
         table.constraints = self.constraints.clone().unwrap_or_else(|| table.constraints.clone());
+        self.places.apply(&mut table.places);
         self.recordings.iter().try_for_each(|recording| recording.apply(table))
+    }
+
+    /// Whether the statement changes where the table's ranges belong.
+    pub(crate) fn changes_placement(&self) -> bool {
+        self.replicas.is_some() || self.constraints.is_some() || self.places != Box::default()
     }
 }
 
@@ -165,14 +177,6 @@ fn replicas(text: &str) -> SqlResult<u32> {
     count.ok_or_else(|| {
         invalid(format!("invalid value for parameter \"{REPLICAS}\": \"{text}\""))
             .with_detail(format!("Valid values are between 1 and {REPLICAS_MAX}."))
-    })
-}
-
-fn places(text: &str) -> SqlResult<String> {
-    let places: Result<Locality, NoLocality> = text.parse();
-    places.map(|places| places.to_string()).map_err(|error| {
-        invalid(format!("invalid value for parameter \"{CONSTRAINTS}\": \"{text}\""))
-            .with_detail(format!("{error}."))
     })
 }
 

@@ -4,6 +4,7 @@ use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::roles::{Rights, Sort};
 use quorate_types::names::QualifiedName;
 
+use super::buckets::BucketChange;
 use super::options::TableOptions;
 use super::sharding::ShardOptions;
 use super::{Alteration, NewColumn, NewSequence, TableOp};
@@ -40,6 +41,10 @@ impl Needs<'_> {
                     self.owns(Sort::Table, table);
                 }
                 alterations.iter().for_each(|alteration| self.alters(table, alteration));
+                let regrouped = BucketChange::of_alterations(self.catalog, table, alterations);
+                for member in regrouped.iter().flat_map(|change| &change.members) {
+                    self.owns(Sort::Table, &member.name);
+                }
             }
         }
     }
@@ -108,7 +113,7 @@ impl Needs<'_> {
     fn sets_options(&mut self, name: &QualifiedName, options: &TableOptions) {
         self.owns_index(name);
         self.owns(Sort::Table, name);
-        let places = options.replicas.is_some() || options.constraints.is_some();
+        let places = options.changes_placement();
         let Some(table) = self.catalog.table(name).filter(|_| places) else { return };
         let group = table.group().and_then(|group| group.name.as_deref());
         table.fellows(self.catalog, group).for_each(|fellow| self.owns(Sort::Table, &fellow.name));

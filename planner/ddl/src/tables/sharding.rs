@@ -41,10 +41,10 @@ fn bucket_count(text: &str) -> SqlResult<u16> {
     count.ok_or_else(|| invalid_value(BUCKETS, text, detail))
 }
 
-fn boolean(text: &str) -> SqlResult<bool> {
+pub(super) fn boolean(name: &str, text: &str) -> SqlResult<bool> {
     match from_text(text, PgType::Bool) {
         Ok(value) => Ok(value == Datum::Bool(true)),
-        Err(_) => Err(invalid_value(REFERENCE, text, "Valid values are true and false.")),
+        Err(_) => Err(invalid_value(name, text, "Valid values are true and false.")),
     }
 }
 
@@ -94,9 +94,11 @@ impl ShardOptions {
             GROUP => replace_once(&mut self.group, name, value.map(group_name).transpose()?)?,
             BUCKETS => replace_once(&mut self.buckets, name, value.map(bucket_count).transpose()?)?,
             BOUNDS => replace_once(&mut self.bounds, name, value.map(str::to_owned))?,
-            REFERENCE => {
-                replace_once(&mut self.reference, name, value.map_or(Ok(false), boolean)?)?
-            }
+            REFERENCE => replace_once(
+                &mut self.reference,
+                name,
+                value.map_or(Ok(false), |text| boolean(name, text))?,
+            )?,
             _ => return Ok(false),
         }
         Ok(true)
@@ -149,6 +151,12 @@ impl ShardOptions {
             (_, Some(Some(text))) => Some(ranges(text, ty)?),
             (count, _) => Some(Buckets::Hash(count.flatten().unwrap_or(BUCKETS_DEFAULT))),
         })
+    }
+
+    /// The buckets that the statement asks for, if they are valid and it asks for nothing else.
+    pub(super) fn buckets_alone(&self, ty: PgType) -> Option<Buckets> {
+        let is_alone = self.key.is_none() && self.group.is_none() && self.reference.is_none();
+        self.buckets(ty).ok()?.filter(|_| is_alone)
     }
 
     /// Sets the table's sharding. A new group gets its id from `ids`.

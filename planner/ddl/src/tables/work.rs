@@ -1,5 +1,6 @@
 //! The steps of alterations that must scan a table's rows.
 
+use quorate_catalog::indexes::training::Training;
 use quorate_catalog::store::change::{after, changed};
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, CheckDef, IndexDef, IndexId, IndexState, ObjectId, TableDef,
@@ -79,6 +80,21 @@ pub(crate) fn load(
     table.next_index_id += 1;
     change.garbage.extend(spans);
     change.work = Some(Work::Index(table.id, id));
+    changed(table, change)
+}
+
+/// Gives a vector index its centroids, while writers still ignore it (rule V1).
+pub(crate) fn train(
+    catalog: &CatalogSnapshot,
+    id: ObjectId,
+    training: &Training,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut table = table_of(catalog, id)?;
+    let is_loading =
+        |index: &&mut IndexDef| index.id == training.index && index.state == IndexState::Loading;
+    table.indexes.iter_mut().find(is_loading).ok_or_else(taken_back)?.training =
+        Some(training.clone());
     changed(table, change)
 }
 

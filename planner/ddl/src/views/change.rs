@@ -139,6 +139,11 @@ impl NewRelation {
         }
         self.storage.apply(&mut table)?;
         self.storage.sharding.apply(catalog, &mut table, ids)?;
+        table.check_places()?;
+        // The query fills the table before its range can be placed.
+        if table.places.is_binding {
+            return Err(SqlError::unsupported("binding constraints for the result of a query"));
+        }
         stored_key::put_in(catalog, &mut table, None);
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);

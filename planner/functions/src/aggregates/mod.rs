@@ -6,12 +6,14 @@ mod lists;
 mod simple;
 mod statistics;
 mod sums;
+mod vectors;
 
 use std::fmt::Debug;
 
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
+use quorate_types::simple::vector::Precision;
 use quorate_types::{PgType, Simple};
 pub use simple::Extreme;
 pub use sums::Sum;
@@ -138,6 +140,7 @@ fn of_one(name: &str, ty: PgType) -> SqlResult<Option<(PgType, PgType)>> {
         ("avg", Int2 | Int4 | Int8 | Numeric(_)) => (ty, Numeric(None)),
         ("avg", Float4 | Float8) => (ty, Float8),
         ("sum" | "avg", Interval | PgType::Time) => (Interval, Interval),
+        ("sum" | "avg", _) if Precision::of(ty).is_some() => (bare, bare),
         ("array_agg", PgType::Array(_)) => (bare, bare),
         ("array_agg", _) => (bare, array_of(bare)?),
         ("json_agg", _) => (known, PgType::Json),
@@ -180,6 +183,9 @@ pub fn accumulator(name: &'static str, args: &[PgType], ret: PgType) -> Box<dyn 
         ("bit_or", _) => fold("pg_bitor"),
         ("bit_xor", _) => fold("pg_bitxor"),
         ("sum" | "avg", PgType::Interval) => Box::new(sums::IntervalSum::new(name == "avg")),
+        ("sum" | "avg", _) if let Some(precision) = Precision::of(ret) => {
+            Box::new(vectors::VectorSum::new(precision, name == "avg"))
+        }
         ("sum" | "avg", _) => Box::new(Sum::new(first, ret, name == "avg")),
         ("min" | "bool_and" | "every", _) => Box::new(Extreme::new(first, false)),
         ("max" | "bool_or", _) => Box::new(Extreme::new(first, true)),

@@ -6,7 +6,7 @@ pub(crate) mod hstore;
 mod ltree;
 mod pgp;
 mod unaccent;
-pub(crate) mod vector;
+pub mod vector;
 
 use quorate_types::array::element_of;
 use quorate_types::{PgType, Simple};
@@ -21,6 +21,9 @@ pub(crate) fn define(all: &mut Registry) {
 
 /// Whether a type is one of these extensions', or an array of one.
 pub fn has_type(ty: PgType) -> bool {
-    use Simple::{Hstore, Lquery, Ltree, Vector};
-    matches!(element_of(ty).unwrap_or(ty), PgType::Simple(Hstore | Ltree | Lquery | Vector(_)))
+    use Simple::{HalfVec, Hstore, Lquery, Ltree, Vector};
+    matches!(
+        element_of(ty).unwrap_or(ty),
+        PgType::Simple(Hstore | Ltree | Lquery | Vector(_) | HalfVec(_))
+    )
 }

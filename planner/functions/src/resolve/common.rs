@@ -189,6 +189,11 @@ pub fn choose<'a>(
     if operator && !types.iter().copied().any(has_type) {
         left.retain(|o| !o.args.iter().copied().any(has_type));
     }
+    // An untyped argument is a `vector` rather than a `halfvec`.
+    let half = PgType::Simple(Simple::HalfVec(None));
+    if !types.contains(&half) && left.iter().any(|o| !o.args.contains(&half)) {
+        left.retain(|o| !o.args.contains(&half));
+    }
     let exact = |o: &&Overload| o.args.iter().zip(&types).all(|(to, ty)| *to == *ty);
     if let Some(found) = left.iter().copied().find(exact) {
         return Choice::One(found);

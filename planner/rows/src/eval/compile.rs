@@ -132,7 +132,7 @@ impl Builder<'_> {
     }
 
     /// Runs `build` where operands of a scope are read from these slots.
-    pub(super) fn with_operands<T>(
+    pub(crate) fn with_operands<T>(
         &mut self,
         scope: Scope,
         slots: Vec<Slot>,

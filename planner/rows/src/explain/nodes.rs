@@ -154,6 +154,7 @@ impl Printer<'_> {
             Node::Batch(inner) => return self.item(inner),
             Node::Groups(_) | Node::ReadAhead(_) => return self.item(&plan.inputs[0]),
             Node::Op(Op::Lock(locks)) if locks[0].1.for_write => return self.item(&plan.inputs[0]),
+            _ if plan.is_nearest() || plan.sorts_late_rows => return self.item(&plan.inputs[0]),
             Node::Scan(scan) => self.scan(scan, plan),
             Node::SystemSearch(Op::System(table, _), key, value) => {
                 let column = &table.columns[key.place].0;

@@ -1,6 +1,6 @@
 //! The nodes of scans and searches.
 
-use quorate_catalog::{IndexId, TableDef};
+use quorate_catalog::{ColumnId, IndexId, TableDef};
 use quorate_functions::text::prefixes::Syntax;
 use quorate_types::names::identifier_sql;
 
@@ -34,7 +34,7 @@ impl Names<'_> {
     /// The node of a scan, without its filter. `is_sorted` tells that its order matters.
     pub fn scan(&self, scan: &Scan, alias: &str, is_sorted: bool) -> Item {
         let def = &scan.table.def;
-        let access = &scan.access;
+        let access = scan.nearest.as_ref().map_or(&scan.access, |nearest| &nearest.access);
         if let Some(search) = &scan.search {
             let item = Item::new("Bitmap Heap Scan").on(def.name.local(), alias);
             return Item { children: vec![self.search(search, def)], ..item };
@@ -44,7 +44,9 @@ impl Names<'_> {
             IndexId::PRIMARY if conditions.is_empty() && !is_sorted => {
                 return Item::new("Seq Scan").on(def.name.local(), alias);
             }
-            index if index != IndexId::PRIMARY && scan.is_covering => "Index Only Scan",
+            index if index != IndexId::PRIMARY && scan.is_covering && scan.nearest.is_none() => {
+                "Index Only Scan"
+            }
             _ => "Index Scan",
         });
         let name = index_name(def, access.index);
@@ -59,6 +61,12 @@ impl Names<'_> {
         if let Some(count) = access.unordered_buckets(def) {
             let name = if scan.is_merged { "Merged Buckets" } else { "Buckets" };
             item.details.push((name, Value::Text(count.to_string())));
+        }
+        if let Some(nearest) = &scan.nearest {
+            let part = def.index(access.index).and_then(|index| index.columns.first());
+            let vector = column_name(def, part.map(|part| part.column));
+            let order = format!("({vector} {} {})", nearest.symbol, self.expr(&nearest.query));
+            item.details.push(("Order By", Value::Text(order)));
         }
         if let Some(mixed) = &scan.mixed {
             let key = |(at, direction): (usize, &_)| {
@@ -146,9 +154,10 @@ impl Names<'_> {
 
 /// The name of a column of an index's keys, or its expression.
 fn part_name(def: &TableDef, index: IndexId, at: usize) -> String {
-    let id = def.index(index).and_then(|index| {
-        index.columns.iter().map(|part| part.column).chain(def.key_suffix(index)).nth(at)
-    });
+    column_name(def, def.index(index).and_then(|index| Some(def.key_columns(index).get(at)?.0)))
+}
+
+fn column_name(def: &TableDef, id: Option<ColumnId>) -> String {
     match id.and_then(|id| Some((def.part(id)?, def.position(id)))) {
         Some((column, Some(_))) => identifier_sql(&column.name),
         Some((computed, None)) => computed.name.clone(),

@@ -260,7 +260,7 @@ impl Operator for Aggregate {
 
     fn expect(&mut self, wanted: Wanted) {
         if let Some(each) = self.fan_in {
-            self.input.expect(Wanted { rows: wanted.rows.saturating_mul(each), is_exact: false });
+            self.input.expect(wanted.resized(wanted.rows.saturating_mul(each)));
         }
     }
 }

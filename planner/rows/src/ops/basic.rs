@@ -147,8 +147,8 @@ impl Limit {
         let count = number(self.values[0], SqlState::INVALID_ROW_COUNT_IN_LIMIT, "LIMIT")?;
         if let Some(count) = count {
             self.input.expect(Wanted {
-                rows: count.saturating_add(offset),
                 is_exact: self.ties.is_empty(),
+                ..Wanted::about(count.saturating_add(offset))
             });
         }
         self.keys[0].clear();

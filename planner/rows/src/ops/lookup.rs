@@ -176,7 +176,7 @@ impl Operator for Lookup {
     fn expect(&mut self, wanted: Wanted) {
         let rows = wanted.rows.div_ceil(self.fan_out).saturating_add((self.fan_out > 1).into());
         self.round.begin_with(rows);
-        self.left.0.expect(Wanted { rows, is_exact: false });
+        self.left.0.expect(Wanted { rows, ..wanted.roughly() });
     }
 }
 

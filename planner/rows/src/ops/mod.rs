@@ -4,6 +4,7 @@
 //!   `search`. `lookup` and `ahead` batch the `reads` of scans that run for many rows.
 //! * `basic`: filters, computed columns, limits, `VALUES` and functions.
 //! * `join`, `aggregate`, `sort`, `window`, `sets`, `with` and `lock` are what their names say.
+//! * `nearest` sorts the `candidates` that a vector index gives it.
 //! * `ordered` works on inputs that have an order already.
 //! * `adaptive` hands a large subtree to the batch engine, and `observed` counts rows.
 
@@ -11,15 +12,18 @@ mod adaptive;
 mod aggregate;
 mod ahead;
 mod basic;
+pub mod candidates;
 pub mod distance;
 mod distinct;
 mod fold;
 mod join;
 pub mod keys;
+mod late_rows;
 mod lock;
 mod lookup;
 mod merged;
 mod mixed;
+mod nearest;
 mod observed;
 mod ordered;
 pub mod pages;
@@ -80,18 +84,33 @@ pub struct Wanted {
     pub rows: u64,
     /// Whether it is certain that no more will be.
     pub is_exact: bool,
+    /// Whether an operator above may drop some of them.
+    pub is_thinned: bool,
+    /// Whether the reader sorts the rows that a vector search finds too late for their places.
+    pub takes_late_rows: bool,
 }
 
 impl Wanted {
     /// No more than so many rows.
     pub fn exactly(rows: u64) -> Self {
-        Self { rows, is_exact: true }
+        Self { is_exact: true, ..Self::about(rows) }
+    }
+
+    /// Probably so many rows.
+    pub fn about(rows: u64) -> Self {
+        Self { rows, is_exact: false, is_thinned: false, takes_late_rows: false }
+    }
+
+    /// Probably so many rows, below an operator that keeps or groups them for this reader.
+    #[must_use]
+    pub fn resized(self, rows: u64) -> Self {
+        Self { is_thinned: self.is_thinned, ..Self::about(rows) }
     }
 
     /// The same below an operator that drops some rows.
     #[must_use]
     pub fn roughly(self) -> Self {
-        Self { is_exact: false, ..self }
+        Self { is_exact: false, is_thinned: true, ..self }
     }
 }
 
@@ -185,7 +204,8 @@ impl<'a> Builder<'a> {
     /// Where a scan counts itself and its rows.
     pub fn usage(&self, scan: &crate::plan::Scan) -> ScanUsage {
         let is_whole = scan.reads_rows() && !scan.access.is_selective();
-        let index = (!is_whole).then_some(scan.access.index);
+        let access = scan.nearest.as_ref().map_or(&scan.access, |nearest| &nearest.access);
+        let index = (!is_whole).then_some(access.index);
         ScanUsage { table: self.planned.usage.of(scan.table.def.id), index }
     }
 
@@ -229,6 +249,8 @@ impl<'a> Builder<'a> {
             Op::Aggregate { keys, calls, sets } => self.aggregate(plan, keys, calls, sets.as_ref()),
             Op::Window(window, calls) => self.window(plan, window, calls),
             Op::Distinct(keys) => self.distinct(plan, keys),
+            Op::Sort(keys) if plan.is_nearest() => self.nearest(plan, keys),
+            Op::Sort(keys) if plan.sorts_late_rows => self.late_rows(plan, keys),
             Op::Sort(keys) => self.sort(plan, keys),
             Op::Limit { count, offset, ties } => self.limit(plan, [count, offset], ties),
             Op::SetOperation(SetOperator::Append, columns, lists) => {

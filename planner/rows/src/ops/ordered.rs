@@ -56,7 +56,7 @@ impl Operator for Groups {
 
     fn expect(&mut self, wanted: Wanted) {
         // Only the row after a group tells that it has ended.
-        self.input.expect(Wanted { rows: wanted.rows.saturating_add(1), is_exact: false });
+        self.input.expect(wanted.resized(wanted.rows.saturating_add(1)));
     }
 }
 

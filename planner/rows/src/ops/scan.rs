@@ -98,6 +98,8 @@ pub(super) struct Scan {
     paging: Option<Paging>,
     /// Rows, or entries of a covering index, that are yet to be decoded.
     ready: VecDeque<Pair>,
+    /// The key of the last of them that was decoded.
+    pub last_key: Bytes,
     pushed: Option<Box<dyn Pushed>>,
     /// The output of the program, and the next of its rows.
     output: (RowBuffer, usize),
@@ -175,6 +177,7 @@ impl Scan {
             getting: None,
             paging: None,
             ready: VecDeque::new(),
+            last_key: Bytes::new(),
             pushed: None,
             output: Default::default(),
         })
@@ -189,6 +192,16 @@ impl Scan {
         self.unread.spans = spans;
         self.start()?;
         self.page_rows = self.page_rows.map(|rows| rows.max(self.plan.first_rows * PAGE_GROWTH));
+        Ok(())
+    }
+
+    /// Goes on with the rows of these keys.
+    pub fn read_rows(&mut self, keys: Vec<Bytes>) -> SqlResult<()> {
+        self.unread.points = keys;
+        if !self.is_started {
+            return self.start();
+        }
+        self.unread.points.reverse();
         Ok(())
     }
 
@@ -417,6 +430,7 @@ impl Operator for Scan {
             ready!(frame.tick(cx))?;
             if let Some(pair) = self.ready.pop_front() {
                 self.decode(&pair, frame)?;
+                self.last_key = pair.0;
                 self.is_filtering = true;
             } else if self.output.1 < self.output.0.len() {
                 self.load_output(frame)?;
@@ -446,6 +460,7 @@ impl Operator for Scan {
         self.asked.clear();
         self.behind.clear();
         self.ready.clear();
+        self.last_key = Bytes::new();
         self.output = Default::default();
         if how == Reset::Release {
             self.ready.shrink_to(128);

@@ -112,7 +112,7 @@ impl Operator for Reader {
             if let (Some((source, _)), Some(wanted)) = (&mut shared.source, self.wanted.take())
                 && shared.rows.is_empty()
             {
-                source.expect(wanted.roughly());
+                source.expect(wanted.resized(wanted.rows));
             }
             frame.shared[self.id] = shared;
         }

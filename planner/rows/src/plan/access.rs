@@ -1,8 +1,9 @@
-//! The cheapest way to read a table: through one of its ordered indexes, or by a search.
+//! The cheapest way to read a table: through one of its ordered indexes, or by a search in others.
 
 use std::sync::Arc;
 
-use quorate_bind::tree::{Cols, Expr, Table};
+use quorate_bind::tree::{Cols, Expr, Op, Table};
+use quorate_catalog::indexes::vectors::VectorIndex;
 use quorate_catalog::{CatalogSnapshot, IndexDef, IndexId};
 
 use super::cost::{BATCH, CALL, Cost, ENTRY, GET, SEEK, WORK, Want};
@@ -44,14 +45,21 @@ pub(super) fn best_scan(table: &Table, conditions: &[Expr], setting: Setting<'_,
     let mut best = chooser.single_row().unwrap_or_else(|| {
         let rows = (size.0 * estimator.share(conditions, &chooser.finder.defined)).max(1.0);
         let ordered = table.def.indexes.iter().flat_map(|index| chooser.through(index, rows));
-        let priced =
-            ordered.chain(chooser.searching(rows)).map(|plan| (chooser.price(&plan), plan));
+        let nearest = table.def.vector_indexes().filter_map(|index| chooser.nearest(index, rows));
+        let plans = ordered.chain(chooser.searching(rows)).chain(nearest);
+        let priced = plans.map(|plan| (chooser.price(&plan), plan));
         priced.min_by(|a, b| a.0.total_cmp(&b.0)).expect("the primary key can always be read").1
     });
     if let (Node::Scan(scan), Some(_)) = (&mut best.node, &table.def.partition_of) {
         Arc::make_mut(scan).pruning = chooser.finder.pruning(chooser.setting.catalog);
     }
-    Plan { is_known: known.is_some(), ..best }
+    best.is_known = known.is_some();
+    if !matches!(&best.node, Node::Scan(scan) if scan.nearest.is_some()) {
+        return best;
+    }
+    // The sort and its scan run as one operator.
+    let sort = Node::Op(Op::Sort(chooser.setting.want.order[..1].to_vec()));
+    Plan { node: sort, inputs: vec![best.clone()], is_sorted: true, ..best }
 }
 
 impl<'e> Chooser<'_, 'e> {
@@ -133,6 +141,7 @@ impl<'e> Chooser<'_, 'e> {
             table,
             access,
             search,
+            nearest: None,
             filter,
             reverse,
             mixed,
@@ -233,12 +242,24 @@ impl<'e> Chooser<'_, 'e> {
         }
     }
 
-    fn searching(&self, rows: f64) -> Option<Plan> {
-        let (finder, found) = (&self.finder, self.finder.search()?);
+    /// The scan that reads the candidates of a vector index, and tests all conditions.
+    fn nearest(&self, index: VectorIndex<'_>, rows: f64) -> Option<Plan> {
+        let (nearest, cost) = self.finder.nearest(index, self.setting.want, (self.size.0, rows))?;
+        let scan = Scan { nearest: Some(Box::new(nearest)), ..self.filtering_scan() };
+        let plan = Plan::new(Node::Scan(Arc::new(scan)), Vec::new(), rows, 0.0);
+        Some(Plan { ordered: 1, cost, ..plan })
+    }
+
+    /// A scan of all rows that tests all conditions.
+    fn filtering_scan(&self) -> Scan {
         let access =
             Access { index: IndexId::PRIMARY, keys: vec![Keys::default()], is_points: false };
-        let mut scan =
-            self.scan(access, finder.conditions.iter().map(|parsed| parsed.0.clone()).collect());
+        self.scan(access, self.finder.conditions.iter().map(|parsed| parsed.0.clone()).collect())
+    }
+
+    fn searching(&self, rows: f64) -> Option<Plan> {
+        let (finder, found) = (&self.finder, self.finder.search()?);
+        let mut scan = self.filtering_scan();
         let def = &finder.table.def;
         let order = if def.sharding.is_some() { &[] } else { &self.setting.want.order[..] };
         let Reading { ordered, reverse, .. } =

@@ -228,6 +228,7 @@ impl Planner<'_> {
                     input.node,
                     Node::Op(Op::Aggregate { .. } | Op::Sort(_) | Op::Window(..))
                 )
+                && !(input.is_nearest() || input.sorts_late_rows)
                 && input.outer_columns().is_empty()
                 && self.is_pure(input)
             {

@@ -12,6 +12,7 @@ use quorate_types::order::Comparator;
 
 use super::cost::{BATCH, BUILD, Cost, WORK, Want};
 use super::join_graph::{Condition, Graph, Set};
+use super::nearest::operands;
 use super::physical::Planner;
 use super::pushdown::{parses_text, push, reads_any};
 use super::{Lookup, Node, Plan};
@@ -257,7 +258,7 @@ impl<'p, 'a> Search<'p, 'a> {
         let is_own = |key: &&SortKey| {
             key.expr.columns().is_subset(&side.columns)
                 && !key.expr.is_volatile()
-                && !key.expr.has_subquery()
+                && (!key.expr.has_subquery() || operands(&key.expr).is_some())
         };
         let order: Vec<SortKey> = want.order.iter().take_while(is_own).cloned().collect();
         let count = order.len();

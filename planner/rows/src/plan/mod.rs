@@ -5,7 +5,7 @@
 //!    `barriers` keeps them from the rows that a policy hides.
 //! 3. `physical` chooses operators by their `cost`, for the rows that `estimate` expects. `access`
 //!    picks the indexes of each table, and `joins` the order and method of joins. `reports`
-//!    plans costly joins again, for the batch engine.
+//!    plans costly joins again, for the batch engine. `nearest` finds the uses of vector indexes.
 //! 4. `finish` plans the subqueries, batches their reads, and marks the subtrees that may go to the
 //!    batch engine.
 //!
@@ -19,6 +19,7 @@ mod estimate;
 mod finish;
 mod join_graph;
 mod joins;
+pub mod nearest;
 mod ordering;
 mod outline;
 mod partitions;
@@ -41,7 +42,7 @@ pub use cost::Cost;
 pub use outline::Outline;
 pub use questions::Values;
 pub use reports::expect_column_cache;
-pub use scan::{Access, By, Equal, Holds, Keys, Mixed, Pruning, Scan, Search, Terms};
+pub use scan::{Access, By, Equal, Holds, Keys, Mixed, Nearest, Pruning, Scan, Search, Terms};
 pub use short_write::ShortWrite;
 pub use simplify::simplify;
 pub(crate) use tree::{Change, Main, Selection};

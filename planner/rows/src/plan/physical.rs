@@ -12,6 +12,7 @@ use super::access::{Setting, best_scan};
 use super::barriers::{flattened, is_filtered_table, is_harmless};
 use super::cost::{BUILD, Cost, WORK, Want, sorting};
 use super::estimate::{Estimator, UNKNOWN_ROWS};
+use super::nearest::operands;
 use super::pushdown::{push, reads_any, substituted};
 use super::questions::Values;
 use super::reports::LOOKUP_WEIGHT;
@@ -56,6 +57,7 @@ impl Plan {
             ordered: 0,
             taken: None,
             is_sorted: false,
+            sorts_late_rows: false,
             actual: Default::default(),
             inputs,
         }
@@ -79,7 +81,7 @@ impl Plan {
 
     /// Records that a reader relies on the order, which comes from the first input of each
     /// operator.
-    fn keep_order(&mut self) {
+    pub(super) fn keep_order(&mut self) {
         let mut next = Some(self);
         while let Some(plan) = next.filter(|plan| !plan.is_sorted) {
             plan.is_sorted = true;
@@ -96,6 +98,7 @@ impl Plan {
 
     /// The rows after a sort, unless they have the order already.
     pub(super) fn sorted(mut self, want: Want) -> Self {
+        self = self.with_late_rows(&want.order);
         let rows = self.rows;
         let taken = self.taken;
         if self.ordered >= want.order.len() {
@@ -117,7 +120,12 @@ impl Plan {
 
 /// The leading keys of an order, over the expressions that some columns stand for.
 fn order_below<'e>(want: &Want, value_of: impl Fn(Col) -> Option<&'e Expr> + Copy) -> Vec<SortKey> {
-    let key = |key: &SortKey| Some(SortKey { expr: substituted(&key.expr, value_of)?, ..*key });
+    // The vector of a search may come from a subquery, which is then planned once more.
+    let distance = |key: &Expr| value_of(key.as_column()?).filter(|to| operands(to).is_some());
+    let key = |key: &SortKey| {
+        let expr = substituted(&key.expr, value_of).or_else(|| distance(&key.expr).cloned())?;
+        Some(SortKey { expr, ..*key })
+    };
     want.order.iter().map_while(key).collect()
 }
 

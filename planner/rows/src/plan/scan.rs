@@ -22,6 +22,8 @@ pub struct Scan {
     /// The rows to read instead, in the order of their keys. If a search finds too many, `access`
     /// is read after all.
     pub search: Option<Search>,
+    /// The vector index from which the sort above the scan takes the rows to read.
+    pub nearest: Option<Box<Nearest>>,
     /// The conditions that the keys do not answer.
     pub filter: Vec<Expr>,
     /// Whether the index is read backwards.
@@ -38,6 +40,21 @@ pub struct Scan {
     pub first_rows: u64,
     /// The place in the frame where the scan's first rows may wait, which were read ahead.
     pub ahead: Option<usize>,
+}
+
+/// A search in a vector index.
+#[derive(Debug, Clone)]
+pub struct Nearest {
+    /// The index, and the values of the shard key if they are given.
+    pub access: Access,
+    /// The vector that the rows are near to.
+    pub query: Expr,
+    /// The name of the distance's operator, for `EXPLAIN`.
+    pub symbol: &'static str,
+    /// The estimated entries of each span of `access`.
+    pub entries: f64,
+    /// The estimated share of their rows that pass the filter.
+    pub passing: f64,
 }
 
 /// An order of an index's columns with different directions.
@@ -192,14 +209,20 @@ macro_rules! list_expressions {
         impl Scan {
             /// The expressions of the keys, and those of the filter.
             pub(crate) fn $name(&$($mutable)? self) -> [Vec<&$($mutable)? Expr>; 2] {
-let Self { access, pruning, search, filter, .. } = self;
-let mut all = Vec::new();
+                let Self { access, pruning, search, nearest, filter, .. } = self;
+                let mut all = Vec::new();
                 let pruning = IntoIterator::into_iter(pruning);
                 let pruning = pruning.flat_map(|pruning| &$($mutable)? pruning.keys);
                 for keys in IntoIterator::into_iter(&$($mutable)? access.keys).chain(pruning) {
                     keys.$name(&mut all);
                 }
                 IntoIterator::into_iter(search).for_each(|search| search.$name(&mut all));
+                if let Some(nearest) = nearest {
+                    let Nearest { access, query, .. } = &$($mutable)? **nearest;
+                    IntoIterator::into_iter(&$($mutable)? access.keys)
+                        .for_each(|keys| keys.$name(&mut all));
+                    all.push(query);
+                }
                 [all, IntoIterator::into_iter(filter).collect()]
             }
         }
@@ -254,7 +277,7 @@ impl Scan {
 
     /// Whether the scan's keys are all that is needed to read its first rows.
     pub(crate) fn is_plain(&self) -> bool {
-        self.search.is_none() && self.mixed.is_none() && !self.is_merged
+        self.search.is_none() && self.nearest.is_none() && self.mixed.is_none() && !self.is_merged
     }
 
     /// Whether the keys that the scan reads depend on some columns.

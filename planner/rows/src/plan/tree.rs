@@ -29,6 +29,8 @@ pub struct Plan {
     pub is_known: bool,
     /// Whether the order of the rows matters to a reader.
     pub is_sorted: bool,
+    /// Whether this sort only puts the late rows of a vector search in their places.
+    pub sorts_late_rows: bool,
     /// The estimated cost, with that of the inputs.
     pub cost: Cost,
     /// The leading keys of the order that was asked for which the rows have.

@@ -79,7 +79,7 @@ impl TableStatistics {
             index.columns.iter().all(|part| {
                 let gathered = self.columns.get(&part.column);
                 gathered.is_some_and(|statistics| {
-                    index.inverted.is_none() || statistics.terms.is_some()
+                    index.inverted.is_none() || index.is_for_vectors() || statistics.terms.is_some()
                 })
             })
         })

@@ -9,7 +9,7 @@ use quorate_types::keyenc::Datum;
 
 use super::Target;
 use super::key_set::Keys;
-use crate::Arena;
+use crate::{Arena, quantizers};
 
 /// A row of a table: its columns, and then the expressions of its indexes once they are computed.
 pub type Row = Vec<Datum<'static>>;
@@ -114,7 +114,7 @@ pub(super) fn value_in<'r>(
     value.map(Datum::borrowed).ok_or_else(|| SqlError::internal("a row without a part of its key"))
 }
 
-/// The entry of a row in a secondary index.
+/// The entry of a row in a secondary index. The row has passed `Shape::add_parts`.
 pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlResult<Entry> {
     let value_of = |id| value_in(table, row, id);
     let left_out = match index.predicate {
@@ -136,6 +136,16 @@ pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlRes
         return Ok(empty);
     }
     let added = index.state.gets_entries();
+    if let Some(vectors) = table.vector_index(index) {
+        let quantizer = quantizers::loaded(&vectors)
+            .ok_or_else(|| SqlError::internal("the lists of an index are not loaded"))?;
+        let vector = value_of(vectors.part)?;
+        let vector = (!vector.is_null()).then(|| vector.bytes()).transpose()?;
+        let value =
+            quantizer.encode(vector.map(|bytes| vectors.precision.widened(bytes)).as_deref());
+        let pair = Some((vectors.entry_key(&value, &value_of)?, value.into()));
+        return Ok(Entry { pair, added, ..empty });
+    }
     if index.inverted.is_some() {
         return Ok(Entry { terms: inverted::keys(table, index, &value_of)?, added, ..empty });
     }

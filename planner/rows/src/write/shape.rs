@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_bind::tree::{CheckKind, RowShape};
+use quorate_bind::tree::{CheckKind, Expr, Kind, RowShape};
 use quorate_catalog::features::needed_by_value;
-use quorate_catalog::{ColumnDef, TableDef};
+use quorate_catalog::{ColumnDef, IndexDef, TableDef};
+use quorate_functions::vectors::Quantizer;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::names::QualifiedName;
@@ -15,7 +16,7 @@ use crate::eval::Program;
 use crate::host::Session;
 use crate::ops::{Builder, Reset, slots};
 use crate::undecoded::Undecoded;
-use crate::{Frame, Slot};
+use crate::{Frame, Slot, quantizers};
 
 /// The compiled expressions of a table.
 pub struct Shape {
@@ -25,8 +26,30 @@ pub struct Shape {
     checks: Vec<(Program, Slot, String, CheckKind)>,
     parts: (Program, Vec<Slot>),
     bound: Option<(Program, Slot)>,
+    /// Keeps the quantizers of the vector indexes loaded, once a row has needed them.
+    quantizers: Option<Vec<Arc<Quantizer>>>,
     /// The columns that its rows lack.
     pub(super) untouched: Option<Arc<Undecoded>>,
+}
+
+/// The expressions of a table's indexes. One that only partial indexes have is NULL for the rows
+/// outside them, on which it might fail.
+fn guarded_parts(RowShape { def, parts, .. }: &RowShape) -> Vec<Expr> {
+    let guarded = |(part, value): (&ColumnDef, &Expr)| {
+        let predicate_of = |index: &IndexDef| {
+            let id = index.predicate.filter(|id| *id != part.id)?;
+            parts.get(def.computed.iter().position(|known| known.id == id)?).cloned()
+        };
+        let users = def.indexes.iter().filter(|index| index.uses_part(part.id));
+        match users.map(predicate_of).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()) {
+            Some(all) => {
+                let args = vec![Expr::any(all), value.clone(), Expr::null(value.ty)];
+                Expr::new(Kind::Case, value.ty, args)
+            }
+            None => value.clone(),
+        }
+    };
+    def.computed.iter().zip(parts).map(guarded).collect()
 }
 
 impl Shape {
@@ -46,7 +69,8 @@ impl Shape {
             row: slots(&shape.row),
             generated: (generated, shape.generated.iter().map(|(place, _)| *place).collect()),
             checks,
-            parts: builder.program(&shape.parts)?,
+            parts: builder.program(&guarded_parts(shape))?,
+            quantizers: None,
             bound,
             untouched: None,
         })
@@ -140,8 +164,16 @@ impl Shape {
         }
     }
 
-    /// Appends the expressions of the table's indexes to a row.
+    /// Prepares a row for its entries: appends the expressions of the table's indexes, and loads
+    /// the lists of its vector indexes.
     pub async fn add_parts(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
+        if self.quantizers.is_none() {
+            let mut loaded = Vec::new();
+            for index in self.def.vector_indexes() {
+                loaded.push(Box::pin(quantizers::load(&index, &*frame.run()?.txn)).await?);
+            }
+            self.quantizers = Some(loaded);
+        }
         if !self.parts.1.is_empty() {
             self.swap(row, frame);
             self.parts.0.run(frame).await?;
@@ -166,6 +198,7 @@ impl Shape {
     }
 
     pub(super) fn release(&mut self) {
+        self.quantizers = None;
         let checks = self
             .checks
             .iter_mut()

@@ -18,6 +18,7 @@ fn schedules_are_made_shown_and_ended() {
         BackupCommand::Backup { tables, url, changes, history }
     };
     let made = |if_not_exists, backup, full: Option<&str>| ScheduleCommand::Create {
+        keep: Default::default(),
         name: String::from("Nightly"),
         if_not_exists,
         backup,

@@ -1,7 +1,8 @@
 //! The records of the types of extensions. An extension's types have other oids in each database,
 //! so clients ask by the name. Drivers take a type below 10,000 for one that is built in.
 
-use super::{Functions, Io, Kind, Order, Record, Simple, hstore, ltree, plain, text, vector};
+use super::vector::Precision;
+use super::{Functions, Io, Kind, Order, Record, Simple, hstore, ltree, plain, text};
 
 macro_rules! record {
     ($ty:expr, $name:literal, $oid:literal, $order:expr, $functions:expr) => {
@@ -53,22 +54,30 @@ pub(super) const LQUERY: Record = record!(
     }
 );
 
-pub(super) const VECTOR: Record = record!(
-    Simple::Vector(None),
-    "vector",
-    15_908,
-    Order::ByKey(vector::key),
-    Functions {
-        parse: vector::parse,
-        write: vector::write,
-        receive: vector::receive,
-        send: vector::send,
-    }
-);
+macro_rules! vectors {
+    ($ty:ident, $name:literal, $oid:literal, $precision:ident) => {
+        record!(
+            Simple::$ty(None),
+            $name,
+            $oid,
+            Order::ByKey(|bytes| Precision::$precision.key(bytes)),
+            Functions {
+                parse: |text| Precision::$precision.parse(text),
+                write: |bytes, out| Precision::$precision.write(bytes, out),
+                receive: |bytes| Precision::$precision.receive(bytes),
+                send: |bytes, out| Precision::$precision.send(bytes, out),
+            }
+        )
+    };
+}
+
+pub(super) const VECTOR: Record = vectors!(Vector, "vector", 15_908, Single);
+pub(super) const HALFVEC: Record = vectors!(HalfVec, "halfvec", 15_910, Half);
 
 /// Whether a type's name, perhaps with a modifier or `[]`, is that of an extension's type. Such a
 /// type is in the schema `public`.
 pub fn is_of_extension(name: &str) -> bool {
     let name = name.split(['(', '[']).next().unwrap_or(name);
-    name == "citext" || [&HSTORE, &LTREE, &LQUERY, &VECTOR].iter().any(|record| record.name == name)
+    name == "citext"
+        || [&HSTORE, &LTREE, &LQUERY, &VECTOR, &HALFVEC].iter().any(|record| record.name == name)
 }

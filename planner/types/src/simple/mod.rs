@@ -94,6 +94,8 @@ pub enum Simple {
     Snapshot,
     /// `txid_snapshot`
     TxidSnapshot,
+    /// `halfvec(n)`
+    HalfVec(Option<u32>),
     /// `tid`: the key of a row. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     Tid,
@@ -424,6 +426,7 @@ pub const RECORDS: &[Record] = &[
     extensions::LTREE,
     extensions::LQUERY,
     extensions::VECTOR,
+    extensions::HALFVEC,
     object_ids::PROC,
     object_ids::PROCEDURE,
     object_ids::OPER,
@@ -502,10 +505,10 @@ impl Simple {
 
     /// The length that it is declared with.
     pub fn length(self) -> Option<u32> {
-        if let Self::Bit(length) | Self::VarBit(length) | Self::Vector(length) = self {
-            length
-        } else {
-            None
+        match self {
+            Self::Bit(length) | Self::VarBit(length) => length,
+            Self::Vector(length) | Self::HalfVec(length) => length,
+            _ => None,
         }
     }
 
@@ -516,6 +519,7 @@ impl Simple {
             Self::Bit(_) => Self::Bit(length),
             Self::VarBit(_) => Self::VarBit(length),
             Self::Vector(_) => Self::Vector(length),
+            Self::HalfVec(_) => Self::HalfVec(length),
             Self::Collated(text) if matches!(text.base(), PgType::Varchar(_)) => {
                 Self::Collated(text.with_base(PgType::Varchar(length)))
             }
@@ -525,9 +529,9 @@ impl Simple {
 
     /// Refuses a value that does not have the declared length.
     fn fit(self, bytes: Vec<u8>) -> SqlResult<Vec<u8>> {
-        match self {
-            Self::Vector(dimensions) => vector::fit(bytes, dimensions),
-            _ => bits::fit(bytes, self, false),
+        match vector::Precision::of(PgType::Simple(self)) {
+            Some(precision) => precision.fit(bytes, self.length()),
+            None => bits::fit(bytes, self, false),
         }
     }
 

@@ -3,9 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::engine::KeySpan;
-use crate::node::Placement;
-use crate::node::mover::placement_of;
 
 const MIB: u64 = 1 << 20;
 
@@ -40,9 +37,17 @@ impl World {
         let range = RangeId(self.view.ranges.len() as u64 + 1);
         let replicas: Vec<_> = nodes.iter().map(|node| (NodeId(*node), true)).collect();
         let leader = replicas[0].0;
-        let within = Locality::default();
+        let placement = Placement::default();
         let (conf, copies) = (1, 3);
-        self.view.ranges.push(RangeView { range, replicas, conf, leader, bytes, copies, within });
+        self.view.ranges.push(RangeView {
+            range,
+            replicas,
+            conf,
+            leader,
+            bytes,
+            copies,
+            placement,
+        });
     }
 
     /// One round; whether anything moved.
@@ -202,9 +207,9 @@ fn replicas_go_where_the_table_wants_them() {
         world.range(5 * MIB, &[1, 2, 5]);
     }
     world.settle(100);
-    world.view.ranges[0].within = "region=us".parse().expect("a locality");
+    world.view.ranges[0].placement.within = "region=us".parse().expect("a locality");
     world.view.ranges[1].copies = 5;
-    world.view.ranges[2].within = "region=mars".parse().expect("a locality");
+    world.view.ranges[2].placement.within = "region=mars".parse().expect("a locality");
     let before = world.view.ranges[2].replicas.clone();
     world.settle(100);
     let nodes = |at: usize| world.view.ranges[at].replicas.iter().map(|(node, _)| node.0);
@@ -216,20 +221,44 @@ fn replicas_go_where_the_table_wants_them() {
     assert_eq!(world.view.ranges[1].replicas.len(), 3);
 }
 
-/// Else a table that wants one replica would take those of its neighbours away.
+fn at(locality: &str) -> Locality {
+    locality.parse().expect("a locality")
+}
+
 #[test]
-fn a_range_with_keys_of_others_is_placed_like_any() {
-    let one = Placement { copies: Some(1), ..Placement::default() };
-    let placements = [(KeySpan::new("d", "g"), one.clone())];
-    let of = |start: &'static str, end: &'static str| {
-        placement_of(&KeySpan::new(start, end), &placements)
-    };
-    for (start, end) in [("d", "g"), ("d", "e"), ("e", "g")] {
-        assert_eq!(of(start, end), one, "{start} to {end}");
+fn every_range_keeps_a_replica_where_its_leader_is_preferred() {
+    let mut world = World::empty(2);
+    (1..=10).for_each(|node| world.join(node, &format!("region=r{}", node % 5)));
+    for _ in 0..40 {
+        world.range(5 * MIB, &[1, 2, 3]);
     }
-    for (start, end) in [("a", "g"), ("d", "h"), ("e", ""), ("", ""), ("g", "h")] {
-        assert_eq!(of(start, end), Placement::default(), "{start} to {end}");
+    world.view.ranges.iter_mut().for_each(|range| range.placement.leaders = at("region=r0"));
+    for lost in [None, Some(5)] {
+        lost.into_iter().for_each(|node| world.set(node, Health::Gone(Gone::Lost)));
+        world.settle(500);
+        for range in 0..world.view.ranges.len() {
+            let regions =
+                BTreeSet::from_iter(nodes_of(&world, range).into_iter().map(|node| node % 5));
+            assert!(regions.len() == 3 && regions.contains(&0), "{range:?}");
+        }
     }
+}
+
+#[test]
+fn binding_constraints_cost_replicas_before_they_are_broken() {
+    let mut world = World::empty(2);
+    (1..=5).for_each(|node| world.join(node, if node <= 3 { "country=ch" } else { "country=us" }));
+    world.range(MIB, &[1, 4, 5]);
+    world.view.ranges[0].placement =
+        Placement { within: at("country=ch"), is_binding: true, ..Placement::default() };
+    world.settle(10);
+    assert_eq!(nodes_of(&world, 0), [1, 2, 3]);
+    world.set(3, Health::Gone(Gone::Lost));
+    assert_eq!(decide(&world.view), []);
+    world.view.ranges[0].replicas[..].sort();
+    world.view.ranges[0].replicas[2].0 = NodeId(4);
+    let moves = decide(&world.view);
+    assert_eq!(Vec::from_iter(moves.iter().map(|m| (m.from, m.to))), [(Some(NodeId(4)), None)]);
 }
 
 #[test]
@@ -300,7 +329,11 @@ fn a_constraint_that_no_node_meets_does_not_stop_repair() {
         let mut world = World::with_nodes(1..=4);
         world.range(MIB, &[1, 2, 3]);
         world.range(MIB, &[1]);
-        world.view.ranges.iter_mut().for_each(|r| r.within = "zone=typo".parse().expect("one"));
+        world
+            .view
+            .ranges
+            .iter_mut()
+            .for_each(|r| r.placement.within = "zone=typo".parse().expect("one"));
         world.set(3, Health::Gone(gone));
         world.settle(10);
         assert_eq!([nodes_of(&world, 0), nodes_of(&world, 1)], [[1, 2, 4], [1, 2, 4]]);
@@ -315,7 +348,7 @@ fn a_replica_leaves_its_zone_for_the_closest_node_and_returns() {
     world.join(4, "region=us,zone=c");
     world.join(5, "region=eu,zone=b");
     world.range(MIB, &[1, 2, 3]);
-    world.view.ranges[0].within = "region=eu,zone=a".parse().expect("a locality");
+    world.view.ranges[0].placement.within = "region=eu,zone=a".parse().expect("a locality");
     world.set(3, Health::Gone(Gone::Lost));
     world.settle(10);
     assert_eq!(nodes_of(&world, 0), [1, 2, 5]);
@@ -330,7 +363,11 @@ fn repair_waits_for_a_busy_node_that_meets_the_constraints() {
     (1..=4).for_each(|node| world.join(node, "region=eu"));
     world.join(5, "region=us");
     (0..5).for_each(|_| world.range(MIB, &[1, 2, 3]));
-    world.view.ranges.iter_mut().for_each(|r| r.within = "region=eu".parse().expect("one"));
+    world
+        .view
+        .ranges
+        .iter_mut()
+        .for_each(|r| r.placement.within = "region=eu".parse().expect("one"));
     world.set(3, Health::Gone(Gone::Lost));
     world.settle(20);
     assert!(world.moved.iter().all(|moved| moved.to == Some(NodeId(4))), "{:?}", world.moved);
@@ -344,11 +381,30 @@ fn emptying_the_last_node_of_a_zone_warns() {
             world.join(node, zone);
         }
         world.range(MIB, &[1, 2, 3]);
-        world.view.ranges[0].within = within.parse().expect("a locality");
+        world.view.ranges[0].placement.within = within.parse().expect("a locality");
         world.set(leaving, Health::Gone(Gone::Leaves));
         warnings(&world.view, NodeId(leaving), &emptying(&world.view, NodeId(leaving)))
     };
     assert!(warned(1, "").is_empty(), "node 4 is in the same zone");
     assert!(matches!(&warned(3, "")[..], [only] if only.contains("zone=c")));
     assert!(matches!(&warned(3, "zone=c")[..], [_, second] if second.contains("constraints")));
+}
+
+#[test]
+fn a_range_with_bound_keys_and_others_awaits_its_split() {
+    use quorate_proto::{PlacedSpan, Placements, pb};
+    let span = |start: &'static str, end: &'static str, is_binding| PlacedSpan {
+        start: start.into(),
+        end: end.into(),
+        placement: Placement { is_binding, ..Placement::default() },
+    };
+    let spans = vec![span("b", "d", true), span("d", "f", true), span("m", "p", false)];
+    let placements = Placements { spans, ..Placements::default() };
+    let waits = |(start, end): (&'static str, &'static str)| {
+        let range =
+            pb::RangeDescriptor { start: start.into(), end: end.into(), ..Default::default() };
+        crate::node::mover::awaits_split(&range, &placements)
+    };
+    assert_eq!([("b", "f"), ("a", "c"), ("e", "")].map(waits), [true; 3]);
+    assert_eq!([("b", "d"), ("a", "b"), ("f", "")].map(waits), [false; 3]);
 }

@@ -47,7 +47,7 @@ async fn a_cluster_takes_the_next_format_when_all_nodes_know_it() {
     .await;
     // Whichever node leads the meta range, one node knows only format 1.
     for node in cluster.live() {
-        node.raise_formats().await;
+        node.raise_formats(&mut 0).await;
     }
     assert_eq!(cluster.formats(), [1]);
     drop(two);
@@ -140,7 +140,7 @@ async fn a_release_that_is_tried_with_a_held_format_can_be_taken_back() {
         cluster.live().all(knows).then_some(())
     })
     .await;
-    cluster.serving(META_RANGE).await.raise_formats().await;
+    cluster.serving(META_RANGE).await.raise_formats(&mut 0).await;
     assert_eq!(cluster.formats(), [old]);
     cluster.kill(1).await;
     cluster.open_knowing(1, Start::Restart, old).await;

@@ -1,8 +1,8 @@
 //! Clusters whose replicas and leaders move: nodes are lost, leave, and join.
 
 use super::*;
-use crate::engine::KeySpan;
-use crate::node::{GatewayHook, Placement};
+use crate::node::GatewayHook;
+use quorate_proto::{PlacedSpan, Placement, Placements};
 
 /// Longer than a restart takes, and than a pause of a busy machine.
 const REPLACE_AFTER: Duration = Duration::from_secs(4);
@@ -154,9 +154,11 @@ impl GatewayHook for OneCopy {
         catalog_version
     }
 
-    fn placements(&self) -> Option<Vec<(KeySpan, Placement)>> {
+    fn placements(&self) -> Option<Arc<Placements>> {
         let placement = Placement { copies: Some(1), ..Placement::default() };
-        Some(vec![(KeySpan::new(quorate_txn::keys::DB_START, Bytes::new()), placement)])
+        let span =
+            PlacedSpan { start: quorate_txn::keys::DB_START.into(), end: Bytes::new(), placement };
+        Some(Arc::new(Placements { spans: vec![span], ..Placements::default() }))
     }
 }
 

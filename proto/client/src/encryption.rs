@@ -1,5 +1,5 @@
-//! How the shell, `bench`, `verify` and `drill` configure TLS: from libpq's parameters, or from a
-//! directory made by `quorate cert create`.
+//! How a client configures TLS: from libpq's parameters, or from a directory made by
+//! `quorate cert create`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,6 +19,8 @@ use tokio::net::TcpStream;
 use tokio_postgres::config::ChannelBinding;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+
+use crate::address::take_parameters;
 
 /// What a client sends to ask for encryption.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
@@ -43,7 +45,7 @@ pub enum Mode {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encryption {
     /// `sslmode`, if it was given.
-    pub(crate) named_mode: Option<Mode>,
+    pub named_mode: Option<Mode>,
     /// The authorities to trust.
     root: Option<PathBuf>,
     /// The client's certificate and its key.
@@ -53,7 +55,7 @@ pub struct Encryption {
 }
 
 /// The value of an environment variable, unless it is empty.
-pub(crate) fn variable(name: &str) -> Option<String> {
+pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -82,79 +84,6 @@ fn mode(text: &str) -> Result<Mode, String> {
     })
 }
 
-/// Decodes percent escapes such as `%20` in a part of a URL.
-fn decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, more)) = rest.split_first() {
-        let digits = more.get(..2).and_then(|two| std::str::from_utf8(two).ok());
-        let byte = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
-        match (first, byte) {
-            (b'%', Some(byte)) => {
-                bytes.push(byte);
-                rest = &more[2..];
-            }
-            _ => {
-                bytes.push(*first);
-                rest = more;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-/// A parameter of an address.
-struct Parameter<'a> {
-    /// The parameter as written.
-    text: &'a str,
-    name: String,
-    value: String,
-}
-
-/// Splits a URL into the part before its query and the parameters of the query.
-fn url_parameters(url: &str) -> (&str, Vec<Parameter<'_>>) {
-    // A password may contain a question mark.
-    let after_user = url.find('@').and_then(|at| Some(at + url[at..].find('?')?));
-    let Some(at) = after_user.or_else(|| url.find('?')) else { return (url, Vec::new()) };
-    let parameters = url[at + 1..].split('&').map(|text| {
-        let (name, value) = text.split_once('=').unwrap_or((text, ""));
-        Parameter { text, name: decoded(name), value: decoded(value) }
-    });
-    (&url[..at], parameters.filter(|parameter| !parameter.text.is_empty()).collect())
-}
-
-/// The first of libpq's `name = value` pairs. A value may be in single quotes, and a backslash
-/// escapes the next character.
-fn first_pair(text: &str) -> Result<Parameter<'_>, String> {
-    let (name, rest) = text.split_once('=').ok_or("expected a URL or name=value pairs")?;
-    let rest = rest.trim_start();
-    let is_quoted = rest.starts_with('\'');
-    let mut chars = rest[usize::from(is_quoted)..].chars();
-    let mut value = String::new();
-    while is_quoted || !chars.as_str().starts_with(char::is_whitespace) {
-        match chars.next() {
-            Some('\\') => value.extend(chars.next()),
-            Some('\'') if is_quoted => break,
-            Some(c) => value.push(c),
-            None if is_quoted => return Err(String::from("a quoted value is not closed")),
-            None => break,
-        }
-    }
-    let text = &text[..text.len() - chars.as_str().len()];
-    Ok(Parameter { text, name: name.trim().to_owned(), value })
-}
-
-fn pairs(mut text: &str) -> Result<Vec<Parameter<'_>>, String> {
-    let mut pairs = Vec::new();
-    text = text.trim_start();
-    while !text.is_empty() {
-        let pair = first_pair(text)?;
-        text = text[pair.text.len()..].trim_start();
-        pairs.push(pair);
-    }
-    Ok(pairs)
-}
-
 impl Encryption {
     /// Takes the TLS parameters off an address; libpq's environment variables are their defaults.
     ///
@@ -164,33 +93,47 @@ impl Encryption {
         let [mut named, mut root, mut certificate, mut key, mut bound] =
             ["PGSSLMODE", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY", "PGCHANNELBINDING"]
                 .map(variable);
-        let is_url = address.starts_with("postgres://") || address.starts_with("postgresql://");
-        let (start, parameters) =
-            if is_url { url_parameters(address) } else { ("", pairs(address)?) };
-        let mut rest = Vec::new();
-        for Parameter { text, name, value } in parameters {
-            match name.as_str() {
+        let address = take_parameters(address, |name, value| {
+            match name {
                 "sslmode" => named = Some(value),
                 "sslrootcert" => root = Some(value),
                 "sslcert" => certificate = Some(value),
                 "sslkey" => key = Some(value),
                 "channel_binding" => bound = Some(value),
                 "sslnegotiation" => {}
-                _ => rest.push(text),
+                _ => return false,
             }
-        }
+            true
+        })?;
         let found = Self {
             named_mode: named.as_deref().map(mode).transpose()?,
             root: root.map(PathBuf::from),
             client_files: certificate.zip(key).map(|(crt, key)| (crt.into(), key.into())),
             binding: bound.as_deref().map(binding).transpose()?,
         };
-        let address = match (is_url, rest.is_empty()) {
-            (true, true) => start.to_owned(),
-            (true, false) => format!("{start}?{}", rest.join("&")),
-            (false, _) => rest.join(" "),
-        };
         Ok((address, found))
+    }
+
+    /// libpq's parameters for this. Without its files, a server can only be asked to encrypt.
+    pub(crate) fn parameters(&self, with_files: bool) -> Vec<(&'static str, String)> {
+        let mode = match self.mode() {
+            Mode::Disable => "disable",
+            Mode::Prefer => "prefer",
+            Mode::VerifyCa if with_files => "verify-ca",
+            Mode::VerifyFull if with_files => "verify-full",
+            Mode::Require | Mode::VerifyCa | Mode::VerifyFull => "require",
+        };
+        let mut all = vec![("sslmode", mode.to_owned())];
+        let (certificate, key) = self.client_files.as_ref().map(|(crt, key)| (crt, key)).unzip();
+        let files =
+            [("sslrootcert", self.root.as_ref()), ("sslcert", certificate), ("sslkey", key)];
+        for (name, path) in files.into_iter().filter(|_| with_files) {
+            all.extend(path.map(|path| (name, path.display().to_string())));
+        }
+        if self.channel_binding() == ChannelBinding::Require {
+            all.push(("channel_binding", String::from("require")));
+        }
+        all
     }
 
     /// The mode in effect. As in libpq, `require` verifies the server if an authority is named.
@@ -249,7 +192,7 @@ impl Encryption {
     }
 
     /// The TLS handshake, after the server has agreed to it.
-    pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         socket: S,
         host: &str,

@@ -1,57 +1,36 @@
 //! A connection that speaks the simple query protocol and keeps all that a shell shows and a
 //! driver hides: command tags, column types, the transaction's state, positions of errors.
 
-use super::error::{ServerMessage, ShellError};
-use bytes::BytesMut;
+use crate::encryption::binding_data;
+use crate::error::{ClientError, ServerMessage};
+use crate::target::{Place, Target};
+use bytes::{Buf as _, Bytes, BytesMut};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{
     self, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
 };
 use postgres_protocol::message::backend::{ErrorFields, Message};
 use postgres_protocol::message::frontend;
-use quorate_benches::encryption::{Encryption, binding_data};
 use quorate_proto::saslprep::equivalent_for_rfc_client;
 use quorate_proto::tls::link::keep_alive;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
-use tokio_postgres::Config;
-use tokio_postgres::config::{ChannelBinding, Host};
+use tokio_postgres::config::ChannelBinding;
 use tokio_postgres::fallible_iterator::FallibleIterator;
 
-/// How long connecting may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long closing may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The error for a server that would let the shell in without the channel binding it requires.
+/// The error for a server that would let the client in without the channel binding it requires.
 const NOT_BOUND: &str = "channel binding is required, but the server does not authenticate with it";
-const DEFAULT_PORT: u16 = 5432;
+/// The room for one read from the connection.
+const READ_BYTES: usize = 64 << 10;
 /// Types whose values are numbers: int2, int4, int8, oid, float4, float8, money, numeric, xid, cid.
 const NUMERIC_TYPES: [u32; 10] = [20, 21, 23, 26, 28, 29, 700, 701, 790, 1700];
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// Where the server is.
-#[derive(Clone, Debug)]
-enum Place {
-    Tcp(String, u16),
-    Socket(PathBuf),
-}
-
-/// The servers to connect to, and the credentials.
-#[derive(Clone, Debug)]
-pub struct Target {
-    places: Vec<Place>,
-    /// The user.
-    pub user: String,
-    /// The database.
-    pub database: String,
-    password: Option<Vec<u8>>,
-    encryption: Encryption,
-}
 
 /// The transaction state that the server reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,9 +63,9 @@ pub enum Answer {
     Done(String),
     /// There was no statement.
     Empty,
-    /// Data of COPY TO STDOUT.
-    CopyOut(Vec<u8>),
-    /// COPY FROM STDIN waits for data.
+    /// Data of COPY TO STDOUT, or a message of a stream of changes.
+    CopyOut(Bytes),
+    /// COPY FROM STDIN waits for data, or a stream of changes has begun.
     CopyIn {
         /// In the binary format.
         is_binary: bool,
@@ -103,7 +82,7 @@ pub enum Answer {
 #[derive(Clone)]
 pub struct Canceller {
     place: Place,
-    encryption: Encryption,
+    target: Target,
     process: i32,
     secret: i32,
 }
@@ -115,7 +94,7 @@ pub struct Wire {
     binding: Option<Vec<u8>>,
     inbox: BytesMut,
     place: Place,
-    encryption: Encryption,
+    target: Target,
     process: i32,
     secret: i32,
     /// The transaction's state.
@@ -124,95 +103,17 @@ pub struct Wire {
     pub server_version: String,
 }
 
-impl Target {
-    /// Adds the certificates of a directory.
-    #[must_use]
-    pub fn with_certs(mut self, dir: Option<&Path>) -> Self {
-        if let Some(dir) = dir {
-            self.encryption.replace_from(dir, &self.user);
-        }
-        self
-    }
-
-    /// The target after `\connect`, whose argument is an address, or a database and a user; `-`
-    /// keeps the current value.
-    pub fn changed(&self, argument: &str) -> Result<Self, ShellError> {
-        let words = argument.split_whitespace().filter(|word| !word.starts_with("-reuse-previous"));
-        let words: Vec<&str> = words.map(|word| word.trim_matches('"')).collect();
-        let mut changed = self.clone();
-        match words[..] {
-            [address] if address.contains("://") => return Self::parse(address),
-            [] => {}
-            [database, ref user @ ..] if user.len() <= 1 => {
-                let quoted = database.strip_prefix("dbname=").unwrap_or(database);
-                let database = quoted.trim_matches('\'');
-                if database != "-" {
-                    database.clone_into(&mut changed.database);
-                }
-                if let Some(user) = user.first().filter(|user| **user != "-") {
-                    (**user).clone_into(&mut changed.user);
-                }
-            }
-            _ => {
-                let why = String::from("give \\connect a whole address for another server");
-                return Err(ShellError::Address(why));
-            }
-        }
-        Ok(changed)
-    }
-
-    /// Reads an address.
-    pub fn parse(url: &str) -> Result<Self, ShellError> {
-        let bad = |reason: String| ShellError::Address(reason);
-        let (url, encryption) = Encryption::take_from(url).map_err(bad)?;
-        let config: Config = url.parse().map_err(|error: tokio_postgres::Error| {
-            let source = std::error::Error::source(&error).map(ToString::to_string);
-            bad(source.unwrap_or_else(|| error.to_string()))
-        })?;
-        let ports = config.get_ports();
-        let port = |index: usize| ports.get(index).or(ports.first()).copied();
-        let hosts = config.get_hosts().iter().enumerate();
-        let places: Vec<Place> = hosts
-            .map(|(index, host)| {
-                let port = port(index).unwrap_or(DEFAULT_PORT);
-                match host {
-                    Host::Tcp(name) => Place::Tcp(name.clone(), port),
-                    Host::Unix(folder) => Place::Socket(folder.join(format!(".s.PGSQL.{port}"))),
-                }
-            })
-            .collect();
-        if places.is_empty() {
-            return Err(bad(format!("{url:?} names no host")));
-        }
-        let user = config.get_user().unwrap_or("quorate").to_owned();
-        let from_environment = || std::env::var("PGPASSWORD").ok().map(String::into_bytes);
-        let password = config.get_password().map(<[u8]>::to_vec).or_else(from_environment);
-        let database = config.get_dbname().unwrap_or(&user).to_owned();
-        Ok(Self { places, user, database, password, encryption })
-    }
-}
-
-impl std::fmt::Display for Place {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Tcp(host, port) if host.contains(':') => write!(f, "[{host}]:{port}"),
-            Self::Tcp(host, port) => write!(f, "{host}:{port}"),
-            Self::Socket(path) => write!(f, "{}", path.display()),
-        }
-    }
-}
-
 /// A connection, and its channel binding data if it has any.
 type Opened = (Box<dyn Stream>, Option<Vec<u8>>);
 
-async fn open(place: &Place, encryption: &Encryption) -> Result<Opened, String> {
+async fn open(place: &Place, target: &Target) -> Result<Opened, String> {
     let opening = async {
         let opened: Opened = match place {
             Place::Tcp(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
                 stream.set_nodelay(true)?;
                 keep_alive(&stream)?;
-                match encryption.begin(stream, host).await? {
+                match target.encryption.begin(stream, host).await? {
                     Ok(encrypted) => {
                         let binding = binding_data(&encrypted);
                         (Box::new(encrypted), binding)
@@ -220,20 +121,20 @@ async fn open(place: &Place, encryption: &Encryption) -> Result<Opened, String> 
                     Err(plain) => (Box::new(plain), None),
                 }
             }
-            Place::Socket(path) => (Box::new(UnixStream::connect(path).await?), None),
+            Place::Socket(..) => (Box::new(UnixStream::connect(place.to_string()).await?), None),
         };
         Ok::<_, io::Error>(opened)
     };
-    match tokio::time::timeout(CONNECT_TIMEOUT, opening).await {
+    match tokio::time::timeout(target.timeout, opening).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())),
+        Err(_) => Err(format!("no answer within {} s", target.timeout.as_secs())),
     }
 }
 
 impl Wire {
     /// Connects to the first server of the list that answers.
-    pub async fn connect(target: &Target) -> Result<Self, ShellError> {
+    pub async fn connect(target: &Target) -> Result<Self, ClientError> {
         let mut failures = Vec::new();
         for place in &target.places {
             match Self::connect_to(place, target).await {
@@ -243,7 +144,7 @@ impl Wire {
         }
         let server: Vec<&str> = failures.iter().map(|(server, _)| server.as_str()).collect();
         let reason: Vec<&str> = failures.iter().map(|(_, reason)| reason.as_str()).collect();
-        Err(ShellError::Connect { server: server.join(", "), reason: reason.join("; ") })
+        Err(ClientError::Connect { server: server.join(", "), reason: reason.join("; ") })
     }
 
     /// A password on whose normalization libpq and our SCRAM client disagree is tried in libpq's
@@ -259,13 +160,13 @@ impl Wire {
     }
 
     async fn log_in(place: &Place, target: &Target) -> Result<Self, String> {
-        let (stream, binding) = open(place, &target.encryption).await?;
+        let (stream, binding) = open(place, target).await?;
         let mut wire = Self {
             stream,
             binding,
             inbox: BytesMut::new(),
             place: place.clone(),
-            encryption: target.encryption.clone(),
+            target: target.clone(),
             process: 0,
             secret: 0,
             state: TxState::Idle,
@@ -275,15 +176,16 @@ impl Wire {
         let parameters = [
             ("user", target.user.as_str()),
             ("database", target.database.as_str()),
-            ("application_name", "quorate sql"),
             ("client_encoding", "UTF8"),
         ];
+        let more = target.parameters.iter().map(|(name, value)| (*name, value.as_str()));
+        let parameters = parameters.into_iter().chain(more);
         frontend::startup_message(parameters, &mut out).map_err(|error| error.to_string())?;
         wire.write(&out).await.map_err(|error| error.to_string())?;
         let begin = wire.begin_session(target);
-        match tokio::time::timeout(CONNECT_TIMEOUT, begin).await {
+        match tokio::time::timeout(target.timeout, begin).await {
             Ok(begun) => begun.map(|()| wire),
-            Err(_) => Err(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())),
+            Err(_) => Err(format!("no answer within {} s", target.timeout.as_secs())),
         }
     }
 
@@ -346,7 +248,7 @@ impl Wire {
 
     /// Chooses the SCRAM mechanism; `offered`: whether the server offers channel binding.
     fn mechanism(&self, offered: bool) -> Result<(&'static str, sasl::ChannelBinding), String> {
-        let wanted = self.encryption.channel_binding();
+        let wanted = self.target.encryption.channel_binding();
         match self.binding.clone().filter(|_| wanted != ChannelBinding::Disable) {
             Some(data) if offered => {
                 Ok((SCRAM_SHA_256_PLUS, sasl::ChannelBinding::tls_server_end_point(data)))
@@ -381,7 +283,7 @@ impl Wire {
     }
 
     /// Sends statements. [`Wire::answer`] returns their responses, ending with `Ready`.
-    pub async fn query(&mut self, sql: &str) -> Result<(), ShellError> {
+    pub async fn query(&mut self, sql: &str) -> Result<(), ClientError> {
         let mut out = BytesMut::new();
         let sent = match frontend::query(sql, &mut out) {
             Ok(()) => self.write(&out).await,
@@ -391,7 +293,7 @@ impl Wire {
     }
 
     /// Sends data for COPY.
-    pub async fn copy(&mut self, data: &[u8]) -> Result<(), ShellError> {
+    pub async fn copy(&mut self, data: &[u8]) -> Result<(), ClientError> {
         let mut out = BytesMut::new();
         let sent = match frontend::CopyData::new(data) {
             Ok(message) => {
@@ -404,14 +306,14 @@ impl Wire {
     }
 
     /// Ends COPY after all data was sent.
-    pub async fn end_copy(&mut self) -> Result<(), ShellError> {
+    pub async fn end_copy(&mut self) -> Result<(), ClientError> {
         let mut out = BytesMut::new();
         frontend::copy_done(&mut out);
         self.write(&out).await.map_err(|error| self.lost(&error))
     }
 
     /// Aborts COPY with a reason; nothing is copied.
-    pub async fn give_up_copy(&mut self, why: &str) -> Result<(), ShellError> {
+    pub async fn give_up_copy(&mut self, why: &str) -> Result<(), ClientError> {
         let mut out = BytesMut::new();
         let sent = match frontend::copy_fail(why, &mut out) {
             Ok(()) => self.write(&out).await,
@@ -421,7 +323,7 @@ impl Wire {
     }
 
     /// The next answer.
-    pub async fn answer(&mut self) -> Result<Answer, ShellError> {
+    pub async fn answer(&mut self) -> Result<Answer, ClientError> {
         let answer = self.next_answer().await;
         answer.map_err(|error| self.lost(&error))
     }
@@ -447,7 +349,7 @@ impl Wire {
                 Message::EmptyQueryResponse => Answer::Empty,
                 Message::ErrorResponse(body) => Answer::Error(server_message(body.fields())?),
                 Message::NoticeResponse(body) => Answer::Notice(server_message(body.fields())?),
-                Message::CopyData(body) => Answer::CopyOut(body.data().to_vec()),
+                Message::CopyData(body) => Answer::CopyOut(body.into_bytes()),
                 Message::CopyInResponse(body) => Answer::CopyIn { is_binary: body.format() == 1 },
                 Message::ReadyForQuery(body) => {
                     self.state = tx_state(body.status());
@@ -464,10 +366,21 @@ impl Wire {
     pub fn canceller(&self) -> Canceller {
         Canceller {
             place: self.place.clone(),
-            encryption: self.encryption.clone(),
+            target: self.target.clone(),
             process: self.process,
             secret: self.secret,
         }
+    }
+
+    /// The session's process id on the server.
+    pub fn process_id(&self) -> i32 {
+        self.process
+    }
+
+    /// The major version that the server reports.
+    pub fn major_version(&self) -> u32 {
+        let digits = self.server_version.split(|c: char| !c.is_ascii_digit()).next();
+        digits.and_then(|digits| digits.parse().ok()).unwrap_or(0)
     }
 
     /// Where the server is.
@@ -487,12 +400,12 @@ impl Wire {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
     }
 
-    fn lost(&self, error: &io::Error) -> ShellError {
+    pub(crate) fn lost(&self, error: &io::Error) -> ClientError {
         let reason = match error.kind() {
             io::ErrorKind::UnexpectedEof => "the server closed it".to_owned(),
             _ => error.to_string(),
         };
-        ShellError::Lost { server: self.server(), reason }
+        ClientError::Lost { server: self.server(), reason }
     }
 
     async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -503,8 +416,15 @@ impl Wire {
     /// The next message. May be dropped while it waits without losing anything.
     async fn message(&mut self) -> io::Result<Message> {
         loop {
+            // The library does not know CopyBothResponse, which has the form of CopyInResponse.
+            if let Some(tag @ b'W') = self.inbox.first_mut() {
+                *tag = b'G';
+            }
             if let Some(message) = Message::parse(&mut self.inbox)? {
                 return Ok(message);
+            }
+            if self.inbox.capacity() - self.inbox.remaining() < READ_BYTES / 8 {
+                self.inbox.reserve(READ_BYTES);
             }
             if self.stream.read_buf(&mut self.inbox).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -513,17 +433,10 @@ impl Wire {
     }
 }
 
-impl Target {
-    fn password(&self) -> Result<&[u8], String> {
-        let missing = || "the server asks for a password; give one in PGPASSWORD".to_owned();
-        self.password.as_deref().ok_or_else(missing)
-    }
-}
-
 impl Canceller {
     /// Asks the server to cancel the running query. The server does not confirm it.
     pub async fn cancel(&self) -> Result<(), String> {
-        let (mut stream, _) = open(&self.place, &self.encryption).await?;
+        let (mut stream, _) = open(&self.place, &self.target).await?;
         let mut out = BytesMut::new();
         frontend::cancel_request(self.process, self.secret, &mut out);
         stream.write_all(&out).await.map_err(|error| error.to_string())?;
@@ -569,22 +482,4 @@ fn server_message(mut fields: ErrorFields<'_>) -> io::Result<ServerMessage> {
         }
     }
     Ok(message)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses() {
-        let target = Target::parse("postgres://me:pw@db.example:7000/shop").expect("parses");
-        assert_eq!(target.places[0].to_string(), "db.example:7000");
-        assert_eq!((target.user.as_str(), target.database.as_str()), ("me", "shop"));
-        assert_eq!(target.password(), Ok(&b"pw"[..]));
-        let target = Target::parse("postgres://me@h").expect("parses");
-        assert_eq!(target.database, "me");
-        let error = Target::parse("nonsense").expect_err("is no address");
-        assert_eq!(error.exit_code(), 2);
-        assert!(Target::parse("postgres://me@h/d?sslmode=require").is_ok());
-    }
 }

@@ -1,0 +1,142 @@
+//! `check`: finds what Quorate would refuse or do differently, and changes nothing.
+//!
+//! * `owners` finds code that PostgreSQL would run with a superuser's rights.
+//! * `replay` creates the schema in a temporary cluster, and prepares the application's statements.
+//! * `source` asks the source's catalog for what a dump does not show.
+//! * `shard_keys` follows the foreign keys.
+
+mod owners;
+mod replay;
+mod shard_keys;
+mod source;
+
+pub use owners::owners_code;
+use serde::Serialize;
+pub use source::{identities, large_objects, without_equality};
+
+use super::args::SourceArgs;
+use super::error::{MigrateError, Outcome, refuse};
+use super::servers::{Server, Session, Side};
+use crate::output::say;
+
+/// What a finding means for the move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Effect {
+    /// The move cannot be made until this is settled.
+    Blocks,
+    /// The move can be made, and something is different afterwards.
+    Differs,
+}
+
+/// Something that the operator has to know about an object.
+#[derive(Debug, Clone, Serialize)]
+struct Finding {
+    effect: Effect,
+    object: String,
+    problem: String,
+    remedy: String,
+}
+
+/// The result of a check.
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    is_blocked: bool,
+    findings: Vec<Finding>,
+    /// The number of the application's statements that were prepared; `None` without
+    /// `pg_stat_statements`.
+    statements: Option<usize>,
+    shard_groups: Vec<shard_keys::Group>,
+}
+
+impl Report {
+    fn add(&mut self, effect: Effect, object: &str, problem: &str, remedy: &str) {
+        let [object, problem, remedy] = [object, problem, remedy].map(str::to_owned);
+        self.findings.push(Finding { effect, object, problem, remedy });
+    }
+
+    /// Drops the findings on objects that are left out, and puts those that block first.
+    fn settle(&mut self, options: &SourceArgs) {
+        self.findings.retain(|finding| !options.skips(&finding.object));
+        self.findings.sort_by_key(|finding| finding.effect);
+        self.is_blocked = self.findings.iter().any(|finding| finding.effect == Effect::Blocks);
+    }
+
+    fn print_findings(&self) {
+        for Finding { effect, object, problem, remedy } in &self.findings {
+            let effect = if *effect == Effect::Blocks { "BLOCKS " } else { "differs" };
+            let [object, problem] =
+                [object, problem].map(|text| text.replace(char::is_control, " "));
+            say!("{effect} {object}: {problem}\n        {remedy}");
+        }
+    }
+
+    /// Prints the findings, and fails if one blocks the move.
+    fn enforce(mut self, options: &SourceArgs) -> Outcome {
+        self.settle(options);
+        self.print_findings();
+        match self.is_blocked {
+            true => refuse("the move is blocked, and nothing more was changed"),
+            false => Ok(()),
+        }
+    }
+}
+
+async fn examine(
+    options: &SourceArgs,
+    is_live: bool,
+    with_statements: bool,
+) -> Outcome<(Report, Session)> {
+    let mut source = Server::parse(Side::Postgres, &options.url)?.connect().await?;
+    if source.row("SELECT version() ~ 'Quorate'").await?.is_true(0)
+        || source.wire.major_version() < 13
+    {
+        return refuse("the source must be PostgreSQL 13 or later");
+    }
+    let mut report = Report::default();
+    source::examine(&mut source, &mut report).await?;
+    if is_live {
+        source::examine_replication(&mut source, &mut report).await?;
+    }
+    replay::in_scratch_cluster(&mut source, options, with_statements, &mut report).await?;
+    Ok((report, source))
+}
+
+/// Checks the source before anything is created.
+pub async fn before_beginning(options: &SourceArgs, is_live: bool) -> Outcome {
+    examine(options, is_live, false).await?.0.enforce(options)
+}
+
+/// Checks the source before its tables are published, which can make their updates fail.
+pub async fn before_following(source: &mut Session, options: &SourceArgs) -> Outcome {
+    let mut report = Report::default();
+    source::examine_replication(source, &mut report).await?;
+    report.findings.retain(|finding| finding.effect == Effect::Blocks);
+    report.enforce(options)
+}
+
+/// `quorate migrate check`
+pub async fn run(options: &SourceArgs, is_live: bool, as_json: bool) -> Outcome<u8> {
+    let (mut report, mut source) = examine(options, is_live, true).await?;
+    report.shard_groups = shard_keys::suggest(&mut source).await?;
+    report.settle(options);
+    if as_json {
+        let json = serde_json::to_string_pretty(&report);
+        say!("{}", json.map_err(|error| MigrateError::Refused(error.to_string()))?);
+        return Ok(report.is_blocked.into());
+    }
+    report.print_findings();
+    match report.statements {
+        Some(count) => say!("\n{count} statements of the application were prepared."),
+        None => say!("\nNo statements were checked: the database lacks pg_stat_statements."),
+    }
+    for group in &report.shard_groups {
+        say!("\nThe foreign keys suggest a shard group around {}:", group.root);
+        group.statements.iter().for_each(|statement| say!("  {statement}"));
+    }
+    match report.findings.iter().filter(|finding| finding.effect == Effect::Blocks).count() {
+        0 => say!("\nNothing blocks the move."),
+        count => say!("\nFindings that block the move: {count}."),
+    }
+    Ok(report.is_blocked.into())
+}

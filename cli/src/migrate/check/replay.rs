@@ -1,0 +1,261 @@
+//! Tries the source's schema and the application's statements in a temporary cluster.
+
+use quorate_cli::shell::splitter::{Piece, Splitter};
+use quorate_client::ClientError;
+use quorate_client::queries::identifier;
+
+use super::{Effect, Report};
+use crate::args::DemoArgs;
+use crate::demo::Cluster;
+use crate::migrate::args::SourceArgs;
+use crate::migrate::dump::{Dumper, Step};
+use crate::migrate::error::{MigrateError, Outcome, explained};
+use crate::migrate::globals::Globals;
+use crate::migrate::progress::{Progress, Unit};
+use crate::migrate::schema::{is_existing_role, run_step};
+use crate::migrate::servers::{Server, Session, Side};
+
+/// The most frequent statements that are checked.
+const STATEMENTS_MAX: usize = 5_000;
+/// The length at which a statement is cut off in a finding.
+const SHOWN_CHARACTERS: usize = 300;
+
+/// The error of a statement that Quorate has refused. Any other error ends the check.
+fn refusal(error: MigrateError) -> Outcome<ClientError> {
+    match error {
+        MigrateError::Server { error: error @ ClientError::Server(_), .. } => Ok(error),
+        other => Err(other),
+    }
+}
+
+fn report_refused(step: &Step, error: &ClientError, report: &mut Report) {
+    let hint = match error {
+        ClientError::Server(message) => message.hint.as_ref().map(|hint| format!("{hint} ")),
+        _ => None,
+    };
+    let is_missing = matches!(error.code(), Some("42P01" | "42704" | "42883" | "3F000"));
+    let skip = format!("--skip '{}'", step.object.replace('\'', r"'\''"));
+    let skip = if step.object.starts_with("TABLE ") {
+        skip + ", which leaves its rows behind"
+    } else {
+        skip
+    };
+    let remedy = match () {
+        () if step.is_optional => String::from("The move goes on without it."),
+        () if is_missing
+            && report.findings.iter().any(|earlier| earlier.effect == Effect::Blocks) =>
+        {
+            format!("It may need an object that is refused above. Settle that, or pass {skip}.")
+        }
+        () => format!(
+            "{}Change or drop it in PostgreSQL, or leave it out with {skip}.",
+            hint.unwrap_or_default()
+        ),
+    };
+    let effect = if step.is_optional { Effect::Differs } else { Effect::Blocks };
+    report.add(effect, &step.object, &explained(error), &remedy);
+}
+
+fn report_globals(globals: &Globals, report: &mut Report) {
+    for (role, why) in &globals.lost_passwords {
+        let problem = format!("its password is not moved, because {why}");
+        report.add(
+            Effect::Differs,
+            &format!("ROLE {role}"),
+            &problem,
+            "Set it with ALTER ROLE in Quorate.",
+        );
+    }
+    for object in &globals.limited_memberships {
+        let problem =
+            "a membership has no SET and INHERIT options of its own, and could give more rights";
+        report.add(Effect::Blocks, object, problem, "Grant it without them, or pass --skip.");
+    }
+    if let Some(name) = globals.locale.order.as_ref().filter(|_| globals.locale.is_of_libc) {
+        let problem = "ICU sorts instead of the C library, so texts that differ only in \
+                       punctuation or symbols may change places";
+        let remedy = "Look at queries that depend on that order.";
+        report.add(Effect::Differs, &format!("LOCALE {name}"), problem, remedy);
+    }
+}
+
+/// Creates routines again, this time with a check of their bodies.
+async fn check_bodies(steps: &[&Step], scratch: &mut Session, report: &mut Report) -> Outcome {
+    for step in steps {
+        let Some(rest) = step.sql.strip_prefix("CREATE ") else { continue };
+        if rest.starts_with("FUNCTION ") || rest.starts_with("PROCEDURE ") {
+            let settings = "SET LOCAL check_function_bodies = on; SET LOCAL search_path TO DEFAULT";
+            let again =
+                Step { sql: format!("{settings}; CREATE OR REPLACE {rest}"), ..(*step).clone() };
+            if let Err(error) = run_step(scratch, &again, "").await {
+                let problem = format!(
+                    "it is created, but its calls may fail: {}",
+                    explained(&refusal(error)?)
+                );
+                report.add(
+                    Effect::Differs,
+                    &step.object,
+                    &problem,
+                    "Rewrite it, unless nothing calls it.",
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn create_schema(
+    steps: &[Step],
+    options: &SourceArgs,
+    scratch: &mut Session,
+    report: &mut Report,
+) -> Outcome {
+    let progress = Progress::begin("trying the schema", steps.len() as u64, Unit::Objects);
+    let mut created = Vec::new();
+    for (step, count) in steps.iter().zip(1..).filter(|(step, _)| !options.skips(&step.object)) {
+        match run_step(scratch, step, "").await {
+            Ok(notices) => {
+                created.push(step);
+                for notice in notices.iter().filter(|notice| !notice.contains("already")) {
+                    report.add(
+                        Effect::Differs,
+                        &step.object,
+                        notice,
+                        "See whether the application relies on it.",
+                    );
+                }
+            }
+            Err(error) if is_existing_role(step, &error) => {}
+            Err(error) => report_refused(step, &refusal(error)?, report),
+        }
+        progress.set(count);
+    }
+    check_bodies(&created, scratch, report).await
+}
+
+/// The text of one query or write of the application, without its comments. Tools choose their
+/// queries of the catalog by the server's version, so those do not count.
+fn application_statement(text: &str) -> Option<String> {
+    let mut splitter = Splitter::default();
+    let mut pieces = Vec::from_iter(text.split('\n').flat_map(|line| splitter.push_line(line)));
+    pieces.extend(splitter.take().map(Piece::Statement));
+    let [Piece::Statement(sql)] = &pieces[..] else { return None };
+    let lower = sql.to_lowercase();
+    let words = Vec::from_iter(
+        lower.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()),
+    );
+    let reads_catalog = words
+        .windows(2)
+        .any(|pair| ["from", "join"].contains(&pair[0]) && pair[1].starts_with("pg_"));
+    (!reads_catalog && !words.contains(&"pg_catalog")).then(|| sql.clone())
+}
+
+/// Prepares the statements in `pg_stat_statements`. Their constants have become parameters, so only
+/// those count that PostgreSQL itself can prepare.
+async fn prepare_statements(
+    source: &mut Session,
+    scratch: &Server,
+    report: &mut Report,
+) -> Outcome {
+    let home =
+        "SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = 'pg_stat_statements'";
+    let Some(schema) = source.column(home).await?.pop() else { return Ok(()) };
+    let query = format!(
+        "SELECT queryid, min(query), sum(calls) FROM {schema}.pg_stat_statements
+         WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database())
+             AND queryid IS NOT NULL GROUP BY 1 ORDER BY 3 DESC LIMIT {STATEMENTS_MAX}"
+    );
+    let rows = match source.rows(&query).await {
+        // The library is not loaded.
+        Err(error) if error.code() == Some("55000") => return Ok(()),
+        rows => rows?,
+    };
+    let mut sides = [source.server.connect_plainly().await?, scratch.connect_plainly().await?];
+    let track = "SET pg_stat_statements.track_utility = off";
+    sides[0].try_run(&format!("SET log_min_messages = fatal; {track}")).await?;
+    sides[0].run("SET default_transaction_read_only = on; SET lock_timeout = '1s'").await?;
+    let progress = Progress::begin("preparing statements", rows.len() as u64, Unit::Objects);
+    let mut count = 0;
+    for (row, number) in rows.iter().zip(1..) {
+        progress.set(number);
+        let Some(sql) = application_statement(row.text(1)) else { continue };
+        let prepare = format!("PREPARE checked AS {sql}\n; DEALLOCATE checked");
+        if let Err(error) = sides[0].run(&prepare).await {
+            refusal(error)?;
+            continue;
+        }
+        count += 1;
+        if let Err(error) = sides[1].run(&prepare).await {
+            let shown = Vec::from_iter(sql.split_whitespace()).join(" ");
+            let shown = String::from_iter(shown.chars().take(SHOWN_CHARACTERS));
+            let problem =
+                format!("{}, in {shown} ({} calls)", explained(&refusal(error)?), row.text(2));
+            let object = format!("STATEMENT {}", row.text(0));
+            let remedy = format!(
+                "Change the application, or pass --skip '{object}' if it no longer runs this."
+            );
+            report.add(Effect::Blocks, &object, &problem, &remedy);
+        }
+    }
+    report.statements = Some(count);
+    Ok(())
+}
+
+async fn replay(
+    url: &str,
+    source: &mut Session,
+    options: &SourceArgs,
+    with_statements: bool,
+    report: &mut Report,
+) -> Outcome {
+    let first =
+        Server::parse(Side::Quorate, &format!("{url}?sslmode=disable&channel_binding=disable"))?;
+    let target = first.with_database("checked");
+    let mut globals = Globals::read(source, &target).await?;
+    report_globals(&globals, report);
+    let create = format!("CREATE DATABASE {}", identifier(&target.target.database));
+    let mut session = first.connect().await?;
+    if let Err(error) = session.run(&format!("{create} {}", globals.locale.options)).await {
+        let remedy = "Dump the database into one with another locale first.";
+        report.add(Effect::Blocks, "LOCALE", &explained(&refusal(error)?), remedy);
+        session.run(&create).await?;
+    }
+    globals.steps.extend(Dumper::new(source, options).await?.steps().await?);
+    create_schema(&globals.steps, options, &mut target.connect().await?, report).await?;
+    if with_statements { prepare_statements(source, &target, report).await } else { Ok(()) }
+}
+
+/// Adds what a temporary cluster refuses, and its notices.
+pub(super) async fn in_scratch_cluster(
+    source: &mut Session,
+    options: &SourceArgs,
+    with_statements: bool,
+    report: &mut Report,
+) -> Outcome {
+    let scratch = DemoArgs {
+        nodes: 1,
+        data_dir: None,
+        sql_port: 0,
+        http_port: 0,
+        max_clock_offset: None,
+        no_shell: true,
+    };
+    let cluster = Cluster::start(&scratch, false).await;
+    let cluster =
+        cluster.map_err(|error| MigrateError::Refused(format!("no temporary cluster: {error}")))?;
+    let result = replay(&cluster.url(), source, options, with_statements, report).await;
+    cluster.end().await;
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_single_statements_of_the_application_are_prepared() {
+        let kept = |text| application_statement(text).is_some();
+        assert!(kept("SELECT ';' FROM t -- ;\nWHERE a = $1"));
+        assert!(!kept("SELECT 1; DROP TABLE t") && !kept("SELECT * FROM pg_class") && !kept("\\q"));
+    }
+}

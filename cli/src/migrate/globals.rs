@@ -1,0 +1,226 @@
+//! What a dump of one database lacks: the roles, the locale, the settings and the rights on it.
+
+use std::collections::BTreeMap;
+
+use quorate_client::queries::{Row, identifier, literal};
+
+use super::SCHEMA;
+use super::dump::{Section, Step};
+use super::error::Outcome;
+use super::servers::{Server, Session};
+
+/// The settings of a server that decide what an application sees. The isolation level is always
+/// carried, because Quorate has another default.
+const DEFAULTS: &str = "
+    SELECT name, CASE WHEN source IN ('user', 'database user', 'client') THEN boot_val
+        ELSE reset_val END
+    FROM pg_catalog.pg_settings
+    WHERE name = 'default_transaction_isolation'
+        OR source NOT IN ('default', 'user', 'database user', 'client') AND name IN ('TimeZone',
+            'DateStyle', 'IntervalStyle', 'search_path', 'default_text_search_config',
+            'bytea_output', 'extra_float_digits', 'statement_timeout', 'lock_timeout',
+            'idle_in_transaction_session_timeout', 'idle_session_timeout')";
+
+const STORED_SETTINGS: &str = "
+    SELECT r.rolname, s.setdatabase <> 0, unnest(s.setconfig)
+    FROM pg_db_role_setting AS s LEFT JOIN pg_roles AS r ON r.oid = s.setrole
+    WHERE s.setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+    ORDER BY 2";
+
+const ROLES: &str = "
+    SELECT rolname, rolconnlimit, nullif(rolvaliduntil, 'infinity'), rolsuper, rolinherit,
+        rolcreaterole, rolcreatedb, rolcanlogin, rolreplication, rolbypassrls
+    FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY oid";
+
+/// The last column says whether the membership has limits that only PostgreSQL 16 and later know.
+const MEMBERSHIPS: &str = "
+    SELECT g.rolname, m.rolname, bool_or(a.admin_option),
+        bool_and(coalesce(to_jsonb(a) ->> 'set_option' = 'false'
+            OR (to_jsonb(a) ->> 'inherit_option')::bool <> m.rolinherit, false))
+    FROM pg_auth_members AS a JOIN pg_roles AS g ON g.oid = a.roleid
+        JOIN pg_roles AS m ON m.oid = a.member
+    WHERE m.rolname !~ '^pg_' GROUP BY 1, 2 ORDER BY 1, 2";
+
+const RIGHTS: &str = "
+    SELECT r.rolname, a.privilege_type, a.is_grantable
+    FROM pg_database AS d, aclexplode(d.datacl) AS a LEFT JOIN pg_roles AS r ON r.oid = a.grantee
+    WHERE d.datname = current_database() AND a.grantee <> d.datdba";
+
+const DATABASE: &str = "
+    SELECT datcollate, datctype, to_jsonb(d) ->> 'datlocprovider',
+        coalesce(to_jsonb(d) ->> 'daticulocale', to_jsonb(d) ->> 'datlocale'),
+        pg_get_userbyid(datdba), datacl IS NOT NULL, shobj_description(oid, 'pg_database')
+    FROM pg_database AS d WHERE datname = current_database()";
+
+/// How a database sorts texts.
+#[derive(Debug, Clone)]
+pub struct Locale {
+    /// The locale's name; `None` for the order of bytes.
+    pub order: Option<String>,
+    /// Whether the C library sorts.
+    pub is_of_libc: bool,
+    /// The options of `CREATE DATABASE`.
+    pub options: String,
+}
+
+/// The surroundings of the source's schema.
+pub struct Globals {
+    /// The locale.
+    pub locale: Locale,
+    /// The steps that create the roles and set up the new database.
+    pub steps: Vec<Step>,
+    /// The roles that lose their passwords, each with the reason.
+    pub lost_passwords: Vec<(String, &'static str)>,
+    /// The memberships that would give more rights in Quorate.
+    pub limited_memberships: Vec<String>,
+}
+
+impl Locale {
+    fn of(database: &Row) -> Self {
+        let collate = database.text(0);
+        let ctype = literal(database.text(1));
+        let (order, options) = match database.text(2) {
+            "i" => {
+                let name = database.text(3);
+                (name, format!("LOCALE_PROVIDER icu ICU_LOCALE {}", literal(name)))
+            }
+            "b" => ("C", String::from("LC_COLLATE 'C'")),
+            _ => (collate, format!("LC_COLLATE {} LC_CTYPE {ctype}", literal(collate))),
+        };
+        let language = order.split('.').next().filter(|name| !["C", "POSIX"].contains(name));
+        let is_of_libc = language.is_some() && database.text(2) != "i";
+        Self { order: language.map(str::to_owned), is_of_libc, options }
+    }
+
+    /// The locale of a session's database.
+    pub async fn read(session: &mut Session) -> Outcome<Self> {
+        Ok(Self::of(&session.row(DATABASE).await?))
+    }
+}
+
+fn step(object: String, sql: String) -> Step {
+    Step { object, sql, section: Section::Roles, is_optional: false }
+}
+
+/// The value of a setting in SQL. A search path is a list of names, each with or without quotes.
+fn setting_value(name: &str, value: &str) -> String {
+    if name != "search_path" {
+        return literal(value);
+    }
+    let mut is_quoted = false;
+    let ends_name = |letter: char| {
+        is_quoted ^= letter == '"';
+        letter == ',' && !is_quoted
+    };
+    let schema = |written: &str| match written.trim().strip_prefix('"') {
+        Some(inside) => literal(&inside.strip_suffix('"').unwrap_or(inside).replace("\"\"", "\"")),
+        None => literal(&written.trim().to_ascii_lowercase()),
+    };
+    Vec::from_iter(value.split(ends_name).map(schema)).join(", ")
+}
+
+fn create_role(role: &Row, password: Option<&str>) -> String {
+    let words =
+        ["SUPERUSER", "INHERIT", "CREATEROLE", "CREATEDB", "LOGIN", "REPLICATION", "BYPASSRLS"];
+    let mut sql =
+        format!("CREATE ROLE {} CONNECTION LIMIT {}", identifier(role.text(0)), role.text(1));
+    for (word, column) in words.into_iter().zip(3..) {
+        sql.extend([if role.is_true(column) { " " } else { " NO" }, word]);
+    }
+    sql.extend(role.get(2).map(|until| format!(" VALID UNTIL {}", literal(until))));
+    sql.extend(password.map(|verifier| format!(" PASSWORD {}", literal(verifier))));
+    sql
+}
+
+impl Globals {
+    async fn add_roles(&mut self, source: &mut Session) -> Outcome {
+        let passwords = source.try_run("SELECT rolname, rolpassword FROM pg_authid").await?;
+        for role in
+            source.rows(ROLES).await?.iter().filter(|role| !role.text(0).starts_with(SCHEMA))
+        {
+            let name = role.text(0);
+            let stored = passwords.iter().flatten().find(|row| row.text(0) == name);
+            let stored = stored.and_then(|row| row.get(1));
+            let verifier = stored.filter(|text| text.starts_with("SCRAM-SHA-256$"));
+            if passwords.is_none() && role.is_true(7) {
+                self.lost_passwords.push((name.to_owned(), "only a superuser can read it"));
+            } else if stored != verifier {
+                self.lost_passwords.push((name.to_owned(), "it is hashed with MD5"));
+            }
+            self.steps.push(step(format!("ROLE {name}"), create_role(role, verifier)));
+        }
+        for row in source.rows(MEMBERSHIPS).await? {
+            let object = format!("MEMBERSHIP {} IN {}", row.text(1), row.text(0));
+            let group = identifier(row.text(0));
+            let member = identifier(row.text(1));
+            let option = if row.is_true(2) { " WITH ADMIN OPTION" } else { "" };
+            self.limited_memberships.extend(row.is_true(3).then(|| object.clone()));
+            self.steps.push(step(object, format!("GRANT {group} TO {member}{option}")));
+        }
+        Ok(())
+    }
+
+    /// The settings of roles become those of the roles in the new database, so no other changes.
+    async fn add_settings(&mut self, source: &mut Session, database: &str) -> Outcome {
+        let defaults = source.server.connect_plainly().await?.rows(DEFAULTS).await?;
+        let defaults = defaults.iter().map(|row| ((None, row.text(0)), row.text(1)));
+        let mut values = BTreeMap::from_iter(defaults);
+        let stored = source.rows(STORED_SETTINGS).await?;
+        for row in &stored {
+            let (name, value) = row.text(2).split_once('=').unwrap_or_default();
+            values.insert((row.get(0), name), value);
+        }
+        // A move decides which side takes writes.
+        values.remove(&(None, "default_transaction_read_only"));
+        for ((role, name), value) in values {
+            let parts = Vec::from_iter(name.split('.').map(identifier));
+            let set = format!("SET {} TO {}", parts.join("."), setting_value(name, value));
+            let (object, sql) = match role {
+                None => (format!("SETTING {name}"), format!("ALTER DATABASE {database} {set}")),
+                Some(role) => (
+                    format!("SETTING {name} OF {role}"),
+                    format!("ALTER ROLE {} IN DATABASE {database} {set}", identifier(role)),
+                ),
+            };
+            self.steps.push(Step { is_optional: true, ..step(object, sql) });
+        }
+        Ok(())
+    }
+
+    /// Reads them from the source, for a new database of a name.
+    pub async fn read(source: &mut Session, target: &Server) -> Outcome<Self> {
+        let row = source.row(DATABASE).await?;
+        let (steps, lost_passwords, limited_memberships) = Default::default();
+        let mut globals =
+            Self { locale: Locale::of(&row), steps, lost_passwords, limited_memberships };
+        globals.add_roles(source).await?;
+        let database = identifier(&target.target.database);
+        let mut sql = format!("ALTER DATABASE {database} OWNER TO {}", identifier(row.text(4)));
+        sql.extend(
+            row.is_true(5).then(|| format!("; REVOKE ALL ON DATABASE {database} FROM PUBLIC")),
+        );
+        for right in source.rows(RIGHTS).await? {
+            let role = right.get(0).map_or(String::from("PUBLIC"), identifier);
+            let option = if right.is_true(2) { " WITH GRANT OPTION" } else { "" };
+            sql += &format!("; GRANT {} ON DATABASE {database} TO {role}{option}", right.text(1));
+        }
+        sql.extend(
+            row.get(6).map(|text| format!("; COMMENT ON DATABASE {database} IS {}", literal(text))),
+        );
+        globals.steps.push(step(String::from("DATABASE RIGHTS"), sql));
+        globals.add_settings(source, &database).await?;
+        Ok(globals)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_path_stays_a_list_of_texts() {
+        let value = r#""$user", Public,"a,""b",x';y"#;
+        assert_eq!(setting_value("search_path", value), r#"'$user', 'public', 'a,"b', 'x'';y'"#);
+        assert_eq!(setting_value("DateStyle", "ISO, MDY"), "'ISO, MDY'");
+    }
+}

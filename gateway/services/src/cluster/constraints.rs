@@ -1,0 +1,160 @@
+//! The placement constraints of tables, as statements meet them: warnings, the wait for binding
+//! constraints, and the refusal of moves that break them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kvclient::runtime;
+use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::Span;
+use quorate_proto::{Locality, Placements, pb};
+
+use super::Cluster;
+use super::placement::locality;
+
+/// How long a statement waits for the replicas of a table with binding constraints.
+const BINDING_PATIENCE: Duration = Duration::from_secs(30);
+const BINDING_PAUSE: Duration = Duration::from_millis(200);
+
+/// A warning for each of a table's constraints that fewer nodes meet than it has replicas.
+fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
+    let stays = |node: &&pb::NodeInfo| {
+        matches!(node.standing(), pb::NodeStanding::Member | pb::NodeStanding::Drained)
+    };
+    let replicas = table.replicas.map_or(report.replication_factor, u64::from);
+    let shortage = |constraints: &String| {
+        let within: Locality = constraints.parse().ok()?;
+        let nodes = report.nodes.iter().filter(stays);
+        let meeting = nodes.filter(|node| locality(node).is_within(&within)).count() as u64;
+        let nodes = match meeting {
+            0 => String::from("no node meets"),
+            _ if meeting >= replicas => return None,
+            _ => format!("only {meeting} of the {replicas} nodes that are needed meet"),
+        };
+        let outcome = match (table.places.is_binding, meeting) {
+            (false, _) => "replicas are placed on other nodes until enough do",
+            (true, 0) => "its replicas stay on other nodes until one does",
+            (true, _) => "it has fewer replicas until enough do",
+        };
+        let name = table.name.dotted();
+        Some(format!("{nodes} the constraints \"{within}\" of table \"{name}\"; {outcome}"))
+    };
+    let of_tenants = table.places.tenants.values().flat_map(|tenant| &tenant.constraints);
+    table.constraints.iter().chain(of_tenants).filter_map(shortage).collect()
+}
+
+impl Cluster {
+    /// Warnings for the tables whose constraints apply anew since `before`. If the change is
+    /// committed, with these placements, this first waits for the replicas of those with binding
+    /// constraints.
+    /// There are no warnings if the nodes cannot be listed: the change is already made.
+    pub async fn unmet_constraints(
+        &self,
+        before: &CatalogSnapshot,
+        after: &CatalogSnapshot,
+        committed: impl Fn() -> Option<Arc<Placements>>,
+    ) -> Vec<String> {
+        let is_changed = |table: &&Arc<TableDef>| {
+            (table.constraints.is_some() || !table.places.tenants.is_empty())
+                && before.table_by_id(table.id).is_none_or(|old| {
+                    (&old.constraints, old.replicas) != (&table.constraints, table.replicas)
+                        || old.places != table.places
+                        || table.places.is_binding && old.storage_id != table.storage_id
+                })
+        };
+        let changed = Vec::from_iter(after.linked_tables(Link::Placed).filter(is_changed));
+        if changed.is_empty() {
+            return Vec::new();
+        }
+        let Ok(report) = self.report().await else { return Vec::new() };
+        let committed = committed();
+        let deadline = self.kv.clock().monotonic() + BINDING_PATIENCE;
+        let mut warnings = Vec::new();
+        for table in changed {
+            let shortages = shortages(&report, table);
+            if shortages.is_empty()
+                && table.places.is_binding
+                && !self.arrives(&report, (table, committed.as_deref()), deadline).await
+            {
+                let name = table.name.dotted();
+                let until = match committed.is_some() {
+                    true => "SHOW MOVES lists no more moves for it",
+                    false => "some seconds after the commit",
+                };
+                warnings.push(format!(
+                    "rows of table \"{name}\" can be outside its binding constraints until {until}"
+                ));
+            }
+            warnings.extend(shortages);
+        }
+        warnings
+    }
+
+    /// Waits until the table's ranges meet their binding constraints, and returns whether they do.
+    async fn arrives(
+        &self,
+        report: &pb::ReportResponse,
+        (table, committed): (&TableDef, Option<&Placements>),
+        deadline: Duration,
+    ) -> bool {
+        let stored =
+            [Some(Span::of_prefix(table.prefix())), table.group().map(|group| group.span())];
+        let Some(placements) = committed else { return false };
+        for placed in &placements.spans {
+            let mut spans = stored.iter().flatten();
+            if !placed.placement.is_binding || !spans.any(|span| span.contains(&placed.start)) {
+                continue;
+            }
+            let is_admitted = |replica: &pb::Replica| {
+                let node = report.nodes.iter().find(|node| node.node_id == replica.node_id);
+                node.is_some_and(|node| placed.placement.admits(&locality(node)))
+            };
+            let has_arrived = |range: &pb::RangeDescriptor| {
+                let is_inside =
+                    range.start >= placed.start && !range.end.is_empty() && range.end <= placed.end;
+                is_inside && range.replicas.iter().all(is_admitted)
+            };
+            loop {
+                let ranges = self.placed_ranges(&placed.start, &placed.end).await;
+                if ranges.is_ok_and(|all| all.iter().all(|range| has_arrived(&range.descriptor))) {
+                    break;
+                }
+                if self.kv.clock().monotonic() > deadline {
+                    return false;
+                }
+                runtime::pause(BINDING_PAUSE).await;
+            }
+        }
+        true
+    }
+
+    /// Refuses nodes that are outside of the binding constraints of any key of a span.
+    ///
+    /// # Errors
+    /// `22023`, or the nodes cannot be listed.
+    pub async fn check_binding(
+        &self,
+        placements: &Placements,
+        keys: &Span,
+        to: &[u64],
+    ) -> Result<(), SqlError> {
+        let report = self.report().await?;
+        let overlapping = placements
+            .spans
+            .iter()
+            .filter(|span| keys.start < span.end && (keys.end.is_empty() || span.start < keys.end));
+        for placement in overlapping.map(|span| &span.placement) {
+            let mut nodes = report.nodes.iter().filter(|node| to.contains(&node.node_id));
+            if let Some(node) = nodes.find(|node| !placement.admits(&locality(node))) {
+                let within = &placement.within;
+                let message = format!(
+                    "node {} is outside the binding constraints \"{within}\"",
+                    node.node_id
+                );
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,116 @@
+//! `SHOW RANGES`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
+use quorate_planner::error::SqlError;
+use quorate_planner::keyenc::Datum;
+use quorate_planner::parse::SplitTarget;
+use quorate_planner::row::describe::describe_bucket;
+use quorate_planner::row::table_spans::{table_spans, tables_between};
+use quorate_proto::pb;
+use quorate_services::cluster::placement::PlacedRange;
+use quorate_txn::keys::{Bucket, Pretty, TABLE_TAG};
+
+use super::Admin;
+use super::cluster::{id, text};
+use crate::config::NODE_SILENT_AFTER;
+use crate::executor::rows::int8;
+
+/// A range boundary in readable form: `account (id)=(500)`.
+pub(super) fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
+    if key.is_empty() {
+        return Datum::Null;
+    }
+    text(match describe_bound(catalog, key) {
+        Some(found) if found.columns.is_empty() => found.place(),
+        Some(found) => format!("{} {}", found.place(), found.key()),
+        None => describe_bucket(catalog, key).unwrap_or_else(|| Pretty(key).to_string()),
+    })
+}
+
+/// A boundary for a role that may not read the rows: `account (…)`.
+fn bound_without_values(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
+    let is_of_bucket = Bucket::of(key).is_some_and(|bucket| bucket.start() == key);
+    match describe_bound(catalog, key) {
+        Some(found) if !found.columns.is_empty() => text(format!("{} (…)", found.place())),
+        None if key.len() > 1 && !is_of_bucket => {
+            text(if key[0] < TABLE_TAG { "/system/…" } else { "/table/…" })
+        }
+        _ => bound(catalog, key),
+    }
+}
+
+/// Whether a range serves, and has the replicas that it should have on nodes that answer.
+fn state_of(range: &PlacedRange, live: &BTreeSet<u64>, wanted: Option<usize>) -> &'static str {
+    let replicas = &range.descriptor.replicas;
+    let counts = |replica: &&pb::Replica| {
+        replica.role() == pb::ReplicaRole::Voter && live.contains(&replica.node_id)
+    };
+    let voters = replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter).count();
+    match replicas.iter().filter(counts).count() {
+        live if !range.is_served || 2 * live <= voters => "unavailable",
+        live if live < wanted.unwrap_or(voters) => "under-replicated",
+        _ => "ok",
+    }
+}
+
+impl Admin<'_> {
+    pub(super) async fn range_rows(
+        &self,
+        of: Option<&SplitTarget>,
+    ) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
+        let store = self.gateway.catalog();
+        let cluster = &self.gateway.cluster;
+        let fresh = futures::future::try_join(store.refresh(), cluster.report());
+        let report = self.by_majority(fresh).await.map(|(_, report)| report);
+        let catalog = store.current();
+        let (start, end) = self.keys_of(&catalog, of)?;
+        let (mut placed, live): (_, BTreeSet<u64>) = match &report {
+            Some(report) => {
+                let answers = |load: &&pb::NodeLoad| {
+                    Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER
+                };
+                let live = report.loads.iter().filter(answers).map(|load| load.node_id);
+                (cluster.placed_ranges(&start, &end).await?, live.collect())
+            }
+            None => {
+                let hearsay = cluster.hearsay().await;
+                let nodes = hearsay.nodes().into_iter();
+                (
+                    hearsay.ranges(),
+                    nodes.filter_map(|(node, status)| status.map(|_| node.node_id)).collect(),
+                )
+            }
+        };
+        placed.retain(|PlacedRange { descriptor: range, .. }| {
+            (end.is_empty() || range.start < end) && (range.end.is_empty() || start < range.end)
+        });
+        // A cluster with fewer nodes than the usual number of replicas lacks none.
+        let usual = report.map(|report| {
+            let members = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
+            members.count().min(report.replication_factor as usize)
+        });
+        let placements = store.placements().unwrap_or_default();
+        let spans = table_spans(&catalog);
+        let bound = if self.privileges().is_superuser() { bound } else { bound_without_values };
+        let row = |range: &PlacedRange| {
+            let pb::RangeDescriptor { start, end, replicas, range_id, .. } = &range.descriptor;
+            let nodes = BTreeSet::from_iter(replicas.iter().map(|replica| replica.node_id));
+            vec![
+                id(*range_id),
+                bound(&catalog, start),
+                bound(&catalog, end),
+                id(range.leader),
+                text(Vec::from_iter(nodes.iter().map(u64::to_string)).join(",")),
+                int8(range.bytes),
+                int8(range.requests),
+                text(state_of(range, &live, placements.of(start, end).copies.or(usual))),
+                text(tables_between(&spans, start, end)),
+            ]
+        };
+        Ok(placed.iter().map(row).collect())
+    }
+}

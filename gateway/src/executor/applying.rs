@@ -1,0 +1,71 @@
+//! What a session needs to write rows as the owner of their table: for a subscription or a move.
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::roles::On;
+use quorate_planner::error::SqlResult;
+use quorate_planner::kv::KvTxn;
+use quorate_planner::names::QualifiedName;
+use quorate_planner::session::context::Restriction;
+use quorate_replication::incoming::table::local;
+
+use super::settings::Saved;
+use super::settings::defs::{LOAD_AS, ROLE};
+use super::{Executor, Hello};
+
+/// Turns the startup parameter [`LOAD_AS`] into the session's role. Returns whether it was there.
+pub(super) fn take_load_as(hello: &mut Hello) -> bool {
+    let found = hello.settings.iter().position(|(name, _)| name.eq_ignore_ascii_case(LOAD_AS));
+    let Some((_, role)) = found.map(|at| hello.settings.remove(at)) else { return false };
+    hello.settings.push((ROLE.to_owned(), role));
+    true
+}
+
+impl Executor {
+    /// Keeps all code that the session ever runs from taking another role. A superuser's session
+    /// also writes as a subscription does.
+    pub(super) fn confine(&mut self) -> SqlResult<()> {
+        self.restriction = Restriction::OwnersCode;
+        self.client.restriction = self.restriction;
+        if self.newest_catalog().access().is_superuser(self.privileges().login) {
+            self.apply_changes();
+            self.settings.set_at_start("session_replication_role", "replica")?;
+        }
+        Ok(())
+    }
+
+    /// Lets the session set identity columns, and write tables that force policies on their owners.
+    pub(crate) fn apply_changes(&mut self) {
+        self.planner_settings.replicates = true;
+    }
+
+    /// The newest catalog of the session's database that this node has.
+    pub(crate) fn newest_catalog(&self) -> Arc<CatalogSnapshot> {
+        self.gateway.catalog().current().of(&self.client.home)
+    }
+
+    /// The open transaction, for writes that commit with its rows.
+    pub(crate) fn open_transaction(&self) -> SqlResult<Arc<dyn KvTxn>> {
+        Ok(self.txn.running()?.txn.clone())
+    }
+
+    /// Takes the role of a table's owner. The table's triggers, defaults and checks are that role's
+    /// code, so they get no other rights and leave nothing behind.
+    pub(crate) fn become_owner(&mut self, table: &QualifiedName) -> SqlResult<Saved> {
+        let catalog = self.newest_catalog();
+        let owner = catalog.access().owner(On::Object(local(&catalog, table)?.id));
+        let saved = self.settings.saved();
+        self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
+        self.restriction = Restriction::OwnersCode;
+        Ok(saved)
+    }
+
+    /// Undoes [`Self::become_owner`].
+    pub(crate) fn leave_owner(&mut self, saved: &Saved) {
+        self.take_over_settings();
+        self.restriction = Restriction::None;
+        self.settings.back_to(saved);
+        self.cursors.keep_only(&[]);
+    }
+}

@@ -1,0 +1,107 @@
+//! Derives the placement of all keys from the tables' parameters and the databases' settings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_proto::{Locality, PlacedSpan, Placement, Placements};
+
+use super::objects::Link;
+use super::snapshot::CatalogSnapshot;
+use crate::ids::ObjectId;
+use crate::kv::Span;
+use crate::roles::On;
+use crate::tables::TableDef;
+use crate::tables::places::{LEADERS_SETTING, locality};
+
+/// The placement that a table asks for, over that of its database.
+fn placement_of(table: &TableDef, database: &Locality) -> Placement {
+    Placement {
+        copies: table.replicas.map(|count| count as usize),
+        within: table.constraints.as_deref().map(locality).unwrap_or_default(),
+        is_binding: table.places.is_binding && table.constraints.is_some(),
+        leaders: table.places.leaders.as_deref().map_or_else(|| database.clone(), locality),
+    }
+}
+
+/// The spans of a shard group, which this member places.
+fn group_spans(table: &TableDef, group: Span, placement: &Placement) -> Vec<PlacedSpan> {
+    let mut spans = Vec::new();
+    let mut start = group.start;
+    for (bucket, tenant) in table.placed_buckets().unwrap_or_default().into_values() {
+        let mut placed = placement.clone();
+        if let Some(at) = &tenant.constraints {
+            (placed.within, placed.is_binding) = (locality(at), table.places.is_binding);
+        }
+        placed.leaders = tenant.leaders.as_deref().map_or(placed.leaders, locality);
+        spans.push(PlacedSpan { start, end: bucket.start(), placement: placement.clone() });
+        spans.push(PlacedSpan { start: bucket.start(), end: bucket.end(), placement: placed });
+        start = bucket.end();
+    }
+    spans.push(PlacedSpan { start, end: group.end, placement: placement.clone() });
+    spans.retain(|span| span.start < span.end);
+    spans
+}
+
+/// Joins neighbours that only prefer the same leaders, so that a database needs no range per table.
+fn joined(spans: impl Iterator<Item = PlacedSpan>) -> Vec<PlacedSpan> {
+    let mut spans = Vec::from_iter(spans);
+    spans.dedup_by(|next, last| {
+        let only_leaders =
+            Placement { leaders: next.placement.leaders.clone(), ..Default::default() };
+        let joins = last.placement == only_leaders && next.placement == only_leaders;
+        if joins {
+            last.end = next.end.clone();
+        }
+        joins
+    });
+    spans
+}
+
+impl CatalogSnapshot {
+    /// The locality that a database prefers for its leaders; `None` for that of the cluster.
+    fn preferred_leaders(&self, database: Option<ObjectId>) -> Locality {
+        let settings =
+            self.access().settings(database.map_or(On::Object(ObjectId(0)), On::Database), None);
+        let found = settings.into_iter().rfind(|(name, _)| *name == LEADERS_SETTING);
+        found.map(|(_, at)| locality(at)).unwrap_or_default()
+    }
+
+    /// The placement of all keys, by the whole catalog.
+    pub fn placements(&self) -> Placements {
+        let elsewhere = Placement { leaders: self.preferred_leaders(None), ..Placement::default() };
+        let names = self.databases().map(Some).chain([None]);
+        let databases =
+            names.map(|name| (name, self.preferred_leaders(Some(self.database_id(name)))));
+        let databases = BTreeMap::from_iter(databases);
+        let placed = Vec::from_iter(self.linked_tables(Link::Placed).filter(|t| t.is_placed()));
+        if placed.is_empty() && databases.values().all(|leaders| *leaders == elsewhere.leaders) {
+            return Placements { spans: Vec::new(), elsewhere };
+        }
+        // The tables of a group share their ranges, and thus one placement.
+        let placers = placed.into_iter().filter_map(|table| Some((table.group()?.id, table)));
+        let placers: BTreeMap<u32, &Arc<TableDef>> = placers.collect();
+        let mut spans: BTreeMap<Bytes, PlacedSpan> = BTreeMap::new();
+        for table in self.tables() {
+            let database = databases.get(&table.name.database()).unwrap_or(&elsewhere.leaders);
+            let placer = table.group().and_then(|group| placers.get(&group.id)).unwrap_or(&table);
+            let shared = placement_of(placer, database);
+            if let Some(group) = table.group().filter(|_| placer.id == table.id) {
+                let parts = group_spans(placer, group.span(), &shared);
+                spans.extend(parts.into_iter().map(|span| (span.start.clone(), span)));
+            }
+            let mut placement =
+                if shared.is_binding { shared.clone() } else { placement_of(table, database) };
+            placement.leaders = shared.leaders;
+            // A table that is being copied has two storages.
+            for stored in [Some(&**table), table.before.as_deref()].into_iter().flatten() {
+                let Span { start, end } = Span::of_prefix(stored.prefix());
+                spans
+                    .insert(start.clone(), PlacedSpan { start, end, placement: placement.clone() });
+            }
+        }
+        let mut spans = joined(spans.into_values());
+        spans.retain(|span| span.placement != elsewhere);
+        Placements { spans, elsewhere }
+    }
+}

@@ -1,0 +1,224 @@
+//! The servers of an address, and how to log in there.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio_postgres::Config;
+use tokio_postgres::config::Host;
+
+use crate::address::pair;
+use crate::encryption::Encryption;
+use crate::error::ClientError;
+
+/// How long connecting may take, unless the address says otherwise.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_PORT: u16 = 5432;
+
+/// Where a server is.
+#[derive(Clone, Debug)]
+pub(crate) enum Place {
+    Tcp(String, u16),
+    /// The directory of the socket, and the port in its name.
+    Socket(PathBuf, u16),
+}
+
+/// The servers to connect to, and the credentials.
+#[derive(Clone)]
+pub struct Target {
+    pub(crate) places: Vec<Place>,
+    /// The user.
+    pub user: String,
+    /// Whether the address names the user.
+    pub names_user: bool,
+    /// The database.
+    pub database: String,
+    /// Whether the address names the database. Otherwise it is named after the user.
+    pub names_database: bool,
+    /// The password.
+    pub password: Option<Vec<u8>>,
+    pub(crate) encryption: Encryption,
+    pub(crate) timeout: Duration,
+    /// Further parameters of the startup message.
+    pub(crate) parameters: Vec<(&'static str, String)>,
+}
+
+impl Target {
+    /// Adds the certificates of a directory.
+    #[must_use]
+    pub fn with_certs(mut self, dir: Option<&Path>) -> Self {
+        if let Some(dir) = dir {
+            self.encryption.replace_from(dir, &self.user);
+        }
+        self
+    }
+
+    /// The target after `\connect`, whose argument is an address, or a database and a user; `-`
+    /// keeps the current value.
+    pub fn changed(&self, argument: &str) -> Result<Self, ClientError> {
+        let words = argument.split_whitespace().filter(|word| !word.starts_with("-reuse-previous"));
+        let words: Vec<&str> = words.map(|word| word.trim_matches('"')).collect();
+        let mut changed = self.clone();
+        match words[..] {
+            [address] if address.contains("://") => return Self::parse(address),
+            [] => {}
+            [database, ref user @ ..] if user.len() <= 1 => {
+                let quoted = database.strip_prefix("dbname=").unwrap_or(database);
+                let database = quoted.trim_matches('\'');
+                if database != "-" {
+                    database.clone_into(&mut changed.database);
+                }
+                if let Some(user) = user.first().filter(|user| **user != "-") {
+                    (**user).clone_into(&mut changed.user);
+                }
+            }
+            _ => {
+                let why = String::from("give \\connect a whole address for another server");
+                return Err(ClientError::Address(why));
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Reads an address.
+    pub fn parse(url: &str) -> Result<Self, ClientError> {
+        let bad = |reason: String| ClientError::Address(reason);
+        let (url, encryption) = Encryption::take_from(url).map_err(bad)?;
+        let config: Config = url.parse().map_err(|error: tokio_postgres::Error| {
+            let source = std::error::Error::source(&error).map(ToString::to_string);
+            bad(source.unwrap_or_else(|| error.to_string()))
+        })?;
+        let ports = config.get_ports();
+        let port = |index: usize| ports.get(index).or(ports.first()).copied();
+        let hosts = config.get_hosts().iter().enumerate();
+        let places: Vec<Place> = hosts
+            .map(|(index, host)| {
+                let port = port(index).unwrap_or(DEFAULT_PORT);
+                match host {
+                    Host::Tcp(name) => Place::Tcp(name.clone(), port),
+                    Host::Unix(folder) => Place::Socket(folder.clone(), port),
+                }
+            })
+            .collect();
+        if places.is_empty() {
+            return Err(bad(String::from("it names no host")));
+        }
+        let user = config.get_user().unwrap_or("quorate").to_owned();
+        let from_environment = || std::env::var("PGPASSWORD").ok().map(String::into_bytes);
+        let password = config.get_password().map(<[u8]>::to_vec).or_else(from_environment);
+        let database = config.get_dbname().unwrap_or(&user).to_owned();
+        let timeout = config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+        let given = [
+            ("application_name", config.get_application_name()),
+            ("options", config.get_options()),
+        ];
+        let parameters = given.into_iter().filter_map(|(name, value)| Some((name, value?.into())));
+        let parameters = parameters.collect();
+        let names_database = config.get_dbname().is_some();
+        Ok(Self {
+            places,
+            user,
+            names_user: config.get_user().is_some(),
+            database,
+            names_database,
+            password,
+            encryption,
+            timeout,
+            parameters,
+        })
+    }
+
+    /// Adds a parameter of the startup message, unless the address has it.
+    #[must_use]
+    pub fn with_default(mut self, name: &'static str, value: &str) -> Self {
+        if self.parameters.iter().all(|(known, _)| *known != name) {
+            self.parameters.push((name, value.to_owned()));
+        }
+        self
+    }
+
+    /// The servers, as [`crate::Wire::server`] names them.
+    pub fn servers(&self) -> Vec<String> {
+        self.places.iter().map(Place::to_string).collect()
+    }
+
+    /// Tries the servers from the one at an index on, and the earlier ones last.
+    pub fn rotate(&mut self, first: usize) {
+        let first = first % self.places.len();
+        self.places.rotate_left(first);
+    }
+
+    /// The address as libpq's `name=value` pairs, without the password. Only `with_files` has
+    /// the files of certificates, which another machine may lack.
+    pub fn conninfo(&self, with_files: bool) -> String {
+        let (hosts, ports): (Vec<_>, Vec<_>) = self.places.iter().map(Place::parts).unzip();
+        let ports = Vec::from_iter(ports.iter().map(u16::to_string));
+        let mut pairs = vec![
+            ("host", hosts.join(",")),
+            ("port", ports.join(",")),
+            ("user", self.user.clone()),
+            ("dbname", self.database.clone()),
+            ("connect_timeout", self.timeout.as_secs().to_string()),
+        ];
+        pairs.extend(self.encryption.parameters(with_files));
+        Vec::from_iter(pairs.iter().map(|(name, value)| pair(name, value))).join(" ")
+    }
+
+    pub(crate) fn password(&self) -> Result<&[u8], String> {
+        let missing = || "the server asks for a password; give one in PGPASSWORD".to_owned();
+        self.password.as_deref().ok_or_else(missing)
+    }
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Tcp(host, port) if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Self::Tcp(host, port) => write!(f, "{host}:{port}"),
+            Self::Socket(folder, port) => write!(f, "{}/.s.PGSQL.{port}", folder.display()),
+        }
+    }
+}
+
+impl Place {
+    fn parts(&self) -> (String, u16) {
+        match self {
+            Self::Tcp(host, port) => (host.clone(), *port),
+            Self::Socket(folder, port) => (folder.display().to_string(), *port),
+        }
+    }
+}
+
+impl std::fmt::Debug for Target {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.conninfo(true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses() {
+        let target = Target::parse("postgres://me:pw@db.example:7000/shop").expect("parses");
+        assert_eq!(target.places[0].to_string(), "db.example:7000");
+        assert_eq!((target.user.as_str(), target.database.as_str()), ("me", "shop"));
+        assert_eq!(target.password(), Ok(&b"pw"[..]));
+        let target = Target::parse("postgres://me@h").expect("parses");
+        assert_eq!(target.database, "me");
+        assert!(matches!(Target::parse("nonsense"), Err(ClientError::Address(_))));
+        assert!(Target::parse("postgres://me@h/d?sslmode=require").is_ok());
+    }
+
+    #[test]
+    fn an_address_is_passed_on_without_its_password() {
+        let address = "postgres://me:pw@a:1,b:2/my%20shop?sslmode=verify-full&sslrootcert=ca.crt";
+        let target = Target::parse(address).expect("parses");
+        let start = "host=a,b port=1,2 user=me dbname='my shop' connect_timeout=10";
+        assert_eq!(target.conninfo(false), format!("{start} sslmode=require"));
+        assert_eq!(
+            format!("{target:?}"),
+            format!("{start} sslmode=verify-full sslrootcert=ca.crt")
+        );
+    }
+}

@@ -1,0 +1,10 @@
+SELECT indexdef FROM pg_indexes WHERE indexname LIKE '%trained' ORDER BY 1;
+SELECT id FROM item ORDER BY e <-> '[1,1,1]' LIMIT 1;
+SELECT id FROM few ORDER BY e <=> '[0,1]' LIMIT 4;
+DELETE FROM item WHERE id < 100;
+UPDATE few SET e = '[0,2]' WHERE id = 4;
+SELECT id FROM few ORDER BY e <=> '[0,1]' LIMIT 1;
+CHECK TABLE item;
+CHECK TABLE few;
+SELECT e FROM halves ORDER BY e <-> '[0,0]' LIMIT 2;
+CHECK TABLE halves;
