@@ -238,7 +238,7 @@ impl Node {
         let by = RangeId(known.range_id);
         if gone && (by == replica.range || self.ranges.replica(by).is_none()) {
             tracing::info!(range = %replica.range, "the range has no replica here any more");
-            self.raft.remove(replica.range);
+            self.raft.remove(replica.range, replica.peer());
         }
         Ok(gone)
     }

@@ -203,7 +203,7 @@ fn makes_room(node: &NodeShared, group: &mut Group, entry: &Entry) -> Result<boo
     let grown = pb::RangeDescriptor { end: span.end.clone(), ..group.descriptor() };
     if let Err(other) = node.bounds.lock().grow(&grown) {
         if other == ended {
-            node.post(other, Input::Remove { range: other, awaited_by: Some(grown) });
+            node.post(other, Input::RemoveMerged { range: other, awaited_by: grown });
         }
         return Ok(false);
     }

@@ -111,12 +111,16 @@ pub(crate) enum Input {
     Pinned {
         range: RangeId,
     },
-    /// The local replica is obsolete: another range has its keys, or other replicas have replaced
-    /// it.
+    /// This replica is obsolete: another range has its keys, or other replicas have replaced it.
     Remove {
         range: RangeId,
+        peer: PeerId,
+    },
+    /// The range was merged, so whichever replica it has here is obsolete.
+    RemoveMerged {
+        range: RangeId,
         /// The future descriptor of the range that takes the keys and waits for the removal.
-        awaited_by: Option<pb::RangeDescriptor>,
+        awaited_by: pb::RangeDescriptor,
     },
     /// Like `Remove`, if this newer range has the replica's first key: the versions along a key
     /// only rise.
@@ -367,10 +371,10 @@ impl RaftHandle {
         self.ask(range, |answer| Input::Create { state, answer }).await
     }
 
-    /// Removes the replica here permanently. Only for one that is certainly no member of its range
-    /// any more, or whose range has ended.
-    pub fn remove(&self, range: RangeId) {
-        self.shared.post(range, Input::Remove { range, awaited_by: None });
+    /// Permanently removes a replica that is certainly no member of its range any more, or whose
+    /// range has ended. A later replica of the range on this node stays (rule L7).
+    pub fn remove(&self, range: RangeId, peer: PeerId) {
+        self.shared.post(range, Input::Remove { range, peer });
     }
 
     /// Has a replica whose range has lost its majority apply its whole log (rule U1).

@@ -226,6 +226,13 @@ impl Worker {
         }
     }
 
+    /// Removes an obsolete replica, unless another one has taken its place (rule L7).
+    pub(super) fn remove_peer(&mut self, range: RangeId, peer: PeerId, now: Duration) {
+        if self.groups.get(&range).is_some_and(|group| group.peer == peer) {
+            self.remove(range, None, now);
+        }
+    }
+
     /// A snapshot of a newer range is here, which has the first key of this one.
     pub(super) fn remove_if_ended(
         &mut self,

@@ -171,7 +171,8 @@ impl Worker {
                     group.pinned = true;
                 }
             }
-            Input::Remove { range, awaited_by } => self.remove(range, awaited_by, now),
+            Input::Remove { range, peer } => self.remove_peer(range, peer, now),
+            Input::RemoveMerged { range, awaited_by } => self.remove(range, Some(awaited_by), now),
             Input::RemoveIfEnded { range, newer } => self.remove_if_ended(range, &newer, now),
             Input::Resume { range } => self.resume(range),
             Input::CatchUp { range, index } => self.catch_up(range, index),

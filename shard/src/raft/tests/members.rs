@@ -97,6 +97,26 @@ fn replica_moves_by_learner_promotion_and_removal() {
     cluster.wait_value(gone, "more", "1");
 }
 
+/// L7: a node asks the meta range about a replica, and has a new one when the answer comes.
+#[test]
+fn a_late_removal_spares_the_next_replica_on_that_node() {
+    let mut cluster = Cluster::new(3, 64);
+    cluster.write(RANGE, "a", "1");
+    let node = 1 + cluster.leader(RANGE).unwrap() % 3;
+    let old = PeerId(200 + node);
+    let new = PeerId(204);
+    cluster.change(RANGE, ReplicaChange::Remove { peer: old }).unwrap();
+    cluster.wait("the old replica is gone", |c| c.nodes[&node].handle().lease(RANGE).is_none());
+    cluster.change(RANGE, ReplicaChange::AddLearner { node: NodeId(node), peer: new }).unwrap();
+    cluster.wait_value(node, "a", "1");
+    cluster.change(RANGE, ReplicaChange::Promote { peer: new }).unwrap();
+    cluster.nodes[&node].handle().remove(RANGE, old);
+    cluster.settle();
+    assert!(cluster.nodes[&node].handle().lease(RANGE).is_some());
+    cluster.write(RANGE, "b", "2");
+    cluster.wait_value(node, "b", "2");
+}
+
 #[test]
 fn replica_that_was_away_when_removed_learns_of_it() {
     let mut cluster = Cluster::new(3, 61);

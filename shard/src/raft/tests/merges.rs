@@ -92,7 +92,9 @@ fn a_merge_that_comes_too_late_is_made_up_for_by_a_snapshot() {
     cluster.wait("the merge is applied", |c| c.acknowledged(leader, RANGE, token));
     cluster.split("t", LATER);
     let later = cluster.state(leader, LATER).unwrap().descriptor;
-    cluster.nodes[&away].handle().remove(RIGHT);
+    let obsolete = cluster.state(away, RIGHT).unwrap().descriptor.unwrap();
+    let peer = crate::raft::start::peer_on(&obsolete, NodeId(away)).unwrap();
+    cluster.nodes[&away].handle().remove(RIGHT, peer);
     cluster.settle();
     let state = quorate_proto::pb::RangeState { descriptor: later, ..Default::default() };
     let handle = cluster.nodes[&away].handle();
