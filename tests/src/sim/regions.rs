@@ -8,6 +8,7 @@ use quorate_proto::{Locality, RangeId};
 use rand::Rng as _;
 
 use super::client::Client;
+use super::clock::OFFSET_MAX;
 use super::faults::Faults;
 use super::machine::Machine;
 use super::run::until;
@@ -83,6 +84,8 @@ pub(super) async fn run(faults: &mut Faults, round_trip: Duration) -> Result<(),
     for sql in TABLE.into_iter().chain(["ALTER SYSTEM SET quorate.leaders = 'region=r0'"]) {
         client.query(sql).await.map_err(|why| format!("{sql}: {why}"))?;
     }
+    // A gateway whose clock lags by more than a round trip would wait for it longer (rule T4).
+    machines.iter().for_each(|machine| machine.clock.jump(0));
     until("the leaders are in the preferred region", || is_placed(&machines)).await?;
     for sql in [IN_ONE_RANGE, IN_TWO_RANGES] {
         let took = median(&mut client, sql).await?;
@@ -90,6 +93,10 @@ pub(super) async fn run(faults: &mut Faults, round_trip: Duration) -> Result<(),
         if took > round_trip + ALLOWANCE {
             return Err(format!("{sql} takes {took:?} at a round trip of {round_trip:?}"));
         }
+    }
+    let offset_max = i64::try_from(OFFSET_MAX.as_micros()).unwrap_or(0);
+    for machine in &machines {
+        machine.clock.jump(faults.rng.random_range(-offset_max..=offset_max));
     }
     // A lease that lapses, or an election, would let a range go without a leader in the region.
     until("the replicas are at rest", || is_placed(&machines)).await?;
