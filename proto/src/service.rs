@@ -163,6 +163,11 @@ pub trait Connector: Send + Sync + 'static {
         None
     }
 
+    /// Whether a node has not answered the last ping of the node in this process.
+    fn has_missed_ping(&self, _node: crate::NodeId) -> bool {
+        false
+    }
+
     /// Adopts addresses from a reply.
     fn learn(&self, nodes: &[pb::NodeInfo]);
 }

@@ -15,6 +15,8 @@ pub const SEND_RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
 pub const SEND_RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// How long a node that did not answer is avoided if another replica can be used.
 pub const SUSPECT_TTL: Duration = Duration::from_secs(2);
+/// How long an answer to a call outweighs a missed ping, which a busy node may answer too late.
+pub const ANSWER_TTL: Duration = Duration::from_secs(1);
 /// How long after [`SUSPECT_TTL`] the node still counts as unresponsive, unless it answers.
 pub const UNRESPONSIVE_TTL: Duration = Duration::from_secs(3);
 /// How long the finding that a range has no majority stays valid.

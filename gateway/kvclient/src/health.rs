@@ -6,16 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_proto::{NodeId, pb};
+use quorate_proto::{Connector, NodeId, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::ranges::Route;
-use crate::config::{MAJORITY_TIMEOUT, NO_MAJORITY_TTL, SUSPECT_TTL, UNRESPONSIVE_TTL};
+use crate::config::{ANSWER_TTL, MAJORITY_TIMEOUT, NO_MAJORITY_TTL, SUSPECT_TTL, UNRESPONSIVE_TTL};
 
 /// What this gateway has observed about the availability of nodes.
 pub(super) struct NodeHealth {
     clock: Arc<NodeClock>,
+    connector: Arc<dyn Connector>,
+    /// When each node last answered a call.
+    answered_at: Mutex<BTreeMap<NodeId, Duration>>,
     /// Nodes whose last call failed, and the time until which other replicas are preferred.
     suspects: Mutex<BTreeMap<NodeId, Duration>>,
     /// For the last range found without a majority: when that finding expires, and the silent
@@ -24,8 +27,14 @@ pub(super) struct NodeHealth {
 }
 
 impl NodeHealth {
-    pub(super) fn new(clock: Arc<NodeClock>) -> Self {
-        Self { clock, suspects: Mutex::default(), no_majority: Mutex::default() }
+    pub(super) fn new(clock: Arc<NodeClock>, connector: Arc<dyn Connector>) -> Self {
+        Self {
+            clock,
+            connector,
+            answered_at: Mutex::default(),
+            suspects: Mutex::default(),
+            no_majority: Mutex::default(),
+        }
     }
 
     /// Records that a call to the node failed.
@@ -36,13 +45,22 @@ impl NodeHealth {
     /// Records that the node answered.
     pub(super) fn answered(&self, node: NodeId) {
         self.suspects.lock().remove(&node);
+        self.answered_at.lock().insert(node, self.clock.monotonic());
+    }
+
+    /// Whether a node answers neither pings nor calls. No statement needs to probe it: the pings
+    /// go on.
+    fn is_unreachable(&self, node: NodeId, now: Duration) -> bool {
+        self.connector.has_missed_ping(node)
+            && self.answered_at.lock().get(&node).is_none_or(|at| now >= *at + ANSWER_TTL)
     }
 
     /// Whether a node is suspected to be down. Callers that will not call the node use this instead
     /// of [`Self::claim_probe`].
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
-        self.suspects.lock().get(&node).is_some_and(|until| now < *until)
+        self.is_unreachable(node, now)
+            || self.suspects.lock().get(&node).is_some_and(|until| now < *until)
     }
 
     /// After a failed request, records whether the range has lost its majority of responsive nodes.
@@ -50,7 +68,8 @@ impl NodeHealth {
         let now = self.clock.monotonic();
         let suspects = self.suspects.lock();
         let is_silent = |node: &u64| {
-            suspects.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
+            self.is_unreachable(NodeId(*node), now)
+                || suspects.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
         };
         let voters = route.range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
         let voters: Vec<u64> = voters.map(|replica| replica.node_id).collect();
@@ -76,6 +95,9 @@ impl NodeHealth {
     /// suspicion expires, the first caller probes the node while the others keep avoiding it.
     pub(super) fn claim_probe(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
+        if self.is_unreachable(node, now) {
+            return true;
+        }
         match self.suspects.lock().get_mut(&node) {
             None => false,
             Some(until) if now < *until => true,

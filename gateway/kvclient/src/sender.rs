@@ -73,7 +73,7 @@ impl Sender {
     /// A sender with an empty range cache.
     pub fn new(connector: Arc<dyn Connector>, clock: Arc<NodeClock>, cluster_id: Bytes) -> Self {
         Self {
-            health: NodeHealth::new(clock.clone()),
+            health: NodeHealth::new(clock.clone(), connector.clone()),
             connector,
             clock,
             cluster_id,

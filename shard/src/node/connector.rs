@@ -1,7 +1,7 @@
 //! Reaching other nodes: the address book with its connections, and nodes of the same process
 //! ([`Fabric`]: directly, or as a simulator lets them).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -87,6 +87,8 @@ pub struct NodeConnector {
     book: RwLock<BTreeMap<NodeId, pb::NodeInfo>>,
     unsaved: AtomicBool,
     remotes: Mutex<HashMap<NodeId, (String, Arc<RemoteNode>)>>,
+    /// The nodes that have not answered their last ping.
+    silent: RwLock<BTreeSet<NodeId>>,
 }
 
 impl NodeConnector {
@@ -99,6 +101,7 @@ impl NodeConnector {
             book: RwLock::default(),
             unsaved: AtomicBool::new(false),
             remotes: Mutex::default(),
+            silent: RwLock::default(),
         })
     }
 
@@ -141,6 +144,14 @@ impl NodeConnector {
         let unknown = |node: &&pb::NodeInfo| !self.book.read().contains_key(&NodeId(node.node_id));
         let unknown: Vec<_> = nodes.iter().filter(unknown).cloned().collect();
         self.adopt(&unknown);
+    }
+
+    /// Records the outcome of a ping.
+    pub(super) fn note_ping(&self, node: NodeId, is_answered: bool) {
+        match is_answered {
+            true => self.silent.write().remove(&node),
+            false => self.silent.write().insert(node),
+        };
     }
 
     /// The book, if anything in it is newer than at the last call.
@@ -187,6 +198,10 @@ impl Connector for NodeConnector {
 
     fn address(&self, node: NodeId) -> Option<String> {
         self.rpc_addr(node).filter(|_| self.local.is_none())
+    }
+
+    fn has_missed_ping(&self, node: NodeId) -> bool {
+        self.silent.read().contains(&node)
     }
 
     fn learn(&self, nodes: &[pb::NodeInfo]) {

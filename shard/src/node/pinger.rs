@@ -124,7 +124,9 @@ impl Node {
         let request =
             Ask::Ping(pb::PingRequest { node: Some(self.info()), lives: Some(reported.clone()) });
         let sent = clock.monotonic();
-        let reply = self.call_node(node, Some(request), PING_TIMEOUT).await.ok()?;
+        let reply = self.call_node(node, Some(request), PING_TIMEOUT).await;
+        self.connector.note_ping(node, reply.is_ok());
+        let reply = reply.ok()?;
         if reply.node_id != node.0 {
             // Another node has taken the address, so the reply does not count.
             tracing::debug!(%node, found = reply.node_id, "another node answers at its address");

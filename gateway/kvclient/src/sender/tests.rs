@@ -4,10 +4,11 @@ use std::sync::atomic::AtomicBool;
 
 use async_trait::async_trait;
 use quorate_proto::{NodeService, Timestamp, TxnId};
+use quorate_txn::clock::ManualClock;
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 
 use super::*;
-use crate::config::MAJORITY_TIMEOUT;
+use crate::config::{ANSWER_TTL, MAJORITY_TIMEOUT};
 use crate::testing::TestClock;
 
 /// Two nodes and a range of the whole keyspace.
@@ -15,6 +16,7 @@ struct Pair {
     route: Mutex<pb::RangeRoute>,
     first_is_down: AtomicBool,
     first_is_ahead: AtomicBool,
+    first_misses_pings: AtomicBool,
     /// Whether the second node can relay a request to the first.
     reaches_first: AtomicBool,
     calls_to_first: AtomicU64,
@@ -74,6 +76,10 @@ impl Connector for Both {
         vec![NodeId(2), NodeId(1)]
     }
 
+    fn has_missed_ping(&self, node: NodeId) -> bool {
+        node == NodeId(1) && self.0.first_misses_pings.load(Ordering::Relaxed)
+    }
+
     fn learn(&self, _nodes: &[pb::NodeInfo]) {}
 }
 
@@ -93,6 +99,7 @@ fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
         route: Mutex::new(route(replicas, 1)),
         first_is_down: AtomicBool::default(),
         first_is_ahead: AtomicBool::default(),
+        first_misses_pings: AtomicBool::default(),
         reaches_first: AtomicBool::default(),
         calls_to_first: AtomicU64::default(),
     });
@@ -123,6 +130,31 @@ async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
         sender.settle(request.clone(), timeout).await.expect("the second node leads");
     }
     assert_eq!(asked(), 1);
+}
+
+/// After the loss of a region, a statement would wait for each of its nodes in turn.
+#[tokio::test]
+async fn a_node_that_misses_pings_is_not_probed_by_a_request() {
+    let (pair, _, request) = pair_led_by_the_first(&[1, 2]);
+    let time = Arc::new(ManualClock::new(Timestamp::from_duration(Duration::from_secs(1))));
+    let clock = NodeClock::new(time.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
+    let sender = Sender::new(Arc::new(Both(pair.clone())), Arc::new(clock), Bytes::new());
+    let timeout = Duration::from_secs(5);
+    let asked = || pair.calls_to_first.load(Ordering::Relaxed);
+    pair.first_misses_pings.store(true, Ordering::Relaxed);
+    pair.reaches_first.store(true, Ordering::Relaxed);
+    sender.settle(request.clone(), timeout).await.expect("the second node passes it on");
+    assert_eq!(asked(), 0);
+    pair.first_misses_pings.store(false, Ordering::Relaxed);
+    sender.settle(request.clone(), timeout).await.expect("the first node leads");
+    assert_eq!(asked(), 1);
+    // A busy node that answers calls stays in use.
+    pair.first_misses_pings.store(true, Ordering::Relaxed);
+    sender.settle(request.clone(), timeout).await.expect("the first node leads");
+    assert_eq!(asked(), 2);
+    time.advance(ANSWER_TTL);
+    sender.settle(request, timeout).await.expect("the second node passes it on");
+    assert_eq!(asked(), 2);
 }
 
 /// The link to the leader is cut, but not the link between the other nodes.
