@@ -215,12 +215,18 @@ impl Worker {
         }
         self.destroy(range, now);
         if let Some(by) = awaited_by {
+            let mut bounds = self.node.bounds.lock();
+            if !bounds.has(RangeId(by.range_id)) {
+                // The waiting replica was removed meanwhile, and nothing would free its keys again.
+                return;
+            }
             // Reserve the keys before another replica takes them. Other overlapping replicas are
             // removed next.
-            if self.node.bounds.lock().grow(&by) == Err(range) {
+            if bounds.grow(&by) == Err(range) {
                 // Reserved for a replica that is not here yet. The next tick asks again.
                 return;
             }
+            drop(bounds);
             let range = RangeId(by.range_id);
             self.node.post(range, Input::Resume { range });
         }

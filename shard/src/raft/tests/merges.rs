@@ -77,6 +77,25 @@ fn a_merge_removes_the_other_range_wherever_it_is() {
     cluster.write(RANGE, "zz", "2");
 }
 
+/// A replica asks for the removal of the range that it merges, and is itself removed first.
+#[test]
+fn no_keys_are_reserved_for_a_replica_that_is_gone() {
+    let mut cluster = Cluster::new(3, 74);
+    cluster.split("m", RIGHT);
+    cluster.write(RIGHT, "z", "1");
+    cluster.wait_value(1, "z", "1");
+    let left = cluster.state(1, RANGE).unwrap().descriptor.unwrap();
+    let peer = crate::raft::start::peer_on(&left, NodeId(1)).unwrap();
+    let handle = cluster.nodes[&1].handle();
+    handle.remove(RANGE, peer);
+    cluster.settle();
+    let awaited_by = quorate_proto::pb::RangeDescriptor { end: bytes::Bytes::new(), ..left };
+    handle.shared.post(RIGHT, Input::RemoveMerged { range: RIGHT, awaited_by });
+    cluster.settle();
+    assert!(handle.lease(RIGHT).is_none());
+    assert_eq!(handle.shared.bounds.lock().overlapping(b"", b"", LATER), None);
+}
+
 /// L5: a replica that was away finds a newer range where its own has grown and shrunk again.
 #[test]
 fn a_merge_that_comes_too_late_is_made_up_for_by_a_snapshot() {
