@@ -271,7 +271,7 @@ pub struct NodeConfig {
     pub storage: Storage,
     /// What to do if there is no data.
     pub start: Start,
-    /// With it, a joining node waits until a cluster exists, and may be told to create it.
+    /// If set, a joining node waits until a cluster exists, or creates one on `quorate init`.
     pub newcomer: Option<Arc<Newcomer>>,
     /// How nodes reach each other.
     pub network: Network,

@@ -28,16 +28,16 @@ pub(super) fn digest_of(range: &pb::RangeDescriptor) -> u64 {
     [range.range_id, epoch.version, epoch.conf].into_iter().fold(1, mix)
 }
 
-/// What the meta range has been told of one range.
+/// What this node has last reported to the meta range about one range.
 #[derive(Default)]
-struct Told {
+struct Reported {
     descriptor: Option<pb::RangeDescriptor>,
     size: Option<pb::RangeSize>,
 }
 
 impl Node {
     pub(super) async fn report_on(&self) {
-        let mut told: BTreeMap<RangeId, Told> = BTreeMap::new();
+        let mut reported: BTreeMap<RangeId, Reported> = BTreeMap::new();
         // Reads change the load of a range, but do not make it active.
         let mut all = Every::new(IDLE_PAUSE_MAX);
         let mut agrees = false;
@@ -52,15 +52,15 @@ impl Node {
             }
             let now = Instant::now();
             if !agrees && now >= routes_sent_at + REPORT_ALL_EVERY {
-                (told, routes_sent_at) = (BTreeMap::new(), now);
+                (reported, routes_sent_at) = (BTreeMap::new(), now);
             } else if !agrees && is_heartbeat {
-                told.values_mut().for_each(|told| told.size = None);
+                reported.values_mut().for_each(|reported| reported.size = None);
             }
-            told.retain(|range, _| is_heartbeat && agrees || self.leads(*range));
+            reported.retain(|range, _| is_heartbeat && agrees || self.leads(*range));
             // The list of active ranges may be older than the news.
             let looks_at_all = !is_heartbeat || !agrees || all.due(now);
             let replicas = if looks_at_all { self.led() } else { self.active() };
-            let request = self.changes(&replicas, &mut told);
+            let request = self.changes(&replicas, &mut reported);
             if !is_heartbeat && request.routes.is_empty() && request.sizes.is_empty() {
                 continue;
             }
@@ -68,19 +68,19 @@ impl Node {
             let sent = Vec::from_iter(routes.map(|range| RangeId(range.range_id)));
             let digest = self.report(request).await;
             if digest.is_none() {
-                sent.iter().for_each(|range| drop(told.remove(range)));
-                told.values_mut().for_each(|told| told.size = None);
+                sent.iter().for_each(|range| drop(reported.remove(range)));
+                reported.values_mut().for_each(|reported| reported.size = None);
             }
-            let parts = told.values().flat_map(|told| &told.descriptor).map(digest_of);
+            let parts = reported.values().flat_map(|reported| &reported.descriptor).map(digest_of);
             agrees = digest == Some(parts.fold(0, u64::wrapping_add));
         }
     }
 
-    /// The report of what differs from `told` in these replicas, which then counts as told.
+    /// Returns a report of how these replicas differ from `reported`, and updates `reported`.
     fn changes(
         &self,
         replicas: &[Arc<Replica>],
-        told: &mut BTreeMap<RangeId, Told>,
+        reported: &mut BTreeMap<RangeId, Reported>,
     ) -> pb::ReportRequest {
         let node = Some(self.info());
         let disk_full = self.disk_is_full();
@@ -88,14 +88,14 @@ impl Node {
         let now = self.ranges.clock.monotonic();
         for replica in replicas {
             if !replica.serves() {
-                told.remove(&replica.range);
+                reported.remove(&replica.range);
                 continue;
             }
-            let told = told.entry(replica.range).or_default();
+            let reported = reported.entry(replica.range).or_default();
             let requests = replica.load.a_second(now);
             let pb::RangeState { descriptor, bytes, apart, .. } = &replica.core.lock().state;
-            if told.descriptor != *descriptor {
-                told.descriptor.clone_from(descriptor);
+            if reported.descriptor != *descriptor {
+                reported.descriptor.clone_from(descriptor);
                 request.routes.push(pb::RangeRoute {
                     descriptor: descriptor.clone(),
                     leader_node_id: self.id().0,
@@ -103,7 +103,7 @@ impl Node {
             }
             let size =
                 pb::RangeSize { range_id: replica.range.0, bytes: *bytes, requests, apart: *apart };
-            if told.size.replace(size) != Some(size) {
+            if reported.size.replace(size) != Some(size) {
                 request.sizes.push(size);
             }
         }
