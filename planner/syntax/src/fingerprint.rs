@@ -47,13 +47,16 @@ const LIFTED_MAX: usize = 512;
 const BEFORE: [&str; 12] =
     ["and", "or", "not", "where", "between", "like", "ilike", "then", "else", "when", "in", "on"];
 
-/// The highest `$n`.
+/// Parameters a statement may have (the wire protocol's limit).
+pub const PARAMS_MAX: usize = 65_535;
+
+/// The highest `$n`, up to [`PARAMS_MAX`]: it sizes lists before the binder refuses a higher one.
 pub fn highest_parameter(tokens: &[TokenWithSpan]) -> usize {
     let number = |t: &TokenWithSpan| match &t.token {
-        Token::Placeholder(p) => p.strip_prefix('$')?.parse().ok(),
+        Token::Placeholder(p) => p.strip_prefix('$')?.parse::<usize>().ok(),
         _ => None,
     };
-    tokens.iter().filter_map(number).max().unwrap_or(0)
+    tokens.iter().filter_map(number).max().unwrap_or(0).min(PARAMS_MAX)
 }
 
 /// A statement with parameters in the places of all its values.

@@ -218,3 +218,28 @@ async fn a_named_identity_sequence_needs_its_schema() {
         assert_eq!(refusal(&client, &format!("{start} {identity}{end}")).await, "42501", "{start}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reassign_owned_leaves_the_objects_of_other_databases_alone() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    text(&admin, "CREATE ROLE leaver; CREATE ROLE heir").await;
+    text(&admin, "CREATE DATABASE not_reassigned").await;
+    text(&admin, "CREATE DATABASE reassigned OWNER leaver").await;
+    let other = session_in(&database, "not_reassigned").await;
+    let objects = "ALTER SCHEMA public OWNER TO leaver; CREATE SCHEMA app AUTHORIZATION leaver;
+        SET ROLE leaver; CREATE TABLE app.t (id serial); CREATE TYPE app.mood AS ENUM ('calm');
+        CREATE FUNCTION app.f() RETURNS int SECURITY DEFINER RETURN 1; RESET ROLE";
+    text(&admin, objects).await;
+    text(&other, objects).await;
+    text(&admin, "REASSIGN OWNED BY leaver TO heir").await;
+    let owners = "SELECT DISTINCT pg_get_userbyid(owner) FROM (
+        SELECT nspowner FROM pg_namespace WHERE nspname IN ('app', 'public')
+        UNION SELECT relowner FROM pg_class WHERE relnamespace = 'app'::regnamespace
+        UNION SELECT typowner FROM pg_type WHERE typname = 'mood'
+        UNION SELECT proowner FROM pg_proc WHERE pronamespace = 'app'::regnamespace) found (owner)";
+    assert_eq!(text(&admin, owners).await, "heir");
+    assert_eq!(text(&other, owners).await, "leaver");
+    let owner = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = 'reassigned'";
+    assert_eq!(text(&admin, owner).await, "heir");
+}

@@ -138,6 +138,7 @@ impl Executor {
 
     async fn discard_all(&mut self) -> Result<Outcome, SqlError> {
         self.restrictions().outside_a_block("DISCARD ALL")?;
+        self.cursors.close(None)?;
         self.settings.reset_all(false);
         self.advisory.unlock_all().await;
         self.channels.unlisten();

@@ -1,5 +1,6 @@
 //! Constants and parameters.
 
+use quorate_syntax::fingerprint::PARAMS_MAX;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::Numeric;
@@ -10,9 +11,6 @@ use sqlparser::tokenizer::Location;
 
 use super::{Binder, error};
 use crate::tree::{Expr, Kind};
-
-/// Parameters a statement may have (the wire protocol's limit).
-const PARAMS_MAX: usize = 65_535;
 
 /// The digits of a number with the signs before it, which belong to the constant.
 pub(crate) fn signed_number(expr: &ast::Expr) -> Option<String> {

@@ -34,6 +34,7 @@ mod overloads;
 mod partitions;
 mod parts;
 mod policies;
+mod precedence;
 mod qualify;
 mod query;
 mod relations;

@@ -6,7 +6,7 @@ use quorate_catalog::roles::Rights;
 use quorate_catalog::roles::privileges::Need;
 use quorate_catalog::routines::lookup::marked_overload;
 use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType, built_in};
-use quorate_functions::resolve::{self, postgres};
+use quorate_functions::resolve::postgres;
 use quorate_types::error::{Mention, SqlError, SqlResult, SqlState};
 use quorate_types::pseudo::Pseudo;
 use quorate_types::simple::composite::Lease;
@@ -18,6 +18,7 @@ use super::expr::name_parts;
 use super::items::Place;
 use super::overloads::{Arguments, Candidate, chosen};
 use super::parts::Call;
+use super::precedence::Contest;
 use super::stored::DEFAULT;
 use super::variables::Declared;
 use super::{Binder, error};
@@ -25,28 +26,6 @@ use crate::tree::{Body, Bound, Expr, Kind, Op, Procedure, Query, Rel, RoutineCal
 
 /// The list of columns after a function in `FROM`; `None` elsewhere.
 type Columns<'c> = Option<&'c [(String, PgType)]>;
-
-/// Whether PostgreSQL would prefer its own function of that name, which comes first in any path.
-fn is_hidden(name: &[String], written: &Arguments, candidate: &Candidate) -> bool {
-    let [name] = name else { return false };
-    if !postgres::knows(name) || !written.named.is_empty() {
-        return false;
-    }
-    let args: Vec<_> = written.values().map(Expr::as_arg).collect();
-    let is_exact = |types: &[PgType]| {
-        args.iter()
-            .map(|arg| arg.ty.without_modifier())
-            .eq(types.iter().map(|ty| ty.without_modifier()))
-    };
-    if let Some(name) = quorate_functions::aggregates::named(name) {
-        return quorate_functions::aggregates::resolve(name, &args).is_ok_and(|found| {
-            is_exact(&found.args) && postgres::has(name, &args) || !is_exact(&candidate.wanted)
-        });
-    }
-    let Some(first) = quorate_functions::REGISTRY.named(name).first() else { return false };
-    resolve::function(first.name, &args)
-        .is_ok_and(|found| is_exact(&found.args) || !is_exact(&candidate.wanted))
-}
 
 /// The type of the rows that a list of columns declares, if there is one.
 fn listed_type(def: &RoutineDef, columns: Columns<'_>) -> SqlResult<Option<PgType>> {
@@ -83,7 +62,12 @@ impl Binder<'_> {
         };
         let shown = parts[usize::from(is_marked)..].join(".");
         let found = chosen(&routines, (&shown, written), catalog)?;
-        let Some(found) = found.filter(|candidate| !is_hidden(&parts, written, candidate)) else {
+        let path = self.names().path();
+        let is_hidden = |routine: &Candidate| match parts.as_slice() {
+            [name] => Contest { catalog, path, name, written, routine }.built_in_wins(),
+            _ => false,
+        };
+        let Some(found) = found.filter(|routine| !is_hidden(routine)) else {
             let is_built_in = matches!(parts.as_slice(), [name] if postgres::knows(name));
             if is_marked || !routines.is_empty() && !is_built_in && !written.named.is_empty() {
                 return Err(SqlError::new(

@@ -71,7 +71,8 @@ impl AccessOp {
                 let to = access.expect_role(to)?.id;
                 for from in from {
                     let from = access.expect_role(from)?.id;
-                    for def in access.objects().filter(|def| def.owner == from) {
+                    let owned = access.objects().filter(|def| def.owner == from);
+                    for def in owned.filter(|def| is_in_reach(catalog, def.on)) {
                         give(access, def.on, to, change)?;
                     }
                 }
@@ -258,6 +259,15 @@ pub(super) fn give(
         change.writes.push(codec::put_access(&given(AccessDef::clone(public), owner))?);
     }
     Ok(())
+}
+
+/// Whether `REASSIGN OWNED` and `DROP OWNED` act on an object: it is in this database, or is one.
+pub(super) fn is_in_reach(catalog: &CatalogSnapshot, on: On) -> bool {
+    match on {
+        On::Object(id) => catalog.name_by_id(id).is_some() || catalog.schema_by_id(id).is_some(),
+        On::Public(database) => database == catalog.database_id(catalog.home().as_deref()),
+        On::Database(_) => true,
+    }
 }
 
 /// The privileges on an object once it has another owner.

@@ -15,7 +15,7 @@ use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::names::QualifiedName;
 
-use super::change::give;
+use super::change::{give, is_in_reach};
 use crate::apply::unused_ids;
 use crate::collations::CollationOp;
 use crate::routines::RoutineOp;
@@ -193,14 +193,7 @@ impl Removal<'_> {
             give(self.left.access(), public, owner, &mut step)?;
             self.add(step)?;
         }
-        let is_here = |on: On| match on {
-            On::Object(id) => {
-                self.left.name_by_id(id).is_some() || self.left.schema_by_id(id).is_some()
-            }
-            On::Public(_) => on == public,
-            On::Database(_) => true,
-        };
-        for def in self.left.access().objects().filter(|def| is_here(def.on)) {
+        for def in self.left.access().objects().filter(|def| is_in_reach(&self.left, def.on)) {
             let mut left = AccessDef::clone(def);
             let of_columns = left.columns.iter_mut().map(|(_, grants)| grants);
             for grants in left.grants.iter_mut().chain(of_columns) {
