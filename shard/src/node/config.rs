@@ -53,6 +53,8 @@ pub const SPREAD_EVERY: Duration = Duration::from_secs(3);
 pub const LEADS_AT_ONCE: usize = 8;
 /// A node with many leaderships may move one in so many.
 pub const LEADS_SHARE: usize = 4;
+/// How long a round waits to learn whether moves are paused. Without an answer it balances nothing.
+pub const PAUSE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The rounds for which a new leadership is not moved.
 pub const LEAD_SETTLES: u32 = 2;
 /// A range with fewer requests between two rounds has no preferred node.

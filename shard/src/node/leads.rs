@@ -6,19 +6,23 @@
 //! A range that is used from this node stays here, however many leaderships that makes, so the two
 //! goals do not move a leadership back and forth. A new leadership is left alone until its use is
 //! known. One that `ISOLATE … TO NODE` has placed is left alone until its term ends.
+//!
+//! `PAUSE MOVES` stops all of this, except for the moves into a preferred locality.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use futures::future::join_all;
+use quorate_proto::pb::node_request::Body as Ask;
+use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::{Locality, NodeId, Placements, RangeId, pb};
 use quorate_txn::keys::{Bucket, next_key};
 use tokio::time::Instant;
 
 use super::Node;
 use super::config::{
-    LEAD_SETTLES, LEADS_AT_ONCE, LEADS_SHARE, RANGES_AT_ONCE, STEP_TIMEOUT, USES_CLEAR_PERCENT,
-    USES_MIN,
+    LEAD_SETTLES, LEADS_AT_ONCE, LEADS_SHARE, PAUSE_CHECK_TIMEOUT, RANGES_AT_ONCE, STEP_TIMEOUT,
+    USES_CLEAR_PERCENT, USES_MIN,
 };
 use crate::range::Replica;
 
@@ -78,6 +82,7 @@ impl Node {
         let settled = leads.settled(self.led());
         let has_new = settled.len() < leads.0.len();
         let (mut wanted, mut free) = (Vec::new(), Vec::new());
+        let mut misplaced = Vec::new();
         let live = self.live();
         let Some(candidates) = self.candidates(&live) else { return true };
         for replica in settled {
@@ -85,11 +90,12 @@ impl Node {
             match favourite(&replica.uses.take()) {
                 _ if replica.is_placed() || fit.is_empty() => {}
                 Some(node) if node == self.id() && fit.contains(&node) => {}
-                Some(node) if fit.contains(&node) => wanted.push((replica, node)),
-                _ if !fit.contains(&self.id()) => {
-                    let node = fit[replica.range.0 as usize % fit.len()];
-                    wanted.push((replica, node));
+                user if !fit.contains(&self.id()) => {
+                    let any = fit[replica.range.0 as usize % fit.len()];
+                    let node = user.filter(|node| fit.contains(node)).unwrap_or(any);
+                    misplaced.push((replica.range, node));
                 }
+                Some(node) if fit.contains(&node) => wanted.push((replica, node)),
                 Some(_) | None => free.push((replica, fit)),
             }
         }
@@ -113,9 +119,23 @@ impl Node {
         let most = LEADS_AT_ONCE.max(leads.0.len() / LEADS_SHARE);
         wanted.retain(|(_, node)| live.contains(node));
         let wanted = wanted.into_iter().map(|(replica, node)| (replica.range, node)).collect();
-        self.move_leads(wanted, most).await > 0
-            || self.move_leads(self.spread(free, &live, most), most).await > 0
+        misplaced.retain(|(_, node)| live.contains(node));
+        self.move_leads(misplaced, most).await > 0
+            || self.balance_leads(wanted, most).await > 0
+            || self.balance_leads(self.spread(free, &live, most), most).await > 0
             || has_new
+    }
+
+    /// Like [`Self::move_leads`], if the meta range says that moves are not paused.
+    async fn balance_leads(&self, moves: Vec<(RangeId, NodeId)>, most: usize) -> usize {
+        if moves.is_empty() {
+            return 0;
+        }
+        let request = Ask::Moves(pb::MovesRequest::default());
+        match self.at_meta(request, false, Instant::now() + PAUSE_CHECK_TIMEOUT).await {
+            Ok(Answer::Moves(answer)) if !answer.paused => self.move_leads(moves, most).await,
+            _ => 0,
+        }
     }
 
     fn candidates(&self, live: &[NodeId]) -> Option<Candidates> {

@@ -50,6 +50,17 @@ impl Cluster {
         let any = self.any().clone();
         self.call(&any, call).await.node.and_then(|node| node.body).expect("an answer")
     }
+
+    async fn set_moves(&self, pause: pb::moves_request::Pause) {
+        until("the meta range takes the setting", || async {
+            let request = pb::MovesRequest { pause: pause.into(), ..Default::default() };
+            let mut call = self.make_call(Vec::new());
+            call.node = Some(pb::NodeRequest { body: Some(node_request::Body::Moves(request)) });
+            let answer = self.call(self.any(), call).await.node?.body?;
+            matches!(answer, node_response::Body::Moves(_)).then_some(())
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,11 +126,31 @@ async fn a_node_that_leaves_gives_all_away_and_ends() {
     cluster.stop().await;
 }
 
-/// Leaders do not stay where the cluster began.
+/// Leaders do not stay where the cluster began, unless moves are paused.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_spread_over_the_nodes() {
     let cluster = Cluster::start(3).await;
+    cluster.set_moves(pb::moves_request::Pause::Pause).await;
     cluster.split(&key("m")).await;
+    let first = cluster.nodes[0].clone().expect("it runs");
+    until("one node leads all ranges", || async {
+        for node in cluster.live().filter(|node| node.id() != first.id()) {
+            for replica in node.led() {
+                node.move_lead(replica.range, first.id()).await;
+            }
+        }
+        let has_loads = first.loads.lock().iter().any(|load| load.leaders == 3);
+        (has_loads && first.led().len() == 3).then_some(())
+    })
+    .await;
+    let mut leads = crate::node::leads::Leads::default();
+    for _ in 0..crate::node::config::LEAD_SETTLES {
+        first.place_leads(&mut leads).await;
+    }
+    assert!(!first.place_leads(&mut leads).await, "a leader has moved during the pause");
+    drop(first);
+
+    cluster.set_moves(pb::moves_request::Pause::Resume).await;
     until("one leader a node", || async {
         let mut led = cluster.live().map(|node| node.led().len());
         led.all(|count| count == 1).then_some(())
