@@ -3,8 +3,13 @@
 
 use futures::executor::block_on;
 use quorate_commands::{StatementKind, parse};
+use quorate_rows::Placement;
 
 use super::MemDb;
+
+/// A comment before a query whose rows have values that are equal but look different, such as 1.5
+/// and 1.50. The branches of a union run side by side in a parallel plan, so either may come first.
+const TIES: &str = "# ties:";
 
 /// What a run of a file found.
 #[derive(Debug, Default)]
@@ -22,11 +27,11 @@ pub fn needs_a_gateway(text: &str) -> bool {
 }
 
 /// Runs the cases of a file on an empty database.
-pub fn run(text: &str, placement: quorate_rows::Placement) -> Report {
+pub fn run(text: &str, placement: Placement) -> Report {
     let db = MemDb::placing(placement);
     let mut report = Report::default();
     for case in cases(text) {
-        match judge(&db, &case) {
+        match judge(&db, &case, placement) {
             None => report.agreeing += 1,
             Some(why) => report.failures.push(format!("{}: {}  {why}", case.line, case.sql.trim())),
         }
@@ -45,12 +50,14 @@ struct Case {
     line: usize,
     sql: String,
     expected: Expected,
+    has_ties: bool,
 }
 
 fn cases(text: &str) -> Vec<Case> {
     let mut out = Vec::new();
     let mut lines = text.lines().enumerate().peekable();
     let mut of_others = false;
+    let mut has_ties = false;
     while let Some((line, head)) = lines.next() {
         let words: Vec<&str> = head.split_whitespace().collect();
         let expected = match words.as_slice() {
@@ -64,7 +71,10 @@ fn cases(text: &str) -> Vec<Case> {
                 of_others = true;
                 continue;
             }
-            _ => continue,
+            _ => {
+                has_ties |= head.starts_with(TIES);
+                continue;
+            }
         };
         let mut sql = String::new();
         let mut results = false;
@@ -87,8 +97,9 @@ fn cases(text: &str) -> Vec<Case> {
             other => other,
         };
         if !std::mem::take(&mut of_others) {
-            out.push(Case { line: line + 1, sql, expected });
+            out.push(Case { line: line + 1, sql, expected, has_ties });
         }
+        has_ties = false;
     }
     out
 }
@@ -103,8 +114,14 @@ fn shown(value: Option<&str>) -> String {
     if plain { value.to_owned() } else { format!("'{}'", value.replace('\n', "\\n")) }
 }
 
+/// A value without what `=` ignores: the padding of a `char`, and the last zeros of a fraction.
+fn without_padding(value: &str) -> String {
+    let value = value.trim_matches('\'').trim_end();
+    value.parse::<f64>().map_or_else(|_| value.to_owned(), |number| number.to_string())
+}
+
 /// What is wrong with a case, if anything.
-fn judge(db: &MemDb, case: &Case) -> Option<String> {
+fn judge(db: &MemDb, case: &Case, placement: Placement) -> Option<String> {
     let runnable = match parse(&case.sql) {
         Ok(all) => all.iter().all(|s| {
             matches!(
@@ -138,6 +155,9 @@ fn judge(db: &MemDb, case: &Case) -> Option<String> {
             if *sorted {
                 got.sort();
                 rows.sort();
+            }
+            if case.has_ties && placement == Placement::Parallel {
+                got.iter_mut().chain(&mut rows).for_each(|row| *row = without_padding(row));
             }
             let same = got.len() == rows.len()
                 && got

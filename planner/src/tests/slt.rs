@@ -12,10 +12,6 @@ use crate::testing::slt;
 
 /// Cases that do not agree yet, by file; the list only shrinks.
 const KNOWN: &[(&str, usize)] = &include!("slt_known.in");
-/// Files whose unions have equal values that look different, such as 1.5 and 1.50. In parallel,
-/// either may come first.
-const WITH_TIES: [&str; 2] =
-    ["char_varchar_and_text_beside_each_other", "grouping_by_numbers_that_are_equal"];
 
 #[test]
 fn the_files_of_postgres_agree_in_the_row_executor() {
@@ -48,10 +44,7 @@ fn files_agree(placement: Placement) {
         if slt::needs_a_gateway(&text) {
             continue;
         }
-        let mut report = slt::run(&text, placement);
-        if placement == Placement::Parallel && WITH_TIES.contains(&name.as_str()) {
-            report.failures.retain(|failure| !failure.to_lowercase().contains(" union "));
-        }
+        let report = slt::run(&text, placement);
         report.failures.iter().for_each(|failure| eprintln!("{name}:{failure}"));
         good += report.agreeing;
         failures.insert(name, report.failures.len());
