@@ -9,6 +9,8 @@
 #   make sql      one SQL or sqllogictest file, F=file, on a database in memory
 #   make bench-build  an optimised binary, built incrementally in a folder that is kept
 #   make test     every check that continuous integration runs
+#   make soak     the search for faults: fresh seeds and real processes for MINUTES=n, and the tests
+#                 that are too slow for `make test` (ONLY=simulator,faults: see scripts/soak)
 #   make simulate one seed of the simulator, SEED=n or a fresh one (docs/simulator.md;
 #                 ARGS="--trace" is handed to `simulate`)
 #   make compare  generated statements, asked PostgreSQL and Quorate (docs/compare.md;
@@ -27,7 +29,7 @@ SHELL := bash
 .PHONY: demo test verify fix setup setup-lint setup-postgres fmt-check tidy build
 .PHONY: check t sql bench-build
 .PHONY: clippy doc tests reference simulation prune
-.PHONY: simulate compare package clients setup-python setup-browser
+.PHONY: soak simulate compare package clients setup-python setup-browser
 MAKEFLAGS += --no-print-directory
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
@@ -44,17 +46,18 @@ UNIFIED := -p quorate-features
 
 BENCH_DIR ?= $(HOME)/.cache/quorate/bench
 
-# The release binary is for use, not for tests, so it is built without what the tests switch on.
+# The demo is for use, not for tests, so it is built without planted bugs and without the linter.
+# A later `make test` compiles Quorate's crates again, but no library.
 ifdef RELEASE
-BUILD := $(CARGO) build --locked --release -p quorate-cli
+BUILD := --release -p quorate-cli
 QUORATE := $(TARGET_DIR)/release/quorate
 else
-BUILD := $(CARGO) build --locked -p quorate-cli $(UNIFIED)
+BUILD := -p quorate-cli $(UNIFIED) --no-default-features
 QUORATE := $(TARGET_DIR)/debug/quorate
 endif
 
 demo: setup
-	$(STEP) "build" $(BUILD)
+	$(STEP) "build" scripts/build-for-use $(BUILD)
 	@exec $(QUORATE) demo $(ARGS)
 
 check: setup setup-lint
@@ -71,6 +74,11 @@ bench-build: setup
 	$(STEP) "build" env CARGO_INCREMENTAL=1 CARGO_TARGET_DIR=$(BENCH_DIR) \
 		$(CARGO) build --locked --profile incremental -p quorate-cli
 	@echo $(BENCH_DIR)/incremental/quorate
+
+MINUTES ?= 20
+soak: setup setup-postgres setup-python
+	$(STEP) "build" $(CARGO) build --locked --workspace --all-targets
+	$(STEP) "soak" scripts/soak $(MINUTES) $(if $(ONLY),--only $(ONLY))
 
 simulate: setup
 	$(STEP) "build the simulator" $(CARGO) build --locked --workspace --bins
@@ -144,7 +152,7 @@ reference: build setup-python
 	$(STEP) "reference" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/reference --check
 
 simulation: build
-	$(STEP) "simulation" $(TARGET_DIR)/debug/simulate --from 1 --count 10 --fresh 10 --seconds 15
+	$(STEP) "simulation" $(TARGET_DIR)/debug/simulate --from 1 --count 10 --seconds 15
 
 prune: setup
 	$(STEP) "remove earlier builds" $(CARGO) clean --locked --workspace

@@ -13,7 +13,8 @@ use crate::sizes::parse_size;
 
 /// A sharded SQL database that speaks the Postgres protocol.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version = crate::release::VERSION, about, max_term_width = 100)]
+#[command(name = "quorate", about, max_term_width = 100)]
+#[command(version = crate::release::WITH_FORMAT.as_str())]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -318,7 +319,7 @@ pub enum AdminCommand {
         #[arg(long)]
         strict: bool,
     },
-    /// PAUSE: job N; or moves, so that only replicas that are lost or leave are replaced
+    /// PAUSE: job N; or moves, so that neither replicas nor leaders are balanced
     Pause(Words),
     /// RESUME: job N, moves
     Resume(Words),

@@ -4,6 +4,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use quorate_proto::NEWEST_FORMAT;
 use quorate_tests::cluster::{self, Cluster, Options};
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, permit};
@@ -22,7 +23,7 @@ async fn every_node_that_answers_shows_its_release_and_commit() {
     let release = env!("CARGO_PKG_VERSION");
     let version = output_of(&["--version"]);
     let commit = version.strip_prefix(&format!("quorate {release} (")).expect(&version);
-    let commit = commit.strip_suffix(")\n").expect(&version);
+    let commit = commit.strip_suffix(&format!(") format {NEWEST_FORMAT}\n")).expect(&version);
     let is_hash = commit.len() == 8 && commit.chars().all(|digit| digit.is_ascii_hexdigit());
     assert!(is_hash || !quorate_tests::root().join(".git").exists(), "{version}");
 

@@ -12,6 +12,7 @@ pub mod documents;
 pub mod fields;
 pub mod lengths;
 pub mod packing;
+pub mod releases;
 pub mod rules;
 pub mod source;
 pub mod text;

@@ -6,7 +6,7 @@ use quorate_tidy::documents::KnownTests;
 use quorate_tidy::source::{RustFile, rust_files};
 use quorate_tidy::{
     ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, fields,
-    lengths, packing, root, rules, sources, text, unrun,
+    lengths, packing, releases, root, rules, sources, text, unrun,
 };
 
 static SOURCES: LazyLock<Vec<Source>> =
@@ -80,14 +80,21 @@ fn tests_quoted_in_the_documents_exist() {
     assert_none(&documents::unknown_tests(&SOURCES, &known));
 }
 
+#[test]
+fn the_documents_have_the_release_and_the_format_of_the_program() {
+    assert_none(&releases::outdated_releases(&SOURCES));
+}
+
+/// The most files in a circle of a crate that is not listed below.
+const CIRCLE_FILES_MAX: usize = 4;
+
 /// So that there is a place to begin reading, and a statement enters a session in one way.
 #[test]
 fn few_files_import_one_another() {
-    for (folder, most) in [
+    let limits = [
         ("planner", 12),
         ("planner/types", 12),
         ("planner/functions", 12),
-        ("planner/syntax", 4),
         ("planner/catalog", 12),
         ("planner/bind", 8),
         ("planner/rows", 23),
@@ -99,12 +106,17 @@ fn few_files_import_one_another() {
         ("gateway/kvclient", 8),
         ("gateway/services", 8),
         ("gateway/maintenance", 8),
-        ("shard", 4),
-        ("shard/storage", 4),
-        ("txn", 4),
-    ] {
-        assert_none(&circles::large_circles(&RUST, folder, most));
-    }
+        ("gateway/replication", 5),
+        ("benches", 11),
+        ("tests", 37),
+    ];
+    let limit = |folder: &str| limits.iter().find(|(listed, _)| *listed == folder);
+    let crates = SOURCES.iter().filter_map(|source| source.path.strip_suffix("/Cargo.toml"));
+    let findings = crates.flat_map(|folder| {
+        let most = limit(folder).map_or(CIRCLE_FILES_MAX, |(_, most)| *most);
+        circles::large_circles(&RUST, folder, most)
+    });
+    assert_none(&Vec::from_iter(findings));
     let both = |circle: &std::collections::BTreeSet<String>| {
         let has = |start: &str| circle.iter().any(|file| file.starts_with(start));
         has("pg") && (has("session") || has("executor"))
