@@ -13,6 +13,7 @@ use super::bank::{Audit, Bank, NUMBERS_PER_CLIENT, Transfer};
 use super::constraints::{self, Constraints};
 use super::lists::{ListTransaction, Lists};
 use super::migrations::{EVERYTHING, Migrations, Setting};
+use super::mixed::Mixed;
 use super::schema::{CODE_NO_TABLE, Look};
 use super::session::{Attempt, ClientOutcome, Session};
 use super::tally::{Tally, by_name};
@@ -60,6 +61,8 @@ pub struct Shared {
     pub constraints: Option<Constraints>,
     /// The workload of migrations, if it runs.
     pub migrations: Option<Migrations>,
+    /// The mixed workload, if it runs.
+    pub mixed: Option<Mixed>,
     tally: Mutex<Tally>,
     history: Mutex<Vec<Transaction>>,
 }
@@ -93,6 +96,7 @@ impl Shared {
             bank: Bank::default(),
             constraints: args.workload.has_constraints().then(Constraints::default),
             migrations: None,
+            mixed: None,
             tally: Mutex::default(),
             history: Mutex::default(),
         }
@@ -100,8 +104,11 @@ impl Shared {
 
     /// Adds the workload that depends on the servers, if it was asked for.
     pub fn knowing(self, setting: Setting) -> Self {
-        let migrations = (self.workload == Workload::Migrations).then(|| Migrations::new(setting));
-        Self { migrations, ..self }
+        match self.workload {
+            Workload::Migrations => Self { migrations: Some(Migrations::new(setting)), ..self },
+            Workload::Mixed => Self { mixed: Some(Mixed::new(setting)), ..self },
+            Workload::Isolation | Workload::Constraints | Workload::All => self,
+        }
     }
 
     /// Makes the clients stop after their current transaction.
@@ -109,8 +116,15 @@ impl Shared {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    fn stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed) || self.is_taken() || now() >= self.ends
+    /// Whether the mixed workload has a finding. The logs are easier to read if they end soon.
+    pub fn has_found(&self) -> bool {
+        self.mixed.as_ref().is_some_and(|mixed| !mixed.findings().is_empty())
+    }
+
+    /// Whether the clients have to stop.
+    pub fn stopped(&self) -> bool {
+        let is_asked = self.stop.load(Ordering::Relaxed);
+        is_asked || self.is_taken() || self.has_found() || now() >= self.ends
     }
 
     /// Whether another process has dropped or recreated the tables. It may have caused anything

@@ -6,6 +6,8 @@
 //! 2. Clients (`clients`) run transactions on [`lists`], `bank`, [`constraints`] or [`migrations`],
 //!    each over a [`session`] that moves to the next server when one fails. Their outcomes are
 //!    recorded.
+//!    The `mixed` workload has clients of its own beside them. With `--nodes`, the verification
+//!    starts the servers itself and injects faults (`nodes`).
 //! 3. At the end everything is read once more through every server, and the tables are checked to
 //!    be still those of step 1.
 //! 4. [`history`](mod@crate::history) checks the lists, `bank` the balances; [`Verdict`] reports
@@ -16,6 +18,8 @@ mod clients;
 pub mod constraints;
 pub mod lists;
 pub mod migrations;
+mod mixed;
+mod nodes;
 pub mod schema;
 pub mod session;
 mod tally;
@@ -23,6 +27,7 @@ mod tally;
 mod tests;
 mod verdict;
 
+pub use nodes::Fault;
 pub use verdict::{Conclusion, Verdict};
 
 use std::path::PathBuf;
@@ -30,15 +35,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use futures::future::OptionFuture;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{DEFAULT_URL, Isolation, parse_duration, servers};
 use crate::error::BenchError;
 use crate::history::{self, Promise, Transaction};
 use crate::output::Output;
 use crate::runtime::{drawn_once, now, spawn};
+use crate::server::Server;
 use crate::timeline;
 
 use clients::{FINAL_READ_TIMEOUT, Shared};
+use mixed::Mixed;
+use nodes::Nodes;
 
 /// How far the clocks of Quorate's nodes may lie apart (`max_clock_offset`).
 const QUORATE_CLOCK_OFFSET: Duration = Duration::from_millis(250);
@@ -55,6 +65,9 @@ pub enum Workload {
     /// Writes beside schema changes that move their rows, copies of the database, locks and
     /// sequences
     Migrations,
+    /// Lists and transfers beside loads, large updates, index builds, changes of buckets, cached
+    /// reports, backups and restores; needs Quorate
+    Mixed,
 }
 
 impl Workload {
@@ -102,12 +115,30 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "NAME", value_enum, default_value_t = Workload::Isolation)]
     pub workload: Workload,
 
-    /// With --workload migrations: also back the database up to this URL, which every server must
-    /// reach, and audit the restored backups
+    /// Start a cluster of this many nodes on this machine, and inject faults into it
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(3..=7),
+        conflicts_with_all = ["urls", "certs_dir", "check"]
+    )]
+    pub nodes: Option<u32>,
+
+    /// With --nodes: the faults, separated by commas [default: all]
+    #[arg(long, value_name = "LIST", value_enum, value_delimiter = ',', requires = "nodes")]
+    pub faults: Vec<Fault>,
+
+    /// With --nodes: where a new folder for their data and logs is made; it stays unless the run is
+    /// clean [default: the system's temporary folder]
+    #[arg(long, value_name = "FOLDER", requires = "nodes")]
+    pub nodes_dir: Option<PathBuf>,
+
+    /// With --workload migrations or mixed: also back the cluster up to this URL, which every
+    /// server must reach, and audit the restored backups [default: none; with --nodes their folder]
     #[arg(long, value_name = "URL")]
     pub backup_url: Option<String>,
 
-    /// Seed of the clients' random choices
+    /// Seed of the clients' random choices, and of the faults
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 
@@ -154,16 +185,72 @@ pub async fn run(args: VerifyArgs) -> Result<Verdict, BenchError> {
             }
             Ok(Verdict::of_history(promise, &transactions, Some(file.clone())))
         }
-        None => work(args).await,
+        None => match args.nodes {
+            Some(count) => unless_stopped(Box::pin(work_on_own_nodes(args, count))).await,
+            None => {
+                let servers = servers(&args.urls, args.certs_dir.as_deref())?;
+                Box::pin(work(args, servers, None)).await
+            }
+        },
     }
+}
+
+/// Drops the work at a signal that would end the process, so that no node stays behind.
+async fn unless_stopped(
+    work: impl Future<Output = Result<Verdict, BenchError>>,
+) -> Result<Verdict, BenchError> {
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+    let signals: Result<Vec<_>, _> = kinds.into_iter().map(signal).collect();
+    let mut signals = signals.map_err(|error| BenchError::Usage(error.to_string()))?;
+    let first = futures::future::select_all(signals.iter_mut().map(|one| Box::pin(one.recv())));
+    tokio::select! {
+        biased;
+        _ = first => Err(BenchError::Usage(String::from("stopped by a signal"))),
+        verdict = work => verdict,
+    }
+}
+
+async fn work_on_own_nodes(mut args: VerifyArgs, count: u32) -> Result<Verdict, BenchError> {
+    let mut nodes = Nodes::start(count, args.nodes_dir.as_deref()).await?;
+    let folder = nodes.folder().to_owned();
+    args.backup_url.get_or_insert_with(|| format!("file://{}/backups", folder.display()));
+    if args.faults.is_empty() {
+        args.faults.extend(Fault::value_variants().iter().filter(|fault| **fault != Fault::None));
+    }
+    let verdict = work(args, nodes.servers(), Some(&mut nodes)).await;
+    let is_clean = verdict.as_ref().is_ok_and(|verdict| verdict.conclusion() == Conclusion::Clean);
+    if !is_clean {
+        eprintln!("the data and the logs of the nodes stay in {}", folder.display());
+    }
+    nodes.keep_folder(!is_clean);
+    verdict
 }
 
 fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
-    let servers = servers(&args.urls, args.certs_dir.as_deref())?;
+/// Runs the clients of the lists and the bank. Returns how long they have worked, and whether one
+/// has panicked.
+async fn run_clients(shared: &Arc<Shared>, count: u32) -> (Duration, bool) {
+    let began = now();
+    let mut tasks: Vec<_> =
+        (0..count).map(|number| spawn(clients::work(shared.clone(), number))).collect();
+    tasks.push(spawn(clients::audit_on(shared.clone(), count)));
+    clients::watch(shared, &tasks).await;
+    shared.stop();
+    let mut panicked = false;
+    for task in tasks {
+        panicked |= task.await.is_err();
+    }
+    (now() - began, panicked)
+}
+
+async fn work(
+    args: VerifyArgs,
+    servers: Vec<Server>,
+    mut nodes: Option<&mut Nodes>,
+) -> Result<Verdict, BenchError> {
     let level = args.level.unwrap_or(Isolation::RepeatableRead);
     // Before tables are dropped: a path that is refused costs nothing.
     let history = Output::open_if_asked(args.history.as_ref())?;
@@ -179,25 +266,32 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
     let promise = Promise { level, clock_offset_ns_max: nanos(offset) };
     // Fault injection scripts measure time from this line.
     eprintln!("   0 s: {} clients begin", args.clients);
-    let began = now();
-    let shared = Arc::new(Shared::new(servers, level, &args, mark, began).knowing(setting));
-    let mut tasks: Vec<_> =
-        (0..args.clients).map(|number| spawn(clients::work(shared.clone(), number))).collect();
-    tasks.push(spawn(clients::audit_on(shared.clone(), args.clients)));
-    clients::watch(&shared, &tasks).await;
-    shared.stop();
-    let mut panicked = false;
-    for task in tasks {
-        panicked |= task.await.is_err();
-    }
-    let worked = now() - began;
+    let shared = Arc::new(Shared::new(servers.clone(), level, &args, mark, now()).knowing(setting));
+    let faults = async {
+        let Some(nodes) = &mut nodes else { return Ok(()) };
+        let disturbed = nodes.disturb(&args.faults, args.seed, &shared).await;
+        shared.stop();
+        disturbed
+    };
+    let clients_and_faults = async {
+        let ends = tokio::join!(run_clients(&shared, args.clients), faults);
+        shared.mixed.iter().for_each(Mixed::calm);
+        ends
+    };
+    let mixed = shared.mixed.as_ref().map(|mixed| mixed.work(&servers, args.seed));
+    let (((worked, panicked), disturbed), _) =
+        tokio::join!(clients_and_faults, OptionFuture::from(mixed));
+    disturbed?;
     let mut unwritten = Vec::new();
     if let Some(output) = seconds {
         let counts = timeline::per_second(&shared.tally().commits_us, worked);
         unwritten.extend(timeline::write(output, &counts).err());
     }
-    let was_read =
+    let mut was_read =
         !shared.is_taken() && clients::read_at_the_end(&shared, FINAL_READ_TIMEOUT).await;
+    if let Some(mixed) = shared.mixed.as_ref().filter(|_| was_read) {
+        was_read = mixed.read_at_the_end(&servers, FINAL_READ_TIMEOUT).await;
+    }
 
     let transactions = shared.transactions();
     if panicked {
@@ -208,6 +302,7 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
         return Err(BenchError::Task("client"));
     }
     let verdict = Verdict::of_run(promise, &transactions, &shared, worked, was_read);
+    let verdict = verdict.with_findings_of_nodes(nodes.map(Nodes::findings).unwrap_or_default());
     let kept = keep(history, &verdict, args.seed, promise, &transactions);
     let kept = kept.unwrap_or_else(|error| {
         unwritten.push(error);

@@ -11,7 +11,7 @@ use super::clients::SLOTS;
 use super::lists::KEYS_PER_SLOT;
 use super::migrations::Setting;
 use super::session::{Attempt, Failure, Link};
-use super::{VerifyArgs, Workload, bank, constraints, migrations};
+use super::{VerifyArgs, Workload, bank, constraints, migrations, mixed};
 use crate::db::connect;
 use crate::error::{BenchError, explain};
 use crate::server::Server;
@@ -64,6 +64,10 @@ pub async fn prepare(
 async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting, BenchError> {
     // Only Quorate has this setting.
     let is_quorate = client.simple_query("SHOW quorate.repeat_statements").await.is_ok();
+    let is_mixed = args.workload == Workload::Mixed;
+    if is_mixed && !is_quorate {
+        return Err(BenchError::Usage(String::from("the mixed workload needs Quorate")));
+    }
     let more_tables = constraints::TABLES.into_iter();
     let more_tables = more_tables.filter(|_| args.reset || args.workload.has_constraints());
     let has_migrations = args.workload == Workload::Migrations;
@@ -77,6 +81,10 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting,
                 "the table {table} is there already, of an earlier run: --reset drops it"
             )));
         }
+    }
+    if args.reset {
+        execute(client, &format!("DROP SCHEMA IF EXISTS {} CASCADE", mixed::schema::SCHEMA))
+            .await?;
     }
     for (table, columns) in TABLES {
         execute(client, &format!("CREATE TABLE {table} ({columns})")).await?;
@@ -96,6 +104,11 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<Setting,
     if has_migrations {
         statements.extend(migrations::schema());
         statements.extend(migrations::splits().into_iter().filter(|_| is_split));
+    }
+    if is_mixed {
+        statements.extend(mixed::schema::statements());
+    }
+    if has_migrations || is_mixed {
         let copies = format!(
             "SELECT datname FROM pg_database WHERE datname ~ '^{}[0-9]+$'",
             migrations::COPIES

@@ -102,16 +102,21 @@ async fn a_run_whose_tables_another_run_has_made_anew_says_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("history");
     let file = path.to_str().expect("is text");
-    let first = spawn(run(args(&["--url", &url, "--duration", "5m", "--history", file])));
+    let mut first = Box::pin(run(args(&["--url", &url, "--duration", "5m", "--history", file])));
     let config: crate::Server = url.parse().expect("parses");
     let client = connect(&config).await.expect("connects");
     // Wait until the run has started; before that the table does not exist.
     let sql = format!("SELECT id FROM {} LIMIT 1", schema::LEDGER);
-    while !client.query(&sql, &[]).await.is_ok_and(|rows| !rows.is_empty()) {
-        assert!(!first.is_finished(), "it did no transfer");
+    let has_transfers =
+        async { while !client.query(&sql, &[]).await.is_ok_and(|rows| !rows.is_empty()) {} };
+    tokio::select! {
+        _ = &mut first => panic!("it did no transfer"),
+        () = has_transfers => {}
     }
     let second = args(&["--url", &url, "--reset"]);
-    schema::prepare(&[config], &second, "2-b").await.expect("makes the tables anew");
-    let verdict = first.await.expect("ends").expect("runs");
+    let servers = [config];
+    let (verdict, remade) = tokio::join!(first, schema::prepare(&servers, &second, "2-b"));
+    remade.expect("makes the tables anew");
+    let verdict = verdict.expect("runs");
     assert_eq!(verdict.conclusion(), Conclusion::TablesTaken, "{verdict}");
 }

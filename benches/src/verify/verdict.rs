@@ -140,9 +140,21 @@ impl Verdict {
             lines.push(format!("of these {name}: {acknowledged} acknowledged; {audits} audits"));
             others.extend(findings.iter().map(|finding| format!("{name}: {finding}")));
         }
+        if let Some(mixed) = &shared.mixed {
+            lines.extend(mixed.figures());
+            others.extend(mixed.findings().iter().map(|finding| format!("mixed: {finding}")));
+        }
         let taken = shared.is_taken();
         let work = Work { lines, audits, bank, others, acknowledged: commits, taken, end_read };
         Self { work: Some(work), ..Self::of_history(promise, transactions, None) }
+    }
+
+    /// Adds what the nodes of the verification must not have done.
+    pub fn with_findings_of_nodes(mut self, findings: Vec<String>) -> Self {
+        if let Some(work) = &mut self.work {
+            work.others.extend(findings.into_iter().map(|finding| format!("nodes: {finding}")));
+        }
+        self
     }
 
     /// Adds the path of the history, and the files that could not be written.
