@@ -31,6 +31,7 @@ use quorate_benches::verify::VerifyArgs;
 use quorate_benches::{BenchError, Report};
 use quorate_planner::allocator::Counting;
 use quorate_shard::node::OpenError;
+use quorate_txn::long_leases;
 
 use args::{BenchArgs, CertAction, CertCommand, Cli, Command, Workload};
 use serving::ServeError;
@@ -67,6 +68,9 @@ fn main() -> ExitCode {
     };
     let (filter, format) = node.as_ref().map(|node| node.log.clone()).unwrap_or_default();
     let format = cli.log_format.or(format).unwrap_or_default();
+    if std::env::var_os(long_leases::VARIABLE).is_some() {
+        long_leases::switch_on();
+    }
     process::raise_file_limit();
     recursive::set_minimum_stack_size(STACK_RESERVE_BYTES);
     recursive::set_stack_allocation_size(STACK_BYTES);

@@ -97,7 +97,31 @@ pub async fn open(url: &str, accounts: i64, split: bool) {
             .batch_execute("ALTER TABLE ledger SPLIT AT VALUES (0)")
             .await
             .expect("the ledger can be split off");
+        spread_leaders(&client).await;
     }
+}
+
+/// Gives the ranges different leaders, which a cluster with paused moves does not do by itself.
+pub async fn spread_leaders(client: &Client) {
+    crate::process::wait_until_async(
+        "the leaders are spread",
+        crate::cluster::START_LIMIT,
+        async || {
+            let listed = client.query("SELECT range, replicas FROM (SHOW RANGES)", &[]).await;
+            let Ok(ranges) = listed else { return false };
+            for (place, row) in ranges.iter().enumerate() {
+                let replicas = Vec::from_iter(row.get::<_, &str>(1).split(','));
+                let leader = replicas[place % replicas.len()];
+                let sql =
+                    format!("ALTER RANGE {} TRANSFER LEADER TO {leader}", row.get::<_, i64>(0));
+                if client.batch_execute(&sql).await.is_err() {
+                    return false;
+                }
+            }
+            true
+        },
+    )
+    .await;
 }
 
 impl Bank {

@@ -3,6 +3,9 @@
 //! The system chooses the ports at the first start, and a restart keeps them. The output of the
 //! processes goes to files, whose ends are printed if the test fails. Nothing outlives a
 //! [`Cluster`].
+//!
+//! A cluster starts with its moves paused, so that no test races with the balancer. One in which no
+//! node fails also has long leases, so that a busy machine cannot change the results of SQL.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -12,6 +15,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use quorate_proto::{NodeService, RemoteNode, pb};
+use quorate_txn::long_leases;
 use tokio::net::TcpSocket;
 
 use crate::process::{pause, signal, wait_until_async};
@@ -80,11 +84,13 @@ pub struct Options {
     pub env: Vec<(String, String)>,
     /// Where the temporary folder is made; the system's place by default.
     pub base: Option<PathBuf>,
+    /// Whether replicas and leaders are balanced, and ranges merged.
+    pub balances: bool,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { nodes: 3, args: Vec::new(), env: Vec::new(), base: None }
+        Options { nodes: 3, args: Vec::new(), env: Vec::new(), base: None, balances: false }
     }
 }
 
@@ -93,6 +99,17 @@ impl Options {
     pub fn replicated(nodes: usize, replicas: usize) -> Options {
         let args = vec!["--replicas".to_owned(), replicas.to_string()];
         Options { nodes, args, ..Options::default() }
+    }
+
+    /// For a test of SQL in which no node fails.
+    pub fn steady(mut self) -> Options {
+        self.env.push((long_leases::VARIABLE.to_owned(), String::from("1")));
+        self
+    }
+
+    /// For a test of balancing, or of work beside it.
+    pub fn balancing(self) -> Options {
+        Options { balances: true, ..self }
     }
 
     /// The replication factor that the arguments set.
@@ -129,14 +146,37 @@ impl Cluster {
         Cluster::start(Options::default()).await
     }
 
+    /// Three nodes for a test of SQL in which none fails.
+    pub async fn steady() -> Cluster {
+        Cluster::start(Options::default().steady()).await
+    }
+
+    /// Three nodes whose moves are not paused.
+    pub async fn balancing() -> Cluster {
+        Cluster::start(Options::default().balancing()).await
+    }
+
     /// Starts the nodes one after the other and waits until every range has all its replicas.
     pub async fn start(options: Options) -> Cluster {
         let mut cluster = Cluster::without_nodes(&options);
         for _ in 0..options.nodes {
-            cluster.add_node(&options);
+            if cluster.add_node(&options) == 0 && !options.balances {
+                cluster.pause_moves().await;
+            }
         }
         cluster.wait_until_replicated(START_LIMIT).await;
         cluster
+    }
+
+    async fn pause_moves(&self) {
+        let pause = pb::moves_request::Pause::Pause.into();
+        let request = pb::MovesRequest { pause, ..pb::MovesRequest::default() };
+        wait_until_async("moves are paused", START_LIMIT, async || {
+            let answer =
+                ask(self.rpc_addr(0), pb::node_request::Body::Moves(request.clone())).await;
+            matches!(answer, Ok(pb::node_response::Body::Moves(moves)) if moves.paused)
+        })
+        .await;
     }
 
     fn without_nodes(options: &Options) -> Cluster {
@@ -366,6 +406,13 @@ impl Cluster {
         best.1
     }
 
+    /// Prints the end of each node's log.
+    pub fn print_logs(&self) {
+        for node in &self.nodes {
+            print_tail(&node.name, &node.log());
+        }
+    }
+
     /// Resident memory of a node, in bytes.
     pub fn resident_bytes(&self, index: usize) -> u64 {
         resident_bytes(self.pid(index))
@@ -386,6 +433,16 @@ fn is_whole(replicas: &[pb::RangeStatus], wanted: usize, apart_max: u64) -> bool
 /// Asks the node at `rpc_addr` for its status.
 pub async fn status(rpc_addr: &str) -> Result<pb::StatusResponse, String> {
     let request = pb::node_request::Body::Status(pb::StatusRequest { ranges: true });
+    match ask(rpc_addr, request).await? {
+        pb::node_response::Body::Status(status) => Ok(status),
+        _ => Err(String::from("no status in the reply")),
+    }
+}
+
+async fn ask(
+    rpc_addr: &str,
+    request: pb::node_request::Body,
+) -> Result<pb::node_response::Body, String> {
     let call = pb::Call {
         node: Some(pb::NodeRequest { body: Some(request) }),
         timeout_ms: 5_000,
@@ -393,9 +450,9 @@ pub async fn status(rpc_addr: &str) -> Result<pb::StatusResponse, String> {
     };
     let reply = RemoteNode::new(rpc_addr).call(call).await.map_err(|error| error.to_string())?;
     match reply.node.and_then(|node| node.body) {
-        Some(pb::node_response::Body::Status(status)) => Ok(status),
         Some(pb::node_response::Body::Error(error)) => Err(error.message),
-        _ => Err(reply.error.map_or("no status in the reply".into(), |error| error.message)),
+        Some(answer) => Ok(answer),
+        None => Err(reply.error.map_or("the reply is empty".into(), |error| error.message)),
     }
 }
 
@@ -517,9 +574,7 @@ impl Drop for Cluster {
             node.kill();
         }
         if std::thread::panicking() {
-            for node in &self.nodes {
-                print_tail(&node.name, &node.log());
-            }
+            self.print_logs();
         }
     }
 }
@@ -542,14 +597,30 @@ pub struct Demo {
 }
 
 impl Demo {
-    /// Starts the demo with further arguments and waits for its connection URL.
+    /// Starts the demo for a test of SQL: with further arguments, long leases and paused moves.
     pub fn start(args: &[&str]) -> io::Result<Demo> {
+        let demo = Demo::spawn(args, Some((long_leases::VARIABLE, "1")))?;
+        let mut shell = Command::new(binary());
+        let paused = shell.args(["sql", "-c", "PAUSE MOVES", demo.url()]).output()?;
+        match paused.status.success() {
+            true => Ok(demo),
+            false => Err(io::Error::other(String::from_utf8_lossy(&paused.stderr))),
+        }
+    }
+
+    /// Starts the demo as a user does.
+    pub fn plain(args: &[&str]) -> io::Result<Demo> {
+        Demo::spawn(args, None)
+    }
+
+    /// Starts the process, and waits for its connection URL.
+    fn spawn(args: &[&str], variable: Option<(&str, &str)>) -> io::Result<Demo> {
         let folder = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
         let log_path = folder.path().join("log");
         let log = File::create(&log_path)?;
         let mut command = Command::new(binary());
         // A demo that is killed cannot remove its data, so the data goes with the folder.
-        command.args(["demo", "--no-shell"]).args(args).env("TMPDIR", folder.path());
+        command.args(["demo", "--no-shell"]).args(args).env("TMPDIR", folder.path()).envs(variable);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let mut demo = Demo { child: command.spawn()?, url: String::new(), folder };
         let began = Instant::now();

@@ -274,6 +274,11 @@ pub fn files() -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
+/// A number that depends only on the name of a file, by which tests choose their samples.
+pub fn number_of(path: &Path) -> usize {
+    name_of(path).bytes().map(usize::from).sum()
+}
+
 fn name_of(path: &Path) -> String {
     path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default()
 }

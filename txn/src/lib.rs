@@ -9,7 +9,7 @@
 //! * [`leader`]: how a range's leader orders reads and writes before they are replicated.
 //! * [`coordinator`] commits a transaction, [`recovery`] ends an abandoned one; [`step`] is their
 //!   interface to the driver.
-//! * [`injected_bugs`]: what the simulator must find.
+//! * [`injected_bugs`]: what the simulator must find; [`long_leases`]: for the tests of SQL.
 //! * [`testing`]: a range's state in memory.
 
 #![expect(
@@ -25,6 +25,7 @@ pub mod coordinator;
 pub mod injected_bugs;
 pub mod keys;
 pub mod leader;
+pub mod long_leases;
 pub mod part;
 pub mod recovery;
 pub mod sequence;

@@ -102,7 +102,11 @@ pub fn main(args: &[String]) -> ExitCode {
                 print!("{}", report.refusals());
             }
             println!("seed {seed}, {}", report.summary());
-            ExitCode::from(u8::from(report.differences().0 > 0))
+            let count = match options.harmful {
+                true => report.count_of(&verdict::Kind::HARMFUL),
+                false => report.differences().0,
+            };
+            ExitCode::from(u8::from(count > 0))
         }
         Err(error) => {
             eprintln!("it could not be carried out: {error}");
@@ -112,7 +116,7 @@ pub fn main(args: &[String]) -> ExitCode {
 }
 
 /// A random seed.
-pub fn fresh_seed() -> u64 {
+fn fresh_seed() -> u64 {
     rand::random_range(1..1_000_000_000)
 }
 

@@ -13,7 +13,7 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
   --postgres URL   a PostgreSQL 15 that runs already, with locale C.UTF-8 (default: its own)
   --jobs K         connections to each server (default 4)
   --out FILE       where to write a script for each kind of difference
-  --harmful        look into wrong rows, hangs and internal errors only, count the rest
+  --harmful        look into wrong rows, hangs and internal errors only, and fail only for them
   --refusals       list what was refused, and what PostgreSQL leaves open
   --paths ROUNDS   compare access paths instead: a larger table with indexes and its twin without,
                    which is on the server of --postgres if that is given

@@ -184,6 +184,11 @@ pub enum Kind {
     Codes,
 }
 
+impl Kind {
+    /// The kinds that fail `make test` and `make soak`. A long run still finds some of the others.
+    pub const HARMFUL: [Kind; 3] = [Kind::Broken, Kind::Rows, Kind::Internal];
+}
+
 /// The result of comparing two answers.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {

@@ -63,7 +63,7 @@ async fn the_advice_makes_commits_stay_in_one_range() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ranges_that_are_written_together_get_one_leader_and_show_their_statements() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::balancing().await;
     let mut clients = Vec::new();
     for node in 0..3 {
         clients.push(bank::connect(&cluster.url(node)).await.expect("it answers"));

@@ -18,7 +18,7 @@ async fn ask(client: &Client, sql: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_session_at_a_time_has_a_lock() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let one = bank::connect(&database.url(0)).await.expect("it answers");
     let other = bank::connect(&database.url(1)).await.expect("it answers");
 

@@ -29,7 +29,7 @@ async fn run(server: Server, scripts: &[Script]) -> Findings {
 async fn a_cluster_prevents_and_permits_what_the_page_says() {
     let _permit = permit::busy().await;
     let scripts = anomalies::all();
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let urls = cluster.urls();
     let two = vec![urls[1].clone(), urls[2].clone()];
     let server = Server { engine: Engine::Quorate, urls: two, layout: Vec::new(), exactly: true };

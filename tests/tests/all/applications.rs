@@ -4,8 +4,9 @@
 use std::process::Command;
 
 use bytes::{BufMut, BytesMut};
-use quorate_tests::cluster::{Cluster, Demo};
+use quorate_tests::cluster::Demo;
 use quorate_tests::postgres::{Postgres, program};
+use quorate_tests::shared::Database;
 use quorate_tests::wire::{Mode, Reply, Url, WireClient, message, put_cstr};
 use quorate_tests::{bank, permit, root, slt};
 use tokio_postgres::SimpleQueryMessage;
@@ -137,14 +138,13 @@ async fn a_portal_is_moved_and_fetched_like_a_cursor() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outbox_relay_skips_no_message_of_other_gateways() {
     const EACH: usize = 40;
-    let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
-    let relay = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let database = Database::alone().await;
+    let relay = bank::connect(&database.url(0)).await.expect("it answers");
     let outbox = "CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
         txn xid8 NOT NULL DEFAULT pg_current_xact_id())";
     relay.batch_execute(outbox).await.expect(outbox);
     let write = async |node: usize| {
-        let client = bank::connect(&cluster.url(node)).await.expect("it answers");
+        let client = bank::connect(&database.url(node)).await.expect("it answers");
         for round in 0..EACH {
             let wait = format!("SELECT pg_sleep(0.00{})", (round * (node + 2)) % 9);
             let send = format!("BEGIN; INSERT INTO outbox DEFAULT VALUES; {wait}; COMMIT");

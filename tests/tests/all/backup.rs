@@ -73,7 +73,7 @@ async fn a_bucket_holds_backups_as_a_folder_does() {
     let _permit = permit::light().await;
     let bucket = Bucket::serve().await;
     let options = Options { env: bucket.env(), ..Options::replicated(1, 1) };
-    let cluster = Cluster::start(options).await;
+    let cluster = Cluster::start(options.steady()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let fill = "CREATE TABLE t (id int8 PRIMARY KEY, v text);
                 INSERT INTO t SELECT i, 'row ' || i FROM generate_series(1, 1000) i";
@@ -108,7 +108,8 @@ async fn a_schedule_deletes_its_old_backups_and_no_others() {
     let _permit = permit::light().await;
     let bucket = Bucket::serve().await;
     let folder = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(Options { env: bucket.env(), ..Options::replicated(1, 1) }).await;
+    let cluster =
+        Cluster::start(Options { env: bucket.env(), ..Options::replicated(1, 1) }.steady()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let run = async |sql: &str| client.batch_execute(sql).await.expect(sql);
     run("CREATE TABLE t AS SELECT 1 AS a").await;

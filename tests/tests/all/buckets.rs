@@ -38,7 +38,7 @@ async fn wait_for_phase(client: &Client, phase: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn buckets_double_beside_writers_and_no_change_is_lost() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let admin = bank::connect(&cluster.url(0)).await.expect("it answers");
     let writer = bank::connect(&cluster.url(1)).await.expect("it answers");
     let reader = bank::connect(&cluster.url(2)).await.expect("it answers");

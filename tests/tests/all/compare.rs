@@ -5,30 +5,20 @@ use std::time::Duration;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
-use quorate_tests::generator::{catalog, fresh_seed, paths, rights, scenarios};
+use quorate_tests::generator::{catalog, paths, rights, scenarios};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
 
-/// Differences that fail the test. Other kinds are only printed, because any run still finds some.
-/// The list only grows, in the order of [`Kind`].
-const FORBIDDEN: &[Kind] = &[Kind::Broken, Kind::Rows, Kind::Internal];
-
 /// A fixed seed, so that a change that causes a difference fails its own test run.
 const SEED: u64 = 18;
 
-/// How long each seed runs.
-const TIME: Duration = Duration::from_secs(30);
-
-/// How long a seed may take to reach [`STATEMENTS_MIN`] when it is run again on a slow machine.
-const SLOW_TIME: Duration = Duration::from_secs(180);
-
-/// Fewer statements than this have compared nothing.
-const STATEMENTS_MIN: usize = 50;
+/// The statements that are compared.
+const STATEMENTS: usize = 1_500;
 
 #[tokio::test]
 async fn indexes_change_no_answer_on_any_access_path() {
-    let _permit = permit::heavy().await;
+    let _permit = permit::busy().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let url = Url::parse(demo.url()).expect("it is a URL");
     let found = paths::compare([&url, &url], SEED, 0..8, 150).await.expect("it answers");
@@ -40,7 +30,7 @@ async fn indexes_change_no_answer_on_any_access_path() {
 
 #[tokio::test]
 async fn foreign_keys_modifiers_volatile_calls_and_time_zones_agree_with_postgresql() {
-    let _permit = permit::heavy().await;
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
@@ -77,33 +67,24 @@ async fn generated_schemas_have_the_catalog_and_the_dump_of_postgresql() {
 
 #[tokio::test]
 async fn generated_statements_are_compared_with_postgresql() {
-    let _permit = permit::heavy().await;
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
     let demo = Demo::start(&[]).expect("the demo starts");
-    for seed in [SEED, fresh_seed()] {
-        println!("seed {seed}");
-        let setup = |time, statements_max| Setup {
-            seed,
-            first_round: 0,
-            time,
-            statements_max,
-            jobs: 3,
-            harmful_only: false,
-            theirs: Url::parse(&server.url()).expect("it is a URL"),
-            ours: Url::parse(demo.url()).expect("it is a URL"),
-        };
-        let mut report = run(setup(TIME, usize::MAX)).await.expect("both servers answer");
-        if report.statements < STATEMENTS_MIN {
-            report = run(setup(SLOW_TIME, STATEMENTS_MIN)).await.expect("both servers answer");
-        }
-        println!("{}seed {seed}, {}", report.overview(), report.summary());
-        assert!(report.statements >= STATEMENTS_MIN, "only {}", report.summary());
-        // On a busy machine a slow statement looks like a hang, so the findings of a fresh seed are
-        // only printed.
-        if seed == SEED {
-            assert_eq!(report.count_of(FORBIDDEN), 0, "seed {seed}:\n{}", report.scripts());
-        }
-    }
+    // One worker and a count of statements, so that every machine compares the same ones.
+    let setup = Setup {
+        seed: SEED,
+        first_round: 0,
+        time: Duration::MAX,
+        statements_max: STATEMENTS,
+        jobs: 1,
+        harmful_only: true,
+        theirs: Url::parse(&server.url()).expect("it is a URL"),
+        ours: Url::parse(demo.url()).expect("it is a URL"),
+    };
+    let report = run(setup).await.expect("both servers answer");
+    println!("{}{}", report.overview(), report.summary());
+    assert!(report.statements >= STATEMENTS, "only {}", report.summary());
+    assert_eq!(report.count_of(&Kind::HARMFUL), 0, "{}", report.scripts());
 }

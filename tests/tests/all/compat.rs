@@ -21,18 +21,38 @@ async fn data_of_every_released_format_opens_and_answers_as_before() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
-    let _permit = permit::light().await;
-    let formats = formats().filter(|format| format.join("backup.tar.gz").exists());
-    let formats: Vec<PathBuf> = formats.collect();
-    assert!(formats.len() >= 7, "only {formats:?} have backups");
-    for format in formats {
-        let folder = unpacked(&format.join("backup.tar.gz"));
-        let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
-        let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
-        let restore = format!("RESTORE FROM 'file://{}/backup'", folder.path().display());
-        client.batch_execute(&restore).await.expect("it is restored");
-        answers(&format, demo);
+    let [oldest, .., newest] = &with_backups()[..] else { panic!("backups are missing") };
+    restores_and_answers(oldest).await;
+    restores_and_answers(newest).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
+async fn backups_of_the_formats_in_between_are_restored_and_answer_as_before() {
+    let [_, between @ .., _] = &with_backups()[..] else { panic!("backups are missing") };
+    assert!(between.len() >= 5, "only {between:?} have backups");
+    for format in between {
+        restores_and_answers(format).await;
     }
+}
+
+/// The formats that have a backup, oldest first.
+fn with_backups() -> Vec<PathBuf> {
+    let mut formats =
+        Vec::from_iter(formats().filter(|format| format.join("backup.tar.gz").exists()));
+    let number = |format: &Path| format.file_name()?.to_str()?.split('-').nth(1)?.parse().ok();
+    formats.sort_by_key(|format| (number(format).unwrap_or(0_u32), format.clone()));
+    formats
+}
+
+async fn restores_and_answers(format: &Path) {
+    let _permit = permit::light().await;
+    let folder = unpacked(&format.join("backup.tar.gz"));
+    let demo = Demo::plain(&["--nodes", "1"]).expect("the demo starts");
+    let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
+    let restore = format!("RESTORE FROM 'file://{}/backup'", folder.path().display());
+    client.batch_execute(&restore).await.expect("it is restored");
+    answers(format, demo);
 }
 
 fn formats() -> impl Iterator<Item = PathBuf> {
@@ -52,7 +72,7 @@ fn opens_and_answers(format: &Path) {
     let folder = unpacked(&format.join("data.tar.gz"));
     let data = folder.path().join("data");
     let data = data.to_str().expect("temporary folders have plain names");
-    answers(format, Demo::start(&["--data-dir", data]).expect("it opens"));
+    answers(format, Demo::plain(&["--data-dir", data]).expect("it opens"));
 }
 
 fn answers(format: &Path, mut demo: Demo) {

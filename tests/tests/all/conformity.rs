@@ -14,6 +14,11 @@ use tokio::runtime::Handle;
 /// The sqllogictest files run in parts of this size, side by side, each on a cluster of its own.
 const SLT_FILES_PER_DEMO: usize = 20;
 
+/// `make test` runs one in so many files under each variant of the engine.
+const SAMPLE_ONE_IN: usize = 15;
+
+const ONE_NODE: &[&str] = &["--nodes", "1"];
+
 /// Messages that the fuzzer sends.
 const FUZZ_MESSAGES: usize = 10_000;
 
@@ -55,25 +60,33 @@ DROP TABLE ps;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_sqllogictest_files_give_the_same_results() {
-    run_files("quorate", &[]).await;
+    run_files("quorate", &[], 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_in_shard_groups_give_the_results_of_the_sqllogictest_files() {
-    run_files(slt::SHARDED, &["--nodes", "1"]).await;
+    run_files(slt::SHARDED, ONE_NODE, SAMPLE_ONE_IN).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forwarded_statements_give_the_results_of_the_sqllogictest_files() {
-    run_files(slt::REHEARSALS[0], &["--nodes", "1"]).await;
+    run_files(slt::REHEARSALS[0], ONE_NODE, SAMPLE_ONE_IN).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_statements_give_the_results_of_the_sqllogictest_files() {
-    run_files(slt::REHEARSALS[1], &["--nodes", "1"]).await;
+    run_files(slt::REHEARSALS[1], ONE_NODE, SAMPLE_ONE_IN).await;
 }
 
-async fn run_files(engine: &'static str, flags: &'static [&str]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
+async fn all_files_give_their_results_when_sharded_forwarded_or_restarted() {
+    let variants = [slt::SHARDED, slt::REHEARSALS[0], slt::REHEARSALS[1]];
+    futures::future::join_all(variants.map(|engine| run_files(engine, ONE_NODE, 1))).await;
+}
+
+/// Runs one in so many files. A file's name decides, so a new file does not change the sample.
+async fn run_files(engine: &'static str, flags: &'static [&str], one_in: usize) {
     let run = async |files: &[PathBuf]| {
         let _permit = permit::busy().await;
         let files = files.to_vec();
@@ -86,7 +99,8 @@ async fn run_files(engine: &'static str, flags: &'static [&str]) {
         });
         part.await.is_ok()
     };
-    let files = slt::files().expect("the files can be listed");
+    let mut files = slt::files().expect("the files can be listed");
+    files.retain(|file| slt::number_of(file).is_multiple_of(one_in));
     let passed = futures::future::join_all(files.chunks(SLT_FILES_PER_DEMO).map(run)).await;
     assert!(!passed.contains(&false), "records failed, see above");
 }

@@ -119,7 +119,7 @@ async fn read_backups_and_events(browser: &Browser, client: &Client) {
 async fn an_operator_does_the_daily_tasks_in_the_console() {
     let _permit = permit::busy().await;
     let Some(browser) = Browser::start().await else { return };
-    let mut cluster = Cluster::start(options(3, &[])).await;
+    let mut cluster = Cluster::start(options(3, &[]).balancing()).await;
     cluster.wait_until_replicated(PATIENCE).await;
     let second = connect(&cluster.url(1)).await.expect("it answers");
     let third = connect(&cluster.url(2)).await.expect("it answers");

@@ -5,8 +5,6 @@ use std::pin::pin;
 use bytes::Bytes;
 use futures::{SinkExt as _, TryStreamExt as _};
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
 use quorate_tests::shared::Database;
 use tokio_postgres::SimpleQueryMessage::CommandComplete;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
@@ -39,7 +37,7 @@ async fn count(client: &Client, table: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_go_in_and_out() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let client = bank::connect(&database.url(0)).await.expect("it answers");
     client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, v text)").await.expect("made");
     let lines = vec!["1\ta\n2\t\\".into(), "N\n3\tx\\ty".into()];
@@ -101,10 +99,9 @@ fn wide(from: i64, rows: i64) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
-    let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
-    let other = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let other = bank::connect(&database.url(1)).await.expect("it answers");
     let table = "CREATE TABLE t (id int PRIMARY KEY, v text); CREATE INDEX ON t (id DESC)";
     client.batch_execute(table).await.expect("made");
     client.batch_execute("INSERT INTO t VALUES (0, 'before')").await.expect("written");

@@ -1,7 +1,7 @@
 //! The counters of databases and indexes that monitoring tools read.
 
-use quorate_tests::cluster::Cluster;
-use quorate_tests::{bank, permit};
+use quorate_tests::bank;
+use quorate_tests::shared::Database;
 use tokio_postgres::error::SqlState;
 
 const OF_SHOP: &str =
@@ -10,11 +10,10 @@ const OF_SHOP: &str =
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_node_and_database_see_what_a_session_has_done() {
-    let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
-    let watcher = bank::connect(&cluster.url(0)).await.unwrap();
+    let database = Database::create().await;
+    let watcher = bank::connect(&database.url(0)).await.unwrap();
     watcher.batch_execute("CREATE DATABASE shop").await.unwrap();
-    let url = format!("{}/shop", cluster.url(1).rsplit_once('/').unwrap().0);
+    let url = format!("{}/shop", database.url(1).rsplit_once('/').unwrap().0);
     let worker = bank::connect(&url).await.unwrap();
     worker.batch_execute("CREATE TABLE t (id int PRIMARY KEY, n int UNIQUE)").await.unwrap();
     let counters = async || {

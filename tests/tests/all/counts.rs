@@ -73,7 +73,7 @@ async fn measure((cluster, leader): (&Cluster, usize), client: &Client, texts: &
 async fn short_transactions_keep_their_budgets() {
     let _permit = permit::exclusive().await;
     let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
-    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }).await;
+    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }.steady()).await;
     cluster.wait_until_replicated(Duration::from_secs(120)).await;
     let leader = cluster.leader_of_the_busiest_range().await;
     let client = bank::connect(&cluster.url(leader)).await.expect("it answers");
@@ -97,7 +97,7 @@ async fn short_transactions_keep_their_budgets() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_statement_at_another_node_reads_and_locks_in_one_round() {
     let _permit = permit::exclusive().await;
-    let cluster = Cluster::start(Options::replicated(3, 3)).await;
+    let cluster = Cluster::start(Options::replicated(3, 3).steady()).await;
     cluster.wait_until_replicated(Duration::from_secs(120)).await;
     let leader = cluster.leader_of_the_busiest_range().await;
     let client = bank::connect(&cluster.url((leader + 1) % 3)).await.expect("it answers");
@@ -146,7 +146,7 @@ async fn a_statement_at_another_node_reads_and_locks_in_one_round() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_look_up_at_another_node_brings_its_rows() {
     let _permit = permit::exclusive().await;
-    let cluster = Cluster::start(Options::replicated(3, 3)).await;
+    let cluster = Cluster::start(Options::replicated(3, 3).steady()).await;
     cluster.wait_until_replicated(Duration::from_secs(120)).await;
     let leader = cluster.leader_of_the_busiest_range().await;
     let client = bank::connect(&cluster.url((leader + 1) % 3)).await.expect("it answers");

@@ -81,7 +81,7 @@ async fn in_stages(client: &Client, admin: &Client, query: &str, expected: &str)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = open(&cluster).await;
     text(&client, "SET TIME ZONE 'Asia/Tokyo'; SET DateStyle = German").await;
     for (query, expected) in [
@@ -160,7 +160,7 @@ async fn stages_give_the_answers_of_one_node_with_the_fewest_exchanges() {
 async fn stages_obey_the_snapshot_and_the_policies_of_their_transaction() {
     const COUNT: &str = "SELECT count(*) FROM fact";
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = open(&cluster).await;
     let other = bank::connect(&cluster.url(2)).await.expect("it answers");
 

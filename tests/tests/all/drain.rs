@@ -140,7 +140,7 @@ async fn each_node_is_drained_in_turn_and_no_commit_is_unknown() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_demo_with_an_open_transaction_ends() {
     let _permit = permit::light().await;
-    let mut demo = Demo::start(&[]).expect("the demo starts");
+    let mut demo = Demo::plain(&[]).expect("the demo starts");
     let mut idles = wire(demo.url()).await;
     run(&mut idles, "CREATE TABLE t (k int4 PRIMARY KEY)").await;
     run(&mut idles, "BEGIN; INSERT INTO t VALUES (1)").await;

@@ -146,7 +146,7 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
         return;
     };
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let url = cluster.url(0);
     let client = bank::connect(&url).await.expect("it answers");
     client.batch_execute(SHOP).await.expect("made");

@@ -1,7 +1,7 @@
 //! Exclusion constraints (rule K5) and policies on three nodes.
 
-use quorate_tests::cluster::Cluster;
-use quorate_tests::{bank, permit};
+use quorate_tests::bank;
+use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
 use crate::groups::text;
@@ -23,11 +23,10 @@ async fn outcome(client: &Client, statements: &[String]) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_overlapping_bookings_exactly_one_commits() {
-    let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
-    let first = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let database = Database::create().await;
+    let first = bank::connect(&database.url(0)).await.expect("it answers");
     text(&first, TABLE).await;
-    let second = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let second = bank::connect(&database.url(1)).await.expect("it answers");
     let levels = [None, Some("READ COMMITTED"), Some("REPEATABLE READ"), Some("SERIALIZABLE")];
     for (room, level) in levels.iter().flat_map(|level| [level; ROUNDS]).enumerate() {
         let booking = |values: String| {
@@ -69,9 +68,8 @@ async fn of_two_overlapping_bookings_exactly_one_commits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_policy_on_the_shard_key_reads_one_range_and_hides_values_in_errors() {
-    let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
     for sql in [
         "CREATE TABLE sale (tenant int, id int, PRIMARY KEY (tenant, id))
          WITH (shard_key = tenant)",

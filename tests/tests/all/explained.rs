@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_tests::cluster::Cluster;
+use quorate_tests::bank;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
-use quorate_tests::{bank, permit};
 use tokio_postgres::error::DbError;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
@@ -71,7 +70,7 @@ async fn wait_for_line(client: &Client, text: &str, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let urls = database.urls();
     three_rows(&urls).await;
     let client = session(&urls, 0, "").await;
@@ -97,7 +96,7 @@ async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_lost_is_told_the_row_and_against_whom() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let urls = database.urls();
     three_rows(&urls).await;
     let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
@@ -142,10 +141,8 @@ async fn who_lost_is_told_the_row_and_against_whom() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_is_told_for_what_and_others_can_see_it() {
-    // Not on the shared cluster: `SHOW LOCKS` qualifies the tables of all but the first database.
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let urls = cluster.urls();
+    let database = Database::alone().await;
+    let urls = database.urls();
     three_rows(&urls).await;
     let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
     let onlooker = session(&urls, 2, "onlooker").await;
@@ -202,7 +199,7 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
 /// `DEFERRABLE` waits for the clock before the first statement, whichever that is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deferrable_transaction_waits_for_the_clock() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let urls = database.urls();
     three_rows(&urls).await;
     let client = session(&urls, 0, "").await;
@@ -226,7 +223,7 @@ async fn a_deferrable_transaction_waits_for_the_clock() {
 /// The younger transaction receives the error, which lists every wait of the cycle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_victim_of_a_deadlock_is_told_the_circle() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let urls = database.urls();
     three_rows(&urls).await;
     let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
@@ -254,7 +251,7 @@ async fn the_victim_of_a_deadlock_is_told_the_circle() {
 /// A disconnected client loses its locks, even while it waits for another lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_is_gone_holds_nothing_while_it_waits() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let urls = database.urls();
     three_rows(&urls).await;
     let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);

@@ -33,7 +33,7 @@ const TABLES: &str = "
 
 /// A client at node 1, whose tenant 7 is led by node 3.
 async fn open() -> (Cluster, Client) {
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, TABLES).await;
     text(&client, "ALTER TABLE wallet ISOLATE VALUES (7) TO NODE 3").await;
@@ -151,7 +151,7 @@ async fn run_on(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_statement_goes_to_the_leader_of_its_rows_from_its_first_execution() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, PLAIN_TABLES).await;
     let (last_id, sales) = run_on(&client, &[(1, 3)], "SELECT sell(7)", Some(3)).await;
@@ -246,7 +246,7 @@ const AUDITED_TABLES: &str = "
 
 /// Clients at nodes 1 and 2, with a trigger on `stock`.
 async fn open_audited() -> (Cluster, Client, Client) {
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, PLAIN_TABLES).await;
     text(&client, AUDITED_TABLES).await;

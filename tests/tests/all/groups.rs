@@ -53,7 +53,7 @@ pub async fn place(client: &Client, table: &str, tenant: i32) -> (i64, i64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_commits_in_one_range_and_moves_as_a_whole() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, SHOP).await;
     text(&client, "ALTER TABLE tenant SPLIT INTO 8").await;

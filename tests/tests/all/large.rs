@@ -228,7 +228,7 @@ async fn dropped_tables_and_old_versions_give_their_disk_back_after_a_restart() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
     let _permit = permit::exclusive().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let (first, second) = (connect(&cluster.url(0)).await, connect(&cluster.url(1)).await);
     run(&first, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     run(&first, "INSERT INTO t SELECT g, 0 FROM generate_series(1, 600) g").await;
@@ -263,7 +263,7 @@ async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_load_without_key_locks_still_finds_every_duplicate() {
     let _permit = permit::exclusive().await;
-    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let cluster = Cluster::start(Options::replicated(1, 1).steady()).await;
     let (loader, other) = (connect(&cluster.url(0)).await, connect(&cluster.url(0)).await);
     let load = |rows: &str| format!("INSERT INTO t SELECT generate_series({rows})");
     run(&loader, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (30500)").await;

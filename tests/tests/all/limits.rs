@@ -19,7 +19,7 @@ const MANY_ROWS: &str = "repeat('x', 10000 + g % 2) FROM generate_series(1, 1000
 async fn node(memory_bytes: usize) -> (Cluster, Client) {
     let mut options = Options::replicated(1, 1);
     options.args.extend([String::from("--sql-memory-bytes"), memory_bytes.to_string()]);
-    let cluster = Cluster::start(options).await;
+    let cluster = Cluster::start(options.steady()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let tables = "CREATE TABLE w (id int PRIMARY KEY, v text, c bpchar);
         INSERT INTO w VALUES (0, repeat('x', 500000), repeat('x', 2000000))";

@@ -59,7 +59,7 @@ async fn a_migration_keeps_the_rows_that_came_after_its_snapshot() {
 /// R7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_holder_of_a_lock_sees_what_the_previous_one_wrote() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let (one, other) = sessions(&database).await;
     text(&one, "CREATE TABLE show AS SELECT 1 AS id; CREATE TABLE seat (n int)").await;
     for lock in ["SELECT pg_advisory_xact_lock(1)", "LOCK TABLE show", "TABLE show FOR UPDATE"] {

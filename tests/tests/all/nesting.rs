@@ -87,7 +87,7 @@ impl Session {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_action_that_waits_for_a_row_still_changes_it() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let (holder, waiter) = (Session::open(&database).await, Session::open(&database).await);
     let delete = "DELETE FROM parent WHERE id = 1 RETURNING id";
     let update = "UPDATE parent SET id = 2 WHERE id = 1 RETURNING id";

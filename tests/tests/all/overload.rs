@@ -35,7 +35,7 @@ async fn the_last_connections_are_for_superusers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_for_a_lock_hold_nobody_up_and_a_full_queue_refuses() {
     let _permit = permit::light().await;
-    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let cluster = Cluster::start(Options::replicated(1, 1).steady()).await;
     let url = cluster.url(0);
     let clients = join_all((0..12).map(async |_| connect(&url).await.expect("it answers"))).await;
     let (holder, waiters) = clients.split_first().expect("there are some");

@@ -121,7 +121,7 @@ async fn read_from_follower(client: &Client, text: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_says_how_far_back_it_can_be_read() {
     let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let create =
         "CREATE TABLE t (id int PRIMARY KEY, v int) WITH (gc_window = 30, fillfactor = 70)";

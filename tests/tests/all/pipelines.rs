@@ -106,7 +106,7 @@ impl Client {
 /// A cluster, and a node of it that does not lead the tables.
 async fn cluster() -> (Cluster, usize) {
     let args = ["--http-addr", "127.0.0.1:0"].map(String::from).into();
-    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }).await;
+    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }.steady()).await;
     cluster.wait_until_replicated(Duration::from_secs(120)).await;
     let leader = cluster.leader_of_the_busiest_range().await;
     (cluster, (leader + 1) % 3)

@@ -35,7 +35,7 @@ async fn nodes_leave_join_and_are_lost_while_clients_work() {
     let _permit = permit::busy().await;
     let env = vec![("QUORATE_REPLACE_AFTER".to_owned(), "10s".to_owned())];
     let options = Options { env, ..Options::replicated(4, 3) };
-    let mut cluster = Cluster::start(options.clone()).await;
+    let mut cluster = Cluster::start(options.clone().balancing()).await;
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     let bank = Bank::run(&[cluster.url(0)], ACCOUNTS, 3, 1);
     bank.wait_for_commits(20, PATIENCE).await;
@@ -74,7 +74,7 @@ async fn cuts(client: &Client) -> Vec<String> {
 async fn small_ranges_are_merged_but_where_somebody_has_cut_them() {
     let _permit = permit::light().await;
     let folder = tempfile::tempdir().expect("a folder for backups");
-    let demo = Demo::start(&["--nodes", "1"]).expect("it starts");
+    let demo = Demo::plain(&["--nodes", "1"]).expect("it starts");
     let client = bank::connect(demo.url()).await.expect("it answers");
     let fill = "CREATE TABLE t (id int8 PRIMARY KEY, v text);
                 INSERT INTO t SELECT i, 'row ' || i FROM generate_series(1, 1000) i";
@@ -113,10 +113,13 @@ async fn replicas_of(client: &Client, table: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_says_how_many_replicas_it_has_and_where() {
     let _permit = permit::light().await;
-    let mut cluster = Cluster::start(Options {
-        env: vec![("QUORATE_LOCALITY".to_owned(), "region=eu".to_owned())],
-        ..Options::replicated(3, 1)
-    })
+    let mut cluster = Cluster::start(
+        Options {
+            env: vec![("QUORATE_LOCALITY".to_owned(), "region=eu".to_owned())],
+            ..Options::replicated(3, 1)
+        }
+        .balancing(),
+    )
     .await;
     let env = vec![("QUORATE_LOCALITY".to_owned(), "region=us".to_owned())];
     cluster.add_node(&Options { env, ..Options::replicated(4, 1) });
@@ -155,7 +158,7 @@ async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_r
         let env = vec![("QUORATE_LOCALITY".to_owned(), format!("zone={zone}"))];
         Options { env, ..Options::replicated(nodes, 3) }
     };
-    let mut cluster = Cluster::start(in_zone("a", 3)).await;
+    let mut cluster = Cluster::start(in_zone("a", 3).balancing()).await;
     cluster.add_node(&in_zone("b", 4));
     let url = cluster.url(0);
     let client = bank::connect(&url).await.expect("it answers");
@@ -225,7 +228,7 @@ async fn newest_job(client: &Client, state: &str) -> (i64, i64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_is_paused_canceled_and_resumed_from_another_node() {
     let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let builder = bank::connect(&cluster.url(0)).await.expect("it answers");
     let operator = bank::connect(&cluster.url(1)).await.expect("it answers");
     let fill = "CREATE TABLE t (id int8 PRIMARY KEY, v int8);
@@ -263,7 +266,7 @@ async fn leaders_and_tenants_are_placed_and_binding_constraints_hold() {
         let env = vec![("QUORATE_LOCALITY".to_owned(), locality.to_owned())];
         Options { env, ..Options::replicated(nodes, 3) }
     };
-    let mut cluster = Cluster::start(at("region=us", 3)).await;
+    let mut cluster = Cluster::start(at("region=us", 3).balancing()).await;
     cluster.add_node(&at("region=eu", 4));
     let url = cluster.url(0);
     let client = bank::connect(&url).await.expect("it answers");

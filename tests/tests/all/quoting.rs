@@ -113,7 +113,7 @@ async fn literals_and_names_are_data_in_statements_definitions_and_dumps() {
     let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
     let [pg_dump, psql] = ["pg_dump", "psql"].map(|name| program(name).expect("it is installed"));
-    let cluster = Cluster::start(Options::replicated(1, 1)).await;
+    let cluster = Cluster::start(Options::replicated(1, 1).steady()).await;
     let count = std::env::var("QUORATE_QUOTING_CASES").map_or(CASES, |text| text.parse().unwrap());
     let known = Case(["x\\' or true --", "a''b\"\"c", "A\\\" or \"\"' .''"].map(String::from));
     let after_dump = &SCRIPT[SCRIPT.find(AFTER_DUMP).expect("the script has two parts")..];

@@ -15,7 +15,7 @@ const TABLES: &str = "
     ALTER TABLE city SPLIT AT VALUES (0)";
 
 async fn open() -> (Cluster, Vec<Client>) {
-    let (cluster, mut clients) = (Cluster::three().await, Vec::new());
+    let (cluster, mut clients) = (Cluster::steady().await, Vec::new());
     for url in cluster.urls() {
         clients.push(bank::connect(&url).await.expect("it answers"));
     }

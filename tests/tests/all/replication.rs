@@ -230,6 +230,7 @@ async fn a_subscriber_stays_equal_under_tpcc_while_nodes_are_killed_and_paused()
     run(&subscriber, "SELECT pg_reload_conf()").await;
     let source = bank::connect(&urls[0]).await.expect("it answers");
     run(&source, "CREATE PUBLICATION everything FOR ALL TABLES").await;
+    bank::spread_leaders(&source).await;
 
     let seconds = std::env::var("QUORATE_REPLICATION_SECONDS").unwrap_or_else(|_| "60".into());
     let mut load = tpcc(&urls, &["--no-load", "--no-check", "--duration", &seconds]);

@@ -7,7 +7,7 @@ use quorate_tests::shared::Database;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_are_seen_cancelled_and_ended() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let url = database.url(0);
     let (watcher, worker) = (bank::connect(&url).await, bank::connect(&url).await);
     let (watcher, worker) = (watcher.expect("it answers"), worker.expect("it answers"));
@@ -55,7 +55,7 @@ async fn sessions_are_seen_cancelled_and_ended() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waits_are_seen_and_ended_from_another_node() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let connect = async |node| {
         let client = bank::connect(&database.url(node)).await.expect("it answers");
         let pid: i32 =
@@ -154,7 +154,7 @@ fn texts(heard: &Heard) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_listens_hears_commits_of_all_nodes_in_their_order() {
-    let database = Database::create().await;
+    let database = Database::alone().await;
     let (here, heard) = listener(&database.url(0)).await;
     let there = bank::connect(&database.url(1)).await.expect("it answers");
     there.batch_execute("NOTIFY jobs, 'too early'").await.expect("said");

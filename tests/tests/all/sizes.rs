@@ -55,7 +55,7 @@ async fn one_node_alone_is_a_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_nodes_share_three_replicas_of_each_range() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::start(Options::replicated(5, 3)).await;
+    let cluster = Cluster::start(Options::replicated(5, 3).balancing()).await;
     works(&cluster, 3).await;
 }
 

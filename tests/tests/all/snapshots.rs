@@ -3,9 +3,8 @@
 use std::process::Command;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
 use quorate_tests::postgres::program;
+use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
 use crate::definitions::assert_same_dump;
@@ -20,9 +19,8 @@ pub async fn text(client: &Client, sql: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_nodes_read_an_exported_snapshot() {
-    let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
-    let connect = async |node| bank::connect(&cluster.url(node)).await.expect("it answers");
+    let shared = Database::create().await;
+    let connect = async |node| bank::connect(&shared.url(node)).await.expect("it answers");
     let [exporter, writer, importer] = [connect(0).await, connect(1).await, connect(2).await];
     let run = async |client: &Client, sql: &str| client.batch_execute(sql).await.expect(sql);
     let refusal = async |sql: String| {
@@ -61,14 +59,14 @@ async fn other_nodes_read_an_exported_snapshot() {
     run(&writer, "CREATE TABLE other AS SELECT generate_series(1, 100) AS n").await;
     let folder = tempfile::tempdir().expect("a temporary folder");
     let files = folder.path().join("dump");
-    let copy = database(&cluster.url(0), "copy", "").await;
+    let copy = database(&shared.url(0), "copy", "").await;
     let mut dumps = Command::new(&pg_dump);
-    dumps.args(["--jobs=2", "--format=directory", "--file"]).arg(&files).arg(cluster.url(0));
+    dumps.args(["--jobs=2", "--format=directory", "--file"]).arg(&files).arg(shared.url(0));
     let mut restores = Command::new(pg_restore);
     restores.args(["--jobs=2", "--dbname", &copy]).arg(&files);
     for mut command in [dumps, restores] {
         let done = command.output().expect("it starts");
         assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     }
-    assert_same_dump(&dump(&pg_dump, &copy), &dump(&pg_dump, &cluster.url(0)), "the copy");
+    assert_same_dump(&dump(&pg_dump, &copy), &dump(&pg_dump, &shared.url(0)), "the copy");
 }

@@ -91,7 +91,7 @@ async fn a_copy_of_a_running_node_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_prints_its_url_serves_and_ends_with_zero() {
     let _permit = permit::light().await;
-    let mut demo = Demo::start(&[]).expect("the demo starts");
+    let mut demo = Demo::plain(&[]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("the server answers");
     let row = client.query_one("SELECT 1 + 1", &[]).await.expect("it runs");
     assert_eq!(row.get::<_, i32>(0), 2);
@@ -101,7 +101,7 @@ async fn the_demo_prints_its_url_serves_and_ends_with_zero() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_serves_only_when_its_ranges_have_three_replicas() {
     let _permit = permit::light().await;
-    let demo = Demo::start(&[]).expect("the demo starts");
+    let demo = Demo::plain(&[]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("the server answers");
     let ranges = client.query("SHOW RANGES", &[]).await.expect("it runs");
     let replicas: Vec<String> = ranges.iter().map(|range| range.get("replicas")).collect();
@@ -114,7 +114,7 @@ async fn the_demo_keeps_its_data_where_it_is_told_to() {
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let path = folder.path().join("data").display().to_string();
     for round in 0..2_i64 {
-        let mut demo = Demo::start(&["--data-dir", &path]).expect("the demo starts");
+        let mut demo = Demo::plain(&["--data-dir", &path]).expect("the demo starts");
         let client = bank::connect(demo.url()).await.expect("the server answers");
         let create = "CREATE TABLE IF NOT EXISTS rounds (id int8 PRIMARY KEY)";
         client.batch_execute(create).await.expect("made");

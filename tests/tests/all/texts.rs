@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
 use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
@@ -49,9 +47,7 @@ async fn a_text_of_several_statements_is_one_transaction() {
 /// Texts that change the schema conflict with each other, and are retried like other texts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn texts_that_change_the_schema_at_once_are_all_carried_out() {
-    // The server retries for five seconds, and a starved one needs longer.
-    let _permit = permit::heavy().await;
-    let cluster = Cluster::three().await;
+    let database = Database::alone().await;
     let text = |i: usize| {
         format!(
             "CREATE TABLE IF NOT EXISTS c (k int PRIMARY KEY); INSERT INTO c VALUES ({i}); \
@@ -63,12 +59,12 @@ async fn texts_that_change_the_schema_at_once_are_all_carried_out() {
         let client = bank::connect(&url).await.expect("it answers");
         client.batch_execute(&text(i)).await
     };
-    let urls = cluster.urls().into_iter().enumerate();
+    let urls = database.urls().into_iter().enumerate();
     let done = futures::future::join_all(urls.map(|(i, url)| one(i, url))).await;
     for (i, done) in done.into_iter().enumerate() {
         done.unwrap_or_else(|error| panic!("{i}: {error:?}"));
     }
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
     assert_eq!(count(&client, "c").await, 3);
     for i in 0..3 {
         assert_eq!(count(&client, &format!("own_{i}")).await, 0);

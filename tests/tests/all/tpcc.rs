@@ -58,6 +58,8 @@ async fn kill_on_the_way(cluster: &mut Cluster, child: &mut Child, victim: usize
         // The caller reports why the benchmark ended.
         return;
     }
+    // So the victim leads the only range of the tables, or some of several.
+    bank::spread_leaders(&bank::connect(&watched).await.expect("it answers")).await;
     let before = orders(&watched).await;
     cluster.kill(victim);
     let began = Instant::now();
@@ -86,8 +88,7 @@ async fn orders(url: &str) -> Option<i64> {
 async fn conditions_hold_when_a_leader_is_killed_on_the_way() {
     let _permit = permit::heavy().await;
     let mut cluster = Cluster::three().await;
-    let victim = cluster.leader_of_the_busiest_range().await;
-    let said = tpcc(&mut cluster, &[], victim).await;
+    let said = tpcc(&mut cluster, &[], 1).await;
     assert!(said.contains("tpmC"), "{said}");
 }
 

@@ -81,7 +81,7 @@ async fn traced_cluster(receiver: &Receiver, sample: &str) -> (Cluster, impl Dro
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
     let args = vec![endpoint, format!("--trace-sample={sample}")];
-    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }).await;
+    let cluster = Cluster::start(Options { args, ..Options::replicated(3, 3) }.steady()).await;
     cluster.wait_until_replicated(PATIENCE).await;
     let client = quorate_tests::bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, "CREATE TABLE t (a int PRIMARY KEY, b text) WITH (shard_key = a)").await;

@@ -57,7 +57,7 @@ const NEAR: &str = "e <-> '[1,0,0,0,1,0,0,0]'";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_on_an_empty_table_is_trained_beside_writers() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::steady().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let writer = bank::connect(&cluster.url(1)).await.expect("it answers");
     let reader = bank::connect(&cluster.url(2)).await.expect("it answers");

@@ -6,9 +6,10 @@ use std::process::{Command, Output};
 
 use quorate_benches::history::{Op, Outcome, file};
 use quorate_benches::verify::constraints::Audit;
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::{self, Cluster, Demo, START_LIMIT};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
+use quorate_tests::process::wait_until_async;
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
@@ -76,7 +77,7 @@ fn falsify(path: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_keeps_what_each_level_promises_and_a_lost_append_is_found() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::balancing().await;
     let urls = cluster.urls();
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let path = folder.path().join("history");
@@ -110,7 +111,7 @@ async fn postgresql_keeps_what_each_level_promises() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_keeps_its_rows_through_migrations() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::balancing().await;
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     for level in LEVELS {
         work_on_migrations(&cluster.urls(), level, &format!("file://{}", folder.path().display()));
@@ -120,7 +121,7 @@ async fn a_cluster_keeps_its_rows_through_migrations() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_keeps_its_constraints_and_the_audits_use_its_indexes() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::balancing().await;
     let urls = cluster.urls();
     for level in LEVELS {
         work_on_constraints(&urls, level);
@@ -134,4 +135,43 @@ async fn a_cluster_keeps_its_constraints_and_the_audits_use_its_indexes() {
         let plan: String = plan.iter().map(|line| line.get::<_, &str>(0)).collect();
         assert!(plan.contains("_idx") || plan.contains("_code_key"), "{sql}: {plan}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_mixed_workload_finds_a_part_of_a_load() {
+    let _permit = permit::heavy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let urls = [demo.url().to_owned()];
+    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let backups = format!("file://{}/backups", folder.path().display());
+    let history = format!("{}/history", folder.path().display());
+    let args = ["--workload", "mixed", "--clients", "1", "--duration", "5m", "--history", &history];
+    let more = ["--transactions", "5", "--backup-url", &backups];
+    let running = {
+        let args = Vec::from_iter(args.iter().chain(&more).map(|arg| (*arg).to_owned()));
+        tokio::task::spawn_blocking(move || {
+            verify(&urls, &Vec::from_iter(args.iter().map(String::as_str)))
+        })
+    };
+    // One row of a load that nobody has made. The workload goes on until it audits that table.
+    let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
+    let plant = "SET search_path = quorate_verify_mixed; SELECT 1 / count(*) FROM counter;
+        INSERT INTO parent VALUES (-7); INSERT INTO event VALUES (-7, 1, 'planted', false)";
+    wait_until_async("the tables exist", START_LIMIT, async || {
+        client.batch_execute(plant).await.is_ok()
+    })
+    .await;
+    let found = said(&running.await.expect("it ends"), 1);
+    assert!(found.contains("a load is visible in part: [[-7, 1]"), "{found}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_verification_starts_its_own_nodes_empties_one_and_leaves_nothing_behind() {
+    let _permit = permit::light().await;
+    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let path = folder.path().to_str().expect("a path of a temporary folder is UTF-8");
+    let args = ["--nodes", "3", "--faults", "empty", "--nodes-dir", path, "--clients", "1"];
+    let said = said(&verify(&[], &[&args[..], &["--transactions", "20"]].concat()), 0);
+    assert!(said.contains("is emptied") && said.contains("clean: nothing"), "{said}");
+    assert_eq!(std::fs::read_dir(path).expect("it is there").count(), 0);
 }

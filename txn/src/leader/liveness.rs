@@ -7,6 +7,7 @@ use quorate_proto::TxnId;
 
 use crate::config::TXN_TTL;
 use crate::injected_bugs::Bug;
+use crate::long_leases::lease;
 
 /// Entries above which old ones are thrown away. A lost entry only restarts its time.
 const ENTRIES_MAX: usize = 10_000;
@@ -67,7 +68,7 @@ impl CoordinatorLiveness {
     /// When the coordinator will be considered dead, as known now.
     pub fn expires_at(&self, id: TxnId) -> Duration {
         let latest = self.signs.get(&id).map(LastSign::latest).unwrap_or_default();
-        latest.max(self.began) + TXN_TTL
+        latest.max(self.began) + lease(TXN_TTL)
     }
 
     /// Forgets a decided transaction.
@@ -77,7 +78,7 @@ impl CoordinatorLiveness {
 
     fn make_room(&mut self, now: Duration) {
         if self.signs.len() >= ENTRIES_MAX {
-            self.signs.retain(|_, sign| sign.latest() + 5 * TXN_TTL > now);
+            self.signs.retain(|_, sign| sign.latest() + 5 * lease(TXN_TTL) > now);
         }
     }
 }

@@ -30,6 +30,7 @@ use super::span_locks::{SpanLock, SpanLocks};
 use crate::config::{ADVISORY_LOCK_TTL, LOCK_TTL};
 use crate::injected_bugs::Bug;
 use crate::keys::{KeySpan, Pretty, advisory_lock, table_and_index};
+use crate::long_leases::lease;
 
 #[derive(Debug, Clone, Copy)]
 struct Claim {
@@ -385,7 +386,7 @@ impl RowLocks {
     }
 
     fn is_dead(&self, owner: TxnId, now: Duration) -> bool {
-        self.owners.get(&owner).is_some_and(|known| now > known.last_seen + LOCK_TTL)
+        self.owners.get(&owner).is_some_and(|known| now > known.last_seen + lease(LOCK_TTL))
     }
 
     /// Drops expired owners. Owners that were granted rows as a result are added to `woken`.

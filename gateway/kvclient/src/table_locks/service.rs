@@ -13,6 +13,7 @@ use quorate_catalog::ObjectId;
 use quorate_proto::pb::{self, TableLockWait};
 use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::clock::NodeClock;
+use quorate_txn::long_leases;
 use quorate_types::error::SqlResult;
 use tokio::sync::Notify;
 
@@ -36,7 +37,7 @@ struct Remote {
 
 impl Remote {
     fn is_silent(&self, now: Duration) -> bool {
-        now.saturating_sub(self.heard_at) > TABLE_LOCK_TTL
+        now.saturating_sub(self.heard_at) > long_leases::lease(TABLE_LOCK_TTL)
     }
 
     fn is_leased(&self) -> bool {

@@ -34,7 +34,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request};
 use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
-use quorate_txn::keys;
+use quorate_txn::{keys, long_leases};
 
 use super::catalog::CatalogStore;
 use super::fencing;
@@ -138,7 +138,7 @@ impl Barrier {
         self.last_members.lock().retain(|node| !silent.contains(node));
         let marks = fencing::mark(&self.kv, silent).await.unwrap_or_default();
         let clock = self.kv.clock();
-        let lease = CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100;
+        let lease = long_leases::lease(CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100);
         runtime::pause(lease + clock.max_offset()).await;
         let floor = clock.now();
         runtime::pause(TXN_FLOOR_LAG_MIN + clock.max_offset()).await;
@@ -164,8 +164,9 @@ impl Barrier {
     async fn check_silent_nodes(&self) -> Result<(), SqlError> {
         let report = self.cluster.report().await?;
         let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
+        let limit = long_leases::lease(FENCE_AFTER);
         let silent =
-            report.loads.iter().filter(|load| Duration::from_millis(load.silent_ms) >= FENCE_AFTER);
+            report.loads.iter().filter(|load| Duration::from_millis(load.silent_ms) >= limit);
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(removed_nodes(&report)).collect();
         let is_own = first.map(NodeId) == self.cluster.connector().this_node();

@@ -23,6 +23,7 @@ use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{NodeId, Placements, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{SystemClass, table_prefix};
+use quorate_txn::long_leases;
 use tokio::sync::Notify;
 
 use super::fencing::FENCED;
@@ -212,7 +213,7 @@ impl CatalogStore {
         if (version_before..pins.current.catalog.version()).contains(&copy.catalog.version()) {
             copy = pins.current.clone();
         }
-        self.adopt(&mut pins, copy, asked + CATALOG_LEASE);
+        self.adopt(&mut pins, copy, asked + long_leases::lease(CATALOG_LEASE));
         Ok(())
     }
 

@@ -387,6 +387,7 @@ impl SchemaChanger {
         garbage: Vec<Span>,
         timeout: Duration,
     ) -> Option<SqlError> {
+        let timeout = quorate_txn::long_leases::lease(timeout);
         let (sender, announced) = tokio::sync::oneshot::channel();
         let changer = Arc::downgrade(self);
         runtime::spawn(async move {

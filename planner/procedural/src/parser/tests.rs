@@ -1,7 +1,6 @@
 //! Properties of the parser, on generated bodies.
 
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngSeed};
 use quorate_catalog::routines::RoutineDef;
 use quorate_types::error::SqlResult;
 
@@ -71,7 +70,6 @@ fn check_flow(program: &Program) {
 }
 
 proptest! {
-    #![proptest_config(Config { rng_seed: RngSeed::Fixed(64), ..Config::default() })]
 
     #[test]
     fn every_path_leaves_the_blocks_that_it_enters(statements in statements()) {

@@ -1,7 +1,6 @@
 //! Printed SQL parses to the tree that it was printed from.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use quorate_syntax::print::*;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
@@ -25,7 +24,6 @@ fn statements(value: &str, name: &str) -> Vec<String> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
