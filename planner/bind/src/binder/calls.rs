@@ -710,7 +710,7 @@ pub(super) fn fixed(function: &str, written: Arguments) -> SqlResult<Vec<Expr>> 
 }
 
 /// Puts named arguments in their places after the positional ones.
-pub(super) fn in_order(
+fn in_order(
     function: &str,
     positional: Vec<Expr>,
     named: Vec<(String, Expr)>,

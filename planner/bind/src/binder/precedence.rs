@@ -1,18 +1,18 @@
-//! Decides between a user's routine and a built-in function of the same name. A routine that wins
-//! wrongly runs with the rights of everybody who calls the built-in function.
+//! Decides between a user's routine and the built-in functions of the same name, by their rows in
+//! `pg_proc`. A routine that wins wrongly runs with the rights of everybody who calls the function.
 
-use quorate_catalog::built_in::PG_PROC;
-use quorate_catalog::routines::built_in;
+use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row};
+use quorate_catalog::roles::On;
+use quorate_catalog::routines::{RoutineType, built_in};
 use quorate_catalog::schemas::PG_CATALOG;
-use quorate_catalog::{CatalogSnapshot, extensions};
-use quorate_functions::call::Arg;
-use quorate_functions::registry::Overload;
-use quorate_functions::resolve::common::{Choice, choose};
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_functions::REGISTRY;
+use quorate_functions::cast::{Context, allowed};
 use quorate_functions::resolve::{self, postgres};
-use quorate_functions::{REGISTRY, aggregates};
-use quorate_types::PgType;
+use quorate_types::array::element_of;
+use quorate_types::{PgType, Simple};
 
-use super::calls::{has_function, in_order};
+use super::calls::has_function;
 use super::overloads::{Arguments, Candidate, chosen};
 use crate::tree::Expr;
 
@@ -22,92 +22,154 @@ pub(super) struct Contest<'a> {
     pub path: &'a [String],
     pub name: &'a str,
     pub written: &'a Arguments,
+    /// The domain of each argument that has one.
+    pub domains: &'a [Option<ObjectId>],
     pub routine: &'a Candidate,
 }
 
+/// How well parameters fit a call. The fields are the steps of PostgreSQL's
+/// `func_select_candidate`, and count arguments.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Fit {
+    exact: usize,
+    exact_or_preferred: usize,
+    untyped_as_strings: usize,
+    untyped_as_preferred: usize,
+}
+
 impl Contest<'_> {
-    /// Whether PostgreSQL would call the built-in function. Its own come first in any path.
+    /// Whether the call means a built-in function.
     pub fn built_in_wins(&self) -> bool {
-        let args = Vec::from_iter(self.written.values().map(Expr::as_arg));
-        let in_plpgsql = Vec::from_iter(built_in::named(self.name));
-        if let Ok(Some(found)) = chosen(&in_plpgsql, (self.name, self.written), self.catalog) {
-            return self.prefers(&found.wanted, &args).unwrap_or(true);
-        }
-        if !self.written.named.is_empty() {
-            return self.takes_named_arguments(&args);
-        }
-        if !postgres::knows(self.name) {
-            return self.extension_wins(&args).unwrap_or(false);
-        }
-        let is_routine_exact = is_exact(&args, &self.routine.wanted);
-        if let Some(name) = aggregates::named(self.name) {
-            return aggregates::resolve(name, &args).is_ok_and(|found| {
-                is_exact(&args, &found.args) && postgres::has(name, &args) || !is_routine_exact
-            });
-        }
-        if let Some(types) = self.registered(&args) {
-            return is_exact(&args, &types) || !is_routine_exact;
-        }
-        // The binder has code of its own for some functions, such as those that return sets.
-        REGISTRY.named(self.name).is_empty()
-            && has_function(self.name)
-            && postgres::has(self.name, &args)
-            && (!is_routine_exact || self.has_twin())
+        let rivals = PG_PROC
+            .named(self.name)
+            .filter_map(|row| Some((self.fit(&self.parameters_of(row)?), self.comes_first(row)?)));
+        let Some(best) = rivals.max() else { return self.is_added_function() };
+        let parameters = self.parameters_of_routine();
+        let is_better = best > (self.fit(&parameters), false) && !self.names_domains(&parameters);
+        let access = self.catalog.access();
+        // A superuser may supply a function of PostgreSQL that Quorate lacks.
+        let is_trusted = access.is_superuser(access.owner(On::Object(self.routine.def.id)));
+        is_better && (!is_trusted || self.is_implemented())
     }
 
-    /// The types that the function of the registry takes for these arguments.
-    fn registered(&self, args: &[Arg]) -> Option<Vec<PgType>> {
-        let first = REGISTRY.named(self.name).first()?;
-        resolve::function(first.name, args).ok().map(|found| found.args)
-    }
-
-    /// Whether a function with these types fits better than the routine; `None` for a tie.
-    fn prefers(&self, types: &[PgType], args: &[Arg]) -> Option<bool> {
-        let wanted = &self.routine.wanted[..];
-        if types.iter().map(PgType::oid).eq(wanted.iter().map(PgType::oid)) {
-            return None;
+    /// Whether a function's schema is searched before the routine's; `None` if it is not searched.
+    fn comes_first(&self, row: Row) -> Option<bool> {
+        if let Some(extension) = row.extension() {
+            self.catalog.extension(extension)?;
         }
-        let both =
-            [types, wanted].map(|types| Overload { args: types.to_vec(), ret: PgType::Unknown });
-        match choose(args, false, both.iter()) {
-            Choice::One(best) => Some(best.args == types),
-            Choice::Several | Choice::None => None,
-        }
-    }
-
-    fn takes_named_arguments(&self, args: &[Arg]) -> bool {
-        let Arguments { positional, named, is_variadic: _ } = self.written;
-        let Ok(values) = in_order(self.name, positional.clone(), named.clone()) else {
-            return false;
-        };
-        let ordered = Vec::from_iter(values.iter().map(Expr::as_arg));
-        self.registered(&ordered).is_some_and(|types| {
-            let fits =
-                |(arg, ty): (&Arg, &PgType)| arg.ty == PgType::Unknown || arg.ty.oid() == ty.oid();
-            ordered.iter().zip(&types).all(fits) || !is_exact(args, &self.routine.wanted)
-        })
-    }
-
-    /// `None` unless the path has an extension with a function that fits.
-    fn extension_wins(&self, args: &[Arg]) -> Option<bool> {
-        let extension = self.catalog.extension(extensions::of_function(self.name)?)?;
         let place = |schema: &str| self.path.iter().position(|searched| searched == schema);
-        let comes_first = match self.catalog.name_of_home(extension.home)? {
-            PG_CATALOG => true,
-            schema => place(schema)? < place(self.routine.def.name.schema())?,
-        };
-        Some(self.prefers(&self.registered(args)?, args).unwrap_or(comes_first))
+        let schema = self.catalog.schema_of(row);
+        match place(schema) {
+            Some(at) => Some(place(self.routine.def.name.schema()).is_none_or(|other| at < other)),
+            None => (schema == PG_CATALOG).then_some(true),
+        }
     }
 
-    /// Whether PostgreSQL has a function with the name and the inputs of the routine.
-    fn has_twin(&self) -> bool {
-        let inputs = self.routine.def.inputs();
-        let types = Vec::from_iter(inputs.map(|argument| argument.ty.oid(self.catalog)));
-        PG_PROC.named(self.name).any(|row| row.oids("proargtypes") == types)
+    /// The type that a function takes for each written argument; `None` if it cannot take them.
+    fn parameters_of(&self, row: Row) -> Option<Vec<u32>> {
+        let Arguments { positional, named, is_variadic } = self.written;
+        let mut declared = row.oids("proargtypes");
+        let required = declared.len().saturating_sub(row.number("pronargdefaults"));
+        let element: u32 = row.number("provariadic");
+        if element != 0 && !is_variadic && named.is_empty() && positional.len() >= declared.len() {
+            declared.pop();
+            declared.resize(positional.len(), element);
+        }
+        let mut places = Vec::from_iter(0..positional.len());
+        for (name, _) in named {
+            places.push(row.list("proargnames").position(|known| known == name)?);
+        }
+        let types = places.iter().map(|place| declared.get(*place).copied());
+        let types: Vec<u32> = types.collect::<Option<_>>()?;
+        let takes_all = self.written.values().zip(&types).all(|(value, to)| takes(*to, value.ty));
+        (takes_all && (0..required).all(|place| places.contains(&place))).then_some(types)
+    }
+
+    /// The declared type for each written argument. A polymorphic one matches no argument exactly.
+    fn parameters_of_routine(&self) -> Vec<u32> {
+        let Candidate { def, places, wanted, .. } = self.routine;
+        let declared = |(place, wanted): (&usize, &PgType)| match def.arguments[*place].ty {
+            ty @ RoutineType::Pseudo(_) => ty.oid(self.catalog),
+            _ if self.routine.is_element(*place) => wanted.oid(),
+            ty => ty.oid(self.catalog),
+        };
+        places.iter().zip(wanted).map(declared).collect()
+    }
+
+    /// Whether the parameters are exactly the types of the arguments, among which is a domain.
+    fn names_domains(&self, parameters: &[u32]) -> bool {
+        let given = self.written.values().zip(self.domains);
+        let given = given.map(|(value, domain)| domain.map_or(value.ty.oid(), |id| id.oid()));
+        self.domains.iter().any(Option::is_some) && given.eq(parameters.iter().copied())
+    }
+
+    fn fit(&self, parameters: &[u32]) -> Fit {
+        // A domain has the category of its base type, and is never preferred.
+        let category = |oid: u32| {
+            let domain = ObjectId::of_oid(oid).and_then(|id| self.catalog.type_by_id(id));
+            let base = domain.map_or(oid, |def| def.ty().oid());
+            PG_TYPE.get(base).map(|row| row.text("typcategory"))
+        };
+        let mut fit = Fit::default();
+        for (value, to) in self.written.values().zip(parameters.iter().copied()) {
+            let is_preferred = PG_TYPE.get(to).is_some_and(|row| row.is("typispreferred"));
+            let from = value.ty.oid();
+            if value.ty == PgType::Unknown {
+                fit.untyped_as_strings += usize::from(category(to) == Some("S"));
+                fit.untyped_as_preferred += usize::from(is_preferred);
+            } else {
+                fit.exact += usize::from(from == to);
+                fit.exact_or_preferred +=
+                    usize::from(from == to || is_preferred && category(to) == category(from));
+            }
+        }
+        fit
+    }
+
+    /// The types that the function of the registry takes for the arguments.
+    fn registered(&self) -> Option<Vec<PgType>> {
+        let first = REGISTRY.named(self.name).first()?;
+        let args = Vec::from_iter(self.written.values().map(Expr::as_arg));
+        resolve::function(first.name, &args).ok().map(|found| found.args)
+    }
+
+    fn is_implemented(&self) -> bool {
+        match REGISTRY.named(self.name).is_empty() || !self.written.named.is_empty() {
+            true => has_function(self.name),
+            false => self.registered().is_some(),
+        }
+    }
+
+    /// Whether the call means a function that has no row: a helper of those in PL/pgSQL, or a
+    /// further overload of one of PostgreSQL's.
+    fn is_added_function(&self) -> bool {
+        let in_plpgsql = Vec::from_iter(built_in::named(self.name));
+        if matches!(chosen(&in_plpgsql, (self.name, self.written), self.catalog), Ok(Some(_))) {
+            return true;
+        }
+        let is_exact = |types: &[PgType]| {
+            self.written.values().map(|value| value.ty.oid()).eq(types.iter().map(PgType::oid))
+        };
+        postgres::knows(self.name)
+            && self.written.named.is_empty()
+            && self.registered().is_some_and(|to| is_exact(&to) || !is_exact(&self.routine.wanted))
     }
 }
 
-fn is_exact(args: &[Arg], types: &[PgType]) -> bool {
-    let given = args.iter().map(|arg| arg.ty.without_modifier());
-    given.eq(types.iter().map(|ty| ty.without_modifier()))
+/// Whether a parameter of the type with this oid takes a value without a cast.
+fn takes(parameter: u32, ty: PgType) -> bool {
+    let is_array = element_of(ty).is_some();
+    match PG_TYPE.get(parameter).map_or("", |row| row.text("typname")) {
+        _ if ty == PgType::Unknown || ty.oid() == parameter => true,
+        "any" | "anyelement" | "anycompatible" => true,
+        "anyarray" | "anycompatiblearray" => is_array,
+        "anynonarray" | "anycompatiblenonarray" => !is_array,
+        "anyenum" => matches!(ty, PgType::Enum(_)),
+        "anyrange" | "anycompatiblerange" => matches!(ty, PgType::Simple(Simple::Range(_))),
+        "anymultirange" | "anycompatiblemultirange" => {
+            matches!(ty, PgType::Simple(Simple::Multirange(_)))
+        }
+        "record" => matches!(ty, PgType::Simple(Simple::Row(_))),
+        _ => PgType::by_oid(parameter).is_some_and(|to| allowed(ty, to) == Some(Context::Implicit)),
+    }
 }

@@ -64,7 +64,10 @@ impl Binder<'_> {
         let found = chosen(&routines, (&shown, written), catalog)?;
         let path = self.names().path();
         let is_hidden = |routine: &Candidate| match parts.as_slice() {
-            [name] => Contest { catalog, path, name, written, routine }.built_in_wins(),
+            [name] => {
+                let domains = &Vec::from_iter(written.values().map(|value| self.domain_of(value)));
+                Contest { catalog, path, name, written, domains, routine }.built_in_wins()
+            }
             _ => false,
         };
         let Some(found) = found.filter(|routine| !is_hidden(routine)) else {
