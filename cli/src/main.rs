@@ -17,7 +17,6 @@ mod migrate;
 mod output;
 mod process;
 mod recover;
-mod recycling;
 mod release;
 mod serving;
 mod sizes;
@@ -27,19 +26,14 @@ mod traces;
 use std::process::ExitCode;
 
 use clap::Parser;
+use quorate_allocator as _;
 use quorate_benches::verify::VerifyArgs;
 use quorate_benches::{BenchError, Report};
-use quorate_planner::allocator::Counting;
 use quorate_shard::node::OpenError;
 use quorate_txn::long_leases;
 
 use args::{BenchArgs, CertAction, CertCommand, Cli, Command, Workload};
 use serving::ServeError;
-
-/// A query is many small allocations on several threads; the system's allocator took two fifths of
-/// the CPU time of TPC-C.
-#[global_allocator]
-static ALLOCATOR: Counting<recycling::Recycling> = Counting(recycling::Recycling);
 
 /// Exit code of a command that could not do what it was asked to.
 const FAILED: u8 = 1;

@@ -446,6 +446,7 @@ async fn ask(
     let call = pb::Call {
         node: Some(pb::NodeRequest { body: Some(request) }),
         timeout_ms: 5_000,
+        known_format: quorate_proto::NEWEST_FORMAT,
         ..pb::Call::default()
     };
     let reply = RemoteNode::new(rpc_addr).call(call).await.map_err(|error| error.to_string())?;

@@ -320,11 +320,42 @@ const TEXT_ONLY: &str = "# text only";
 /// `engine_name` (`postgresql` or `quorate`) is what `onlyif` and `skipif` look at. The database
 /// should be empty: a file's tables are dropped before and after it.
 pub async fn run_all(url: &str, engine_name: &str) -> io::Result<Outcome> {
-    run_files(&files()?, url, engine_name).await
+    run_files(&files()?, url, engine_name, Protocols::All).await
 }
 
-/// Like [`run_all`], for the given files only.
-pub async fn run_files(paths: &[PathBuf], url: &str, engine_name: &str) -> io::Result<Outcome> {
+/// The protocols through which a file runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocols {
+    /// All that suit the file.
+    All,
+    /// One of those, which the file's name chooses.
+    One,
+    /// All but that one.
+    Others,
+}
+
+impl Protocols {
+    fn of(self, path: &Path, engine_name: &str) -> io::Result<Vec<Mode>> {
+        let text_only = std::fs::read_to_string(path)?.starts_with(TEXT_ONLY);
+        let suits = |mode: &Mode| match mode {
+            Mode::Simple => true,
+            _ if is_variant(engine_name) => false,
+            _ => !text_only || *mode != Mode::ExtendedBinary,
+        };
+        let mut modes = Vec::from_iter(Mode::ALL.into_iter().filter(suits));
+        let chosen = modes[number_of(path) % modes.len()];
+        modes.retain(|mode| self == Self::All || (*mode == chosen) == (self == Self::One));
+        Ok(modes)
+    }
+}
+
+/// Like [`run_all`], for the given files and protocols only.
+pub async fn run_files(
+    paths: &[PathBuf],
+    url: &str,
+    engine_name: &str,
+    protocols: Protocols,
+) -> io::Result<Outcome> {
     let mut outcome = Outcome::default();
     if REHEARSALS.contains(&engine_name) {
         let sql = format!("ALTER DATABASE quorate SET quorate.rehearse = {engine_name}");
@@ -333,13 +364,7 @@ pub async fn run_files(paths: &[PathBuf], url: &str, engine_name: &str) -> io::R
     }
     for path in paths {
         let (mut records, mut failed) = (0, 0);
-        let text_only = std::fs::read_to_string(path)?.starts_with(TEXT_ONLY);
-        for mode in Mode::ALL {
-            if text_only && mode == Mode::ExtendedBinary
-                || is_variant(engine_name) && mode != Mode::Simple
-            {
-                continue;
-            }
+        for mode in protocols.of(path, engine_name)? {
             let (ran, failures) = run_file(path, url, engine_name, mode).await?;
             records += ran;
             failed += failures.len();

@@ -205,6 +205,8 @@ async fn newer_syntax_answers_as_in_postgresql_18() {
     let _permit = permit::light().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let files = [root().join("tests/slt/postgresql_18/newer.slt")];
-    let outcome = slt::run_files(&files, demo.url(), "quorate").await.expect("the file can be run");
+    let outcome = slt::run_files(&files, demo.url(), "quorate", slt::Protocols::All)
+        .await
+        .expect("the file can be run");
     assert_eq!(outcome.failed, 0, "{}", outcome.report());
 }

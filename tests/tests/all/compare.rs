@@ -18,14 +18,25 @@ const STATEMENTS: usize = 1_500;
 
 #[tokio::test]
 async fn indexes_change_no_answer_on_any_access_path() {
-    let _permit = permit::busy().await;
-    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
-    let url = Url::parse(demo.url()).expect("it is a URL");
-    let found = paths::compare([&url, &url], SEED, 0..8, 150).await.expect("it answers");
-    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+    compare_paths(1).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: make soak runs it"]
+async fn the_comparison_of_access_paths_covers_them_all_in_every_layout() {
+    let found = compare_paths(8).await;
     let missed: Vec<_> =
         paths::PATHS.iter().filter(|path| !found.covered.contains(*path)).collect();
     assert!(missed.is_empty(), "no plan had {missed:?}");
+}
+
+async fn compare_paths(rounds: u64) -> paths::Findings {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let url = Url::parse(demo.url()).expect("it is a URL");
+    let found = paths::compare([&url, &url], SEED, 0..rounds, 150).await.expect("it answers");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+    found
 }
 
 #[tokio::test]
@@ -55,13 +66,23 @@ async fn generated_scenarios_about_rights_end_as_on_postgresql() {
 
 #[tokio::test]
 async fn generated_schemas_have_the_catalog_and_the_dump_of_postgresql() {
+    compare_catalogs(0..1).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: make soak runs it"]
+async fn more_generated_schemas_have_the_catalog_and_the_dump_of_postgresql() {
+    compare_catalogs(1..3).await;
+}
+
+async fn compare_catalogs(rounds: std::ops::Range<u64>) {
     let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
-    let found = catalog::compare(urls.each_ref(), SEED, 0..3).await.expect("both servers answer");
+    let found = catalog::compare(urls.each_ref(), SEED, rounds).await.expect("both servers answer");
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
 }
 

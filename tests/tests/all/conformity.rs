@@ -8,6 +8,7 @@ use quorate_tests::cluster::Demo;
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::process::wait_until_async;
+use quorate_tests::slt::Protocols;
 use quorate_tests::{bank, drivers, fuzz, slt};
 use tokio::runtime::Handle;
 
@@ -60,40 +61,55 @@ DROP TABLE ps;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_sqllogictest_files_give_the_same_results() {
-    run_files("quorate", &[], 1).await;
+    run_files("quorate", &[], 1, Protocols::One).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
+async fn the_sqllogictest_files_give_the_same_results_through_the_other_protocols() {
+    run_files("quorate", &[], 1, Protocols::Others).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_in_shard_groups_give_the_results_of_the_sqllogictest_files() {
-    run_files(slt::SHARDED, ONE_NODE, SAMPLE_ONE_IN).await;
+    run_files(slt::SHARDED, ONE_NODE, SAMPLE_ONE_IN, Protocols::All).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forwarded_statements_give_the_results_of_the_sqllogictest_files() {
-    run_files(slt::REHEARSALS[0], ONE_NODE, SAMPLE_ONE_IN).await;
+    run_files(slt::REHEARSALS[0], ONE_NODE, SAMPLE_ONE_IN, Protocols::All).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_statements_give_the_results_of_the_sqllogictest_files() {
-    run_files(slt::REHEARSALS[1], ONE_NODE, SAMPLE_ONE_IN).await;
+    run_files(slt::REHEARSALS[1], ONE_NODE, SAMPLE_ONE_IN, Protocols::All).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: make soak runs it"]
 async fn all_files_give_their_results_when_sharded_forwarded_or_restarted() {
     let variants = [slt::SHARDED, slt::REHEARSALS[0], slt::REHEARSALS[1]];
-    futures::future::join_all(variants.map(|engine| run_files(engine, ONE_NODE, 1))).await;
+    futures::future::join_all(
+        variants.map(|engine| run_files(engine, ONE_NODE, 1, Protocols::All)),
+    )
+    .await;
 }
 
 /// Runs one in so many files. A file's name decides, so a new file does not change the sample.
-async fn run_files(engine: &'static str, flags: &'static [&str], one_in: usize) {
+async fn run_files(
+    engine: &'static str,
+    flags: &'static [&str],
+    one_in: usize,
+    protocols: Protocols,
+) {
     let run = async |files: &[PathBuf]| {
         let _permit = permit::busy().await;
         let files = files.to_vec();
         // On a thread of its own, so that starting one demo does not stall the other parts.
         let part = tokio::task::spawn_blocking(move || {
             let demo = Demo::start(flags).expect("the demo starts");
-            let outcome = Handle::current().block_on(slt::run_files(&files, demo.url(), engine));
+            let outcome =
+                Handle::current().block_on(slt::run_files(&files, demo.url(), engine, protocols));
             let outcome = outcome.expect("the files can be run");
             assert_eq!(outcome.failed, 0, "{}", outcome.report());
         });

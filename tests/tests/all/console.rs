@@ -184,7 +184,7 @@ async fn the_console_of_a_closed_cluster_needs_a_login_and_obeys_roles() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_console_refuses_the_requests_of_other_sites() {
     let _permit = permit::light().await;
-    let mut cluster = Cluster::start(options(1, &[])).await;
+    let mut cluster = Cluster::start(options(1, &[]).balancing()).await;
     let (url, http) =
         (url_of(&cluster), reqwest::Client::builder().no_proxy().build().expect("built"));
     let status = async |headers: &[(&str, &str)]| {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank;
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 use tokio_postgres::error::DbError;
@@ -141,8 +143,9 @@ async fn who_lost_is_told_the_row_and_against_whom() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_is_told_for_what_and_others_can_see_it() {
-    let database = Database::alone().await;
-    let urls = database.urls();
+    let _permit = permit::light().await;
+    let cluster = Cluster::steady().await;
+    let urls = cluster.urls();
     three_rows(&urls).await;
     let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
     let onlooker = session(&urls, 2, "onlooker").await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{Cluster, Demo};
+use quorate_tests::cluster::{Cluster, Demo, Options};
 use quorate_tests::permit;
 use quorate_tests::postgres::program;
 use quorate_tests::process::wait_until_async;
@@ -53,7 +53,7 @@ pub async fn place(client: &Client, table: &str, tenant: i32) -> (i64, i64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_commits_in_one_range_and_moves_as_a_whole() {
     let _permit = permit::busy().await;
-    let cluster = Cluster::steady().await;
+    let cluster = Cluster::start(Options::default().steady().balancing()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     text(&client, SHOP).await;
     text(&client, "ALTER TABLE tenant SPLIT INTO 8").await;

@@ -33,7 +33,7 @@ async fn count(client: &Client, rows: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_rows_and_many_bytes_commit_whole_or_not_at_all() {
-    let _permit = permit::exclusive().await;
+    let _permit = permit::heavy().await;
     let mut cluster = Cluster::three().await;
     let client = connect(&cluster.url(0)).await;
     run(&client, "CREATE TABLE big (id int PRIMARY KEY, v text)").await;
@@ -191,7 +191,7 @@ fn stored_bytes(folder: &std::path::Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_tables_and_old_versions_give_their_disk_back_after_a_restart() {
-    let _permit = permit::exclusive().await;
+    let _permit = permit::heavy().await;
     let args = ["--replicas", "1", "--gc-window-s", "30"].map(String::from).into();
     let mut cluster = Cluster::start(Options { nodes: 1, args, ..Options::default() }).await;
     let client = connect(&cluster.url(0)).await;
@@ -227,7 +227,7 @@ async fn dropped_tables_and_old_versions_give_their_disk_back_after_a_restart() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
-    let _permit = permit::exclusive().await;
+    let _permit = permit::heavy().await;
     let cluster = Cluster::steady().await;
     let (first, second) = (connect(&cluster.url(0)).await, connect(&cluster.url(1)).await);
     run(&first, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
@@ -262,7 +262,7 @@ async fn many_ranges_are_read_in_few_rounds_and_all_nodes_count_for_a_table() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_load_without_key_locks_still_finds_every_duplicate() {
-    let _permit = permit::exclusive().await;
+    let _permit = permit::heavy().await;
     let cluster = Cluster::start(Options::replicated(1, 1).steady()).await;
     let (loader, other) = (connect(&cluster.url(0)).await, connect(&cluster.url(0)).await);
     let load = |rows: &str| format!("INSERT INTO t SELECT generate_series({rows})");
@@ -290,7 +290,7 @@ async fn a_load_without_key_locks_still_finds_every_duplicate() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_versions_that_a_large_update_replaces_outlive_a_crash() {
-    let _permit = permit::exclusive().await;
+    let _permit = permit::heavy().await;
     let mut cluster = Cluster::start(Options::replicated(1, 1)).await;
     let client = connect(&cluster.url(0)).await;
     run(&client, "CREATE TABLE t (id int PRIMARY KEY, v text)").await;

@@ -45,7 +45,9 @@ async fn texts_are_ordered_as_in_postgresql() {
         ["orders", "bytewise"].map(|name| root().join(format!("tests/slt/locale/{name}.slt")));
     for (url, engine) in [(&*server.url(), "postgresql"), (demo.url(), "quorate")] {
         let url = database(url, "ordered", ICU).await;
-        let outcome = slt::run_files(&files, &url, engine).await.expect("the file can be run");
+        let outcome = slt::run_files(&files, &url, engine, slt::Protocols::All)
+            .await
+            .expect("the file can be run");
         assert_eq!(outcome.failed, 0, "{}", outcome.report());
     }
 }

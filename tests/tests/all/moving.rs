@@ -314,6 +314,7 @@ fn load(urls: &[String]) -> Child {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
 async fn tpcc_moves_in_and_back_while_a_node_is_killed_in_each_phase() {
     let _permit = permit::heavy().await;
     let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };

@@ -214,9 +214,20 @@ pub fn assert_success(output: &Output) {
     assert!(output.status.success(), "{said}");
 }
 
-/// `QUORATE_REPLICATION_SECONDS` sets how long TPC-C runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_stays_equal_under_tpcc_while_nodes_are_killed_and_paused() {
+    follow_tpcc_under_faults("20").await;
+}
+
+/// `QUORATE_REPLICATION_SECONDS` sets how long TPC-C runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
+async fn a_subscriber_stays_equal_while_each_node_fails_in_turn() {
+    let seconds = std::env::var("QUORATE_REPLICATION_SECONDS").unwrap_or_else(|_| "60".into());
+    follow_tpcc_under_faults(&seconds).await;
+}
+
+async fn follow_tpcc_under_faults(seconds: &str) {
     let _permit = permit::heavy().await;
     let Some(postgres) = Postgres::start().expect("PostgreSQL starts") else { return };
     let mut cluster = Cluster::three().await;
@@ -232,8 +243,7 @@ async fn a_subscriber_stays_equal_under_tpcc_while_nodes_are_killed_and_paused()
     run(&source, "CREATE PUBLICATION everything FOR ALL TABLES").await;
     bank::spread_leaders(&source).await;
 
-    let seconds = std::env::var("QUORATE_REPLICATION_SECONDS").unwrap_or_else(|_| "60".into());
-    let mut load = tpcc(&urls, &["--no-load", "--no-check", "--duration", &seconds]);
+    let mut load = tpcc(&urls, &["--no-load", "--no-check", "--duration", seconds]);
     let load = tokio::task::spawn_blocking(move || load.output().expect("it runs"));
     subscribe(&subscriber, &urls, "everything").await;
     let orders = async || text(&subscriber, "SELECT count(*)::text FROM orders").await;

@@ -85,6 +85,7 @@ async fn orders(url: &str) -> Option<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
 async fn conditions_hold_when_a_leader_is_killed_on_the_way() {
     let _permit = permit::heavy().await;
     let mut cluster = Cluster::three().await;
@@ -93,6 +94,7 @@ async fn conditions_hold_when_a_leader_is_killed_on_the_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: make soak runs it"]
 async fn conditions_hold_when_split_by_warehouse_and_a_node_is_killed() {
     let _permit = permit::heavy().await;
     let mut cluster = Cluster::three().await;

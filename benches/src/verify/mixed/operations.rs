@@ -332,7 +332,8 @@ impl Operation<'_> {
             format!("ALTER TABLE {table} SPLIT AT VALUES ({key})"),
             format!("ALTER TABLE {table} UNSPLIT ALL"),
         ];
-        let ranges = connection.rows("SELECT range, replicas FROM (SHOW RANGES)").await?;
+        let ranges = format!("SELECT range, replicas FROM (SHOW RANGES FROM TABLE {table})");
+        let ranges = connection.rows(&ranges).await?;
         let up = "SELECT node FROM (SHOW NODES) WHERE state = 'up'";
         let mut nodes = connection.rows(up).await?.concat();
         if !ranges.is_empty()

@@ -69,6 +69,7 @@ impl Nodes {
     pub async fn start(count: u32, parent: Option<&Path>) -> Result<Self, BenchError> {
         let parent = parent.map_or_else(std::env::temp_dir, PathBuf::from);
         let mut cluster = Self::create(count, &parent).map_err(failed)?;
+        cluster.keep_folder(true);
         eprintln!("the nodes have their data and their logs in {}", cluster.folder().display());
         let mut init = quorate().map_err(failed)?;
         init.args(["init", "--rpc-addr", cluster.nodes[0].rpc_addr()]);
@@ -82,7 +83,6 @@ impl Nodes {
         if cluster.findings.is_empty() {
             return Ok(cluster);
         }
-        cluster.keep_folder(true);
         Err(failed(io::Error::other(cluster.findings.join("; "))))
     }
 
