@@ -165,14 +165,20 @@ impl RaftEngineLog {
     }
 
     /// raft-engine may bring compacted entries back if the file with the command to compact them
-    /// was purged first: compact them again.
+    /// was purged first: compact them again. It also brings overwritten entries back from its
+    /// rewritten files, if all that replaced them were compacted. Terms never fall along a log, so
+    /// those that would make the log look older than it is can be told by their term.
     fn leftovers(&self) -> Result<raft_engine::LogBatch, LogError> {
         let mut batch = raft_engine::LogBatch::default();
         for range in self.groups() {
             let truncated = self.truncated(range)?;
             if let Some(first) = self.engine.first_index(range.0) {
-                if first <= truncated.index {
-                    let index = truncated.index + 1;
+                let index = truncated.index + 1;
+                let has_entries = first <= index && index <= self.last_index(range)?;
+                if has_entries && self.term(range, index)? < truncated.term {
+                    let reset = LogOp::Reset { range, to: truncated };
+                    self.stage(&reset, &mut Staged::default(), &mut batch)?;
+                } else if first <= truncated.index {
                     batch.add_command(range.0, Command::Compact { index });
                 } else if first > truncated.index + 1 {
                     return Err(LogError::Damaged(format!(

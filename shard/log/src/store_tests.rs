@@ -255,29 +255,44 @@ fn staged(op: &Op, log: &dyn LogStore, term: u64) -> LogBatch {
     batch
 }
 
+fn compare_with_twin(ops: &[Op]) {
+    let root = tempfile::tempdir().expect("a temporary folder");
+    let (mut log, twin) = (open(root.path()), MemLog::new());
+    for (i, op) in ops.iter().enumerate() {
+        let mut batch = staged(op, &twin, i as u64 + 1);
+        let mut same = batch.clone();
+        log.append(&mut batch).expect("appends");
+        twin.append(&mut same).expect("in memory");
+        match op {
+            Op::Purge => drop(log.purge().expect("purges")),
+            Op::Reopen => {
+                drop(log);
+                log = open(root.path());
+            }
+            _ => {}
+        }
+        assert_eq!(observe(&log), observe(&twin));
+    }
+    drop(log);
+    assert_eq!(observe(&open(root.path())), observe(&twin));
+}
+
+/// A purge rewrites the entries of range 2. Then their end is overwritten, and all is compacted.
+#[test]
+fn overwritten_entries_do_not_come_back_after_a_restart() {
+    let mut ops = vec![Op::Append(2, 0, 12)];
+    ops.extend(vec![Op::Append(1, 0, 8); 12]);
+    ops.extend([Op::HardState(2, 9), Op::Purge, Op::Append(2, 3, 1), Op::Compact(2, 0)]);
+    compare_with_twin(&ops);
+    ops.extend([Op::Reopen, Op::Append(2, 0, 1), Op::Reopen]);
+    compare_with_twin(&ops);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
     fn raft_engine_log_and_its_twin_show_the_same(ops in ops()) {
-        let root = tempfile::tempdir().expect("a temporary folder");
-        let (mut log, twin) = (open(root.path()), MemLog::new());
-        for (i, op) in ops.iter().enumerate() {
-            let mut batch = staged(op, &twin, i as u64 + 1);
-            let mut same = batch.clone();
-            log.append(&mut batch).expect("appends");
-            twin.append(&mut same).expect("in memory");
-            match op {
-                Op::Purge => drop(log.purge().expect("purges")),
-                Op::Reopen => {
-                    drop(log);
-                    log = open(root.path());
-                }
-                _ => {}
-            }
-            prop_assert_eq!(observe(&log), observe(&twin));
-        }
-        drop(log);
-        prop_assert_eq!(observe(&open(root.path())), observe(&twin));
+        compare_with_twin(&ops);
     }
 }
