@@ -257,7 +257,8 @@ fn staged(op: &Op, log: &dyn LogStore, term: u64) -> LogBatch {
 
 fn compare_with_twin(ops: &[Op]) {
     let root = tempfile::tempdir().expect("a temporary folder");
-    let (mut log, twin) = (open(root.path()), MemLog::new());
+    let mut log = open(root.path());
+    let twin = MemLog::new();
     for (i, op) in ops.iter().enumerate() {
         let mut batch = staged(op, &twin, i as u64 + 1);
         let mut same = batch.clone();
