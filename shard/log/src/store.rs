@@ -167,7 +167,7 @@ impl RaftEngineLog {
     /// raft-engine may bring compacted entries back if the file with the command to compact them
     /// was purged first: compact them again. It also brings overwritten entries back from its
     /// rewritten files, if all that replaced them were compacted. Terms never fall along a log, so
-    /// those that would make the log look older than it is can be told by their term.
+    /// entries with a lower term than the truncated one are such leftovers: drop them.
     fn leftovers(&self) -> Result<raft_engine::LogBatch, LogError> {
         let mut batch = raft_engine::LogBatch::default();
         for range in self.groups() {

@@ -243,3 +243,36 @@ async fn reassign_owned_leaves_the_objects_of_other_databases_alone() {
     let owner = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = 'reassigned'";
     assert_eq!(text(&admin, owner).await, "heir");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ordinary_role_replaces_neither_a_cast_nor_a_function_that_quorate_lacks() {
+    let database = Database::create().await;
+    let admin = session(&database).await;
+    let prepared = "CREATE SCHEMA ext; CREATE EXTENSION citext SCHEMA ext; CREATE ROLE forger;
+        GRANT ALL ON SCHEMA public, ext TO forger; SET search_path = ext, public; SET ROLE forger";
+    text(&admin, prepared).await;
+    for signature in [
+        "date(text)",
+        "point(float8, float8)",
+        "query_to_xml(text, bool, bool, text)",
+        "regexp_matches(citext, citext)",
+        "area(text)",
+        "cube(int)",
+    ] {
+        let create = format!("CREATE FUNCTION public.{signature} RETURNS text RETURN 'forged'");
+        text(&admin, &create).await;
+    }
+    text(&admin, "RESET ROLE").await;
+    assert_eq!(text(&admin, "SELECT date('2020-01-02')").await, "2020-01-02");
+    for call in [
+        "regexp_matches('A'::citext, 'a')",
+        "point(1, 2)",
+        "query_to_xml('SELECT 1', true, true, '')",
+    ] {
+        assert_eq!(refusal(&admin, &format!("SELECT {call}")).await, "0A000", "{call}");
+    }
+    // PostgreSQL calls these routines too.
+    assert_eq!(text(&admin, "SELECT area('x'), cube(2)").await, "forged|forged");
+    text(&admin, "ALTER FUNCTION public.point(float8, float8) OWNER TO quorate").await;
+    assert_eq!(text(&admin, "SELECT point(1, 2)").await, "forged");
+}

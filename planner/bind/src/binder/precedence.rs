@@ -1,15 +1,17 @@
 //! Decides between a user's routine and the built-in functions of the same name, by their rows in
 //! `pg_proc`. A routine that wins wrongly runs with the rights of everybody who calls the function.
 
-use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row};
+use quorate_catalog::built_in::{PG_PROC, PG_TYPE, Row, type_named};
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::{RoutineType, built_in};
 use quorate_catalog::schemas::PG_CATALOG;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::REGISTRY;
+use quorate_functions::call::Arg;
 use quorate_functions::cast::{Context, allowed};
 use quorate_functions::resolve::{self, postgres};
 use quorate_types::array::element_of;
+use quorate_types::simple::procedure;
 use quorate_types::{PgType, Simple};
 
 use super::calls::has_function;
@@ -40,16 +42,38 @@ struct Fit {
 impl Contest<'_> {
     /// Whether the call means a built-in function.
     pub fn built_in_wins(&self) -> bool {
-        let rivals = PG_PROC
-            .named(self.name)
-            .filter_map(|row| Some((self.fit(&self.parameters_of(row)?), self.comes_first(row)?)));
-        let Some(best) = rivals.max() else { return self.is_added_function() };
-        let parameters = self.parameters_of_routine();
-        let is_better = best > (self.fit(&parameters), false) && !self.names_domains(&parameters);
+        if self.is_cast() {
+            return true;
+        }
         let access = self.catalog.access();
         // A superuser may supply a function of PostgreSQL that Quorate lacks.
         let is_trusted = access.is_superuser(access.owner(On::Object(self.routine.def.id)));
+        let rivals = PG_PROC
+            .named(self.name)
+            .filter_map(|row| Some((self.fit(&self.parameters_of(row)?), self.comes_first(row)?)));
+        let Some(best) = rivals.max() else {
+            return self.is_added_function() || !is_trusted && self.is_of_lacking_type();
+        };
+        let parameters = self.parameters_of_routine();
+        let is_better = best > (self.fit(&parameters), false) && !self.names_domains(&parameters);
         is_better && (!is_trusted || self.is_implemented())
+    }
+
+    /// Whether the call is the name of a built-in type with an untyped literal, as in `date('…')`.
+    fn is_cast(&self) -> bool {
+        matches!(&self.written.positional[..], [value] if value.ty == PgType::Unknown)
+            && self.written.named.is_empty()
+            && PgType::by_name(self.name).is_some()
+            && type_named(PG_CATALOG, self.name).is_some_and(|row| row.extension().is_none())
+    }
+
+    /// Whether PostgreSQL has a function that takes the routine's parameters, and that has no row
+    /// because it needs a type which Quorate lacks.
+    fn is_of_lacking_type(&self) -> bool {
+        let as_arg = |ty: &PgType| Arg { ty: *ty, literal: None };
+        procedure::exists(self.name)
+            && PG_PROC.named(self.name).next().is_none()
+            && postgres::has(self.name, &Vec::from_iter(self.routine.wanted.iter().map(as_arg)))
     }
 
     /// Whether a function's schema is searched before the routine's; `None` if it is not searched.
