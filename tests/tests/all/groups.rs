@@ -199,3 +199,16 @@ async fn a_page_in_key_order_reads_a_few_rows_of_each_bucket() {
         assert!(rows_read <= rows_max, "{page}: {rows_read} rows");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_is_shown_in_its_new_range_right_after_a_split() {
+    let _permit = permit::busy().await;
+    let demo = Demo::start(&[]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("it answers");
+    text(&client, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut ranges = std::collections::BTreeSet::new();
+    for id in 0..20 {
+        text(&client, &format!("ALTER TABLE t SPLIT AT VALUES ({id})")).await;
+        assert!(ranges.insert(place(&client, "t", id).await.0), "{id} is in one of {ranges:?}");
+    }
+}

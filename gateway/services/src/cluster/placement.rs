@@ -36,6 +36,14 @@ pub struct PlacedRange {
     pub apart: bool,
 }
 
+impl PlacedRange {
+    /// The range as one of its replicas knows it.
+    fn of_status(status: pb::RangeStatus) -> Option<Self> {
+        let leader = status.leader_node_id;
+        Some(Self { descriptor: status.descriptor?, leader, ..Self::default() })
+    }
+}
+
 fn in_the_way(obstacles: &[String]) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "the node cannot leave now")
         .with_detail(format!("{}.", obstacles.join("; ")))
@@ -134,33 +142,40 @@ impl Cluster {
 
     /// The ranges as their leaders know them. The list of the meta range lags behind a split.
     async fn led_ranges(&self) -> Result<impl Iterator<Item = PlacedRange>, SqlError> {
-        Ok(self.range_status().await?.into_values().filter_map(|status| {
-            let descriptor = status.descriptor?;
-            let leader = status.leader_node_id;
-            Some(PlacedRange { descriptor, leader, ..PlacedRange::default() })
-        }))
+        Ok(self.range_status().await?.into_values().filter_map(PlacedRange::of_status))
     }
 
-    /// The range of a key.
+    /// The range of a key. Just after a split, neither a leader nor the meta range knows the new
+    /// range, so its followers and this node's routes count too.
     pub async fn range_of(&self, key: &Bytes) -> Result<Option<PlacedRange>, SqlError> {
-        let led = self.led_ranges().await?.filter(|PlacedRange { descriptor, .. }| {
+        let mut replicas = self.replica_status().await?;
+        replicas.sort_by_key(|status| status.leader);
+        let cached = self.kv.sender().cached_route(key).map(|route| PlacedRange {
+            descriptor: (*route.range).clone(),
+            ..PlacedRange::default()
+        });
+        let known =
+            cached.into_iter().chain(replicas.into_iter().filter_map(PlacedRange::of_status));
+        let with_key = known.filter(|PlacedRange { descriptor, .. }| {
             descriptor.start <= key && (descriptor.end.is_empty() || descriptor.end > key)
         });
-        match led.max_by_key(|range| range.descriptor.epoch.map(|epoch| epoch.version)) {
+        // Of several with the same version, the last one counts.
+        match with_key.max_by_key(|range| range.descriptor.epoch.map(|epoch| epoch.version)) {
             Some(range) => Ok(Some(range)),
             None => Ok(self.placed_ranges(key, &quorate_txn::keys::next_key(key)).await?.pop()),
         }
     }
 
-    /// The status of each range, from its leader.
-    async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
+    /// The status of each replica on the nodes that answer.
+    async fn replica_status(&self) -> Result<Vec<pb::RangeStatus>, SqlError> {
         let nodes = self.members().await?.into_iter();
         let status = futures::future::join_all(nodes.map(|node| self.status_of(node))).await;
-        let led = status
-            .into_iter()
-            .flatten()
-            .flat_map(|response| response.ranges)
-            .filter(|status| status.leader);
+        Ok(status.into_iter().flatten().flat_map(|response| response.ranges).collect())
+    }
+
+    /// The status of each range, from its leader.
+    async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
+        let led = self.replica_status().await?.into_iter().filter(|status| status.leader);
         let id = |range: &pb::RangeStatus| range.descriptor.as_ref().map_or(0, |d| d.range_id);
         Ok(led.map(|range| (id(&range), range)).collect())
     }
