@@ -201,6 +201,10 @@ pub enum Bug {
     SharedReadsDropped,
     /// R8: the copy of a snapshot has no uncertainty window.
     CopyWithoutUncertainty,
+    /// R10: a snapshot counts as certain without the clocks of the other gateways.
+    ClocksUnasked,
+    /// R10: a query sends rows while its snapshot is uncertain.
+    RowsSentUncertain,
     /// Q1: each gateway takes its own blocks of a sequence with `CACHE 1`.
     SequenceBlocksKept,
     /// O1: a poll does not count as a read of the end of its interval.
@@ -219,11 +223,12 @@ pub enum Bug {
     RetriedAfterSending,
 }
 
-const _: () = assert!((Bug::RetriedAfterSending as u8) < 128, "each has a bit");
+const BUGS_MAX: usize = 192;
+const _: () = assert!((Bug::RetriedAfterSending as usize) < BUGS_MAX, "each has a place");
 
 #[cfg(feature = "injected-bugs")]
 thread_local! {
-    static MADE: Cell<u128> = const { Cell::new(0) };
+    static MADE: [Cell<bool>; BUGS_MAX] = const { [const { Cell::new(false) }; BUGS_MAX] };
     static IS_AUDITED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -264,14 +269,14 @@ impl Bug {
     /// Injects the bug from now on, in this thread.
     #[cfg(feature = "injected-bugs")]
     pub fn inject(self) {
-        MADE.set(MADE.get() | 1 << self as u8);
+        MADE.with(|made| made[self as usize].set(true));
     }
 
     /// Whether the bug is injected in this thread.
     #[inline]
     pub fn is_injected(self) -> bool {
         #[cfg(feature = "injected-bugs")]
-        let made = MADE.get() & (1 << self as u8) != 0;
+        let made = MADE.with(|made| made[self as usize].get());
         #[cfg(not(feature = "injected-bugs"))]
         let made = false;
         made

@@ -70,7 +70,10 @@ pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
     let why = stuck_because(kv, stuck);
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
         .with_detail(format!("{event}. The transaction cannot read at a later time: {why}."))
-        .with_hint("The transaction might succeed if retried.")
+        .with_hint(
+            "The transaction might succeed if retried. A READ ONLY block does not fail in this \
+             way, and no block does after SET quorate.certain_snapshots = on.",
+        )
 }
 
 /// The error for a clock that is out of bounds (rule T3).

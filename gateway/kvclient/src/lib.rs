@@ -5,6 +5,7 @@
 //! * [`ranges`]: the cache of descriptors.
 //! * [`txn`]: an open transaction, as the planner sees it; `read_refresh`: advances its read
 //!   timestamp.
+//! * `certainty`: snapshots without uncertainty; `clock_rounds`: the clocks of all gateways.
 //! * [`buffer`], [`reads`]: its writes and its reads.
 //! * [`intent`]: the input of its commit.
 //! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
@@ -33,7 +34,9 @@
 pub mod active_readers;
 pub mod advisory_keys;
 pub mod buffer;
+mod certainty;
 pub mod changes;
+mod clock_rounds;
 pub mod commit;
 pub mod config;
 pub mod copies;
@@ -152,6 +155,7 @@ pub struct KvClient {
     tokens_swept: parking_lot::Mutex<Option<Bytes>>,
     drops: record_gc::Drops,
     draws: draws::Draws,
+    clock_rounds: clock_rounds::ClockRounds,
     /// The copies of reference tables.
     pub copies: copies::Copies,
     /// Reads at followers.
@@ -188,6 +192,7 @@ impl KvClient {
             tokens_swept: parking_lot::Mutex::default(),
             drops: record_gc::Drops::default(),
             draws: draws::Draws::default(),
+            clock_rounds: clock_rounds::ClockRounds::default(),
             copies: copies::Copies::default(),
             followers: followers::Followers::default(),
             storages: past::Storages::default(),

@@ -42,11 +42,8 @@ impl Txn {
     /// # Errors
     /// As for any read.
     pub(crate) async fn fix_snapshot(&self) -> Result<(), SqlError> {
-        let clock = self.kv.clock();
-        let (read_ts, uncertain_upto) = self.timestamps();
-        if uncertain_upto > read_ts && !self.snapshot.times.lock().is_fixed {
-            runtime::wait_until_passed(clock, uncertain_upto).await;
-            self.move_forward(uncertain_upto).await?;
+        if !self.snapshot.times.lock().is_fixed {
+            self.close_window().await?;
         }
         self.snapshot.times.lock().is_fixed = true;
         Ok(())
@@ -79,7 +76,18 @@ impl Txn {
     /// Moves the read timestamp past an uncertain event. If that fails under READ COMMITTED, the
     /// statement may be restarted.
     pub(super) async fn refresh_to(&self, event: Timestamp, what: &Change) -> Result<(), SqlError> {
+        // The read may have been sent before the snapshot became certain.
+        if !self.has_uncertainty() {
+            return Ok(());
+        }
         let Some(stuck) = self.move_forward(event).await? else { return Ok(()) };
+        {
+            let mut times = self.snapshot.times.lock();
+            if times.uncertain_upto <= times.read_ts {
+                return Ok(());
+            }
+            times.has_failed_read = true;
+        }
         let is_read_committed = self.isolation() == IsolationLevel::ReadCommitted;
         if is_read_committed && !self.current.given.load(Ordering::Relaxed) {
             self.forget_statement();
@@ -119,7 +127,7 @@ impl Txn {
     /// Advances the read timestamp past an event if everything read so far is unchanged up to
     /// there, and otherwise returns the reason. The new timestamp is a reading of this node's clock
     /// (rule T1).
-    async fn move_forward(&self, event: Timestamp) -> Result<Option<Stuck>, SqlError> {
+    pub(super) async fn move_forward(&self, event: Timestamp) -> Result<Option<Stuck>, SqlError> {
         if self.locks.is_borrowed() && !self.takes_snapshot() {
             return Err(self.locks.refusal());
         }

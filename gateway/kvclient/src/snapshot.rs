@@ -69,6 +69,10 @@ pub struct Times {
     pub uncertain_upto: Timestamp,
     /// A function has returned the snapshot to the client, so `read_ts` no longer moves.
     pub is_fixed: bool,
+    /// Other nodes read for a statement with a copy of the snapshot (rule R8).
+    pub is_shared: bool,
+    /// A read has failed for an uncertain event. The statement may not have seen the error yet.
+    pub has_failed_read: bool,
     /// The reads of earlier statements.
     pub earlier: ReadSet,
     /// The reads of the current statement.
@@ -86,6 +90,7 @@ impl Times {
     pub fn next_statement(&mut self) {
         self.earlier.absorb(&mut self.reads);
         self.statements += 1;
+        self.has_failed_read = false;
     }
 
     /// The number of reads added; a different count means that there are new reads.
@@ -115,6 +120,8 @@ impl Snapshot {
                 read_ts: timestamp,
                 uncertain_upto: timestamp,
                 is_fixed: false,
+                is_shared: false,
+                has_failed_read: false,
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),
@@ -194,6 +201,8 @@ impl Snapshot {
                 read_ts,
                 uncertain_upto,
                 is_fixed: false,
+                is_shared: false,
+                has_failed_read: false,
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),

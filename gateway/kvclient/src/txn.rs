@@ -110,7 +110,7 @@ pub(super) struct Own {
     pub(super) begun: bool,
     /// The historical timestamp that the transaction reads.
     pub(super) as_of: Option<Timestamp>,
-    /// The transaction has waited until all earlier commits are below this timestamp.
+    /// All commits before the next statement are below this timestamp (rule R10).
     pub(super) deferred: Option<Timestamp>,
     pub(super) buffer: WriteBuffer,
     /// The rows of the storage that the transaction has created are in the ranges (rule I5).
@@ -283,7 +283,7 @@ impl Txn {
             self.snapshot.times.lock().next_statement();
             self.heed_grants_of(&state);
         }
-        if let Some(all_before) = state.deferred.filter(|_| first) {
+        if let Some(all_before) = state.deferred.take().filter(|_| first || each) {
             self.snapshot.has_seen(all_before);
         }
         let times = self.snapshot.times.lock();

@@ -33,7 +33,7 @@ impl Executor {
             configured: _,
             // Each attempt sets these anew.
             planner_settings: _, situation: _, nesting: _, restriction: _, in_use: _,
-            statement_time_us: _,
+            statement_time_us: _, restart: _,
             // These are fixed, or caches and measurements.
             gateway: _, client: _, guest: _, surroundings: _, boundaries: _, forwarding: _,
             recorder: _,
@@ -78,6 +78,7 @@ impl Executor {
             txn: _,
             // No other statement is running.
             releases: _, situation: _, nesting: _, restriction: _, in_use: _, statement_time_us: _,
+            restart: _,
             // Each node has its own.
             gateway: _, guest: _, planner_settings: _, surroundings: _, boundaries: _,
             forwarding: _, recorder: _,

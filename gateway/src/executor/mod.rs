@@ -75,6 +75,7 @@ pub use settings::SessionSettings;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
 pub(crate) use settings::{system_count, system_duration};
+pub(crate) use statement::certainty::Restart;
 pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
 pub use statement::prepared::PreparedStatement;
@@ -102,6 +103,8 @@ pub struct Situation {
     pub keeps_block: bool,
     /// The rows are fetched in portions, and other statements may run in between.
     pub in_portions: bool,
+    /// The query is that of a cursor or of `COPY TO`, which cannot start again.
+    pub is_streamed: bool,
     /// The statement is the only one in its text, so outside a block it ends its transaction.
     pub is_last: bool,
     /// The client learns the columns with the rows, as in the simple protocol.
@@ -147,6 +150,8 @@ pub struct Executor {
     pub(crate) has_committed: bool,
     /// The settings as the functions of the running statement see them.
     in_use: Option<Arc<InUse>>,
+    /// Starts the running query again, until its first rows are sent.
+    restart: Option<Restart>,
     /// The values of an earlier statement, for the next one.
     surroundings: Option<Surroundings>,
     /// Whether `set_config` was called since [`Self::take_configured`].
@@ -212,6 +217,7 @@ impl Executor {
             recorder: Recorder::new(gateway.clone()),
             channels: Channels::new(gateway.notifications.clone()),
             cursors: Cursors::default(),
+            restart: None,
             boundaries: Vec::new(),
             listed: Listed::new(gateway.kv().clock().clone()),
             sequences: SessionSequences::new(&advisory.grants),
@@ -300,6 +306,7 @@ impl Executor {
 
     /// Records that the client has taken the last row of a statement.
     pub fn statement_ended(&mut self, rows: usize) {
+        self.restart = None;
         self.take_over_settings();
         self.sequences.end_statement();
         let keys = self.txn.open().and_then(|open| open.txn.sample().take());

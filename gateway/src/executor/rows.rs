@@ -20,6 +20,8 @@ pub struct RowSource {
     pub columns: Arc<[OutColumn]>,
     /// The report of `EXPLAIN` that the rows show.
     pub report: Option<Box<Report>>,
+    /// The executor can still start the query again.
+    pub(super) has_restart: bool,
     rows: Rows,
     /// The rows that follow those which were taken in advance.
     rest: Option<Rows>,
@@ -30,7 +32,8 @@ pub struct RowSource {
 impl RowSource {
     /// Wraps the rows of an execution.
     pub fn new(columns: Arc<[OutColumn]>, rows: impl Into<Rows>) -> Self {
-        Self { columns, report: None, rows: rows.into(), rest: None, is_ahead: false }
+        let rows = rows.into();
+        Self { columns, report: None, has_restart: false, rows, rest: None, is_ahead: false }
     }
 
     /// Computes rows in advance, up to a memory limit; the rest is computed on demand.

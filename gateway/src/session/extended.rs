@@ -98,7 +98,10 @@ impl Session {
         }
         let from = out.mark();
         let (sent, finished) = match &mut portal.rows {
-            Some(rows) => self.send_rows(rows, &portal.formats, limit, out).await?,
+            Some(rows) => {
+                let result = (fresh.then_some(&portal.prepared.statement), rows);
+                self.send_rows(result, &portal.formats, limit, out).await?
+            }
             None => (0, true),
         };
         portal.sent += sent;

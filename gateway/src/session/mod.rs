@@ -27,6 +27,7 @@ pub(crate) mod queueing;
 mod replication;
 pub mod retry;
 mod row_numbers;
+mod sending;
 mod simple;
 mod spans;
 mod statement_retry;
@@ -47,7 +48,7 @@ use portals::{Binding, Failure, Portals};
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
-use quorate_planner::types::{Format, style};
+use quorate_planner::types::style;
 use quorate_proto::trace::{self, Instrument as _};
 use row_numbers::RowNumbers;
 use statement_retry::Replay;
@@ -58,7 +59,7 @@ use crate::Gateway;
 use crate::executor::interrupt::{Interrupts, timed_out};
 pub use crate::executor::interrupt::{ended_by_another, node_stops};
 use crate::executor::{
-    Destination, Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
+    Destination, Executor, Hello, Outcome, Params, PreparedStatement, Situation, Status,
 };
 use crate::monitor::activity::Activity;
 use crate::monitor::cancel::Registration;
@@ -510,6 +511,7 @@ impl Session {
             asked_at,
             keeps_block: self.block.is_some(),
             in_portions,
+            is_streamed: false,
             is_last: self.is_text && !self.in_list,
             is_text: self.is_text,
             is_tentative: self.is_tentative,
@@ -580,62 +582,6 @@ impl Session {
     /// Why a statement was interrupted.
     fn why_cancelled(&self) -> SqlError {
         self.executor.client.interrupts.why_cancelled()
-    }
-
-    /// Sends up to `limit` rows. Returns their number, and whether the result is exhausted.
-    async fn send_rows<O: Output>(
-        &mut self,
-        rows: &mut RowSource,
-        formats: &[Format],
-        limit: usize,
-        out: &mut O,
-    ) -> Result<(usize, bool), Failure> {
-        let text_format = self.executor.text_format(&rows.columns);
-        let numbers_rows = self.executor.settings.cached().numbers_rows;
-        let numbered = numbers_rows.then(|| row_numbers::sent_columns(&rows.columns, formats));
-        let mut sent = 0;
-        while sent < limit {
-            let signals = (&*self.executor.client.interrupts, &*self.cancelled);
-            if !interruptible(pin!(rows.next()), signals, out).await? {
-                self.put_notices(out)?;
-                return Ok((sent, true));
-            }
-            if let Some(Some(columns)) = &numbered {
-                let row = self.row_numbers.numbered(rows.values(), &rows.columns, columns)?;
-                text_format.with(|| out.row(row.iter(), (columns, formats)))?;
-            } else {
-                text_format.with(|| out.row(rows.values(), (&rows.columns, formats)))?;
-            }
-            sent += 1;
-            if out.is_full() {
-                if self.is_tentative {
-                    return Err(SqlError::internal("tentative rows cannot be sent").into());
-                }
-                self.held = None;
-                self.put_notices(out)?;
-                Box::pin(self.flush_rows(out)).await?;
-            }
-        }
-        let exhausted = rows.is_exhausted().await?;
-        self.put_notices(out)?;
-        Ok((sent, exhausted))
-    }
-
-    /// Flushes rows unless the statement is cancelled or has timed out. The check is needed here
-    /// because rows may arrive without any wait, and a client may read slowly. A half-written
-    /// message is completed before the error follows.
-    async fn flush_rows<O: Output>(&mut self, out: &mut O) -> Result<(), Failure> {
-        let cancelled = self.cancelled.clone();
-        let left = self.time_left();
-        if left.is_some_and(|left| left.is_zero()) {
-            return Err(timed_out().into());
-        }
-        tokio::select! {
-            biased;
-            () = cancelled.notified() => Err(self.why_cancelled().into()),
-            done = out.flush() => Ok(done?),
-            () = passed(left) => Err(timed_out().into()),
-        }
     }
 }
 

@@ -73,7 +73,7 @@ impl Session {
             Done::Rows(mut rows) => {
                 let formats = self.portals.formats(&[], rows.columns.len())?;
                 out.put(Answer::Columns(&rows.columns, &formats))?;
-                self.send_rows(&mut rows, &formats, usize::MAX, out).await?;
+                self.send_rows((None, &mut rows), &formats, usize::MAX, out).await?;
             }
             Done::Nothing => {}
         }

@@ -73,7 +73,8 @@ impl Session {
             formats = self.portals.formats(&[], rows.columns.len())?;
             out.put(Answer::Columns(&rows.columns, &formats))?;
             from = out.mark();
-            sent = self.send_rows(&mut rows, &formats, usize::MAX, out).await?.0;
+            let result = (Some(&prepared.statement), &mut rows);
+            sent = self.send_rows(result, &formats, usize::MAX, out).await?.0;
         }
         // The commit does not count towards the statement's duration.
         self.executor.statement_ended(tag.as_deref().map_or(sent, counted));

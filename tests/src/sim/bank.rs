@@ -425,9 +425,11 @@ impl Bank {
         true
     }
 
-    /// A query that is a transaction of its own gives each row once, however often it is run again.
+    /// A text that is a transaction of its own gives each row once, however often it is run again.
+    /// Only its second statement can fail after it has sent rows (rule R10).
     async fn look_alone(&self, up: &Up) -> Result<(), Failed> {
-        let rows = Client::connect(up)?.query("SELECT id, balance FROM accounts").await?;
+        let text = "SELECT WHERE false; SELECT id, balance FROM accounts";
+        let rows = Client::connect(up)?.query(text).await?;
         let ids: BTreeSet<_> = rows.iter().filter_map(|row| row.first()).collect();
         let sum: i64 = rows.iter().filter_map(|row| *row.get(1)?).sum();
         if ids.len() < rows.len() {

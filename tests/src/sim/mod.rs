@@ -43,6 +43,7 @@ pub mod options;
 pub mod past;
 pub mod plants;
 pub mod process;
+mod readers;
 mod references;
 mod regions;
 mod reports;

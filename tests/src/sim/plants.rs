@@ -14,7 +14,8 @@ use super::scenario::Fault::{
 use super::scenario::Stress::{Merges, Splits};
 use super::scenario::Workload::{
     Audits, Bookings, Comparisons, Constraints, Counters, Drops, Families, Feeds, Fills,
-    IndexLoads, Lists, Migrations, Moves, PastReads, References, Reports, Tenants, Transfers,
+    IndexLoads, Lists, Migrations, Moves, PastReads, Readers, References, Reports, Tenants,
+    Transfers,
 };
 use super::scenario::{Scenario, Storage};
 use super::watch::COPIES;
@@ -380,6 +381,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
     .into_iter()
     .chain(of_moves())
     .chain(of_feeds())
+    .chain(of_readers())
     .collect()
 });
 
@@ -475,6 +477,15 @@ fn of_feeds() -> [Plant; 5] {
             &[Bug::ProgressUncompared],
             Scenario::new(&[Transfers, super::scenario::Workload::Subscribers], &[Pause, MoveLead]),
         ),
+    ]
+}
+
+/// The plants that readers with certain snapshots find.
+fn of_readers() -> [Plant; 2] {
+    let readers = |faults: &[_]| Scenario::new(&[Transfers, Readers], faults);
+    [
+        plant("clocks-unasked", "R10", &[Bug::ClocksUnasked], readers(&[CutOff, JumpClock])),
+        plant("rows-sent-uncertain", "R10", &[Bug::RowsSentUncertain], readers(&[Weather])),
     ]
 }
 

@@ -45,6 +45,8 @@ pub enum Workload {
     Comparisons,
     /// Reports read the bank through the column cache.
     Reports,
+    /// Cursors, long results and read-only blocks read the ledger.
+    Readers,
     /// Consumers keep copies of the bank through replication slots.
     Feeds,
     /// Workers take a subscription from each other.
@@ -308,6 +310,7 @@ impl Scenario {
             (Workload::Bookings, seed % 20 == 19),
             (Workload::Comparisons, seed % 4 == 1),
             (Workload::Reports, seed % 4 == 3),
+            (Workload::Readers, seed.is_multiple_of(4)),
             (Workload::Feeds, seed % 5 == 2),
             (Workload::Subscribers, seed % 10 == 4),
         ]);

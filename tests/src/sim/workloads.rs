@@ -96,6 +96,7 @@ impl Load {
             }
             Workload::Fills => spawn(1, || super::fills::work(bank.clone(), rng.random())),
             Workload::Reports => spawn(2, || super::reports::work(bank.clone(), rng.random())),
+            Workload::Readers => spawn(2, || super::readers::work(bank.clone(), rng.random())),
             Workload::Feeds => spawn(2, || super::feeds::work(bank.clone(), rng.random())),
             Workload::Subscribers => {
                 spawn(2, || super::subscribers::work(bank.clone(), rng.random()))

@@ -51,6 +51,7 @@ mod past;
 mod pipelines;
 mod placement;
 mod quoting;
+mod readers;
 mod recovery;
 mod references;
 mod releases;

@@ -51,6 +51,8 @@ pub struct Grantors {
     pub members: BTreeSet<NodeId>,
     /// The gateways of nodes that have left the cluster.
     pub removed: BTreeSet<NodeId>,
+    /// How many nodes the cluster has ever had.
+    pub all_time: usize,
 }
 
 /// What table locks need of the gateway's catalog and barriers.

@@ -64,7 +64,7 @@ impl Round<'_> {
             (kv.sender().connector().this_node(), kv.sender().connector().nodes());
         let mut nodes = match kv.table_locks.host().filter(|_| self.is_guarded) {
             Some(host) => {
-                let Grantors { members, removed } = self.grantors(&*host).await?;
+                let Grantors { members, removed, .. } = self.grantors(&*host).await?;
                 if let Some(node) = removed.first().filter(|_| self.needs_consent()) {
                     return Err(Obstacle::Silent(*node));
                 }
@@ -200,7 +200,7 @@ pub(super) async fn wait_for_grantor(kv: &KvClient, node: NodeId) -> SqlResult<(
     let ends = kv.clock().monotonic() + SILENT_GRANTOR_TIMEOUT;
     while kv.clock().monotonic() < ends {
         runtime::pause(SILENT_GRANTOR_POLL).await;
-        let Grantors { members, removed } = host.grantors().await?;
+        let Grantors { members, removed, .. } = host.grantors().await?;
         let probe = pb::TableLocksRequest::default();
         let is_over = match members.contains(&node) {
             true => send(kv, node, probe, TABLE_LOCK_POLL).await.is_some(),

@@ -130,7 +130,7 @@ impl LockService {
         let _ = self.host.set(host);
     }
 
-    pub(super) fn host(&self) -> Option<Arc<dyn LockHost>> {
+    pub(crate) fn host(&self) -> Option<Arc<dyn LockHost>> {
         self.host.get()?.upgrade()
     }
 

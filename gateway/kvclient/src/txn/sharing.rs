@@ -125,6 +125,7 @@ impl Txn {
     /// [`KvTxn::accept_shared`](quorate_catalog::kv::KvTxn::accept_shared).
     pub(super) fn accept_spans(&self, spans: &[Span], read_ts: Timestamp) -> SqlResult<bool> {
         self.check_clock()?;
+        self.snapshot.times.lock().is_shared = true;
         let spans = if Bug::SharedReadsDropped.is_injected() { &[] } else { spans };
         Ok(self
             .remember(read_ts, |reads| spans.iter().for_each(|span| reads.add_span(span.clone()))))

@@ -84,7 +84,8 @@ impl Barrier {
         let removed = &(&removed_nodes(&report) - &*self.fenced.lock()) - &fenced;
         let members = &self.cluster.adopt_members(&report) - &fenced;
         self.last_members.lock().clone_from(&members);
-        Ok((Grantors { members, removed }, report))
+        let all_time = report.nodes.len().max(members.len());
+        Ok((Grantors { members, removed, all_time }, report))
     }
 
     /// Steps 1 and 2. Returns the gateways that have not answered.
@@ -96,7 +97,7 @@ impl Barrier {
         let ask = |node: &NodeId| self.barrier_at(*node, version, delta.clone());
         let mut asked: FuturesUnordered<_> = expected.iter().map(ask).collect();
         let (mut answers, mut listing) = (BTreeMap::new(), Box::pin(self.unfenced()));
-        let (Grantors { members, removed: mut silent }, report) = loop {
+        let (Grantors { members, removed: mut silent, .. }, report) = loop {
             tokio::select! {
                 biased;
                 listed = &mut listing => break listed?,

@@ -51,7 +51,7 @@ impl Executor {
             let message = format!("cursor \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
-        let situation = Situation { in_portions: true, ..self.situation };
+        let situation = Situation { in_portions: true, is_streamed: true, ..self.situation };
         let outcome = Box::pin(self.run(query, params, situation)).await?;
         let Outcome::Rows(rows) = outcome else {
             return Err(SqlError::syntax("a cursor is of a query"));

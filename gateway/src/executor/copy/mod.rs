@@ -72,6 +72,7 @@ impl Executor {
         if plan.writes_by().is_some() {
             return Err(SqlError::unsupported("COPY of a statement that writes"));
         }
+        self.situation.is_streamed = true;
         match self.execute(&query, &plan, Params::new(), false).await? {
             Outcome::Rows(rows) => Ok(Copying::Out(rows, Box::new(copy.options.clone()))),
             _ => Err(SqlError::unsupported("COPY of another statement than a query")),

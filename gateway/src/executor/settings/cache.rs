@@ -17,6 +17,8 @@ pub struct CachedSettings {
     pub isolation: IsolationLevel,
     /// Whether a setting names the default level, instead of the built-in one applying.
     pub is_default_level_chosen: bool,
+    /// Whether every block gets a snapshot without uncertainty.
+    pub has_certain_snapshots: bool,
     /// Whether autocommit statements are retried after a conflict.
     pub repeats_statements: bool,
     /// Whether autocommit statements may run at the leader of their shard key.
@@ -80,6 +82,7 @@ impl CachedSettings {
                 _ => IsolationLevel::RepeatableRead,
             },
             is_default_level_chosen: settings.own_value("default_transaction_isolation").is_some(),
+            has_certain_snapshots: is_on("quorate.certain_snapshots"),
             repeats_statements: is_on("quorate.repeat_statements"),
             rehearses_forwarding: settings.builtin("quorate.rehearse") == "forwarding",
             rehearses_restarts: settings.builtin("quorate.rehearse") == "restarts",

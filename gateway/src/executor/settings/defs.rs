@@ -292,6 +292,7 @@ pub(crate) const TABLE: &[SettingDef] = &[
     setting("pg_trgm.word_similarity_threshold", Kind::Real(0.0, 1.0), "0.6"),
     inert("plan_cache_mode", Kind::OneOf(PLAN_MODES), "auto"),
     setting("quorate.check_interval", Kind::Millis, "7d"),
+    setting("quorate.certain_snapshots", Kind::Bool, "off"),
     setting("quorate.commit_token", Kind::Text, ""),
     setting("quorate.ctid_output", Kind::OneOf(&["auto", "key", "number"]), "auto"),
     setting("quorate.distribute_queries", Kind::Bool, "on"),

@@ -15,6 +15,7 @@ use quorate_planner::session::settings::SettingsAccess;
 use quorate_services::sequences;
 use quorate_txn::injected_bugs::Bug;
 
+use super::certainty::{Restart, is_query};
 use super::planning::StatementPlanner;
 use super::prepared::PreparedStatement;
 use super::requests::Serving;
@@ -220,13 +221,16 @@ impl Executor {
         let txn = &self.txn.running()?.txn;
         self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
-        self.txn.defer(&self.settings).await?;
+        let is_streamed = self.situation.is_streamed && self.nesting.depth == 0;
+        if self.txn.needs_certain_snapshot(&self.settings, is_streamed) {
+            Box::pin(txn.prepare_certain_snapshot()).await?;
+        }
         self.begin_statement(statement, plan)
     }
 
     /// Runs a statement that has begun. If a row changes before the statement has locked it, the
     /// statement is rolled back and restarted (rule K4).
-    async fn make_attempts(
+    pub(super) async fn make_attempts(
         &mut self,
         statement: &Statement,
         plan: &Arc<Prepared>,
@@ -242,9 +246,10 @@ impl Executor {
         let is_undone = plan.may_call_routines() && (with_writes || !plan.can_nest());
         let may_follow = is_read_committed && self.nesting.depth == 0 && is_undone;
         let looks_ahead = is_read_committed && !portions;
+        let is_query = self.nesting.depth == 0 && self.guest.is_none() && is_query(plan);
         let mark = self.txn.running()?.mark(with_writes);
         let (checkpoint, mut restarts) = (self.checkpoint(), 0);
-        let outcome = loop {
+        let mut outcome = loop {
             if plan.asks_for_advisory_locks() || plan.may_call_routines() {
                 let info = self.txn.statement_info(&self.settings, &statement.text);
                 self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
@@ -279,8 +284,14 @@ impl Executor {
             let follows = may_follow && failed_with_conflict(&outcome);
             let mut is_needed =
                 || self.txn.was_overtaken() || follows && self.txn.restart_with_newer_catalog();
-            if restarts == RESTARTS_MAX || has_run_commands || !(is_needed() || is_rehearsal) {
+            if restarts == RESTARTS_MAX || has_run_commands {
                 break outcome;
+            }
+            if !(is_needed() || is_rehearsal) {
+                let may_be_uncertain = is_query && failed_with_conflict(&outcome);
+                if !may_be_uncertain || !Box::pin(self.restart_with_certainty()).await? {
+                    break outcome;
+                }
             }
             self.return_to(&checkpoint);
             restarts += 1;
@@ -289,6 +300,11 @@ impl Executor {
         match &outcome {
             Ok(_) => self.txn.running()?.txn.mark_returned(),
             Err(error) => self.statement_failed(error),
+        }
+        if is_query && let Ok(Outcome::Rows(rows)) = &mut outcome {
+            let (plan, mark) = (plan.clone(), mark.without_writes());
+            self.restart = Some(Restart { plan, params, portions, checkpoint, mark });
+            rows.has_restart = !Bug::RowsSentUncertain.is_injected();
         }
         outcome
     }

@@ -19,6 +19,13 @@ pub(crate) struct WorkMark {
     notifications: (usize, usize),
 }
 
+impl WorkMark {
+    /// The part of the mark that stays valid after its release.
+    pub(crate) fn without_writes(self) -> Self {
+        Self { writes: None, ..self }
+    }
+}
+
 impl Open {
     /// Sets a mark. A mark `with_writes` keeps replaced values until it is released.
     pub(crate) fn mark(&self, with_writes: bool) -> WorkMark {

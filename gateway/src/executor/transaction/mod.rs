@@ -10,6 +10,7 @@ pub(super) mod usage;
 
 use std::sync::Arc;
 
+pub(super) use marks::WorkMark;
 pub(super) use modes::{Modes, on_or_off, spelled};
 pub(super) use open::Open;
 use open::Spare;
@@ -316,6 +317,13 @@ impl Transaction {
     pub(crate) fn start_again(&mut self) {
         if let State::Implicit(open) = &mut self.state {
             open.txn = Arc::new(open.txn.start_again());
+        }
+    }
+
+    /// Restarts a query whose transaction has prepared a certain snapshot (rule R10).
+    pub(crate) fn start_again_certain(&mut self) {
+        if let State::Implicit(open) | State::Block(open) = &mut self.state {
+            open.txn = Arc::new(open.txn.start_again_certain());
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_kvclient::errors::check_own_clock;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::transactions::snapshot_timestamp;
@@ -148,18 +147,26 @@ impl Transaction {
         }
     }
 
-    /// `DEFERRABLE`: the first statement of a serializable read-only transaction waits until other
-    /// transactions cannot make it fail.
-    pub(crate) async fn defer(&self, settings: &SessionSettings) -> Result<(), SqlError> {
-        let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
-        let defers = settings.cached().read_only
-            && open.txn.isolation() == IsolationLevel::Serializable
-            && settings.builtin("transaction_deferrable") == "on";
-        if defers && !open.txn.has_begun() && open.txn.as_of().is_none() {
-            open.txn.defer().await;
-            check_own_clock(self.kv.clock())?;
-        }
-        Ok(())
+    /// Whether the statement that begins now needs a certain snapshot before its first read (rule
+    /// R10). One that `is_streamed` sends its rows as it reads them.
+    pub(crate) fn needs_certain_snapshot(
+        &self,
+        settings: &SessionSettings,
+        is_streamed: bool,
+    ) -> bool {
+        let cached = settings.cached();
+        let is_wanted = is_streamed || cached.read_only || cached.has_certain_snapshots;
+        let Some(Open { txn, .. }) = self.open().filter(|_| is_wanted) else { return false };
+        let is_block = self.in_block() && !self.is_block_implicit;
+        let is_deferrable = || {
+            cached.read_only
+                && txn.isolation() == IsolationLevel::Serializable
+                && settings.builtin("transaction_deferrable") == "on"
+        };
+        let has_one_snapshot = is_block && txn.isolation() != IsolationLevel::ReadCommitted;
+        (is_streamed || has_one_snapshot || is_deferrable())
+            && txn.takes_snapshot()
+            && txn.as_of().is_none()
     }
 
     /// The open block, if it can still import a snapshot.

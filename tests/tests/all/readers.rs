@@ -1,0 +1,103 @@
+//! No writer fails a query or a read-only block (rule R10).
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::TryStreamExt as _;
+use quorate_tests::bank;
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
+use tokio_postgres::Client;
+
+use crate::groups::text;
+
+const ROWS: usize = 6_000;
+/// Each range has more rows than a page of a scan, and than the output holds.
+const TABLE: &str = "
+    CREATE TABLE account (id int PRIMARY KEY, balance int, note text);
+    INSERT INTO account SELECT g, 1, repeat('x', 400) FROM generate_series(1, 6000) g";
+const QUERY: &str = "SELECT balance, note FROM account";
+
+/// Moves money between the first range and the others.
+async fn write(client: &Client, is_over: &AtomicBool) {
+    for (from, to) in (1..100).zip((2_100..6_000).step_by(39)).cycle() {
+        if is_over.load(Ordering::Relaxed) {
+            return;
+        }
+        let change = format!("balance + CASE id WHEN {from} THEN -1 ELSE 1 END");
+        text(client, &format!("UPDATE account SET balance = {change} WHERE id IN ({from}, {to})"))
+            .await;
+    }
+}
+
+fn assert_whole(way: &str, rows: &str) {
+    let balance = |row: &str| row.split(['|', '\t']).next()?.parse::<i64>().ok();
+    let balances = Vec::from_iter(rows.lines().filter_map(balance));
+    assert_eq!((balances.len(), balances.iter().sum::<i64>()), (ROWS, ROWS as i64), "{way}");
+}
+
+async fn read_in_every_way(client: &mut Client) {
+    let cursor = format!("DECLARE c CURSOR FOR {QUERY}");
+    let first_range = "SELECT sum(balance) FROM account WHERE id < 100";
+    let ways: [(&[&str], &str); 7] = [
+        (&[], QUERY),
+        (&["BEGIN"], QUERY),
+        (&["BEGIN ISOLATION LEVEL READ COMMITTED", first_range], QUERY),
+        (&["BEGIN", &cursor], "FETCH ALL FROM c"),
+        (&["BEGIN ISOLATION LEVEL READ COMMITTED", first_range, &cursor], "FETCH ALL FROM c"),
+        (&["BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY", first_range], QUERY),
+        (&["BEGIN", "SET LOCAL quorate.certain_snapshots = on", first_range], QUERY),
+    ];
+    for (before, query) in ways {
+        for statement in before {
+            text(client, statement).await;
+        }
+        assert_whole(&format!("{before:?}"), &text(client, query).await);
+        text(client, "ROLLBACK").await;
+    }
+
+    let copy = client.copy_out(&format!("COPY ({QUERY}) TO STDOUT")).await.expect("it begins");
+    let lines: Vec<_> = copy.try_collect().await.expect("COPY TO ends");
+    assert_whole("COPY", &String::from_utf8_lossy(&lines.concat()));
+
+    let block = client.transaction().await.expect("it begins");
+    let portal = block.bind(QUERY, &[]).await.expect("it is bound");
+    let mut rows = block.query_portal(&portal, 10).await.expect("the first rows come");
+    rows.extend(block.query_portal(&portal, 0).await.expect("the others come"));
+    let balances = rows.iter().map(|row| format!("{}\n", row.get::<_, i32>(0)));
+    assert_whole("a portal", &String::from_iter(balances));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_writer_fails_a_query_or_a_read_only_block() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::steady().await;
+    let writer = bank::connect(&cluster.url(1)).await.expect("it answers");
+    text(&writer, TABLE).await;
+    text(&writer, "ALTER TABLE account SPLIT AT VALUES (2000), (4000)").await;
+    bank::spread_leaders(&writer).await;
+    let is_over = AtomicBool::new(false);
+    let read = async {
+        for node in 0..3 {
+            let mut client = bank::connect(&cluster.url(node)).await.expect("it answers");
+            let no_retries = "SET quorate.repeat_statements = off; \
+                              SET quorate.repeat_transactions = off";
+            text(&client, no_retries).await;
+            read_in_every_way(&mut client).await;
+        }
+        is_over.store(true, Ordering::Relaxed);
+    };
+    tokio::join!(read, write(&writer, &is_over));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_only_block_sees_what_a_node_has_committed_before_it_fell_silent() {
+    let _permit = permit::light().await;
+    let cluster = Cluster::three().await;
+    let reader = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let writer = bank::connect(&cluster.url(2)).await.expect("it answers");
+    text(&writer, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    text(&writer, "INSERT INTO t VALUES (1)").await;
+    cluster.freeze(2);
+    assert_eq!(text(&reader, "BEGIN READ ONLY; TABLE t; COMMIT").await, "1");
+    cluster.thaw(2);
+}
