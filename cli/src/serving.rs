@@ -163,6 +163,10 @@ impl GatewayHook for Hook {
         self.0.finish_recovery(&spans).await.map_err(|error| error.to_string())
     }
 
+    fn advisory_locks(&self) -> Vec<pb::ClaimedLocks> {
+        self.0.kv().report_advisory_locks()
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }

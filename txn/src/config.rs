@@ -42,6 +42,12 @@ pub const HINT_TIME: Duration = Duration::from_secs(1);
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// An owner of row locks may lose them after this long without a keepalive.
 pub const LOCK_TTL: Duration = Duration::from_millis(2_500);
+/// An advisory lock lasts this long without a keepalive, and a new leader waits as long for its
+/// holder (rule W9).
+pub const ADVISORY_LOCK_LIFETIME: Duration = Duration::from_secs(18);
+/// A holder may claim its advisory lock from a new leader for this long after it has sent the last
+/// request that a leader confirmed (rule W8).
+pub const ADVISORY_CLAIM_TIME: Duration = Duration::from_millis(16_200);
 /// An advisory lock that no other owner asks for lasts this long without a keepalive.
 pub const ADVISORY_LOCK_TTL: Duration = Duration::from_secs(30);
 /// How often a gateway sends keepalives for the owners of row locks.
@@ -174,6 +180,16 @@ const _: () = assert!(
     LOCK_KEEP_INTERVAL.as_millis() * 3 <= LOCK_TTL.as_millis()
         && LOCK_WAIT.as_millis() * 3 <= LOCK_TTL.as_millis(),
     "two lost calls do not cost a live owner its row locks"
+);
+const _: () = assert!(
+    ADVISORY_CLAIM_TIME.as_millis() * 10 <= ADVISORY_LOCK_LIFETIME.as_millis() * 9
+        && ADVISORY_LOCK_LIFETIME.as_millis() <= ADVISORY_LOCK_TTL.as_millis(),
+    "W8: no leader has given the lock away while its holder may claim it, drift included"
+);
+const _: () = assert!(
+    ADVISORY_CLAIM_TIME.as_millis()
+        > 10_000 + ATTEMPT_TIMEOUT.as_millis() + 2 * LOCK_KEEP_INTERVAL.as_millis(),
+    "W9: a lock outlives a stall of ten seconds, and a call that waits through an election"
 );
 const _: () = assert!(
     CLOCK_BOUND_AHEAD.as_millis() >= 2 * CLOCK_BOUND_INTERVAL.as_millis(),

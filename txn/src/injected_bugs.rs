@@ -189,6 +189,12 @@ pub enum Bug {
     OwnersUnasked,
     /// W7: a commit does not validate that it still holds its advisory and row locks.
     HeldLocksUnchecked,
+    /// W8: a gateway claims an advisory lock from a new leader, however long it was out of touch.
+    StaleLocksClaimed,
+    /// W9: an advisory lock expires as soon as a row lock.
+    AdvisoryLocksShort,
+    /// W9: a new leader grants advisory locks before their holders have claimed them.
+    ClaimsUnawaited,
     /// D7: a block destroys rows that have changed since it read them.
     UnseenDestroyed,
     /// D8: a template copy keeps the unfinished work of its tables.

@@ -113,6 +113,12 @@ pub fn advisory_key(lock: &[u8]) -> Bytes {
     system_key(SystemClass::AdvisoryLocks, lock)
 }
 
+/// Whether a span has keys of advisory locks. An empty end is beyond every key.
+pub fn has_advisory_keys(start: &[u8], end: &[u8]) -> bool {
+    const CLASS: u8 = SystemClass::AdvisoryLocks as u8;
+    start < &[SYSTEM_TAG, CLASS + 1][..] && (end.is_empty() || end > &[SYSTEM_TAG, CLASS][..])
+}
+
 /// The advisory lock of a key.
 pub fn advisory_lock(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[SYSTEM_TAG, SystemClass::AdvisoryLocks as u8])

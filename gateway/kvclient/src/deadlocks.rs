@@ -37,6 +37,8 @@ pub struct LockOwners {
     owners: Mutex<Owners>,
     /// Waits ended because of a deadlock.
     pub deadlocks: AtomicU64,
+    /// How often the advisory locks were reported to a new leader.
+    pub(super) reports: AtomicU64,
     /// A deadlock check is running.
     checking: AtomicBool,
     /// Nodes for which a check uses the short timeout.
@@ -57,7 +59,7 @@ impl LockOwners {
         }
     }
 
-    fn all(&self) -> Vec<Arc<Owner>> {
+    pub(super) fn all(&self) -> Vec<Arc<Owner>> {
         self.owners.lock().by_id.values().cloned().collect()
     }
 }

@@ -27,7 +27,7 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
-use quorate_txn::keys::{next_key, table_and_index};
+use quorate_txn::keys::{advisory_lock, next_key, table_and_index};
 use quorate_types::error::SqlError;
 use tokio::sync::Notify;
 
@@ -74,6 +74,8 @@ pub struct Locked {
     pub newest: Timestamp,
     /// The number of request rounds.
     pub rounds: u64,
+    /// When the last round was sent, unless this node has answered at once.
+    pub sent_at: Duration,
     /// The request has waited for another owner.
     pub has_queued: bool,
     /// For a request with a purpose: the keys that a leader has looked at.
@@ -110,6 +112,8 @@ pub struct Owner {
 #[derive(Debug, Default)]
 struct State {
     held: BTreeMap<Bytes, LockStrength>,
+    /// What is known of the advisory locks among them.
+    grants: BTreeMap<Bytes, confirm::Grant>,
     /// Locks of an earlier attempt, which must be reacquired before they count.
     doubted: BTreeMap<Bytes, LockStrength>,
     /// The first and the last escalated key in each index. They stay locked until the end.
@@ -365,6 +369,7 @@ impl Locks {
             .map(|(first, last)| (first, next_key(&last)))
             .collect();
         state.order.clear();
+        state.grants.clear();
         drop(state);
         self.kv.lock_owners.remove(&self.owner);
         if !held.is_empty() || !doubted.is_empty() || !spans.is_empty() {
@@ -416,6 +421,7 @@ impl Locks {
     pub fn release_keys(&self, keys: &[Bytes]) {
         let mut state = self.owner.state.lock();
         state.held.retain(|key, _| !keys.contains(key));
+        state.grants.retain(|key, _| !keys.contains(key));
         state.order.retain(|key| !keys.contains(key));
         let nothing = state.is_empty();
         drop(state);
@@ -581,6 +587,7 @@ impl Locks {
                 LockWait::Block => self.beyond_first_range(&mut left).await?,
                 LockWait::NoWait | LockWait::SkipLocked => Vec::new(),
             };
+            found.sent_at = self.kv.clock().monotonic();
             let answers = self.ask(&left, wanted, (asking.since, escalates)).await?;
             left = Vec::new();
             for (keys, answer) in answers {
@@ -727,6 +734,12 @@ impl Locks {
             }
             failure if failure.curable() => {
                 let since = *failing_since.get_or_insert(now);
+                // A new leader waits for the holders of advisory locks (rule W9).
+                let key = self.owner.state.lock().asked.first().cloned().unwrap_or_default();
+                if advisory_lock(&key).is_some() && wanted.timeout.is_some_and(|t| waited >= t) {
+                    let busy = pb::Busy { key, blockers: Vec::new() };
+                    return Err(errors::not_available(&self.kv, &busy, Some(waited)));
+                }
                 if let Some(silent) =
                     self.kv.sender().health.missing_majority(now.saturating_sub(since))
                 {

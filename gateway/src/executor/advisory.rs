@@ -7,7 +7,7 @@
 //! # Invariants
 //! * *At most one session holds an exclusive lock.* Leaders keep locks in memory. A leader that
 //!   lacks its predecessor's state grants locks only to their previous holders, for as long as a
-//!   gateway may be silent; meanwhile every gateway reacquires what its sessions hold.
+//!   gateway may claim them; meanwhile every gateway does so for its sessions (rules W8 and W9).
 //! * A session that has lost a lock anyway, because its gateway was cut off for longer, commits no
 //!   write (rule W7), and is terminated.
 //! * A key is held at its leader as long as it is counted here.
@@ -42,8 +42,6 @@ struct Count {
     shared: u32,
     /// The lock is held until the transaction ends.
     in_txn: bool,
-    /// The number of the request that has acquired it.
-    since: u64,
 }
 
 impl Count {
@@ -123,10 +121,8 @@ impl Advisory {
     /// acquired them (rule W7).
     pub fn commit_checks(&self) -> Vec<pb::ReadCheck> {
         let state = self.state.lock();
-        let check = |(row, count): (&Bytes, &Count)| {
-            self.locks.held_since(row.clone(), count.since.max(state.sequence_before))
-        };
-        state.counts.iter().map(check).collect()
+        let check = |row| self.locks.held_throughout(row, state.sequence_before);
+        state.counts.keys().map(check).collect()
     }
 
     /// Whether the session holds a lock.
@@ -136,8 +132,7 @@ impl Advisory {
 
     /// Counts a lock that was just granted.
     fn count(&self, row: Bytes, add: impl FnOnce(&mut Count)) {
-        let new = Count { since: self.locks.sequence(), ..Count::default() };
-        add(self.state.lock().counts.entry(row).or_insert(new));
+        add(self.state.lock().counts.entry(row).or_default());
         self.note_grant();
         self.watch();
     }
@@ -179,7 +174,7 @@ impl Advisory {
             let message = "terminating connection because an advisory lock was lost";
             Err(SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
                 .with_detail(format!(
-                    "{} was given to another session while this node was cut off.",
+                    "{} may have been given to another session while this node was cut off.",
                     self.kv.name(&row)
                 ))
                 .with_hint("Connect again, and look what the other session has done."))
@@ -236,7 +231,7 @@ impl Advisory {
             who: self.kv.who(self.kv.clock().physical(), &info),
             held_before: false,
         };
-        self.locks.lock(&[row], &wanted).await.map(drop)
+        self.locks.lock_advisory(&row, &wanted).await
     }
 
     /// Reconfirms the held locks periodically, for as long as there are any.
@@ -246,7 +241,6 @@ impl Advisory {
         }
         let this = self.this.clone();
         runtime::spawn_if_running(async move {
-            let mut missed = None;
             loop {
                 runtime::pause(LOCK_KEEP_INTERVAL).await;
                 let Some(this) = this.upgrade() else { return };
@@ -259,13 +253,13 @@ impl Advisory {
                     state.info.clone()
                 };
                 let who = this.kv.who(this.kv.clock().physical(), &info);
-                let missing = this.locks.confirm(&who).await;
-                // A single miss may be a lock that was released and reacquired.
-                if missing.is_some() && missing == missed {
-                    this.state.lock().lost = missing;
+                let Some(lost) = this.locks.confirm(&who).await else { continue };
+                let mut state = this.state.lock();
+                // The session may only be about to get the lock.
+                if state.counts.contains_key(&lost) {
+                    state.lost = Some(lost);
                     return;
                 }
-                missed = missing;
             }
         });
     }

@@ -4,6 +4,7 @@
 //! * *reporter*: reports the ranges led here to the meta range (`reporter`).
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
 //! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
+//! * *collector*: asks the gateways for their advisory locks after an election (`grace`).
 //! * *settler*: cleans up after merges (`merges`).
 //! * *placer*: for the ranges led here: leadership transfers (`leads`), floors, splits by size and
 //!   load. Each leader decides for its own ranges. Where replicas are is decided by the leader of
@@ -83,7 +84,9 @@ impl Node {
         let (pinger, placer, asker) = (self.clone(), self.clone(), self.clone());
         let (rejoiner, settler, compactor) = (self.clone(), self.clone(), self.clone());
         let successor = self.clone();
+        let collector = self.clone();
         let mut tasks = vec![
+            runtime::spawn(async move { collector.end_graces_on().await }),
             runtime::spawn(async move { successor.replace_predecessors().await }),
             runtime::spawn(async move { keeper.keep().await }),
             runtime::spawn(async move { reporter.report_on().await }),

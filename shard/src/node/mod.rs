@@ -31,6 +31,7 @@ mod disks;
 mod doubles;
 mod floors;
 mod formats;
+mod grace;
 pub mod identity;
 mod leads;
 mod maintenance;
@@ -135,6 +136,11 @@ pub trait GatewayHook: Send + Sync {
     /// The table locks that are awaited at this node's gateway, followed by those that are held.
     fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
         let _ = waiting_only;
+        Vec::new()
+    }
+
+    /// The advisory locks that the sessions of this node's gateway may claim from a new leader.
+    fn advisory_locks(&self) -> Vec<pb::ClaimedLocks> {
         Vec::new()
     }
 

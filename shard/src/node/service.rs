@@ -243,6 +243,7 @@ impl Node {
             Some(Ask::Checksums(request)) => Ok(self.checksums(&request, deadline).await),
             Some(Ask::Recovery(request)) => self.recover(request).await.map(Answer::Recovery),
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
+            Some(Ask::AdvisoryLocks(_)) => Ok(Answer::AdvisoryLocks(self.advisory_locks())),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {
                 let written = self.write_format(request.format).await;

@@ -15,7 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{TxnId, pb};
-use quorate_txn::config::LOCK_TTL;
+use quorate_txn::config::ADVISORY_LOCK_LIFETIME;
+use quorate_txn::keys::has_advisory_keys;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::row_locks::RowLocks;
 use quorate_txn::leader::{LeaderState, ReadSet, busy};
@@ -82,20 +83,38 @@ impl Parked {
 /// The row locks of ranges that have just been split off here, by their first keys. Each waits for
 /// this node to lead its range, which the leader of the left half asks for at once.
 #[derive(Default)]
-pub(crate) struct SplitLocks(parking_lot::Mutex<Vec<(Bytes, RowLocks, Duration)>>);
+pub(crate) struct SplitLocks(parking_lot::Mutex<Vec<SplitOff>>);
+
+struct SplitOff {
+    start: Bytes,
+    locks: RowLocks,
+    at: Duration,
+    /// What was left of the left half's grace (rule W9).
+    grace: Duration,
+}
 
 impl SplitLocks {
-    pub fn put(&self, start: Bytes, locks: RowLocks, now: Duration) {
+    pub fn put(&self, start: Bytes, (locks, grace): (RowLocks, Duration), now: Duration) {
         let mut all = self.0.lock();
-        all.retain(|(_, _, since)| now < *since + LOCK_TTL);
-        all.extend((!locks.is_empty()).then_some((start, locks, now)));
+        all.retain(|split| now < split.at + ADVISORY_LOCK_LIFETIME);
+        let is_needed = !locks.is_empty() || !grace.is_zero();
+        all.extend(is_needed.then_some(SplitOff { start, locks, at: now, grace }));
     }
 
-    pub fn take(&self, start: &[u8], now: Duration) -> Vec<pb::OwnerRowLocks> {
-        let mut all = self.0.lock();
-        let taken = all.extract_if(.., |(key, ..)| key == start);
-        taken.flat_map(|(_, locks, _)| locks.hand_over(usize::MAX, &BTreeSet::new(), now)).collect()
+    /// The locks of a range, and the length of its grace.
+    pub fn take(&self, start: &[u8], now: Duration) -> (Vec<pb::OwnerRowLocks>, Duration) {
+        let (mut locks, mut grace) = (Vec::new(), Duration::ZERO);
+        for split in self.0.lock().extract_if(.., |split| split.start == start) {
+            locks.extend(split.locks.hand_over(usize::MAX, &BTreeSet::new(), now));
+            grace = grace.max(split.grace);
+        }
+        (locks, grace)
     }
+}
+
+/// A grace as a message has it, rounded up.
+pub(super) fn grace_to_pb(grace: Duration) -> u32 {
+    u32::try_from(grace.as_micros().div_ceil(1_000)).unwrap_or(u32::MAX)
 }
 
 /// A place among the parked, left when the request ends or is dropped.
@@ -247,6 +266,32 @@ impl Replica {
         owners.iter().for_each(|owner| leader.rows.touch(*owner, now));
         leader.rows.drop_dead(now, &mut woken);
         core.parked.wake(&woken);
+    }
+
+    /// Rule W9: begins a grace if the range has the keys of advisory locks.
+    pub(super) fn begin_grace(
+        &self,
+        leader: &mut LeaderState,
+        state: &pb::RangeState,
+        length: Duration,
+    ) {
+        let bounds = state.descriptor.as_ref().map(span_of).unwrap_or_default();
+        if !length.is_zero() && has_advisory_keys(&bounds.start, &bounds.end) {
+            leader.begin_grace(length, self.node.clock.monotonic());
+            self.node.grace_began.notify_one();
+        }
+    }
+
+    /// When the grace of this leader ends, if one is running.
+    pub(crate) fn grace_end(&self) -> Option<Duration> {
+        self.core.lock().leader.as_ref()?.grace_end(self.node.clock.monotonic())
+    }
+
+    /// Ends the grace with the end `asked_in`, if the locks of all gateways are held here.
+    pub(crate) fn end_grace(&self, asked_in: Duration, held: &[pb::ClaimedLocks]) {
+        let mut core = self.core.lock();
+        let bounds = core.span();
+        core.leader.iter_mut().for_each(|leader| leader.end_grace(asked_in, &bounds, held));
     }
 
     /// The row locks held and waited for here.

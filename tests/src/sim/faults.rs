@@ -10,6 +10,8 @@ use quorate_proto::pb::{self, range_request, range_response};
 use quorate_shard::disk::{RESERVE_BYTES_MIN, SetSpace};
 use quorate_shard::incarnations;
 use quorate_shard::range::META_RANGE;
+use quorate_txn::config::ADVISORY_LOCK_LIFETIME;
+use quorate_txn::keys::has_advisory_keys;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -90,6 +92,11 @@ impl Faults {
             Fault::CutOff => self.cut_off().await,
             Fault::LongCut => self.cut_for_long().await,
             Fault::Pause => self.pause_machine().await,
+            Fault::Stall => {
+                self.pause_machine().await;
+                runtime::pause(3 * CALM).await;
+            }
+            Fault::PauseAndCrashLeader => self.pause_and_crash_leader().await,
             Fault::Weather => self.change_weather(),
             Fault::LateFiles => {
                 self.net.set_weather(Weather { late_files_per_mille: 200, ..Weather::FAIR });
@@ -181,7 +188,32 @@ impl Faults {
     /// Suspends a machine for its peers and its clients. Nothing is lost, and everything is late.
     async fn pause_machine(&mut self) {
         let lasts = Duration::from_millis(self.rng.random_range(OUTAGE_MS));
-        let (machine, until) = (self.draw_machine(), system::now() + lasts);
+        let machine = self.draw_machine();
+        self.suspend(&machine, lasts).await;
+    }
+
+    /// Rule W8: the holder returns to a new leader, which knows nothing of the holders in between.
+    async fn pause_and_crash_leader(&mut self) {
+        let leads_locks = |up: &Up| {
+            let mut led = up.node.ranges().led().into_iter().map(|replica| replica.descriptor());
+            led.any(|range| has_advisory_keys(&range.start, &range.end))
+        };
+        let holds = |up: &Up| !up.gateway.kv().report_advisory_locks().is_empty();
+        let is_holder =
+            |m: &&Arc<Machine>| m.up().is_some_and(|up| holds(&up) && !leads_locks(&up));
+        let Some(holder) = self.machines.iter().find(is_holder) else { return };
+        let lasts =
+            ADVISORY_LOCK_LIFETIME + Duration::from_millis(self.rng.random_range(OUTAGE_MS));
+        self.suspend(holder, lasts + 3 * CALM).await;
+        let mut ups = self.machines.iter().filter_map(|machine| machine.up());
+        if let Some(leader) = ups.find(leads_locks) {
+            leader.life.end(&self.trace, "with the advisory locks");
+        }
+        runtime::pause(3 * CALM).await;
+    }
+
+    async fn suspend(&self, machine: &Machine, lasts: Duration) {
+        let until = system::now() + lasts;
         self.trace.event(format_args!("m{} pauses for {lasts:?}", machine.number));
         self.net.pause(machine.number, until);
         machine.life().inspect(|life| life.pause_until(until));

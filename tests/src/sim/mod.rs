@@ -33,6 +33,7 @@ pub mod faults;
 mod feeds;
 mod fills;
 mod formats;
+mod jobs;
 pub mod lists;
 mod loads;
 pub mod machine;

@@ -382,6 +382,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
     .chain(of_moves())
     .chain(of_feeds())
     .chain(of_readers())
+    .chain(of_jobs())
     .collect()
 });
 
@@ -486,6 +487,24 @@ fn of_readers() -> [Plant; 2] {
     [
         plant("clocks-unasked", "R10", &[Bug::ClocksUnasked], readers(&[CutOff, JumpClock])),
         plant("rows-sent-uncertain", "R10", &[Bug::RowsSentUncertain], readers(&[Weather])),
+    ]
+}
+
+/// The plants that jobs under an advisory lock find.
+fn of_jobs() -> [Plant; 3] {
+    use super::scenario::Fault::{PauseAndCrashLeader, Stall};
+    use super::scenario::Workload::Jobs;
+    let jobs =
+        |may_lose_locks, fault| Scenario::new(&[Jobs { may_lose_locks }], &[fault]).lasting(120);
+    [
+        plant(
+            "stale-locks-claimed",
+            "W8",
+            &[Bug::StaleLocksClaimed],
+            jobs(true, PauseAndCrashLeader),
+        ),
+        plant("advisory-locks-short", "W9", &[Bug::AdvisoryLocksShort], jobs(false, Stall)),
+        plant("claims-unawaited", "W9", &[Bug::ClaimsUnawaited], jobs(false, Stall)),
     ]
 }
 

@@ -47,6 +47,11 @@ pub enum Workload {
     Reports,
     /// Cursors, long results and read-only blocks read the ledger.
     Readers,
+    /// Jobs take turns under an advisory lock.
+    Jobs {
+        /// The faults last longer than such a lock.
+        may_lose_locks: bool,
+    },
     /// Consumers keep copies of the bank through replication slots.
     Feeds,
     /// Workers take a subscription from each other.
@@ -64,6 +69,10 @@ pub enum Fault {
     LongCut,
     /// A machine pauses for 2 to 10 seconds.
     Pause,
+    /// Like [`Fault::Pause`], with some calm seconds afterwards.
+    Stall,
+    /// The holder of an advisory lock pauses until it has lost it. Then the lock's leader crashes.
+    PauseAndCrashLeader,
     /// The delays and losses of messages change.
     Weather,
     /// Many files of loads arrive late from now on.
@@ -250,6 +259,13 @@ impl Scenario {
         scenario.stored(collecting)
     }
 
+    /// Jobs under an advisory lock, with faults that combine.
+    pub fn of_jobs() -> Self {
+        use Fault::{CrashNow, LongCut, MoveLead, PauseAndCrashLeader, Restart, Weather};
+        let faults = [PauseAndCrashLeader, CrashNow, LongCut, MoveLead, MoveLead, Restart, Weather];
+        Self::new(&[Workload::Jobs { may_lose_locks: true }], &faults).lasting(90)
+    }
+
     /// The same scenario with these lasting faults.
     pub fn stressed(self, stresses: &[Stress]) -> Self {
         Self { stresses: stresses.to_vec(), ..self }
@@ -288,6 +304,9 @@ impl Scenario {
         }
         if seed > 120 && seed % 20 == 3 {
             return Self::of_regions([60, 150][(seed / 20 % 2) as usize]);
+        }
+        if seed > 120 && seed % 20 == 13 {
+            return Self::of_jobs();
         }
         if seed % 20 == 8 {
             return Self { has_tiny_limits: seed % 3 == 1, ..Self::of_moves().lasting(30) };

@@ -15,7 +15,7 @@ use super::moves::Moves;
 use super::run::Setup;
 use super::scenario::{Scenario, Workload};
 use super::trace::Trace;
-use super::{bookings, comparisons, counters, families, references, runtime, tenants};
+use super::{bookings, comparisons, counters, families, jobs, references, runtime, tenants};
 
 /// Clients that work on lists.
 const LIST_CLIENTS: usize = 2;
@@ -97,6 +97,12 @@ impl Load {
             Workload::Fills => spawn(1, || super::fills::work(bank.clone(), rng.random())),
             Workload::Reports => spawn(2, || super::reports::work(bank.clone(), rng.random())),
             Workload::Readers => spawn(2, || super::readers::work(bank.clone(), rng.random())),
+            Workload::Jobs { may_lose_locks } => {
+                jobs::open(&up).await.map_err(|why| format!("no turns: {why}"))?;
+                let work =
+                    |machine| jobs::work(bank.clone(), machine, may_lose_locks, rng.random());
+                (0..self.scenario.machines as u64).map(work).map(runtime::spawn).collect()
+            }
             Workload::Feeds => spawn(2, || super::feeds::work(bank.clone(), rng.random())),
             Workload::Subscribers => {
                 spawn(2, || super::subscribers::work(bank.clone(), rng.random()))

@@ -108,3 +108,27 @@ async fn a_lock_outlives_the_node_that_keeps_it() {
         cluster.wait_until_replicated(PATIENCE).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_that_was_lost_does_not_come_back_with_a_new_leader() {
+    let _permit = permit::light().await;
+    let mut cluster = Cluster::three().await;
+    let first = bank::connect(&cluster.url(2)).await.expect("it answers");
+    let second = bank::connect(&cluster.url(1)).await.expect("it answers");
+    second.batch_execute("CREATE TABLE turn (n int)").await.expect("made");
+    first.batch_execute("SELECT pg_advisory_lock(1)").await.expect("it is free");
+    cluster.freeze(2);
+    let frozen_at = std::time::Instant::now();
+    second.batch_execute("SELECT pg_advisory_lock(1)").await.expect("it is free in the end");
+    assert!(frozen_at.elapsed() > Duration::from_secs(10), "a lock outlives a stall");
+    assert!(ask(&second, "SELECT pg_advisory_unlock(1)").await);
+
+    // Node 1 leads all ranges.
+    cluster.kill(0);
+    cluster.thaw(2);
+    wait_until_async("the first holder's session ends", PATIENCE, async || {
+        first.batch_execute("INSERT INTO turn VALUES (1)").await.expect_err("its lock is lost");
+        first.is_closed()
+    })
+    .await;
+}

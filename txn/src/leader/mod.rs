@@ -8,7 +8,8 @@
 //! * [`commit_hints`]: locks known to be committed before their verdict is replicated (P10).
 //! * [`liveness`]: which coordinators are considered dead (P11).
 //! * [`row_locks`]: row locks and their queues; [`row_lock_requests`]: requests for them;
-//!   `lock_modes`: their modes; `span_locks`: those that are escalated.
+//!   `lock_modes`: their modes; `span_locks`: those that are escalated; `grace`: the wait for
+//!   the holders of advisory locks.
 //! * [`recent`]: the recent writers of keys, to name them in conflict errors.
 //! * [`catalog_events`]: the recent changes of the catalog (D6).
 //!
@@ -30,6 +31,7 @@ pub mod admission;
 pub mod catalog_events;
 pub mod commit_hints;
 pub mod counters;
+mod grace;
 pub mod ingestion;
 pub mod intent_table;
 pub mod liveness;
@@ -64,7 +66,6 @@ pub(crate) use waiting::{locked, unavailable};
 pub use window::Window;
 
 use crate::apply::{Mutation, StateView, ViewError};
-use crate::config::LOCK_TTL;
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
 use crate::state::{Lock, Record, TxnMeta};
@@ -96,7 +97,7 @@ pub struct LeaderState {
     /// The counters of sequences.
     pub counters: counters::Counters,
     /// Until this time, advisory locks go only to owners that held them under the previous leader.
-    advisory_from: Duration,
+    grace_end: Duration,
     recent: RecentWriters,
     /// The recent changes of the catalog, if this range has it.
     pub catalog: CatalogEvents,
@@ -140,7 +141,7 @@ impl LeaderState {
             parts: PartLocks::default(),
             rows: RowLocks::default(),
             counters: counters::Counters::default(),
-            advisory_from: Duration::ZERO,
+            grace_end: Duration::ZERO,
             recent: RecentWriters::default(),
             catalog: CatalogEvents::default(),
             liveness: CoordinatorLiveness::new(began),
@@ -247,12 +248,6 @@ impl LeaderState {
         if self.phase == Phase::Waiting {
             self.phase = Phase::Serving;
         }
-    }
-
-    /// Records that the previous leader handed over no row locks, perhaps because it died. An
-    /// advisory lock may outlast transactions, so its holder can request it again before others do.
-    pub fn row_locks_are_lost(&mut self, now: Duration) {
-        self.advisory_from = now + LOCK_TTL;
     }
 
     /// Gives up serving for the rest of the term and returns what the next leader must know (L2).

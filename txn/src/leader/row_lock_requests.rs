@@ -13,10 +13,9 @@ use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::row_locks::{Asked, Mode};
-use super::{LeaderState, Waiting, busy, unavailable};
+use super::{LeaderState, Waiting, busy};
 use crate::apply::{StateView, ViewError, invalid};
 use crate::injected_bugs::Bug;
-use crate::keys;
 
 /// The most blockers that are reported to a waiter.
 const BLOCKERS_REPORTED_MAX: usize = 4;
@@ -116,31 +115,17 @@ impl LeaderState {
             }
             progress.next += 1;
         }
-        let done = self.look_at_locked(request, progress, view)?;
+        let mut done = self.look_at_locked(request, progress, view)?;
+        if request.held_before
+            && let Locking::Done(done) = &mut done
+        {
+            let since = |key: &Bytes| self.rows.first_request(key, id).unwrap_or_default();
+            done.held_since = request.keys.iter().map(since).collect();
+        }
         if request.escalates && matches!(done, Locking::Done(_)) {
             request.keys.iter().for_each(|key| self.rows.escalate(key, id, now));
         }
         Ok(done)
-    }
-
-    /// A new leader first gives advisory locks only to their holders. Later it gives none back to a
-    /// holder, because another owner may have had the lock in between (W7).
-    fn refuse_advisory(
-        &self,
-        request: &pb::LockRequest,
-        owner: TxnId,
-        now: Duration,
-    ) -> Option<pb::RangeError> {
-        let mut advisory = request.keys.iter().filter(|key| keys::advisory_lock(key).is_some());
-        match (now < self.advisory_from, request.held_before) {
-            (true, false) => advisory
-                .next()
-                .map(|_| unavailable("a new leader waits for those who hold advisory locks")),
-            (false, true) => advisory
-                .find(|key| !self.rows.holds_since(key, owner, u64::MAX))
-                .map(|key| busy(key, Vec::new())),
-            _ => None,
-        }
     }
 
     /// Whether a request keeps the lock of a key, and whether it waits for that lock.

@@ -13,7 +13,7 @@
 //!   what was asked for later: it may have been on its way for long.
 //! * An owner is known exactly while it holds a row or a span, or queues for a row.
 //! * An owner without a keepalive for [`LOCK_TTL`] is considered dead when it blocks a request, and
-//!   loses all its locks here.
+//!   loses all its locks here. An owner of advisory locks has [`ADVISORY_LOCK_LIFETIME`] (W9).
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -27,7 +27,7 @@ use quorate_proto::{TxnId, pb};
 
 pub use super::lock_modes::Mode;
 use super::span_locks::{SpanLock, SpanLocks};
-use crate::config::{ADVISORY_LOCK_TTL, LOCK_TTL};
+use crate::config::{ADVISORY_LOCK_LIFETIME, ADVISORY_LOCK_TTL, LOCK_TTL};
 use crate::injected_bugs::Bug;
 use crate::keys::{KeySpan, Pretty, advisory_lock, table_and_index};
 use crate::long_leases::lease;
@@ -94,6 +94,17 @@ struct Known {
     who: pb::LockOwner,
     last_seen: Duration,
     keys: BTreeSet<Bytes>,
+}
+
+impl Known {
+    /// A session's advisory locks have an owner of their own.
+    fn lifetime(&self) -> Duration {
+        let is_advisory = self.keys.first().is_some_and(|key| advisory_lock(key).is_some());
+        match is_advisory && !Bug::AdvisoryLocksShort.is_injected() {
+            true => ADVISORY_LOCK_LIFETIME,
+            false => LOCK_TTL,
+        }
+    }
 }
 
 /// The most holders of a shared row that are reported as blockers.
@@ -251,6 +262,12 @@ impl RowLocks {
             || Bug::RowLocksForgotten.is_injected()
     }
 
+    /// The number of the request since which an owner has held a row.
+    pub fn first_request(&self, key: &[u8], owner: TxnId) -> Option<u64> {
+        let mut holders = self.rows.get(key)?.holders.iter();
+        holders.find(|claim| claim.owner == owner).map(|claim| claim.first_sequence)
+    }
+
     /// Another owner whose lock conflicts with a write.
     pub fn against_write(&self, key: &[u8], owner: Option<TxnId>, mode: Mode) -> Option<TxnId> {
         // No transaction has id 0.
@@ -386,7 +403,7 @@ impl RowLocks {
     }
 
     fn is_dead(&self, owner: TxnId, now: Duration) -> bool {
-        self.owners.get(&owner).is_some_and(|known| now > known.last_seen + lease(LOCK_TTL))
+        self.owners.get(&owner).is_some_and(|known| now > known.last_seen + lease(known.lifetime()))
     }
 
     /// Drops expired owners. Owners that were granted rows as a result are added to `woken`.

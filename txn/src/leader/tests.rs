@@ -113,6 +113,7 @@ impl LeaderRunner {
             wait: wait.unwrap_or(pb::LockWait::Block).into(),
             read_at: args.ts("at")?.0,
             held_before: args.named.contains_key("again"),
+            keeps_only: word("again") == "late",
             ..pb::LockRequest::default()
         };
         let progress = self.locking.entry(id).or_default();
@@ -292,7 +293,7 @@ impl LeaderRunner {
                 String::from("ready")
             }
             "forget-row-locks" => {
-                self.leader.row_locks_are_lost(self.now);
+                self.leader.begin_grace(crate::config::ADVISORY_LOCK_LIFETIME, self.now);
                 String::new()
             }
             "give-up" => format!("hands over {}", self.leader.give_up()),

@@ -1,53 +1,236 @@
-//! Takes an owner's locks again after their leader may have lost them.
+//! Times advisory locks at their holder, and claims them from a new leader (rules W8 and W9).
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::Timestamp;
-use quorate_proto::pb::{self, range_error::Kind};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_txn::config::{ADVISORY_CLAIM_TIME, ATTEMPT_TIMEOUT};
+use quorate_txn::injected_bugs::Bug;
+use quorate_types::error::SqlResult;
 
-use super::{Locks, Wanted};
+use super::{Locks, Owner, Wanted};
+use crate::KvClient;
 use crate::sender::Failure;
 
+/// What a holder knows of its advisory lock.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Grant {
+    /// The number of the request that has acquired the lock. It tells a later lock on the same key
+    /// from this one.
+    acquired: u64,
+    /// A leader that has had the lock since a request with at most this number has had it rightly.
+    checked: u64,
+    /// The owner's number at which a new leader's grant has passed its check; zero before the first.
+    regained: u64,
+    /// No leader gives the lock to another owner before this reading of the monotonic clock.
+    safe_until: Duration,
+}
+
+impl Grant {
+    fn is_safe(&self, now: Duration) -> bool {
+        now < self.safe_until || Bug::StaleLocksClaimed.is_injected()
+    }
+}
+
+/// A leader's word on some locks.
+#[derive(Debug, PartialEq, Eq)]
+enum Confirmed {
+    All,
+    /// It has not answered.
+    Unknown,
+    /// Another owner may have had this lock.
+    Lost(Bytes),
+}
+
+impl Owner {
+    fn claimed_locks(&self, now: Duration) -> Option<pb::ClaimedLocks> {
+        let state = self.state.lock();
+        let claimed = state.grants.iter().filter(|(_, grant)| grant.is_safe(now));
+        let keys = Vec::from_iter(claimed.map(|(key, _)| key.clone()));
+        (!keys.is_empty()).then(|| pb::ClaimedLocks { owner_id: self.id.to_bytes(), keys })
+    }
+}
+
+impl KvClient {
+    /// The advisory locks that a new leader has to wait for. A grant that is on its way here does
+    /// not count afterwards, unless the present leader confirms it.
+    pub fn report_advisory_locks(&self) -> Vec<pb::ClaimedLocks> {
+        self.lock_owners.reports.fetch_add(1, Ordering::SeqCst);
+        let now = self.clock().monotonic();
+        self.lock_owners.all().iter().filter_map(|owner| owner.claimed_locks(now)).collect()
+    }
+}
+
 impl Locks {
-    /// Reacquires the held locks, which a leader may have forgotten. Returns a key that another
-    /// owner has taken in the meantime, if any.
-    pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
-        let held = self.owner.state.lock().held.clone();
-        for strength in [LockStrength::Share, LockStrength::Update] {
-            let of_it = held.iter().filter(|(_, held)| **held == strength);
-            let keys: Vec<Bytes> = of_it.map(|(key, _)| key.clone()).collect();
-            let (who, read_at) = (who.clone(), Timestamp::MAX);
-            let (wait, timeout) = (LockWait::NoWait, None);
-            let wanted = Wanted {
-                strength,
-                wait,
-                timeout,
-                read_at,
-                who,
-                held_before: true,
-                purpose: pb::LockPurpose::Rows,
-            };
-            // A leader that does not answer now is asked again soon.
-            let now = self.kv.clock().monotonic();
-            let answers = self.ask(&keys, &wanted, (now, false)).await.unwrap_or_default();
-            // A lock released in the meantime may have been reacquired by this request.
-            let (gone, sequence) = {
+    /// Takes an advisory lock, or a stronger mode of it.
+    ///
+    /// # Errors
+    /// As for [`Self::lock`].
+    pub async fn lock_advisory(&self, key: &Bytes, wanted: &Wanted) -> SqlResult<()> {
+        let (keys, clock) = (std::slice::from_ref(key), self.kv.clock());
+        let reports = || self.kv.lock_owners.reports.load(Ordering::SeqCst);
+        loop {
+            let (reports_before, began) = (reports(), clock.monotonic());
+            let sent_at = self.lock(keys, wanted).await?.sent_at.max(began);
+            let grant = {
                 let mut state = self.owner.state.lock();
-                state.sequence += 1;
-                let known = |key: &Bytes| state.held.contains_key(key) || state.asked.contains(key);
-                let gone: Vec<Bytes> = keys.into_iter().filter(|key| !known(key)).collect();
-                (gone, state.sequence)
+                if state.grants.contains_key(key) {
+                    return Ok(());
+                }
+                let (acquired, safe_until) = (state.sequence, sent_at + ADVISORY_CLAIM_TIME);
+                let grant = Grant { acquired, checked: acquired, regained: 0, safe_until };
+                state.grants.insert(key.clone(), grant);
+                grant
             };
-            self.give_up_before(sequence, gone.clone());
-            for (_, answer) in answers {
-                if let Err(Failure::Range(pb::RangeError { kind: Some(Kind::Busy(busy)), .. })) =
-                    answer
-                    && !gone.contains(&busy.key)
+            if reports() == reports_before && grant.is_safe(clock.monotonic()) {
+                return Ok(());
+            }
+            // A new leader may have ended its grace without this lock, so it cannot be claimed.
+            let unclaimable = Grant { safe_until: Duration::ZERO, ..grant };
+            self.owner.state.lock().grants.insert(key.clone(), unclaimable);
+            let asked = [(key.clone(), unclaimable)];
+            let confirmed = self.confirm_some(&asked, (wanted.strength, false), &wanted.who).await;
+            if confirmed == Confirmed::All && self.has_grant(&asked, key) {
+                return Ok(());
+            }
+            self.release_keys(keys);
+        }
+    }
+
+    /// Renews the advisory locks at their leader, or claims them from a new one. Returns one that
+    /// another owner may have had in the meantime, and gives it up.
+    pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
+        for strength in [LockStrength::Share, LockStrength::Update] {
+            for may_claim in [true, false] {
+                let now = self.kv.clock().monotonic();
+                let grants = {
+                    let state = self.owner.state.lock();
+                    let is_meant = |(key, grant): &(&Bytes, &Grant)| {
+                        state.held.get(*key) == Some(&strength) && grant.is_safe(now) == may_claim
+                    };
+                    let meant = state.grants.iter().filter(is_meant);
+                    Vec::from_iter(meant.map(|(key, grant)| (key.clone(), *grant)))
+                };
+                // A leader that does not answer now is asked again soon.
+                if !grants.is_empty()
+                    && let Confirmed::Lost(key) =
+                        self.confirm_some(&grants, (strength, may_claim), who).await
                 {
-                    return Some(busy.key);
+                    self.release_keys(std::slice::from_ref(&key));
+                    return Some(key);
                 }
             }
         }
         None
+    }
+
+    /// The check that an advisory lock has been held without a break since the owner had this
+    /// number, or since it was acquired (rule W7).
+    pub fn held_throughout(&self, key: &Bytes, sequence: u64) -> pb::ReadCheck {
+        let grant = self.owner.state.lock().grants.get(key).copied();
+        let unbroken = grant.filter(|grant| grant.regained <= sequence);
+        // No request has the number zero.
+        self.held_since(key.clone(), unbroken.map_or(0, |grant| grant.checked))
+    }
+
+    async fn confirm_some(
+        &self,
+        grants: &[(Bytes, Grant)],
+        (strength, may_claim): (LockStrength, bool),
+        who: &pb::LockOwner,
+    ) -> Confirmed {
+        let wanted = Wanted {
+            strength,
+            wait: LockWait::NoWait,
+            timeout: None,
+            read_at: Timestamp::MAX,
+            who: who.clone(),
+            held_before: true,
+            purpose: pb::LockPurpose::Rows,
+        };
+        let keys = Vec::from_iter(grants.iter().map(|(key, _)| key.clone()));
+        let sent_at = self.kv.clock().monotonic();
+        let Ok((groups, mut requests)) = self.requests(&keys, &wanted, (sent_at, false)).await
+        else {
+            return Confirmed::Unknown;
+        };
+        let mut sequence = 0;
+        for request in &mut requests {
+            if let range_request::Body::Lock(request) = &mut request.body {
+                (request.keeps_only, sequence) = (!may_claim, request.sequence);
+            }
+        }
+        let answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT).await;
+        self.give_up_released(&keys);
+        let mut confirmed = Confirmed::All;
+        for (keys, answer) in groups.into_iter().zip(answers) {
+            let lost =
+                match answer {
+                    Ok(range_response::Body::Lock(answer)) => {
+                        self.check_grants(grants, (keys, &answer.held_since), (sequence, sent_at))
+                    }
+                    Err(Failure::Range(pb::RangeError {
+                        kind: Some(Kind::Busy(busy)), ..
+                    })) if self.has_grant(grants, &busy.key) => Some(busy.key),
+                    _ => {
+                        confirmed = Confirmed::Unknown;
+                        None
+                    }
+                };
+            if let Some(key) = lost {
+                return Confirmed::Lost(key);
+            }
+        }
+        confirmed
+    }
+
+    /// Whether the owner still has the lock on a key that it had among these sorted grants.
+    fn has_grant(&self, asked: &[(Bytes, Grant)], key: &Bytes) -> bool {
+        let place = asked.binary_search_by(|(asked, _)| asked.cmp(key));
+        let held = self.owner.state.lock().grants.get(key).map(|grant| grant.acquired);
+        place.is_ok_and(|place| held == Some(asked[place].1.acquired))
+    }
+
+    /// Checks a leader's answer when it arrives, and returns a lock that it has granted too late.
+    /// Earlier releases do not say since when they have had a lock.
+    fn check_grants(
+        &self,
+        asked: &[(Bytes, Grant)],
+        (keys, held_since): (Vec<Bytes>, &[u64]),
+        (sequence, sent_at): (u64, Duration),
+    ) -> Option<Bytes> {
+        let now = self.kv.clock().monotonic();
+        for (place, key) in keys.into_iter().enumerate().filter(|at| self.has_grant(asked, &at.1)) {
+            let mut state = self.owner.state.lock();
+            let next = state.sequence + 1;
+            let Some(grant) = state.grants.get_mut(&key) else { continue };
+            let since = held_since.get(place).copied().unwrap_or(sequence);
+            let is_regained = since > grant.checked;
+            if is_regained && !grant.is_safe(now) {
+                return Some(key);
+            }
+            grant.safe_until = sent_at + ADVISORY_CLAIM_TIME;
+            grant.checked = grant.checked.max(since);
+            if is_regained && !held_since.is_empty() {
+                grant.regained = next;
+                state.sequence = next;
+            }
+        }
+        None
+    }
+
+    /// A lock that was released during a request may have been acquired again by that request.
+    fn give_up_released(&self, keys: &[Bytes]) {
+        let (gone, sequence) = {
+            let mut state = self.owner.state.lock();
+            state.sequence += 1;
+            let known = |key: &Bytes| state.held.contains_key(key) || state.asked.contains(key);
+            (keys.iter().filter(|key| !known(key)).cloned().collect(), state.sequence)
+        };
+        self.give_up_before(sequence, gone);
     }
 }

@@ -119,7 +119,7 @@ impl Machine {
         match body {
             Command::Split(split) => Ok(self.split(split, state)),
             Command::LeaseHandover(handover) => {
-                self.row_locks = Some((entry.term, handover.row_locks.clone()));
+                self.row_locks = Some((entry.term, handover.clone()));
                 let handover = Handover {
                     max_read_ts: Timestamp(handover.max_read_ts),
                     clock: Timestamp(handover.clock),

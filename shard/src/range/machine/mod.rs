@@ -20,6 +20,7 @@ mod trust;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use commands::{Change, command_of};
@@ -30,12 +31,14 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{RangeId, Timestamp, TxnId, pb};
 use quorate_txn::apply::Mutation;
+use quorate_txn::config::ADVISORY_LOCK_LIFETIME;
 use quorate_txn::injected_bugs::{Bug, is_audited};
 use quorate_txn::leader::{LeaderState, Ticket};
 use read_set::reads_untouched;
 use stored::{read_locks, read_refusals};
 use trust::Trust;
 
+use super::locks::grace_to_pb;
 use super::metrics::RangeMetrics;
 use super::replica::{Core, Ranges, Replica, Waiter, span_of, version_of};
 use super::{errors, merge};
@@ -114,8 +117,8 @@ pub struct Machine {
     all_touched: bool,
     unflushed: Unflushed,
     done: Vec<Done>,
-    /// Row locks that the leader of this term has handed over.
-    row_locks: Option<(u64, Vec<pb::OwnerRowLocks>)>,
+    /// What the leader of this term has handed over, for its row locks.
+    row_locks: Option<(u64, pb::LeaseHandoverCommand)>,
     /// The rows could not be read outside `apply`: reported at the next entry.
     broken: Option<String>,
 }
@@ -168,7 +171,7 @@ impl Machine {
             let marked = matches!(done.change, Some(Change::Split(_) | Change::Frozen));
             match done.change {
                 Some(Change::Split(Some(key))) => {
-                    let locks = leader.split_off(&key);
+                    let locks = (leader.split_off(&key), leader.grace_left(now));
                     if !Bug::LocksLeftBehind.is_injected() {
                         self.node().split_locks.put(key, locks, now);
                     }
@@ -178,6 +181,10 @@ impl Machine {
                     leader.take_over(taken.locks, taken.read_upto, taken.clock);
                     if !Bug::LocksLeftBehind.is_injected() {
                         leader.rows.take_over(&taken.row_locks, now);
+                    }
+                    if !taken.grace.is_zero() {
+                        leader.begin_grace(taken.grace, now);
+                        self.node().grace_began.notify_one();
                     }
                 }
                 Some(Change::Split(None) | Change::Frozen) | None => {}
@@ -374,17 +381,22 @@ impl RangeMachine for Machine {
                 let now = self.node().clock.monotonic();
                 let row_locks = self.row_locks.take().filter(|(of_term, _)| of_term + 1 == term);
                 if let Some(leader) = self.replica.core.lock().leader.as_mut() {
-                    match row_locks {
-                        Some((_, row_locks)) => leader.rows.take_over(&row_locks, now),
-                        None if clock.is_none() => leader.row_locks_are_lost(now),
-                        None => {}
-                    }
+                    let grace = match row_locks {
+                        Some((_, handed)) => {
+                            leader.rows.take_over(&handed.row_locks, now);
+                            Duration::from_millis(handed.grace_ms.into())
+                        }
+                        None if clock.is_none() => ADVISORY_LOCK_LIFETIME,
+                        None => Duration::ZERO,
+                    };
                     let start = state
                         .descriptor
                         .as_ref()
                         .map(|descriptor| &descriptor.start[..])
                         .unwrap_or_default();
-                    leader.rows.take_over(&self.node().split_locks.take(start, now), now);
+                    let (split_off, grace_of_left) = self.node().split_locks.take(start, now);
+                    leader.rows.take_over(&split_off, now);
+                    self.replica.begin_grace(leader, state, grace.max(grace_of_left));
                     leader.ready(max_read_ts, clock);
                 }
                 self.node().events.routes_changed();
@@ -447,6 +459,7 @@ impl RangeMachine for Machine {
             max_read_ts: max_read_ts.0,
             clock: self.node().clock.now().0,
             row_locks: row_locks.unwrap_or_default(),
+            grace_ms: core.leader.as_ref().map_or(0, |leader| grace_to_pb(leader.grace_left(now))),
         };
         pb::Command {
             term,

@@ -107,6 +107,8 @@ pub struct TakenOver {
     pub locks: Vec<(Bytes, Lock)>,
     /// The row locks that their leader had.
     pub row_locks: Vec<pb::OwnerRowLocks>,
+    /// How much longer their leader would have waited for the holders of advisory locks.
+    pub grace: std::time::Duration,
     /// Refusals that stand.
     pub refusals: Vec<(Bytes, TxnId)>,
     /// The keys were read up to this timestamp.
@@ -130,6 +132,7 @@ pub fn merge(
         read_upto: Timestamp(right.max_read_ts),
         clock: Timestamp(right.clock),
         row_locks: right.row_locks.clone(),
+        grace: std::time::Duration::from_millis(right.grace_ms.into()),
         ..TakenOver::default()
     };
     let span = span_of(&descriptor);

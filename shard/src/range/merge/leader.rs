@@ -12,6 +12,7 @@ use super::apply::has_taken;
 use crate::engine::{Cf, EngineError, EngineSnapshot, KeySpan};
 use crate::range::config::MERGED_BYTES_MAX;
 use crate::range::errors::{self, Outcome};
+use crate::range::locks::grace_to_pb;
 use crate::range::metrics::RangeMetrics;
 use crate::range::replica::{Core, Replica, format_of, span_of, version_of};
 
@@ -118,6 +119,7 @@ impl Replica {
                 max_read_ts: leader.max_read_ts().0.max(state.read_upto),
                 clock: self.node.clock.now().0,
                 by: state.frozen,
+                grace_ms: grace_to_pb(leader.grace_left(self.node.clock.monotonic())),
                 row_locks: leader
                     .hand_over_row_locks(std::iter::empty(), self.node.clock.monotonic()),
             }

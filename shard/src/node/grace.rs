@@ -1,0 +1,79 @@
+//! Ends a new leader's wait for the holders of advisory locks early, once every gateway has
+//! reported its locks and they are held here (rule W9).
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use quorate_proto::pb::node_request::Body as Ask;
+use quorate_proto::pb::node_response::Body as Answer;
+use quorate_proto::{NodeId, RangeId, pb};
+use quorate_txn::keys::{KeySpan, SystemClass, system_prefix};
+use tokio::time::Instant;
+
+use super::Node;
+
+/// The pause between two rounds of questions.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+/// How long an answer may take.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Node {
+    pub(super) async fn end_graces_on(&self) {
+        loop {
+            self.ranges.grace_began.notified().await;
+            while self.try_to_end_graces().await {
+                tokio::time::sleep(ASK_EVERY).await;
+            }
+        }
+    }
+
+    /// Returns whether a leader here had a grace.
+    async fn try_to_end_graces(&self) -> bool {
+        let (keys, mut ranges) = (advisory_keys(), Vec::new());
+        self.ranges.known(&keys.start, &keys.end, &mut ranges);
+        let replicas = ranges.iter().filter_map(|d| self.ranges.replica(RangeId(d.range_id)));
+        let graces = Vec::from_iter(replicas.filter_map(|at| Some((at.grace_end()?, at))));
+        if graces.is_empty() {
+            return false;
+        }
+        // The questions follow the beginning of these graces, so no earlier grant is left out.
+        if let Some(held) = self.advisory_locks_of_all().await {
+            graces.iter().for_each(|(end, replica)| replica.end_grace(*end, &held));
+        }
+        true
+    }
+
+    /// `None` unless every member answers.
+    async fn advisory_locks_of_all(&self) -> Option<Vec<pb::ClaimedLocks>> {
+        let (list, deadline) = (Ask::Report(Default::default()), Instant::now() + ANSWER_TIMEOUT);
+        let Ok(Answer::Report(report)) = self.at_meta(list, false, deadline).await else {
+            return None;
+        };
+        let members = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
+        let ask = async |node: &pb::NodeInfo| self.advisory_locks_of(NodeId(node.node_id)).await;
+        Some(try_join_all(members.map(ask)).await.ok()?.concat())
+    }
+
+    async fn advisory_locks_of(&self, node: NodeId) -> Result<Vec<pb::ClaimedLocks>, ()> {
+        if node == self.id() {
+            return Ok(self.advisory_locks().owners);
+        }
+        let ask = Ask::AdvisoryLocks(pb::AdvisoryLocksRequest {});
+        let reply = self.call_node(node, Some(ask), ANSWER_TIMEOUT).await.map_err(drop)?;
+        match reply.node.and_then(|answer| answer.body) {
+            Some(Answer::AdvisoryLocks(answer)) => Ok(answer.owners),
+            _ => Err(()),
+        }
+    }
+
+    /// The locks of this node's gateway. One that has not started has none.
+    pub(super) fn advisory_locks(&self) -> pb::AdvisoryLocksResponse {
+        let owners = self.gateway.get().map(|gateway| gateway.advisory_locks());
+        pb::AdvisoryLocksResponse { owners: owners.unwrap_or_default() }
+    }
+}
+
+fn advisory_keys() -> KeySpan {
+    let start = system_prefix(SystemClass::AdvisoryLocks);
+    KeySpan::new(start.clone(), quorate_txn::keys::prefix_end(&start))
+}
