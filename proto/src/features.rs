@@ -105,6 +105,7 @@ features! {
     ConnectionLimits = 31, "limits of connections and of queued statements";
     VectorIndexes = 32, "vector indexes";
     HalfVectors = 32, "the type halfvec";
+    JointChanges = 33, "replacing a voter in one change";
 }
 
 /// The format of the first release.

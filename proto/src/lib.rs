@@ -3,7 +3,7 @@
 //!
 //! * [`ids`]: newtypes for what travels as plain numbers and bytes.
 //! * [`features`]: what each storage format adds.
-//! * [`locality`]: the locations of nodes.
+//! * [`locality`]: the locations of nodes. `voters`: the majorities of a range.
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
@@ -24,6 +24,7 @@ pub mod saslprep;
 pub mod service;
 pub mod tls;
 pub mod trace;
+mod voters;
 
 /// Messages and tonic code generated from `proto/*.proto`.
 #[allow(missing_docs, clippy::all, clippy::disallowed_methods)]

@@ -151,13 +151,12 @@ pub struct DiskView {
 impl DiskView {
     /// Whether the voters with room can commit without the others.
     fn has_majority_with_room(&self, range: &pb::RangeDescriptor) -> bool {
-        let with_room = voters(range).filter(|node| self.with_room.contains(node));
-        2 * with_room.count() > voters(range).count()
+        range.is_majority(|replica| self.with_room.contains(&NodeId(replica.node_id)))
     }
 
     /// A full disk that the range needs for a majority. The leader then admits only deletes.
     pub fn blocking(&self, range: &pb::RangeDescriptor) -> Option<pb::DiskFull> {
-        let full = voters(range).find_map(|node| self.full.get(&node))?;
+        let full = range.voters().find_map(|replica| self.full.get(&NodeId(replica.node_id)))?;
         (!self.has_majority_with_room(range)).then_some(*full)
     }
 
@@ -168,11 +167,6 @@ impl DiskView {
             && range.start.as_ref() >= DB_START
             && self.has_majority_with_room(range)
     }
-}
-
-fn voters(range: &pb::RangeDescriptor) -> impl Iterator<Item = NodeId> {
-    let voters = range.replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter);
-    voters.map(|replica| NodeId(replica.node_id))
 }
 
 impl fmt::Display for DiskState {

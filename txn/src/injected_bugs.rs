@@ -36,6 +36,8 @@ pub enum Bug {
     QuietLeaseUnheard,
     /// The tombstone of a removed replica is ignored (L7).
     TombstoneForgotten,
+    /// A new voter is promoted before the one that it replaces is removed (L8).
+    PromotedAlone,
     /// A reader does not look at writes in flight (P1).
     FlightsOverlooked,
     /// A request that does not wait finds a row busy whose commit is answered (P16).

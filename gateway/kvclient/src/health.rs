@@ -71,10 +71,9 @@ impl NodeHealth {
             self.is_unreachable(NodeId(*node), now)
                 || suspects.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
         };
-        let voters = route.range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
-        let voters: Vec<u64> = voters.map(|replica| replica.node_id).collect();
-        let silent: Vec<u64> = voters.iter().copied().filter(is_silent).collect();
-        if silent.len() * 2 < voters.len().max(1) {
+        let voters = route.range.voters().map(|replica| replica.node_id);
+        let silent: Vec<u64> = voters.filter(is_silent).collect();
+        if silent.is_empty() || route.range.is_majority(|voter| !silent.contains(&voter.node_id)) {
             return;
         }
         let names: Vec<String> = silent.iter().map(|node| NodeId(*node).to_string()).collect();

@@ -126,14 +126,11 @@ impl<'a> Choice<'a> {
 
 /// Whether most voters of a range are among its surviving replicas.
 fn has_majority(range: &pb::RangeDescriptor, survivors: &[Found<'_>]) -> bool {
-    let voters =
-        || range.replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter);
-    let lives = |voter: &&pb::Replica| {
-        survivors
-            .iter()
-            .any(|found| (found.node, found.state.peer_id) == (voter.node_id, voter.peer_id))
-    };
-    voters().filter(lives).count() > voters().count() / 2
+    range.is_majority(|voter| {
+        let is_voter =
+            |found: &Found<'_>| (found.node, found.state.peer_id) == (voter.node_id, voter.peer_id);
+        survivors.iter().any(is_voter)
+    })
 }
 
 /// The chosen replicas that have not applied their whole logs: node, range and applied index.

@@ -370,14 +370,13 @@ impl Node {
             }
             let placement = placements.of(&descriptor.start, &descriptor.end);
             let range = RangeId(descriptor.range_id);
-            let voter = |r: &pb::Replica| r.role() == pb::ReplicaRole::Voter;
             Some(RangeView {
                 range,
                 conf: descriptor.epoch.map_or(0, |epoch| epoch.conf),
                 replicas: descriptor
                     .replicas
                     .iter()
-                    .map(|r| (NodeId(r.node_id), voter(r)))
+                    .map(|r| (NodeId(r.node_id), r.votes()))
                     .collect(),
                 // A leader that does not respond will be replaced.
                 leader: Some(NodeId(route.leader_node_id))

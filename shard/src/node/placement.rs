@@ -341,10 +341,13 @@ impl<'a> Plan<'a> {
         let nodes = || range.replicas.iter().map(|(node, _)| *node);
         let gone = nodes().find_map(|node| Some((node, self.gone(node)?)));
         let unfinished = range.replicas.iter().any(|(node, votes)| !votes && self.takes(*node));
-        if unfinished {
-            return self.begin(range, None, None, Why::Unfinished);
-        }
         let counted = nodes().filter(|node| self.gone(*node).is_none()).count();
+        if unfinished {
+            // The learner takes another replica's place, or is dropped (rule L8).
+            let surplus = || self.worst(range).filter(|_| counted > range.copies);
+            let from = gone.map(|(node, _)| node).or_else(surplus);
+            return self.begin(range, from, None, Why::Unfinished);
+        }
         if let Some(node) = self.outlaw(range).filter(|_| !self.view.paused) {
             return self.begin(range, Some(node), None, Why::Misplaced);
         }
@@ -358,23 +361,13 @@ impl<'a> Plan<'a> {
         if let Some((node, gone)) = gone {
             return self.begin(range, Some(node), None, Why::Gone(gone));
         }
+        // With an even number of voters, a silent one leaves less room for another failure.
+        let is_at_risk = counted.is_multiple_of(2) && !nodes().all(|node| self.takes(node));
+        if counted > range.copies && (is_at_risk || !self.view.paused) {
+            return self.begin(range, self.worst(range), None, Why::TooMany);
+        }
         if self.view.paused {
             return;
-        }
-        if counted > range.copies {
-            let weight = |node: NodeId| self.loads.get(&node).map_or(0, |load| load.weight);
-            let worst = nodes().max_by_key(|node| {
-                let closed = self.health(*node) != Health::Open;
-                (
-                    closed,
-                    !self.fits(range, *node),
-                    !self.is_only_preferred(range, *node),
-                    self.nearness_to(*node, nodes()),
-                    weight(*node),
-                    *node,
-                )
-            });
-            return self.begin(range, worst, None, Why::TooMany);
         }
         if let Some((from, to)) = nodes()
             .filter(|node| !self.fits(range, *node))
@@ -386,6 +379,21 @@ impl<'a> Plan<'a> {
             return self.begin(range, Some(from), Some(to), Why::Unpreferred);
         }
         self.part(range);
+    }
+
+    /// The node whose replica the range can do without best.
+    fn worst(&self, range: &RangeView) -> Option<NodeId> {
+        let nodes = || range.replicas.iter().map(|(node, _)| *node);
+        nodes().max_by_key(|node| {
+            (
+                self.health(*node) != Health::Open,
+                !self.fits(range, *node),
+                !self.is_only_preferred(range, *node),
+                self.nearness_to(*node, nodes()),
+                self.loads.get(node).map_or(0, |load| load.weight),
+                *node,
+            )
+        })
     }
 
     /// A replica outside of binding constraints, if all nodes within them have a replica and one

@@ -201,11 +201,9 @@ fn agree(
     lost: &[u64],
     without_all: bool,
 ) -> bool {
-    let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
-    let voters: Vec<NodeId> = voters.map(|replica| NodeId(replica.node_id)).collect();
-    let agreeing = voters.iter().filter(|node| agreed.contains(node)).count();
-    voters.iter().all(|node| agreed.contains(node) || lost.contains(&node.0))
-        || without_all && agreeing > voters.len() / 2
+    let agrees = |replica: &pb::Replica| agreed.contains(&NodeId(replica.node_id));
+    range.voters().all(|replica| agrees(replica) || lost.contains(&replica.node_id))
+        || without_all && range.is_majority(agrees)
 }
 
 #[cfg(test)]

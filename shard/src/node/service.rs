@@ -534,7 +534,7 @@ impl Node {
     fn is_short(&self, replica: &Replica, placements: &Placements) -> bool {
         let range = replica.descriptor();
         let wanted = placements.of(&range.start, &range.end).copies;
-        let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
+        let voters = range.replicas.iter().filter(|replica| replica.votes());
         let answer = voters.filter(|r| self.silent_for(NodeId(r.node_id)) < LIVE_FOR);
         answer.count() < wanted.unwrap_or(self.config.replication_factor)
     }

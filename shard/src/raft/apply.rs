@@ -1,13 +1,12 @@
 //! Applying committed entries: all ranges of a round into one engine batch.
 
 use prost::Message as _;
-use protobuf::Message as _;
 use quorate_proto::{NodeId, RangeId, pb};
 use quorate_txn::injected_bugs::Bug;
-use raft::eraftpb::{ConfChangeType, ConfChangeV2, Entry, EntryType};
+use raft::eraftpb::{Entry, EntryType};
 
 use super::config::{HELD_TICKS_MAX, INITIAL_INDEX, INITIAL_TERM};
-use super::group::{Group, conf_state_from, encode_conf_state};
+use super::group::{Group, conf_state_from};
 use super::handle::{Input, NodeShared};
 use super::machine::{Effect, Handover, LogEntry, TakeOver};
 use super::shared::RaftMetrics;
@@ -251,7 +250,7 @@ fn apply_entry(
         EntryType::EntryConfChangeV2 => {
             let before = group.descriptor().replicas;
             remember_committed(node, group, entry.index)?;
-            if apply_change(group, entry)? {
+            if group.apply_change(entry)? {
                 unwritten.replicas_changed.push((group.range, before));
             }
         }
@@ -364,34 +363,4 @@ fn remember_committed(node: &NodeShared, group: &Group, index: u64) -> Result<()
     batch.hard_state(group.range, hard_state);
     RaftMetrics::inc(&node.metrics.log_syncs);
     node.deps.log.append(&mut batch).map_err(|e| e.to_string())
-}
-
-/// Applies a membership change to Raft and to the descriptor. `false`: it changed nothing.
-fn apply_change(group: &mut Group, entry: &Entry) -> Result<bool, String> {
-    let change = ConfChangeV2::parse_from_bytes(&entry.data).map_err(|e| e.to_string())?;
-    let conf_state = match group.raw.apply_conf_change(&change) {
-        Ok(conf_state) => conf_state,
-        Err(error) => {
-            // Every replica rejects the change alike: earlier entries made it impossible.
-            tracing::warn!(range = %group.range, %error, "a membership change did nothing");
-            return Ok(false);
-        }
-    };
-    group.state.conf_state = encode_conf_state(&conf_state);
-    group.raw.mut_store().set_conf_state(conf_state);
-    let replica = pb::Replica::decode(&change.context[..]).map_err(|e| e.to_string())?;
-    let this_peer = group.peer;
-    let descriptor = group.state.descriptor.get_or_insert_default();
-    for step in change.changes.iter() {
-        descriptor.replicas.retain(|known| known.peer_id != step.node_id);
-        match step.get_change_type() {
-            ConfChangeType::RemoveNode => group.destroy |= step.node_id == this_peer.0,
-            ConfChangeType::AddNode | ConfChangeType::AddLearnerNode => {
-                descriptor.replicas.push(replica);
-            }
-        }
-    }
-    descriptor.replicas.sort_unstable_by_key(|known| known.peer_id);
-    descriptor.epoch.get_or_insert_default().conf += 1;
-    Ok(true)
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_proto::{NodeId, PeerId, RangeId, pb};
-use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use tokio::sync::oneshot;
 
 use super::apply::own_replica;
@@ -70,57 +69,6 @@ impl Group {
             Some(p) if p.matched + PROMOTE_LAG_MAX >= self.last_index() => Ok(target.peer_id),
             _ => not_now("the other replica lags behind"),
         }
-    }
-
-    /// Checks a change and gives it the form Raft takes.
-    fn conf_change(&self, change: &ReplicaChange) -> Result<ConfChangeV2, ChangeError> {
-        let descriptor = self.descriptor();
-        let known = |peer: PeerId| descriptor.replicas.iter().find(|r| r.peer_id == peer.0);
-        let invalid = |why: String| Err(ChangeError::Invalid(why));
-        let (kind, replica) = match change {
-            ReplicaChange::AddLearner { node, peer } => {
-                if own_replica(&descriptor, *node).is_some() {
-                    return invalid(format!("{node} has a replica already"));
-                }
-                if descriptor.replicas.iter().any(|r| r.peer_id >= peer.0) {
-                    return invalid(format!("{peer} is not a new peer id"));
-                }
-                let role = pb::ReplicaRole::Learner as i32;
-                let replica = pb::Replica { node_id: node.0, peer_id: peer.0, role };
-                (ConfChangeType::AddLearnerNode, replica)
-            }
-            ReplicaChange::Promote { peer } => {
-                let Some(replica) = known(*peer) else {
-                    return invalid(format!("{peer} is no replica"));
-                };
-                if replica.role() == pb::ReplicaRole::Voter {
-                    return invalid(format!("{peer} votes already"));
-                }
-                // One that never answered must not vote: a majority could need it.
-                let matched = self.raw.raft.prs().get(peer.0).map_or(0, |p| p.matched);
-                if matched == 0 || matched + PROMOTE_LAG_MAX < self.last_index() {
-                    return Err(ChangeError::NotNow(format!("{peer} lags behind")));
-                }
-                let role = pb::ReplicaRole::Voter as i32;
-                (ConfChangeType::AddNode, pb::Replica { role, ..*replica })
-            }
-            ReplicaChange::Remove { peer } => {
-                let Some(replica) = known(*peer) else {
-                    return invalid(format!("{peer} is no replica"));
-                };
-                if *peer == self.peer {
-                    return invalid(String::from("a leader does not remove itself"));
-                }
-                (ConfChangeType::RemoveNode, *replica)
-            }
-        };
-        let mut step = ConfChangeSingle::default();
-        step.set_change_type(kind);
-        step.node_id = replica.peer_id;
-        let mut conf_change = ConfChangeV2::default();
-        conf_change.set_changes(vec![step].into());
-        conf_change.context = replica.encode_to_vec().into();
-        Ok(conf_change)
     }
 
     fn status(&self) -> GroupStatus {
@@ -191,7 +139,7 @@ impl Worker {
         let Some(group) = self.groups.get_mut(&range) else {
             return answer(answer_to, Err(ChangeError::NotLeader { leader: None }));
         };
-        if let Err(why) = propose_change(group, &change) {
+        if let Err(why) = group.propose_change(&change) {
             return answer(answer_to, Err(why));
         }
         group.touch();
@@ -308,28 +256,6 @@ impl Worker {
         let wanted = wanted.filter(|group| range.is_none_or(|range| range == group.range));
         answer(answer_to, wanted.map(Group::status).collect());
     }
-}
-
-fn propose_change(group: &mut Group, change: &ReplicaChange) -> Result<(), ChangeError> {
-    let Some(lead) = group.lead.as_ref().filter(|_| group.leading()) else {
-        return Err(ChangeError::NotLeader { leader: group.leader_node() });
-    };
-    let busy = |why: &str| Err(ChangeError::NotNow(String::from(why)));
-    if !lead.serving {
-        return busy("the leader does not serve");
-    }
-    if group.change.is_some() || group.raw.raft.has_pending_conf() {
-        return busy("another membership change is under way");
-    }
-    let conf_change = group.conf_change(change)?;
-    if group.raw.propose_conf_change(Vec::new(), conf_change).is_err() {
-        return busy("Raft takes no proposal");
-    }
-    // raft-rs replaces a change that it does not take by an empty entry.
-    if group.raw.raft.pending_conf_index != group.last_index() {
-        return busy("another membership change is under way");
-    }
-    Ok(())
 }
 
 /// When a replica campaigns for the first time: at once if it is alone, else soon; nobody

@@ -20,7 +20,7 @@ use super::config::*;
 use super::deferred::Deferred;
 use super::handle::{Answer, NodeShared};
 use super::lease::LeaseRounds;
-use super::machine::{Handover, LeaseState, RangeMachine, RoleEvent};
+use super::machine::{Handover, LeaseState, RangeMachine, ReplicaChange, RoleEvent};
 use super::quiet::CohortKey;
 use super::shared::{GroupShared, RaftMetrics};
 use super::storage::GroupLog;
@@ -161,13 +161,13 @@ pub(crate) fn conf_state_of(state: &pb::RangeState) -> Result<ConfState, String>
     ConfState::parse_from_bytes(&state.conf_state).map_err(|e| e.to_string())
 }
 
-/// The configuration that a descriptor describes, encoded.
+/// The configuration of a new range, which is never joint, encoded.
 pub(crate) fn conf_state_from(descriptor: &pb::RangeDescriptor) -> Bytes {
     let mut conf = ConfState::default();
     for replica in &descriptor.replicas {
-        match replica.role() {
-            pb::ReplicaRole::Voter => conf.voters.push(replica.peer_id),
-            pb::ReplicaRole::Learner => conf.learners.push(replica.peer_id),
+        match replica.votes() {
+            true => conf.voters.push(replica.peer_id),
+            false => conf.learners.push(replica.peer_id),
         }
     }
     encode_conf_state(&conf)
@@ -262,7 +262,8 @@ impl Group {
                 all.get(id).filter(|progress| progress.state == raft::ProgressState::Replicate)?;
             voters.contains(id).then(|| (progress.matched, node(raft.id).wrapping_sub(node(id))))
         };
-        let stays = self.lead.as_ref().is_none_or(|lead| lead.transfer.is_none());
+        let stays =
+            self.lead.as_ref().is_none_or(|lead| lead.transfer.is_none()) && !self.is_joint();
         let Some(behind) = rank(peer).filter(|_| stays && raft.lead_transferee.is_none()) else {
             return false;
         };
@@ -527,7 +528,9 @@ impl Group {
     }
 
     fn tick_lead(&mut self, node: &NodeShared, now: Duration) {
-        if !node.may_lead.load(std::sync::atomic::Ordering::SeqCst) && self.leading() {
+        // An outgoing voter may have been elected in the joint state, and is a learner after it.
+        let may_lead = node.may_lead.load(std::sync::atomic::Ordering::SeqCst);
+        if !(may_lead && self.raw.raft.promotable()) && self.leading() {
             let term = self.term();
             self.raw.raft.become_follower(term, 0);
             return;
@@ -548,6 +551,10 @@ impl Group {
             return;
         }
         self.serve_if_due(node, now);
+        if self.is_joint() {
+            // Rule L8. The next tick tries again.
+            let _ = self.propose_change(&ReplicaChange::LeaveJoint);
+        }
     }
 
     /// Whether the leader may announce to its members that the group is quiet (rule L6): all hold

@@ -284,6 +284,16 @@ pub enum ReplicaChange {
         /// The learner.
         peer: PeerId,
     },
+    /// Enters the joint state, in which a learner becomes a voter and a voter a learner (rule L8).
+    /// Refused while the learner is far behind.
+    Replace {
+        /// The learner.
+        peer: PeerId,
+        /// The voters that are to leave, without the leader. The longest silent one is taken.
+        leaving: Vec<PeerId>,
+    },
+    /// Leaves the joint state. A leader also does that by itself.
+    LeaveJoint,
     /// Removes a replica, leaving a tombstone on its node. The leader does not remove itself:
     /// transfer first.
     Remove {

@@ -27,6 +27,7 @@ mod held;
 pub mod lease;
 pub mod machine;
 mod maintain;
+mod members;
 mod messages;
 mod outbox;
 pub mod quiet;

@@ -6,6 +6,7 @@ use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{Feature, NodeId, PeerId, Timestamp, pb};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
+use quorate_txn::injected_bugs::Bug;
 use tokio::time::Instant;
 
 use super::config::CHANGE_RETRY;
@@ -20,29 +21,51 @@ use crate::raft::{ChangeError, RaftHandle, ReplicaChange};
 enum Step {
     Add(NodeId),
     Promote(PeerId),
+    /// A learner takes the place of one of these voters.
+    Replace(PeerId, Vec<PeerId>),
+    LeaveJoint,
     Remove(PeerId),
     /// The leader cannot remove itself.
     LeadElsewhere(NodeId),
     Done,
 }
 
-/// Adds before it removes, so that the number of copies never falls below what it was.
-fn next_step(descriptor: &pb::RangeDescriptor, wanted: &[u64], this_node: NodeId) -> Step {
-    let voter = |r: &pb::Replica| r.role() == pb::ReplicaRole::Voter;
+/// A range with fewer voters survives no failure before or after a replacement.
+const JOINT_VOTERS_MIN: usize = 3;
+
+/// Adds before it removes, so that the number of voters never falls below what it was. With
+/// `has_joint_changes`, it does not rise either when one replaces another (rule L8).
+fn next_step(
+    range: &pb::RangeDescriptor,
+    wanted: &[u64],
+    (this_node, has_joint_changes): (NodeId, bool),
+) -> Step {
+    if range.is_joint() {
+        return Step::LeaveJoint;
+    }
+    let on = |node: &u64| range.replicas.iter().find(|replica| replica.node_id == *node);
+    let gone = || range.replicas.iter().filter(|replica| !wanted.contains(&replica.node_id));
+    if let Some(learner) = gone().find(|replica| !replica.votes()) {
+        return Step::Remove(PeerId(learner.peer_id));
+    }
+    let others = gone().filter(|replica| replica.node_id != this_node.0);
+    let leaving = Vec::from_iter(others.map(|replica| PeerId(replica.peer_id)));
+    let successor = wanted.iter().find(|node| on(node).is_some_and(pb::Replica::votes));
+    let lead_elsewhere = Step::LeadElsewhere(NodeId(*successor.unwrap_or(&wanted[0])));
+    let voters = range.voters().count();
+    let replaces = has_joint_changes && voters >= JOINT_VOTERS_MIN.max(wanted.len());
     for node in wanted {
-        match descriptor.replicas.iter().find(|r| r.node_id == *node) {
+        match on(node) {
             None => return Step::Add(NodeId(*node)),
-            Some(replica) if !voter(replica) => return Step::Promote(PeerId(replica.peer_id)),
-            Some(_) => {}
+            Some(replica) if replica.votes() => {}
+            Some(learner) if !replaces => return Step::Promote(PeerId(learner.peer_id)),
+            Some(_) if leaving.is_empty() => return lead_elsewhere,
+            Some(learner) => return Step::Replace(PeerId(learner.peer_id), leaving),
         }
     }
-    let gone = |r: &&pb::Replica| !wanted.contains(&r.node_id);
-    if let Some(other) = descriptor.replicas.iter().filter(gone).find(|r| r.node_id != this_node.0)
-    {
-        return Step::Remove(PeerId(other.peer_id));
-    }
-    match descriptor.replicas.iter().find(gone) {
-        Some(_) => Step::LeadElsewhere(NodeId(wanted[0])),
+    match leaving.first() {
+        Some(voter) => Step::Remove(*voter),
+        None if gone().next().is_some() => lead_elsewhere,
         None => Step::Done,
     }
 }
@@ -88,6 +111,9 @@ impl Replica {
             if core.any_leaving() || core.state.taking.is_some() {
                 let why = format!("{} is being split or merged", self.range);
                 return Err(errors::unavailable(why));
+            }
+            if now.is_joint() {
+                return Err(errors::unavailable("a replica of the range is being replaced"));
             }
             // Only a leader that serves knows all parts (rule B2).
             let leader = self.leader(&mut core, term)?;
@@ -167,7 +193,10 @@ impl Replica {
             if conf(&applied) > conf(&descriptor) {
                 descriptor = applied;
             }
-            let step = next_step(&descriptor, &request.node_ids, self.node.id());
+            let has_joint_changes =
+                Feature::JointChanges.is_in(self.format()) && !Bug::PromotedAlone.is_injected();
+            let step =
+                next_step(&descriptor, &request.node_ids, (self.node.id(), has_joint_changes));
             if step == Step::Done {
                 let descriptor = Some(descriptor);
                 return Ok(Answer::ChangeReplicas(pb::ChangeReplicasResponse { descriptor }));
@@ -206,6 +235,8 @@ impl Replica {
                     ReplicaChange::AddLearner { node, peer }
                 }
                 Step::Promote(peer) => ReplicaChange::Promote { peer },
+                Step::Replace(peer, leaving) => ReplicaChange::Replace { peer, leaving },
+                Step::LeaveJoint => ReplicaChange::LeaveJoint,
                 Step::Remove(peer) => ReplicaChange::Remove { peer },
             };
             raft.change_replicas(self.range, change).await.map(Some)
@@ -248,7 +279,7 @@ mod tests {
 
     #[test]
     fn replicas_are_added_and_promoted_before_any_is_removed() {
-        let this_node = NodeId(1);
+        let this_node = (NodeId(1), true);
         let start = descriptor(&[(1, 10, true), (2, 11, true)]);
         assert_eq!(next_step(&start, &[1, 3], this_node), Step::Add(NodeId(3)));
         let added = descriptor(&[(1, 10, true), (2, 11, true), (3, 12, false)]);
@@ -258,6 +289,21 @@ mod tests {
         assert_eq!(next_step(&voting, &[1, 2, 3], this_node), Step::Done);
         let last = descriptor(&[(1, 10, true), (3, 12, true)]);
         assert_eq!(next_step(&last, &[3], this_node), Step::LeadElsewhere(NodeId(3)));
-        assert_eq!(next_step(&last, &[3], NodeId(3)), Step::Remove(PeerId(10)));
+        assert_eq!(next_step(&last, &[3], (NodeId(3), true)), Step::Remove(PeerId(10)));
+    }
+
+    #[test]
+    fn one_of_three_voters_is_replaced_in_one_change() {
+        let leader = (NodeId(1), true);
+        let mut range = descriptor(&[(1, 10, true), (2, 11, true), (3, 12, true), (4, 13, false)]);
+        let replace = Step::Replace(PeerId(13), vec![PeerId(12)]);
+        assert_eq!(next_step(&range, &[1, 2, 4], leader), replace);
+        assert_eq!(next_step(&range, &[1, 2, 4], (NodeId(1), false)), Step::Promote(PeerId(13)));
+        assert_eq!(next_step(&range, &[1, 2, 3, 4], leader), Step::Promote(PeerId(13)));
+        assert_eq!(next_step(&range, &[4, 2, 3], leader), Step::LeadElsewhere(NodeId(2)));
+        assert_eq!(next_step(&range, &[1, 2, 5], leader), Step::Remove(PeerId(13)));
+        range.replicas[2].set_role(pb::ReplicaRole::Outgoing);
+        range.replicas[3].set_role(pb::ReplicaRole::Incoming);
+        assert_eq!(next_step(&range, &[1, 2, 3], leader), Step::LeaveJoint);
     }
 }

@@ -357,6 +357,11 @@ impl Replica {
         self.core.lock().descriptor()
     }
 
+    /// The format in which the range is written and read (rule N3).
+    pub fn format(&self) -> u32 {
+        format_of(&self.core.lock().state)
+    }
+
     /// The whole state as applied here.
     pub fn state(&self) -> pb::RangeState {
         self.core.lock().state.clone()

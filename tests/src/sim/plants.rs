@@ -101,6 +101,15 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
             Scenario::new(&[Transfers, Audits], &[Weather, SlowDisk]).stressed(&[Splits, Merges]),
         ),
         plant(
+            "promoted-alone",
+            "L8",
+            &[Bug::PromotedAlone],
+            Scenario {
+                machines: COPIES + 1,
+                ..Scenario::new(&[Transfers], &[MoveReplicas, CrashSoon, MoveLead])
+            },
+        ),
+        plant(
             "flights-overlooked",
             "P1",
             &[Bug::FlightsOverlooked],

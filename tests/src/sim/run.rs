@@ -73,9 +73,9 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     runtime::spawn(net.clone().carry());
     let machines = machines(&setup, dir, &net, trace);
     let (watched, watching) = (machines.clone(), trace.clone());
-    let mut untiled = watch::Untiled::default();
+    let mut findings = watch::Findings::default();
     let look = move || {
-        watch::look(&watched, &watching, &mut untiled);
+        watch::look(&watched, &watching, &mut findings);
         formats::check_holds(&watched).unwrap_or_else(|why| watching.violation(why));
     };
     // That look at all ranges after each step would take days in a large cluster.

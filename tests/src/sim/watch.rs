@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proto::pb;
+use quorate_proto::{Feature, pb};
 use quorate_shard::engine::KeySpan;
 use quorate_txn::keys::Pretty;
 
 use super::checks::one_leaseholder::Holder;
+use super::checks::tolerance_is_kept::Changes;
 use super::checks::{hlc_monotonic, one_leaseholder, ranges_tile_the_keyspace, replicas_agree};
 use super::machine::Machine;
 use super::system;
@@ -22,12 +23,16 @@ pub const COPIES: usize = 3;
 /// merge may be down, or have a slow disk.
 const UNTILED_MAX: Duration = Duration::from_secs(20);
 
-/// Since when the ranges have not tiled the keyspace.
+/// What earlier looks have found.
 #[derive(Debug, Default)]
-pub struct Untiled(Option<Duration>);
+pub struct Findings {
+    /// Since when the ranges have not tiled the keyspace.
+    untiled: Option<Duration>,
+    members: BTreeMap<u64, Changes>,
+}
 
 /// Inspects the machines while all tasks are idle.
-pub fn look(machines: &[Arc<Machine>], trace: &Trace, untiled: &mut Untiled) {
+pub fn look(machines: &[Arc<Machine>], trace: &Trace, findings: &mut Findings) {
     let mut holders = Vec::new();
     // Of each range the newest descriptor that any replica has applied.
     let mut newest: BTreeMap<u64, pb::RangeDescriptor> = BTreeMap::new();
@@ -45,6 +50,10 @@ pub fn look(machines: &[Arc<Machine>], trace: &Trace, untiled: &mut Untiled) {
             if replica.serves() {
                 holders.push(Holder { node: up.node.id(), descriptor: descriptor.clone() });
             }
+            if Feature::JointChanges.is_in(replica.format()) {
+                let changes = findings.members.entry(descriptor.range_id).or_default();
+                changes.note(&descriptor, COPIES).unwrap_or_else(|why| trace.violation(why));
+            }
             let known = newest.entry(descriptor.range_id).or_default();
             if version(known) < version(&descriptor) {
                 *known = descriptor;
@@ -56,9 +65,9 @@ pub fn look(machines: &[Arc<Machine>], trace: &Trace, untiled: &mut Untiled) {
     }
     let standing = without_ended(newest.into_values().collect());
     match ranges_tile_the_keyspace::check(standing) {
-        Ok(()) => untiled.0 = None,
+        Ok(()) => findings.untiled = None,
         Err(why) => {
-            let since = *untiled.0.get_or_insert(system::now());
+            let since = *findings.untiled.get_or_insert(system::now());
             if system::now() >= since + UNTILED_MAX {
                 trace.violation(format_args!("for {UNTILED_MAX:?}: {why}"));
             }

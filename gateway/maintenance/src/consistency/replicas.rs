@@ -179,8 +179,7 @@ impl<'a> ReplicaCheck<'a> {
             else {
                 return Err(String::from("the leader gave another answer"));
             };
-            let voters =
-                range.replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter);
+            let voters = range.replicas.iter().filter(|replica| replica.votes());
             let mut nodes = Vec::from_iter(voters.map(|replica| replica.node_id));
             let voters = nodes.len();
             let range = range.range_id;

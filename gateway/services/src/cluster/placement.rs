@@ -69,7 +69,7 @@ fn relocation_warning(
     range: &pb::RangeDescriptor,
     to: &[u64],
 ) -> Option<String> {
-    let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
+    let voters = range.replicas.iter().filter(|replica| replica.votes());
     let from: BTreeSet<u64> = voters.map(|replica| replica.node_id).collect();
     let to: BTreeSet<u64> = to.iter().copied().collect();
     let id = range.range_id;

@@ -46,12 +46,10 @@ fn bound_without_values(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static
 /// Whether a range serves, and has the replicas that it should have on nodes that answer.
 fn state_of(range: &PlacedRange, live: &BTreeSet<u64>, wanted: Option<usize>) -> &'static str {
     let replicas = &range.descriptor.replicas;
-    let counts = |replica: &&pb::Replica| {
-        replica.role() == pb::ReplicaRole::Voter && live.contains(&replica.node_id)
-    };
-    let voters = replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter).count();
-    match replicas.iter().filter(counts).count() {
-        live if !range.is_served || 2 * live <= voters => "unavailable",
+    let is_live = |replica: &pb::Replica| live.contains(&replica.node_id);
+    let voters = replicas.iter().filter(|replica| replica.votes()).count();
+    match replicas.iter().filter(|replica| replica.votes() && is_live(replica)).count() {
+        _ if !range.is_served || !range.descriptor.is_majority(is_live) => "unavailable",
         live if live < wanted.unwrap_or(voters) => "under-replicated",
         _ => "ok",
     }

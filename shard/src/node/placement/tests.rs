@@ -160,7 +160,7 @@ fn changes_that_were_cut_off_are_ended() {
     world.range(MIB, &[1, 2, 3]);
     world.view.ranges[0].replicas.push((NodeId(4), false));
     let first = decide(&world.view).remove(0);
-    assert_eq!((first.why, first.wanted.len()), (Why::Unfinished, 4));
+    assert_eq!((first.why, first.wanted.len()), (Why::Unfinished, 3), "never a fourth voter");
     world.view.ranges[0].replicas[3].1 = true;
     world.range(MIB, &[1, 2, 3]);
     let then = decide(&world.view).remove(0);

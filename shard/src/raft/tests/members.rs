@@ -188,3 +188,30 @@ fn a_member_that_has_not_heard_of_a_removal_stays() {
     cluster.write(RANGE, "b", "2");
     cluster.wait_value(away, "b", "2");
 }
+
+/// L8: the old voter is dead, and the new one dies in the middle of the replacement.
+#[test]
+fn a_replacement_survives_the_loss_of_both_replicas() {
+    let mut cluster = Cluster::new(3, 63);
+    cluster.add_node(4);
+    cluster.write(RANGE, "a", "1");
+    let leader = cluster.leader(RANGE).unwrap();
+    let gone = 1 + leader % 3;
+    let peer = PeerId(204);
+    cluster.kill(gone);
+    cluster.change(RANGE, ReplicaChange::AddLearner { node: NodeId(4), peer }).unwrap();
+    cluster.wait_value(4, "a", "1");
+    let leaving = vec![PeerId(200 + gone)];
+    assert!(cluster.change(RANGE, ReplicaChange::Replace { peer, leaving }).unwrap().is_joint());
+    cluster.kill(4);
+    // The next leader finds the joint state after a restart.
+    cluster.kill(leader);
+    cluster.start(leader);
+    cluster.write(RANGE, "b", "2");
+    cluster.wait("the joint state is left", |cluster| {
+        let range = cluster.state(leader, RANGE).and_then(|state| state.descriptor);
+        range.is_some_and(|range| range.voters().all(|voter| voter.node_id != gone))
+    });
+    cluster.change(RANGE, ReplicaChange::Remove { peer: PeerId(200 + gone) }).unwrap();
+    cluster.write(RANGE, "c", "3");
+}

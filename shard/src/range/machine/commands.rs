@@ -307,7 +307,7 @@ impl Machine {
         let left = state.descriptor.clone().unwrap_or_default();
         let inside = split.key > left.start && (left.end.is_empty() || split.key < left.end);
         let stays = state.taking.is_some() || split.right_peer_ids.len() != left.replicas.len();
-        if !inside || stays {
+        if !inside || stays || left.is_joint() {
             return Work::error(errors::stale_route(self.replica.range, vec![left]));
         }
         let mut epoch = left.epoch.unwrap_or_default();

@@ -50,6 +50,9 @@ impl Core {
             return Err(errors::invalid("the meta range is not merged"));
         }
         errors::require(Feature::Merges, format_of(&self.state))?;
+        if self.state.descriptor.as_ref().is_some_and(pb::RangeDescriptor::is_joint) {
+            return Err(errors::unavailable("a replica of the range is being replaced"));
+        }
         match self.splitting.is_some() || self.state.taking.is_some() {
             true => Err(errors::unavailable("the range is being split or merged")),
             false => Ok(()),

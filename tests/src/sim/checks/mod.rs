@@ -8,6 +8,7 @@ pub mod no_lost_acked_write;
 pub mod one_leaseholder;
 pub mod ranges_tile_the_keyspace;
 pub mod replicas_agree;
+pub mod tolerance_is_kept;
 
 use std::collections::{BTreeMap, BTreeSet};
 
