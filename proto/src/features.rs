@@ -106,6 +106,7 @@ features! {
     VectorIndexes = 32, "vector indexes";
     HalfVectors = 32, "the type halfvec";
     JointChanges = 33, "replacing a voter in one change";
+    MissedFences = 33, "fences that leave out unavailable ranges";
 }
 
 /// The format of the first release.

@@ -105,6 +105,8 @@ pub enum Bug {
     OlderCopyLetIn,
     /// A gateway that was marked as absent continues without removing its mark (N5).
     AbsenceUnheeded,
+    /// A change does not wait for the ranges that an earlier fence has missed (N9).
+    MissedFencesForgotten,
     /// The row that a new one refers to is not looked at again at the commit (K1).
     ParentUnchecked,
     /// A restarted statement keeps the writes of its earlier attempt (K4).

@@ -80,7 +80,8 @@ pub enum SystemClass {
     Schedules = 0x38,
     /// Messages of `NOTIFY`.
     Notifications = 0x40,
-    /// Marks of gateways that did not answer a schema change (rule N5).
+    /// Marks of gateways that did not answer a schema change (rule N5), and the spans that their
+    /// fences have missed (rule N9).
     AbsentGateways = 0x48,
     /// The leases under which gateways hold table locks (rule W5).
     LockLeases = 0x4c,

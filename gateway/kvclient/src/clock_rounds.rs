@@ -65,7 +65,7 @@ impl KvClient {
         let host = self.table_locks.host()?;
         let expected = host.last_members();
         let (listed, mut answered) = futures::join!(host.grantors(), self.read_clocks(&expected));
-        let Grantors { members, removed, all_time } = listed.ok()?;
+        let Grantors { members, removed, all_time, .. } = listed.ok()?;
         answered.extend(self.read_clocks(&(&members - &expected)).await);
         let is_complete = removed.is_empty() && members.is_subset(&answered);
         is_complete.then(|| EarlierCommits { end: self.clock().now(), are_local: all_time == 1 })

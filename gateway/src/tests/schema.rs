@@ -161,7 +161,7 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     let start = cluster.gateway.kv().clock().now();
     cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let away = [NodeId(2)].into();
-    assert_eq!(fencing::fenced(cluster.gateway.kv()).await.unwrap(), away);
+    assert_eq!(fencing::fences(cluster.gateway.kv()).await.unwrap().nodes, away);
     for key in ["a", "z"] {
         let key = Bytes::from([b"\x03", key.as_bytes()].concat());
         let commit = pb::CommitRequest {
@@ -219,9 +219,9 @@ async fn a_fence_does_not_count_for_a_later_mark() {
     gateway_of(2, &cluster.nodes, &[1], kv.clock().clone()).catalog().refresh().await.unwrap();
     let second = fencing::mark(kv, &nodes).await.unwrap();
     fencing::confirm(kv, &first).await.unwrap();
-    assert!(fencing::fenced(kv).await.unwrap().is_empty());
+    assert!(fencing::fences(kv).await.unwrap().nodes.is_empty());
     fencing::confirm(kv, &second).await.unwrap();
-    assert_eq!(fencing::fenced(kv).await.unwrap(), nodes);
+    assert_eq!(fencing::fences(kv).await.unwrap().nodes, nodes);
 }
 
 /// D1

@@ -5,6 +5,7 @@
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
 //! * *compactor*: frees the disk space of dropped tables and old versions (`compactions`).
 //! * *collector*: asks the gateways for their advisory locks after an election (`grace`).
+//! * *watcher*: logs silent nodes and ranges without a majority (`outages`).
 //! * *settler*: cleans up after merges (`merges`).
 //! * *placer*: for the ranges led here: leadership transfers (`leads`), floors, splits by size and
 //!   load. Each leader decides for its own ranges. Where replicas are is decided by the leader of
@@ -85,7 +86,9 @@ impl Node {
         let (rejoiner, settler, compactor) = (self.clone(), self.clone(), self.clone());
         let successor = self.clone();
         let collector = self.clone();
+        let watcher = self.clone();
         let mut tasks = vec![
+            runtime::spawn(async move { watcher.watch_outages().await }),
             runtime::spawn(async move { collector.end_graces_on().await }),
             runtime::spawn(async move { successor.replace_predecessors().await }),
             runtime::spawn(async move { keeper.keep().await }),

@@ -43,6 +43,7 @@ mod newcomer;
 mod offsets;
 mod open;
 mod open_error;
+mod outages;
 mod pinger;
 mod placement;
 mod recovery;
@@ -242,6 +243,8 @@ pub struct Node {
     restart: Notify,
     /// Held while addresses or a recovery are persisted: the newest are written last.
     saving: tokio::sync::Mutex<()>,
+    /// Some range has no majority on the nodes that answer this one.
+    sees_lost_ranges: std::sync::atomic::AtomicBool,
 }
 
 impl std::fmt::Debug for Node {

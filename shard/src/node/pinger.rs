@@ -60,7 +60,7 @@ impl Node {
     }
 
     /// Whether the node has not responded for a while, or not since this node started.
-    fn is_lost(&self, node: NodeId) -> bool {
+    pub(super) fn is_lost(&self, node: NodeId) -> bool {
         let now = self.ranges.clock.monotonic();
         match self.seen.lock().get(&node) {
             Some(seen) => now.saturating_sub(seen.at) >= LIVE_FOR,

@@ -247,6 +247,7 @@ impl Replica {
 
     pub(crate) async fn raise_safe_point(
         &self,
+        epoch: Option<pb::Epoch>,
         request: &pb::RaiseSafePointRequest,
         deadline: Instant,
     ) -> Outcome {
@@ -260,7 +261,17 @@ impl Replica {
             // Rule P6: those within their retry deadlines are not cut off.
             return Err(errors::unavailable("the transaction floor keeps its distance"));
         }
-        self.raise_floors(safe_point, txn_floor, deadline).await
+        let (term, pb::RaiseSafePointRequest { safe_point, txn_floor }) = (self.lead()?, *request);
+        let waiter = {
+            let mut core = self.core.lock();
+            // A fence goes on at the end of the sender's route, and would skip a new neighbor.
+            if epoch.is_some() {
+                self.check_route(&core, epoch, std::iter::empty())?;
+            }
+            let body = Command::RaiseFloors(pb::RaiseFloorsCommand { safe_point, txn_floor });
+            self.propose(&mut core, term, None, body)?
+        };
+        self.applied(waiter, deadline).await
     }
 }
 

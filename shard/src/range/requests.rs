@@ -213,7 +213,7 @@ impl Replica {
             Ask::KeepApart(r) => Box::pin(self.keep_apart(r.apart, deadline)).await,
             Ask::TransferLeader(r) => Box::pin(self.transfer(&r, deadline)).await,
             Ask::ChangeReplicas(r) => Box::pin(self.change_replicas(&r, deadline)).await,
-            Ask::RaiseSafePoint(r) => Box::pin(self.raise_safe_point(&r, deadline)).await,
+            Ask::RaiseSafePoint(r) => Box::pin(self.raise_safe_point(epoch, &r, deadline)).await,
             Ask::CloseTimestamp(r) => {
                 self.retry(deadline, || self.close_timestamp(epoch, &r)).await
             }

@@ -40,6 +40,7 @@ mod ignored;
 mod large;
 mod limits;
 mod locales;
+mod losses;
 mod metrics;
 mod migrations;
 mod moving;

@@ -26,11 +26,12 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 pub use leases::is_lease_key;
 pub use owner::{LocalLocks, locks_to_pb};
 use quorate_catalog::ObjectId;
 use quorate_catalog::store::impact::is_object;
-use quorate_proto::NodeId;
+use quorate_proto::{NodeId, Timestamp};
 use quorate_syntax::table_modes::TableMode;
 use quorate_types::error::SqlResult;
 pub use service::{LockService, locks_from_pb};
@@ -53,6 +54,19 @@ pub struct Grantors {
     pub removed: BTreeSet<NodeId>,
     /// How many nodes the cluster has ever had.
     pub all_time: usize,
+    /// The keys on which commits of the other gateways may still be applied.
+    pub missed: Vec<MissedFence>,
+}
+
+/// Keys whose ranges were not available for a fence (rule N9).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissedFence {
+    /// The first key.
+    pub start: Bytes,
+    /// The key after the last one; empty for no limit.
+    pub end: Bytes,
+    /// The transaction floor that they need.
+    pub floor: Timestamp,
 }
 
 /// What table locks need of the gateway's catalog and barriers.
@@ -66,6 +80,9 @@ pub trait LockHost: Send + Sync {
 
     /// Begins to fence off a gateway, unless that is under way.
     fn begin_fence(self: std::sync::Arc<Self>, node: NodeId);
+
+    /// Fences those of these spans that have keys of the system, or that these tables depend on.
+    async fn fence_missed(&self, missed: &[MissedFence], tables: &[ObjectId]) -> SqlResult<()>;
 
     /// The version of this gateway's catalog.
     fn catalog_version(&self) -> u64;

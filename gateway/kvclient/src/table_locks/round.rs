@@ -64,9 +64,14 @@ impl Round<'_> {
             (kv.sender().connector().this_node(), kv.sender().connector().nodes());
         let mut nodes = match kv.table_locks.host().filter(|_| self.is_guarded) {
             Some(host) => {
-                let Grantors { members, removed, .. } = self.grantors(&*host).await?;
+                let Grantors { members, removed, missed, .. } = self.grantors(&*host).await?;
                 if let Some(node) = removed.first().filter(|_| self.needs_consent()) {
                     return Err(Obstacle::Silent(*node));
+                }
+                if !missed.is_empty() {
+                    let strong = self.requests.iter().filter(|request| !request.mode.is_weak());
+                    let tables = Vec::from_iter(strong.map(|request| request.tag));
+                    host.fence_missed(&missed, &tables).await?;
                 }
                 members
             }
@@ -97,7 +102,8 @@ impl Round<'_> {
         owner.use_lease(lease.clone());
         let confirmed = async {
             let (exists, grantors) = futures::try_join!(kv.has_lease(&lease), host.grantors())?;
-            let is_expected = exists && grantors.members == expected && grantors.removed.is_empty();
+            let is_settled = grantors.removed.is_empty() && grantors.missed.is_empty();
+            let is_expected = exists && grantors.members == expected && is_settled;
             is_expected.then_some(()).ok_or(Obstacle::Unexpected)
         };
         let granted = futures::try_join!(self.ask_all(expected.iter().copied()), confirmed);

@@ -44,6 +44,18 @@ fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
     table.constraints.iter().chain(of_tenants).filter_map(shortage).collect()
 }
 
+/// A warning for each table that has got two replicas.
+fn pairs(before: &CatalogSnapshot, after: &CatalogSnapshot) -> Vec<String> {
+    let is_pair = |table: &&Arc<TableDef>| table.replicas == Some(2);
+    let placed = after.linked_tables(Link::Placed).filter(is_pair);
+    let new = placed.filter(|table| before.table_by_id(table.id).filter(is_pair).is_none());
+    let warning = |table: &Arc<TableDef>| {
+        let name = table.name.dotted();
+        format!("table \"{name}\" has two replicas, so the loss of either node stops it")
+    };
+    new.map(warning).collect()
+}
+
 impl Cluster {
     /// Warnings for the tables whose constraints apply anew since `before`. If the change is
     /// committed, with these placements, this first waits for the replicas of those with binding
@@ -64,13 +76,13 @@ impl Cluster {
                 })
         };
         let changed = Vec::from_iter(after.linked_tables(Link::Placed).filter(is_changed));
+        let mut warnings = pairs(before, after);
         if changed.is_empty() {
-            return Vec::new();
+            return warnings;
         }
-        let Ok(report) = self.report().await else { return Vec::new() };
+        let Ok(report) = self.report().await else { return warnings };
         let committed = committed();
         let deadline = self.kv.clock().monotonic() + BINDING_PATIENCE;
-        let mut warnings = Vec::new();
         for table in changed {
             let shortages = shortages(&report, table);
             if shortages.is_empty()

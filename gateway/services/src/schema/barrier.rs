@@ -10,7 +10,7 @@
 //!    older catalog. Commits that began earlier, and may still be in some log, started below the
 //!    clock at that time. Every range refuses them once its transaction floor is raised to that
 //!    reading (rule P6), which is done only after all other earlier commits are past their retry
-//!    deadlines.
+//!    deadlines. A range that is not available then is left for later (`floors`).
 //!
 //! Step 3 runs once for a node that stays away or has left: the node is marked beforehand, and is
 //! not asked while the mark exists (`fencing`). The cluster also takes that step on its own when a
@@ -21,23 +21,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use quorate_kvclient::sender::Outgoing;
-use quorate_kvclient::table_locks::{Grantors, LockHost, TableLock};
+use quorate_kvclient::table_locks::{Grantors, LockHost, MissedFence, TableLock};
 use quorate_kvclient::{KvClient, runtime};
-use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::pb::{self, range_request};
-use quorate_proto::{NodeId, Timestamp};
-use quorate_txn::config::TXN_FLOOR_LAG_MIN;
+use quorate_planner::catalog::ObjectId;
+use quorate_planner::error::SqlError;
+use quorate_proto::{Feature, NodeId, Timestamp, pb};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, TXN_FLOOR_LAG_MIN};
 use quorate_txn::{keys, long_leases};
 
 use super::catalog::CatalogStore;
-use super::fencing;
+use super::fencing::{self, Fences};
+use super::floors::{self, Disturbed};
 use crate::cluster::{Cluster, removed_nodes};
 use crate::config::{
     ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER, FENCE_CHECK_INTERVAL,
@@ -57,6 +58,8 @@ pub struct Barrier {
     fencing: Mutex<BTreeSet<NodeId>>,
     /// The members that were not fenced off when they were last listed.
     last_members: Mutex<BTreeSet<NodeId>>,
+    /// Some range lacked its fence at the last look.
+    has_missed: AtomicBool,
 }
 
 impl Barrier {
@@ -72,6 +75,7 @@ impl Barrier {
             fenced: Mutex::default(),
             fencing: Mutex::default(),
             last_members: Mutex::default(),
+            has_missed: AtomicBool::default(),
         });
         kv.table_locks.set_host(Arc::<Self>::downgrade(&barrier));
         barrier
@@ -79,25 +83,26 @@ impl Barrier {
 
     /// Lists the gateways that are not fenced off.
     async fn unfenced(&self) -> Result<(Grantors, pb::ReportResponse), SqlError> {
-        let (report, fenced) =
-            futures::try_join!(self.cluster.report(), fencing::fenced(&self.kv))?;
+        let (report, Fences { nodes: fenced, missed }) =
+            futures::try_join!(self.cluster.report(), fencing::fences(&self.kv))?;
         let removed = &(&removed_nodes(&report) - &*self.fenced.lock()) - &fenced;
         let members = &self.cluster.adopt_members(&report) - &fenced;
         self.last_members.lock().clone_from(&members);
+        self.has_missed.store(!missed.is_empty(), Ordering::Relaxed);
         let all_time = report.nodes.len().max(members.len());
-        Ok((Grantors { members, removed, all_time }, report))
+        Ok((Grantors { members, removed, all_time, missed }, report))
     }
 
-    /// Steps 1 and 2. Returns the gateways that have not answered.
+    /// Steps 1 and 2. Returns the gateways that have not answered, and what earlier fences missed.
     async fn ask_all(
         &self,
         version: u64,
-    ) -> Result<(BTreeSet<NodeId>, pb::ReportResponse), SqlError> {
+    ) -> Result<(BTreeSet<NodeId>, Vec<MissedFence>, pb::ReportResponse), SqlError> {
         let (delta, expected) = (self.catalog.delta_of(version), self.last_members());
         let ask = |node: &NodeId| self.barrier_at(*node, version, delta.clone());
         let mut asked: FuturesUnordered<_> = expected.iter().map(ask).collect();
         let (mut answers, mut listing) = (BTreeMap::new(), Box::pin(self.unfenced()));
-        let (Grantors { members, removed: mut silent, .. }, report) = loop {
+        let (Grantors { members, removed: mut silent, missed, .. }, report) = loop {
             tokio::select! {
                 biased;
                 listed = &mut listing => break listed?,
@@ -109,33 +114,40 @@ impl Barrier {
             answers.extend(asked.next().await);
         }
         silent.extend(members.iter().filter(|node| !answers[node]));
-        Ok((silent, report))
+        Ok((silent, missed, report))
     }
 
     /// Waits until no gateway can commit a transaction that uses an older catalog.
     ///
     /// # Errors
-    /// The nodes cannot be listed, or a range cannot be fenced: older transactions may still
-    /// commit.
-    pub(crate) async fn wait_for_all(&self, version: u64) -> Result<(), SqlError> {
+    /// The nodes cannot be listed, or a range with `disturbed` keys cannot be fenced: older
+    /// transactions may still commit there.
+    pub(crate) async fn wait_for_all(
+        &self,
+        version: u64,
+        disturbed: Disturbed<'_>,
+    ) -> Result<(), SqlError> {
         let here =
             async { Ok(runtime::within(BARRIER_TIMEOUT, self.catalog.barrier(version)).await) };
-        let ((silent, report), here) = futures::try_join!(self.ask_all(version), here)?;
+        let ((silent, mut missed, report), here) = futures::try_join!(self.ask_all(version), here)?;
         let here = matches!(here, Some(Ok(adopted)) if adopted >= version);
-        if here && silent.is_empty() {
-            return Ok(());
+        if !here || !silent.is_empty() {
+            tracing::warn!(
+                version,
+                "a gateway does not answer: the change waits and fences it off"
+            );
+            missed.extend(self.fence_off(&silent, &report).await?);
         }
-        tracing::warn!(version, "a gateway does not answer: the change waits and fences it off");
-        self.fence_off(&silent, &report).await
+        floors::make_up_for_needed((&self.kv, &self.catalog.current()), &missed, disturbed).await
     }
 
     /// Step 3. Marks only spare later changes the wait, so fencing proceeds even if they cannot be
-    /// written.
+    /// written. Returns the spans that it has not reached.
     async fn fence_off(
         &self,
         silent: &BTreeSet<NodeId>,
         report: &pb::ReportResponse,
-    ) -> Result<(), SqlError> {
+    ) -> Result<Vec<MissedFence>, SqlError> {
         self.last_members.lock().retain(|node| !silent.contains(node));
         let marks = fencing::mark(&self.kv, silent).await.unwrap_or_default();
         let clock = self.kv.clock();
@@ -143,12 +155,12 @@ impl Barrier {
         runtime::pause(lease + clock.max_offset()).await;
         let floor = clock.now();
         runtime::pause(TXN_FLOOR_LAG_MIN + clock.max_offset()).await;
-        self.fence(floor).await?;
+        let missed = self.fence(floor).await?;
         self.fenced.lock().extend(removed_nodes(report));
         if let Err(error) = fencing::confirm(&self.kv, &marks).await {
             tracing::debug!(%error, "silent gateways will be fenced off once more");
         }
-        Ok(())
+        Ok(missed)
     }
 
     /// Fences off silent nodes before a schema change has to wait for that. Never returns.
@@ -171,11 +183,17 @@ impl Barrier {
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(removed_nodes(&report)).collect();
         let is_own = first.map(NodeId) == self.cluster.connector().this_node();
-        if silent.is_empty() || !is_own {
+        if !is_own || silent.is_empty() && !self.has_missed.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let silent = &silent - &fencing::fenced(&self.kv).await?;
-        if silent.is_empty() { Ok(()) } else { self.fence_off(&silent, &report).await }
+        let Fences { nodes, missed } = fencing::fences(&self.kv).await?;
+        self.has_missed.store(!missed.is_empty(), Ordering::Relaxed);
+        let silent = &silent - &nodes;
+        if !silent.is_empty() {
+            return self.fence_off(&silent, &report).await.map(drop);
+        }
+        let catalog = self.catalog.current();
+        floors::make_up_for_needed((&self.kv, &catalog), &missed, Disturbed::Everything).await
     }
 
     /// Returns the node, and whether it has answered.
@@ -190,28 +208,21 @@ impl Barrier {
         (node, answer.is_some_and(|answer| answer.catalog_version >= version))
     }
 
-    /// Makes every range of the database refuse commits that started below `floor`.
-    async fn fence(&self, floor: Timestamp) -> Result<(), SqlError> {
-        let failed = |why: String| {
-            SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
-                .with_detail(format!("Older transactions could not be fenced off: {why}."))
-        };
-        let sender = self.kv.sender();
-        let mut key = Bytes::from_static(keys::DB_START);
-        loop {
-            let raise = pb::RaiseSafePointRequest { safe_point: 0, txn_floor: floor.0 };
-            let body = range_request::Body::RaiseSafePoint(raise);
-            let request = Outgoing { key: key.clone(), body };
-            let raised = sender.settle(request, ADMIN_REQUEST_TIMEOUT).await;
-            raised.map_err(|e| failed(e.to_string()))?;
-            // A concurrent split has given both halves the floor.
-            let route = sender.route(&key).await.map_err(|e| failed(e.to_string()))?;
-            let end = route.range.end.clone();
-            if end.is_empty() {
-                return Ok(());
-            }
-            key = end;
+    /// Makes every range of the database refuse commits that started below `floor`, or records the
+    /// spans of those that are not available. Earlier releases would not heed such a record.
+    async fn fence(&self, floor: Timestamp) -> Result<Vec<MissedFence>, SqlError> {
+        let may_miss = self.cluster.has(Feature::MissedFences).await?;
+        let patience = if may_miss { ATTEMPT_TIMEOUT } else { ADMIN_REQUEST_TIMEOUT };
+        let all =
+            MissedFence { start: Bytes::from_static(keys::DB_START), end: Bytes::new(), floor };
+        let (missed, reasons): (Vec<_>, Vec<_>) =
+            floors::raise(&self.kv, &all, patience).await?.into_iter().unzip();
+        if let Some(why) = reasons.first().filter(|_| !may_miss) {
+            return Err(floors::unavailable(why));
         }
+        fencing::note_missed(&self.kv, &missed).await?;
+        self.has_missed.fetch_or(!missed.is_empty(), Ordering::Relaxed);
+        Ok(missed)
     }
 }
 
@@ -248,6 +259,15 @@ impl LockHost for Barrier {
             }
             self.fencing.lock().remove(&node);
         });
+    }
+
+    async fn fence_missed(
+        &self,
+        missed: &[MissedFence],
+        tables: &[ObjectId],
+    ) -> Result<(), SqlError> {
+        let catalog = self.catalog.refresh().await?;
+        floors::make_up_for_needed((&self.kv, &catalog), missed, Disturbed::Tables(tables)).await
     }
 
     fn catalog_version(&self) -> u64 {

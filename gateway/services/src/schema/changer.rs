@@ -44,6 +44,7 @@ use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
 use super::builds::Builds;
 use super::catalog::CatalogStore;
+use super::floors::Disturbed;
 use super::operation::{Inputs, Operation};
 use super::references::Thaws;
 use super::step_locks::{Locker, StepLock, is_online};
@@ -288,8 +289,8 @@ impl SchemaChanger {
         jobs::phase("waiting for writers");
         // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
-        lock.during(self.barrier.wait_for_all(version.max(self.catalog.current().version())))
-            .await?;
+        let (version, table) = (version.max(self.catalog.current().version()), [work.table()]);
+        lock.during(self.barrier.wait_for_all(version, Disturbed::Tables(&table))).await?;
         if state == Some(IndexState::Loading) {
             Box::pin(self.train(work, locker)).await?;
             Box::pin(self.load_index(work, locker)).await?;
@@ -421,7 +422,7 @@ impl SchemaChanger {
             self.catalog.refresh().await?;
         }
         match version {
-            Some(version) => self.barrier.wait_for_all(version).await,
+            Some(version) => self.barrier.wait_for_all(version, Disturbed::CATALOG).await,
             None => Ok(()),
         }
     }
@@ -444,7 +445,8 @@ impl SchemaChanger {
         match self.commit_step(step).await {
             Ok(change) if change.writes.is_empty() => {}
             Ok(change) => {
-                if let Err(e) = lock.during(self.barrier.wait_for_all(change.version)).await {
+                let barrier = self.barrier.wait_for_all(change.version, Disturbed::CATALOG);
+                if let Err(e) = lock.during(barrier).await {
                     tracing::warn!(error = %e, "a barrier failed");
                 }
                 self.collect(change.garbage);

@@ -3,17 +3,22 @@
 //! A gateway reads its own mark together with the catalog, and gets no lease for a catalog that it
 //! read while the mark existed. It deletes the mark and reads again. So once its leases from before
 //! the mark are fenced off, schema changes can skip it for as long as the mark stays.
+//!
+//! A range that a fence has not reached gets a row in the same class, which outlives the mark (rule
+//! N9).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_kvclient::internal::write_all;
 use quorate_kvclient::runtime;
+use quorate_kvclient::table_locks::MissedFence;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
-use quorate_proto::NodeId;
-use quorate_txn::keys::{SystemClass, system_prefix};
+use quorate_proto::{NodeId, Timestamp};
+use quorate_txn::keys::{SystemClass, system_key, system_prefix};
 
 use super::catalog::mark_key;
 
@@ -29,17 +34,61 @@ async fn read(txn: &Txn, nodes: &BTreeSet<NodeId>) -> Result<Marks, SqlError> {
     Ok(nodes.iter().zip(values).filter_map(|(node, mark)| Some((*node, mark?))).collect())
 }
 
-/// The nodes that cannot commit before they have read the catalog again.
-pub async fn fenced(kv: &Arc<KvClient>) -> Result<BTreeSet<NodeId>, SqlError> {
-    let (txn, mut nodes) = (Txn::begin(kv.clone(), true), BTreeSet::new());
-    let mut left = Some(Span::of_prefix(system_prefix(SystemClass::AbsentGateways)));
+/// Follows the class in the key of a missed fence. No node's id begins with it.
+const MISSED: u8 = 0xff;
+
+fn missed_key(missed: &MissedFence) -> Bytes {
+    let rest = [&[MISSED][..], &missed.floor.0.to_be_bytes(), &missed.start].concat();
+    system_key(SystemClass::AbsentGateways, &rest)
+}
+
+/// What the fences have left.
+#[derive(Debug, Default)]
+pub struct Fences {
+    /// The nodes that cannot commit before they have read the catalog again.
+    pub nodes: BTreeSet<NodeId>,
+    /// The keys on which their earlier commits may still be applied.
+    pub missed: Vec<MissedFence>,
+}
+
+/// Reads the marks and the missed fences.
+pub async fn fences(kv: &Arc<KvClient>) -> Result<Fences, SqlError> {
+    let (txn, mut fences) = (Txn::begin(kv.clone(), true), Fences::default());
+    let prefix = system_prefix(SystemClass::AbsentGateways);
+    let mut left = Some(Span::of_prefix(prefix.clone()));
     while let Some(span) = left {
         let page = txn.scan(ScanRequest::all(span)).await?;
-        let keys = page.rows.iter().filter(|(_, mark)| mark == FENCED).map(|(key, _)| key);
-        nodes.extend(keys.filter_map(|key| Some(NodeId(u64::from_be_bytes(*key.last_chunk()?)))));
+        for (key, value) in page.rows {
+            let rest = &key[prefix.len()..];
+            if let Some((floor, start)) =
+                rest.strip_prefix(&[MISSED]).and_then(<[u8]>::split_first_chunk)
+            {
+                let (start, floor) = (key.slice_ref(start), Timestamp(u64::from_be_bytes(*floor)));
+                fences.missed.push(MissedFence { start, end: value, floor });
+            } else if value == FENCED {
+                fences.nodes.extend(rest.first_chunk().map(|id| NodeId(u64::from_be_bytes(*id))));
+            }
+        }
         left = page.resume;
     }
-    Ok(nodes)
+    Ok(fences)
+}
+
+/// Records the spans that a fence has not reached. That must precede [`confirm`].
+pub(super) async fn note_missed(
+    kv: &Arc<KvClient>,
+    missed: &[MissedFence],
+) -> Result<(), SqlError> {
+    let put = |missed: &MissedFence| WriteOp::put(missed_key(missed), missed.end.clone());
+    if missed.is_empty() { Ok(()) } else { write_all(kv, missed.iter().map(put).collect()).await }
+}
+
+/// Records that the ranges of such a span have their floor now.
+pub(super) async fn forget_missed(
+    kv: &Arc<KvClient>,
+    missed: &MissedFence,
+) -> Result<(), SqlError> {
+    write_all(kv, vec![WriteOp::delete(missed_key(missed))]).await
 }
 
 /// Marks nodes that have no mark yet; returns the marks of all.

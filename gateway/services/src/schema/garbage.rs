@@ -32,6 +32,7 @@ use quorate_txn::keys::{self, Bucket, GROUP_TAG, SystemClass, TABLE_TAG, prefix_
 
 use super::block_commit::take_turn;
 use super::changer::SchemaChanger;
+use super::floors::Disturbed;
 use crate::config::CLEARS_AT_ONCE;
 
 /// A span with more bytes than this is cleared, however few rows it has.
@@ -405,7 +406,7 @@ impl SchemaChanger {
         self.end_commits_ahead().await?;
         // Storage that had a row and is not in a later catalog is never used again.
         let (used, version) = self.used(restores).await?;
-        self.barrier.wait_for_all(version).await?;
+        self.barrier.wait_for_all(version, Disturbed::Everything).await?;
         for span in found.into_iter().filter(|span| !used.meets(span)) {
             tracing::info!(key = %keys::Pretty(&span.start), "frees storage that no table uses");
             self.discard(span).await?;

@@ -21,6 +21,7 @@ use quorate_planner::types::FormatSettings;
 use super::backfill::Author;
 use super::block_commit::Recorded;
 use super::changer::{SchemaChanger, describe, index_build};
+use super::floors::Disturbed;
 use super::holds::{Holds, Releases};
 use super::operation::Operation;
 use super::pins::Pin;
@@ -221,13 +222,14 @@ impl SchemaChanger {
         let worked_on = change.work.map(Work::table);
         tables.extend(worked_on.filter(|table| !block.pending.validates_online(op, *table)));
         let mut version = None;
-        for table in tables {
+        let tables = Vec::from_iter(tables);
+        for table in tables.iter().copied() {
             if block.pending.is_shared(table) && !block.holds.has(table) {
                 version = Some(block.holds.add(self, table, (block.pin, block.releases)).await?);
             }
         }
         if let Some(version) = version {
-            self.barrier.wait_for_all(version).await?;
+            self.barrier.wait_for_all(version, Disturbed::Tables(&tables)).await?;
         }
         Ok(version.is_some())
     }
@@ -252,7 +254,8 @@ impl SchemaChanger {
         }
         if is_online {
             // The gateway that added the constraint may have died before its barrier.
-            self.barrier.wait_for_all(pending.view.base.catalog.version()).await?;
+            let version = pending.view.base.catalog.version();
+            self.barrier.wait_for_all(version, Disturbed::Tables(&[id])).await?;
         }
         let is_alone = block.holds.count() == 0 && !pending.is_shared(id);
         let txn = if is_alone { block.txn.clone() } else { Arc::new(block.txn.seeing_now()) };

@@ -32,6 +32,7 @@ pub mod changer;
 pub mod databases;
 mod deltas;
 pub mod fencing;
+mod floors;
 pub mod garbage;
 mod giving_way;
 mod group_copy;

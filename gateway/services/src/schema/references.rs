@@ -25,6 +25,7 @@ use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
 
 use super::changer::SchemaChanger;
+use super::floors::Disturbed;
 use super::pins::Pin;
 use super::step_locks::Locker;
 use crate::config::{CONFLICT_ATTEMPTS_MAX, REFERENCE_POLL_INTERVAL, REFERENCE_REST};
@@ -64,7 +65,8 @@ impl SchemaChanger {
             return Ok(true);
         }
         if !Bug::CopiesKept.is_injected() {
-            self.barrier.wait_for_all(self.catalog.current().version()).await?;
+            let version = self.catalog.current().version();
+            self.barrier.wait_for_all(version, Disturbed::Tables(&[table.id])).await?;
         }
         self.thaws.0.lock().insert(table.id, reference.thawed_at);
         Ok(true)
@@ -194,7 +196,8 @@ impl SchemaChanger {
         if sizes.contains_key(&table.id) || watched.too_large.as_ref() == Some(table) {
             return Ok(());
         }
-        self.barrier.wait_for_all(self.catalog.current().version()).await?;
+        let version = self.catalog.current().version();
+        self.barrier.wait_for_all(version, Disturbed::Tables(&[table.id])).await?;
         let txn = Txn::begin(self.kv.clone(), true).seeing_now_for_sure().await;
         let room = TABLE_BYTES_MAX.min(ALL_BYTES_MAX.saturating_sub(sizes.values().sum()));
         let began = self.kv.clock().monotonic();
