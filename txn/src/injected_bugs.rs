@@ -101,6 +101,8 @@ pub enum Bug {
     FamilyNotFlushed,
     /// The log is cut up to what is applied, not up to what is durable (S3).
     LogCutTooFar,
+    /// A write is admitted by its own size, whatever it moves to `history` (S10).
+    EffectsUnweighed,
     /// The known incarnations of a node are ignored (N1).
     OlderCopyLetIn,
     /// A gateway that was marked as absent continues without removing its mark (N5).

@@ -96,6 +96,9 @@ pub trait GatewayHook: Send + Sync {
         let _ = delta;
     }
 
+    /// Reads a change of the catalog that has kept its version.
+    async fn read_catalog(&self) {}
+
     /// Discards cached sequence values that were not handed out yet.
     fn forget_sequences(&self, ids: &[u64]) {
         let _ = ids;

@@ -365,6 +365,9 @@ impl Node {
         };
         request.delta.iter().for_each(|delta| gateway.adopt_delta(delta));
         gateway.forget_sequences(&request.forgotten_sequences);
+        if request.reads_catalog {
+            gateway.read_catalog().await;
+        }
         if request.notified {
             gateway.poll_notifications().await;
         }

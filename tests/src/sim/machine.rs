@@ -47,6 +47,10 @@ impl GatewayHook for Hook {
         }
     }
 
+    async fn read_catalog(&self) {
+        self.0.catalog().read_or_outwait().await;
+    }
+
     fn adopt_delta(&self, delta: &pb::CatalogDelta) {
         self.0.catalog().adopt_delta(delta);
     }

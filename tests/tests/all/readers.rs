@@ -101,3 +101,19 @@ async fn a_read_only_block_sees_what_a_node_has_committed_before_it_fell_silent(
     assert_eq!(text(&reader, "BEGIN READ ONLY; TABLE t; COMMIT").await, "1");
     cluster.thaw(2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_sees_an_acknowledged_comment_or_storage_parameter() {
+    let database = quorate_tests::shared::Database::create().await;
+    let writer = bank::connect(&database.url(0)).await.expect("it answers");
+    text(&writer, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    let reader = bank::connect(&database.url(1)).await.expect("it answers");
+    for n in 40..44 {
+        text(&writer, &format!("COMMENT ON TABLE t IS '{n}'")).await;
+        let comment = text(&reader, "SELECT obj_description('t'::regclass, 'pg_class')").await;
+        assert_eq!(comment, n.to_string());
+        text(&writer, &format!("ALTER TABLE t SET (gc_window = {n})")).await;
+        let options = text(&reader, "SELECT reloptions FROM pg_class WHERE relname = 't'").await;
+        assert!(options.contains(&n.to_string()), "{options}");
+    }
+}

@@ -57,8 +57,14 @@ impl LeaderState {
             return Ok(error(checks::too_old(floors.safe_point, "the load's start", begun_at)));
         }
         let taken = |key: &Bytes, event| error(checks::conflict(key, event, Timestamp::ZERO));
-        if self.has_writer_in(span, view)? {
-            return Ok(taken(&span.start, begun_at));
+        // Rule I8: not every write leaves a row. The anchor of a ticket lies among them too.
+        let everything = pb::ReadCheck {
+            start: span.start.clone(),
+            end: span.end.clone(),
+            ..Default::default()
+        };
+        if let Some(waiting) = self.in_checkers_way(&everything, &[TxnId::default()], view)? {
+            return Ok(Admission::Wait(waiting));
         }
         if let Some(event) = view.first_event_after(span, Timestamp::ZERO, Timestamp::MAX)?
             && !Bug::IngestedAgain.is_injected()

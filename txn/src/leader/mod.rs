@@ -224,6 +224,11 @@ impl LeaderState {
         self.parts.starts_at(key)
     }
 
+    /// Whether a replicated lock of any kind stands at a key.
+    pub fn has_lock_at(&self, key: &[u8]) -> bool {
+        self.parts.starts_at(key) || self.table.held(key).is_some()
+    }
+
     /// Whether a split before this key would cut a part in two (B2).
     pub fn is_inside_part(&self, key: &Bytes) -> bool {
         self.parts.is_inside(key)

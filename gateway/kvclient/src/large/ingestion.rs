@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::KvTxn as _;
+use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::config::{
     ATTEMPT_TIMEOUT, FILES_AT_ONCE, LARGE_COMMIT_DEADLINE, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
@@ -175,6 +176,10 @@ async fn ingest(kv: Arc<KvClient>, file: Bytes, begun_at: Timestamp) -> SqlResul
                 since = kv.clock().monotonic();
             }
             Ok(other) => return Err(SqlError::internal(format!("an ingestion got {other:?}"))),
+            Err(Failure::Range(pb::RangeError { kind: Some(Kind::Locked(lock)), .. })) => {
+                kv.clear_lock(&lock).await?;
+                pieces.push(rows);
+            }
             Err(failure) => {
                 let waited = kv.clock().monotonic().saturating_sub(since);
                 if !failure.curable() || waited > LARGE_COMMIT_DEADLINE {

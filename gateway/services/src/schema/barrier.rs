@@ -141,6 +141,30 @@ impl Barrier {
         floors::make_up_for_needed((&self.kv, &self.catalog.current()), &missed, disturbed).await
     }
 
+    /// Waits until every gateway has read a change that keeps the catalog's version, or cannot use
+    /// its copy any more. Old transactions may go on, so none is fenced off.
+    pub(crate) async fn wait_until_read(&self) {
+        let lease = long_leases::lease(CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100);
+        let ask = async |node: NodeId| {
+            let request = pb::BarrierRequest { reads_catalog: true, ..Default::default() };
+            self.cluster.ask_barrier(node, request).await.is_some()
+        };
+        let ask_all = async {
+            let have_read = match self.unfenced().await {
+                Ok((Grantors { members, removed, .. }, _)) if removed.is_empty() => {
+                    let here = self.cluster.connector().this_node();
+                    let others = members.into_iter().filter(|node| Some(*node) != here);
+                    !futures::future::join_all(others.map(ask)).await.contains(&false)
+                }
+                _ => false,
+            };
+            if !have_read {
+                std::future::pending::<()>().await;
+            }
+        };
+        runtime::within(lease, ask_all).await;
+    }
+
     /// Step 3. Marks only spare later changes the wait, so fencing proceeds even if they cannot be
     /// written. Returns the spans that it has not reached.
     async fn fence_off(

@@ -179,6 +179,14 @@ impl CatalogStore {
         last.failed.clone().map_or_else(|| Ok(self.current()), Err)
     }
 
+    /// Returns when no statement begins with a copy from before the call: it is read again, or its
+    /// lease has ended.
+    pub async fn read_or_outwait(&self) {
+        if self.refresh().await.is_err() {
+            runtime::pause(quorate_txn::long_leases::lease(CATALOG_LEASE)).await;
+        }
+    }
+
     async fn reload(&self, asked: Duration, knows_locks: &mut bool) -> Result<(), SqlError> {
         let mut copy = self.committed();
         let version_before = copy.catalog.version();

@@ -221,6 +221,9 @@ impl SchemaChanger {
             notices.extend(
                 step.during(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT)).await,
             );
+            if version.is_none() && !is_temporary {
+                Box::pin(self.barrier.wait_until_read()).await;
+            }
             return Ok(notices);
         };
         notices.extend(

@@ -61,6 +61,29 @@ async fn each_new_index_gets_its_rows_in_one_file() {
     }
 }
 
+/// Rule I8: the files of a load have different timestamps, and those of an index may come first.
+#[tokio::test]
+async fn an_older_snapshot_sees_no_part_of_a_load() {
+    let (_, gateway) = cluster();
+    let (mut loader, mut reader) = (session(&gateway), session(&gateway));
+    run(&mut loader, "CREATE TABLE other (k int)").await.unwrap();
+    run(&mut loader, "BEGIN; CREATE TABLE t (k int PRIMARY KEY, v int UNIQUE)").await.unwrap();
+    let name = quorate_planner::names::QualifiedName::public("t");
+    let table = loader.txn.catalog().table(&name).cloned().expect("the block has it");
+    let index = table.indexes.last().expect("it has a unique index").id;
+    let entry = [&table.index_prefix(index)[..], b"early"].concat();
+    quorate_kvclient::internal::write_all(gateway.kv(), vec![WriteOp::put(entry, vec![1])])
+        .await
+        .unwrap();
+    run(&mut reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE other").await.unwrap();
+    run(&mut loader, "INSERT INTO t VALUES (1, 1); COMMIT").await.unwrap();
+    assert_eq!(
+        run(&mut reader, "SELECT k FROM t").await,
+        Ok(1),
+        "the snapshot moves past the load"
+    );
+}
+
 #[tokio::test]
 async fn the_search_for_leaks_spares_ingested_rows_or_fails_their_commit() {
     let (node, gateway) = cluster();

@@ -72,7 +72,7 @@ pub(crate) struct Usage {
 }
 
 async fn is_empty(txn: &dyn KvTxn, table: &TableDef) -> Result<bool, SqlError> {
-    let mut left = Unread::new(table.row_spans());
+    let mut left = Unread::new(table.spans());
     while let Some(span) = left.pop() {
         let page = txn.scan(ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) }).await?;
         if !page.rows.is_empty() {

@@ -74,3 +74,16 @@ async fn a_late_copy_would_undo_an_update_if_the_span_were_not_tested() {
     bench.carry_out(request).await;
     assert_eq!(value_at(&bench, "b", bench.now()).await, Some(Bytes::from("loaded")));
 }
+
+/// I8: the anchor of a ticket is a key among the rows, which is deleted although it has none.
+#[tokio::test]
+async fn a_file_waits_for_a_lock_that_leaves_no_row() {
+    let mut bench = Bench::new(None).await;
+    let request = ingestion(&["a", "c"], bench.now());
+    let Ask::Commit(mut ticket) = bench.commit(1, "b") else { panic!("a commit") };
+    ticket.writes[0].delete = true;
+    let in_flight = bench.begin(Ask::Commit(ticket)).await;
+    let ingested = bench.carry_out(request).await;
+    assert!(matches!(ingested, Answer::Ingest(_)), "{ingested:?}");
+    assert!(matches!(in_flight.await.expect("no panic"), Answer::Commit(_)));
+}
