@@ -30,6 +30,11 @@ const FLOOR_BYTES_MAX: u64 = 256 << 20;
 /// A node checks its disk again after this many bytes of writes.
 const POLL_EVERY_BYTES: u64 = 1 << 20;
 
+/// What a node needs to keep running. It stores nothing more below that.
+pub fn floor_of(reserve: u64) -> u64 {
+    (reserve / 100 * FLOOR_PERCENT).min(FLOOR_BYTES_MAX)
+}
+
 /// A disk's space, in bytes, as an unprivileged process may use it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Space {
@@ -117,8 +122,8 @@ pub enum Reserve {
 pub enum DiskState {
     /// Writes are accepted.
     Ok,
-    /// Write proposals are refused with `53100`; reads, deletes by TRUNCATE or DROP, log, flushes
-    /// and compactions continue.
+    /// Write proposals are refused with `53100`; reads, small deletes, changes of the catalog,
+    /// flushes and compactions continue.
     ReserveReached {
         /// Free bytes at the last poll.
         free: u64,
@@ -146,6 +151,10 @@ pub struct DiskView {
     pub full: BTreeMap<NodeId, pb::DiskFull>,
     /// Nodes above their reserve.
     pub with_room: BTreeSet<NodeId>,
+    /// What each disk has left. Nodes of earlier releases do not say.
+    pub rooms: BTreeMap<NodeId, pb::DiskRoom>,
+    /// No change of one range can bring any of them down to its reserve.
+    pub are_roomy: bool,
 }
 
 impl DiskView {
@@ -196,6 +205,7 @@ pub struct DiskGuard {
 #[derive(Debug)]
 struct Inner {
     state: DiskState,
+    room: pb::DiskRoom,
     ballast_held: bool,
 }
 
@@ -211,7 +221,8 @@ impl DiskGuard {
             }
             Reserve::Default | Reserve::Bytes(_) => false,
         };
-        let inner = Mutex::new(Inner { state: DiskState::Ok, ballast_held });
+        let inner =
+            Mutex::new(Inner { state: DiskState::Ok, room: pb::DiskRoom::default(), ballast_held });
         let guard = Self { source, reserve, inner, unpolled_bytes: AtomicU64::new(0) };
         guard.poll()?;
         Ok(guard)
@@ -220,6 +231,12 @@ impl DiskGuard {
     /// The state at the last poll; cheap.
     pub fn state(&self) -> DiskState {
         self.inner.lock().state
+    }
+
+    /// The space at the last poll, less some bytes that are still to be written.
+    pub fn room(&self, unwritten: u64) -> pb::DiskRoom {
+        let room = self.inner.lock().room;
+        pb::DiskRoom { free: room.free.saturating_sub(unwritten), ..room }
     }
 
     /// Polls the disk. Call it about once a second and after a flush.
@@ -243,6 +260,7 @@ impl DiskGuard {
         };
         inner.state =
             if enough { DiskState::Ok } else { DiskState::ReserveReached { free, reserve } };
+        inner.room = pb::DiskRoom { free, reserve };
         self.set_ballast(&mut inner, enough)?;
         Ok(inner.state)
     }
@@ -265,8 +283,7 @@ impl DiskGuard {
         match self.state_before_writing(bytes) {
             DiskState::Ok => true,
             DiskState::ReserveReached { free, reserve } => {
-                let floor = (reserve / 100 * FLOOR_PERCENT).min(FLOOR_BYTES_MAX);
-                free > floor + unflushed() + bytes
+                free > floor_of(reserve) + unflushed() + bytes
             }
         }
     }

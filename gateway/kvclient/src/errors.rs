@@ -365,5 +365,8 @@ pub(crate) fn disk_full(full: &pb::DiskFull) -> SqlError {
             full.reserve,
             if full.node_id == 0 { String::new() } else { format!(" on node {}", full.node_id) }
         ))
-        .with_hint("Delete or truncate data, or add space; reads go on.")
+        .with_hint(
+            "Add space, or drop or truncate tables; reads go on. A change also \
+             needs room for the rows that it replaces or deletes.",
+        )
 }

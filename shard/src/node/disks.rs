@@ -6,6 +6,9 @@ use quorate_proto::pb;
 use super::{Node, runtime};
 use crate::disk::DiskView;
 
+/// A disk with this much above its reserve survives any change of one range (rule S10).
+const ROOMY_BYTES: u64 = 8 << 30;
+
 impl Node {
     /// This node's disk, if it is below its reserve.
     pub(super) fn disk_shortage(&self) -> Option<pb::DiskFull> {
@@ -19,6 +22,7 @@ impl Node {
 
     /// Checks the disk and logs a change. `was_full` is the result of the previous call.
     pub(super) async fn check_disk(&self, was_full: bool) -> bool {
+        self.ranges.release_charges();
         let Some(disk) = self.disk.clone() else { return false };
         // After an error the guard keeps its state; a disk that fails stops the log.
         let polled = runtime::blocking(self.config.workers_as_tasks, move || disk.poll()).await;
@@ -43,9 +47,13 @@ impl Node {
     pub(super) fn publish_disks(&self) {
         let now = self.ranges.clock.monotonic();
         let here = (self.id(), self.disk_shortage());
+        let unwritten =
+            || self.ranges.engine.metrics().unflushed_bytes + self.ranges.charges.total();
+        let room = self.disk.as_ref().map(|disk| (self.id(), disk.room(unwritten())));
         let seen = self.seen.lock();
         let others = seen.iter().filter(|(_, seen)| seen.fresh(now));
-        let mut view = DiskView::default();
+        let rooms = others.clone().filter_map(|(node, seen)| Some((*node, seen.disk_room?)));
+        let mut view = DiskView { rooms: rooms.chain(room).collect(), ..DiskView::default() };
         for (node, shortage) in others.map(|(node, seen)| (*node, seen.disk_full)).chain([here]) {
             if let Some(shortage) = shortage {
                 view.full.insert(node, shortage);
@@ -53,6 +61,8 @@ impl Node {
                 view.with_room.insert(node);
             }
         }
+        let is_roomy = |room: &pb::DiskRoom| room.free.saturating_sub(room.reserve) > ROOMY_BYTES;
+        view.are_roomy = view.rooms.values().all(is_roomy);
         self.raft.set_disks(view);
     }
 }

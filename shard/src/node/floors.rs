@@ -240,6 +240,7 @@ mod tests {
     fn what_a_node_that_is_gone_has_read_is_forgotten() {
         let seen = |at, oldest_read| Seen {
             disk_full: None,
+            disk_room: None,
             at,
             offset: None,
             refused: false,

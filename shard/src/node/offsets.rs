@@ -61,6 +61,8 @@ pub(crate) struct Seen {
     pub newest_format: u32,
     /// The node's disk, if it is below its reserve (rule S5).
     pub disk_full: Option<quorate_proto::pb::DiskFull>,
+    /// What its disk has left (rule S10).
+    pub disk_room: Option<quorate_proto::pb::DiskRoom>,
 }
 
 impl Seen {
@@ -209,6 +211,7 @@ mod tests {
             oldest_read: None,
             newest_format: 1,
             disk_full: None,
+            disk_room: None,
         }
     }
 

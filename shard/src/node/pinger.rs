@@ -158,8 +158,9 @@ impl Node {
         let offset = remote.map(|remote| Offset::measured(remote, local, at.saturating_sub(sent)));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
         let leads = !answer.does_not_lead;
-        let (newest_format, disk_full) = (answer.newest_format, answer.disk_full);
-        let seen = Seen { at, offset, refused, leads, oldest_read, newest_format, disk_full };
+        let pb::PingResponse { newest_format, disk_full, disk_room, .. } = answer;
+        let seen =
+            Seen { at, offset, refused, leads, oldest_read, newest_format, disk_full, disk_room };
         Some((seen, answer.nodes))
     }
 
@@ -273,6 +274,7 @@ impl Node {
             lives: Some(self.own_incarnations()),
             refusal,
             disk_full: self.disk_shortage(),
+            disk_room: self.raft.disks().rooms.get(&self.id()).copied(),
         })
     }
 

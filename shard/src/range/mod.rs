@@ -44,7 +44,8 @@ mod partners;
 mod reads;
 pub mod replica;
 mod requests;
-pub mod sizes;
+pub mod room;
+mod sizes;
 mod writes;
 
 pub use abandoned_txns::SweepCursor;

@@ -503,6 +503,7 @@ pub struct Ranges {
     pub metrics: super::metrics::RangeMetrics,
     pub(crate) events: Arc<dyn RangeEvents>,
     pub(crate) split_locks: super::locks::SplitLocks,
+    pub(crate) charges: super::room::Charges,
     /// A leader here waits for the holders of advisory locks (rule W9).
     pub(crate) grace_began: Notify,
     pub(super) change_index: super::index_coverage::ChangeIndex,
@@ -534,6 +535,7 @@ impl Ranges {
             events,
             node,
             split_locks: Default::default(),
+            charges: Default::default(),
             grace_began: Notify::new(),
             change_index: Default::default(),
             raft: OnceLock::new(),

@@ -25,7 +25,7 @@ use super::abandoned_txns::SweepCursor;
 use super::config::SWEEP_FOUND_MAX;
 use super::replica::{Replica, Waiter, floors_of};
 use super::{Cluster, FIRST_DB_RANGE, Factory, RangeEvents, Ranges, ScanEngine, ScanRun};
-use crate::disk::{DiskGuard, FreeSpace, Reserve, Space};
+use crate::disk::DiskGuard;
 use crate::engine::{Batch, KeySpan, MemEngine};
 use crate::log::MemLog;
 use crate::mvcc::EngineView;
@@ -40,6 +40,7 @@ use crate::transport::local::Router;
 mod answering;
 mod clearing;
 mod closed;
+mod disks;
 mod heartbeats;
 mod ingesting;
 mod merging;
@@ -120,15 +121,6 @@ impl Cluster for Around {
 
     fn safe_point_max(&self, _: &KeySpan) -> Timestamp {
         Timestamp::MAX
-    }
-}
-
-#[derive(Debug)]
-struct Full;
-
-impl FreeSpace for Full {
-    fn space(&self) -> std::io::Result<Space> {
-        Ok(Space { free: 10, total: 1 << 40 })
     }
 }
 
@@ -432,20 +424,6 @@ async fn the_transaction_floor_keeps_its_distance() {
     let Ask::Commit(mut old) = old else { panic!("a commit") };
     old.txn = Some(meta(1, "a", start));
     assert!(matches!(kind(bench.carry_out(Ask::Commit(old)).await), Kind::TooOld(_)));
-}
-
-/// S5: below the reserve what writes is refused, what deletes or reads is not.
-#[tokio::test]
-async fn a_full_disk_refuses_what_writes_and_lets_deletes_and_reads_through() {
-    let guard = DiskGuard::new(Arc::new(Full), Reserve::Bytes(1000)).expect("no disk");
-    let mut bench = Bench::new(Some(Arc::new(guard))).await;
-    let answer = bench.send(bench.commit(1, "a"), CALL_TIMEOUT).await;
-    assert!(matches!(kind(answer), Kind::DiskFull(_)));
-    let Ask::Commit(mut delete) = bench.commit(2, "a") else { panic!("a commit") };
-    delete.writes[0].delete = true;
-    assert!(matches!(bench.carry_out(Ask::Commit(delete)).await, Answer::Commit(_)));
-    let answer = bench.send(bench.read("a", bench.now()), CALL_TIMEOUT).await;
-    assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
 }
 
 /// A sweep finds what is old, in bounded steps, and begins anew at the end.

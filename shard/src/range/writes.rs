@@ -1,7 +1,7 @@
 //! Writing at the leader: from the request to the applied command.
 //!
 //! # The order of a prepare or one-range commit
-//! 1. The reserve on disk (S5).
+//! 1. The room on the disks (S5, S10).
 //! 2. Under the range's mutex: route, lock table, state, timestamp (P1, P14, P9), proposal.
 //! 3. The applied and visible command's own answer.
 //!
@@ -74,7 +74,7 @@ impl Replica {
         request: pb::PrepareRequest,
         deadline: Instant,
     ) -> Outcome {
-        self.check_disk(&request.writes)?;
+        let _charged = self.admit_to_disks(&request.writes, request.is_part)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         if request.is_part {
             let needed =
@@ -112,7 +112,7 @@ impl Replica {
             // Replicas of an older release would decide otherwise (rule N3).
             request.checks.iter_mut().for_each(|check| check.present = false);
         }
-        self.check_disk(&request.writes)?;
+        let _charged = self.admit_to_disks(&request.writes, false)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         keys.extend(request.txn.as_ref().map(|txn| &txn.anchor));
         let admit = |leader: &mut LeaderState,
@@ -124,27 +124,6 @@ impl Replica {
         let is_short = request.writes.len() + request.checks.len() <= SHORT_KEYS_MAX
             && request.checks.iter().all(|check| check.end.is_empty());
         self.write(epoch, (&keys, &request.checks, is_short), &admit, deadline).await
-    }
-
-    /// Rule S5. What only deletes is let through: it is how space comes back.
-    fn check_disk(&self, writes: &[pb::Write]) -> Result<(), pb::RangeError> {
-        if writes.iter().all(|write| write.delete) {
-            return Ok(());
-        }
-        self.check_room(
-            writes.iter().map(|write| (write.key.len() + write.value.len()) as u64).sum(),
-        )
-    }
-
-    pub(super) fn check_room(&self, bytes: u64) -> Result<(), pb::RangeError> {
-        let Some((disk, raft)) = self.node.disk.as_ref().zip(self.node.raft()) else {
-            return Ok(());
-        };
-        let full = disk.state_before_writing(bytes).shortage(raft.node()).or_else(|| {
-            let disks = raft.disks();
-            if disks.full.is_empty() { None } else { disks.blocking(&self.descriptor()) }
-        });
-        full.map_or(Ok(()), |full| Err(errors::disk_full(full)))
     }
 
     pub(super) async fn write(

@@ -85,6 +85,9 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
     client.batch_execute("CREATE TABLE full (id int4 PRIMARY KEY, t text)").await.expect("made");
     client.batch_execute("INSERT INTO full VALUES (1, 'before')").await.expect("inserted");
+    let more = "CREATE TABLE spare AS SELECT 1 AS id; CREATE TABLE large AS \
+                SELECT g AS id, repeat(md5(g::text), 2000) AS t FROM generate_series(1, 400) g";
+    client.batch_execute(more).await.expect("made");
 
     disk.fill(RESERVE_BYTES / 2);
     let mut id = 1;
@@ -103,6 +106,11 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
                 FROM generate_series(1, 40000) g ORDER BY g DESC OFFSET 1) s";
     assert_eq!(sqlstate(&client.batch_execute(sort).await.expect_err("it cannot spill")), "53100");
     client.batch_execute("DELETE FROM full WHERE id = 1").await.expect("a delete makes room");
+    for cure in ["TRUNCATE spare", "DROP TABLE spare"] {
+        client.batch_execute(cure).await.expect(cure);
+    }
+    let too_much = client.batch_execute("DELETE FROM large").await.expect_err("it copies the rows");
+    assert_eq!(sqlstate(&too_much), "53100");
     assert!(disk.free() > 0, "the reserve is gone");
 
     // The node serves reads even after a kill and a restart on the full disk.

@@ -397,6 +397,9 @@ impl RangeMachine for Machine {
                     let (split_off, grace_of_left) = self.node().split_locks.take(start, now);
                     leader.rows.take_over(&split_off, now);
                     self.replica.begin_grace(leader, state, grace.max(grace_of_left));
+                    if leader.has_parts() {
+                        self.node().charges.inherit(self.replica.range, state.bytes);
+                    }
                     leader.ready(max_read_ts, clock);
                 }
                 self.node().events.routes_changed();

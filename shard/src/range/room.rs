@@ -1,0 +1,224 @@
+//! Admits a write by its effect on the disks (rules S5 and S10): its own bytes, and the versions
+//! that it moves to `history`.
+//!
+//! A resolve is never refused, so the effect of a lock stays *charged* until the lock is gone.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_proto::{NodeId, RangeId, pb};
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::SYSTEM_TAG;
+
+use super::errors;
+use super::replica::{Ranges, Replica};
+use crate::disk::{DiskGuard, DiskView, floor_of};
+use crate::engine::Cf;
+
+/// A flush writes each byte once, and a compaction once more before it frees the first copy.
+const WRITTEN_TIMES: u64 = 2;
+/// A write with a smaller effect is left to the reserve, and may change the system's keys below it.
+const SMALL_BYTES: u64 = 1 << 20;
+
+/// What a write is for. The earlier ones may use more of the reserve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// A small change of the system's keys, such as the drop of a table.
+    System,
+    /// Rows are only deleted.
+    Deletion,
+    Growth,
+}
+
+impl Purpose {
+    fn of(writes: &[pb::Write]) -> Self {
+        let is_of_system = |write: &pb::Write| write.key.first() == Some(&SYSTEM_TAG);
+        if !writes.iter().all(|write| write.delete || is_of_system(write))
+            || bytes_of(writes.iter().filter(|write| !write.delete)) > SMALL_BYTES
+        {
+            return Self::Growth;
+        }
+        if writes.iter().all(is_of_system) { Self::System } else { Self::Deletion }
+    }
+
+    /// What must stay free after such a write.
+    fn leaves(self, reserve: u64) -> u64 {
+        match self {
+            Self::System => floor_of(reserve),
+            Self::Deletion => floor_of(reserve) / 2 * 3,
+            Self::Growth => reserve,
+        }
+    }
+}
+
+fn bytes_of<'a>(writes: impl Iterator<Item = &'a pb::Write>) -> u64 {
+    writes.map(|write| (write.key.len() + write.value.len()) as u64).sum()
+}
+
+/// A range, and the first key of a write there. An empty key stands for all parts of the range.
+type Place = (RangeId, Bytes);
+
+#[derive(Debug, Default)]
+struct Charge {
+    bytes: u64,
+    /// The requests for it that have not been answered.
+    requests: usize,
+}
+
+/// The space that the writes admitted by this node's leaders are still going to need.
+#[derive(Debug, Default)]
+pub(crate) struct Charges(Mutex<BTreeMap<Place, Charge>>);
+
+impl Charges {
+    pub fn total(&self) -> u64 {
+        self.0.lock().values().map(|charge| charge.bytes).sum()
+    }
+
+    /// Charges what a new leader's parts can replace at most.
+    pub(super) fn inherit(&self, range: RangeId, range_bytes: u64) {
+        self.0.lock().entry((range, Bytes::new())).or_default().bytes = WRITTEN_TIMES * range_bytes;
+    }
+}
+
+/// Keeps a charge while its request is under way.
+pub(super) struct Charged<'a>(&'a Ranges, Place);
+
+impl<'a> Charged<'a> {
+    /// A retry replaces the charge of its first copy.
+    fn new(node: &'a Ranges, place: Place, bytes: u64) -> Self {
+        let mut charges = node.charges.0.lock();
+        let charge = charges.entry(place.clone()).or_default();
+        (charge.bytes, charge.requests) = (bytes, charge.requests + 1);
+        Self(node, place)
+    }
+}
+
+impl Drop for Charged<'_> {
+    fn drop(&mut self) {
+        self.0.charges.0.lock().entry(self.1.clone()).and_modify(|charge| charge.requests -= 1);
+        self.0.release_charge(&self.1);
+    }
+}
+
+impl Ranges {
+    /// Drops the charges of the locks that have been resolved, or have another leader.
+    pub(crate) fn release_charges(&self) {
+        let places = Vec::from_iter(self.charges.0.lock().keys().cloned());
+        places.iter().for_each(|place| self.release_charge(place));
+    }
+
+    fn release_charge(&self, place: &Place) {
+        let (range, key) = place;
+        let is_locked = self.replica(*range).is_some_and(|replica| {
+            replica.core.lock().leader.as_ref().is_some_and(|leader| match key.is_empty() {
+                true => leader.has_parts(),
+                false => leader.has_lock_at(key),
+            })
+        });
+        let mut charges = self.charges.0.lock();
+        if !is_locked && charges.get(place).is_some_and(|charge| charge.requests == 0) {
+            charges.remove(place);
+        }
+    }
+}
+
+impl Replica {
+    /// Rule S5: new rows need disks above their reserve.
+    pub(super) fn check_room(&self, bytes: u64) -> Result<(), pb::RangeError> {
+        let Some((disk, raft)) = self.node.disk.as_ref().zip(self.node.raft()) else {
+            return Ok(());
+        };
+        let full = disk.state_before_writing(bytes).shortage(raft.node()).or_else(|| {
+            let disks = raft.disks();
+            if disks.full.is_empty() { None } else { disks.blocking(&self.descriptor()) }
+        });
+        full.map_or(Ok(()), |full| Err(errors::disk_full(full)))
+    }
+
+    /// Admits the writes of a commit or a prepare. The caller keeps the result until it is applied.
+    pub(super) fn admit_to_disks(
+        &self,
+        writes: &[pb::Write],
+        is_part: bool,
+    ) -> Result<Vec<Charged<'_>>, pb::RangeError> {
+        let (Some(disk), Some(raft), Some(first)) =
+            (&self.node.disk, self.node.raft(), writes.first())
+        else {
+            return Ok(Vec::new());
+        };
+        let (purpose, bytes) = (Purpose::of(writes), bytes_of(writes.iter()));
+        if purpose == Purpose::Growth {
+            self.check_room(bytes)?;
+        }
+        let disks = raft.disks();
+        if disks.are_roomy && !is_part {
+            return Ok(Vec::new());
+        }
+        let mut charged = Vec::new();
+        let replaced = if disks.are_roomy {
+            // This bound spares the look-ups.
+            let all = WRITTEN_TIMES * self.core.lock().state.bytes;
+            let may_replace = writes.iter().any(|write| !write.must_be_absent);
+            let place = (self.range, Bytes::new());
+            charged.extend(may_replace.then(|| Charged::new(&self.node, place, all)));
+            0
+        } else {
+            self.replaced_bytes(writes)?
+        };
+        let effect = WRITTEN_TIMES * (bytes + replaced);
+        disk.state_before_writing(replaced);
+        let is_small = effect < SMALL_BYTES && !is_part;
+        if is_small && purpose == Purpose::Growth {
+            return Ok(charged);
+        }
+        charged.push(Charged::new(&self.node, (self.range, first.key.clone()), effect));
+        let shortage = || {
+            // A large transaction must not keep the table from being dropped.
+            let is_cure = is_small && purpose == Purpose::System;
+            let needed = if is_cure { effect } else { self.node.charges.total() };
+            self.shortage((disk, &disks), purpose, needed)
+        };
+        if shortage().is_some() {
+            self.node.release_charges();
+            shortage().map_or(Ok(()), |full| Err(errors::disk_full(full)))?;
+        }
+        Ok(charged)
+    }
+
+    /// The size of the rows that these writes end.
+    fn replaced_bytes(&self, writes: &[pb::Write]) -> Result<u64, pb::RangeError> {
+        let (rows, mut bytes) = (self.node.engine.snapshot(), 0);
+        let weighs = !Bug::EffectsUnweighed.is_injected();
+        for write in writes.iter().filter(|write| weighs && !write.must_be_absent) {
+            let read = rows.read(Cf::Latest, &write.key, &mut |row| bytes += row.len() as u64);
+            read.map_err(|error| errors::unavailable(error.to_string()))?;
+        }
+        Ok(bytes)
+    }
+
+    /// A disk that lacks so many bytes, if it is the leader's or the range needs it for a majority.
+    fn shortage(
+        &self,
+        (disk, disks): (&DiskGuard, &DiskView),
+        purpose: Purpose,
+        needed: u64,
+    ) -> Option<pb::DiskFull> {
+        let lack = |node: NodeId, pb::DiskRoom { free, reserve }: pb::DiskRoom| {
+            let is_short = free.saturating_sub(needed) <= purpose.leaves(reserve);
+            is_short.then_some(pb::DiskFull { free, reserve, node_id: node.0 })
+        };
+        let here = lack(self.node.id(), disk.room(self.node.engine.metrics().unflushed_bytes));
+        let lack_of = |replica: &pb::Replica| {
+            let node = Some(NodeId(replica.node_id)).filter(|node| *node != self.node.id())?;
+            lack(node, *disks.rooms.get(&node)?)
+        };
+        let takes_it = |replica: &pb::Replica| {
+            let node = NodeId(replica.node_id);
+            let answers = disks.with_room.contains(&node) || disks.full.contains_key(&node);
+            answers && lack_of(replica).is_none()
+        };
+        let range = self.descriptor();
+        here.or_else(|| range.voters().find_map(lack_of).filter(|_| !range.is_majority(takes_it)))
+    }
+}
