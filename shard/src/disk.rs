@@ -153,8 +153,8 @@ pub struct DiskView {
     pub with_room: BTreeSet<NodeId>,
     /// What each disk has left. Nodes of earlier releases do not say.
     pub rooms: BTreeMap<NodeId, pb::DiskRoom>,
-    /// No change of one range can bring any of them down to its reserve.
-    pub are_roomy: bool,
+    /// The least that one of them has above its reserve.
+    pub headroom: u64,
 }
 
 impl DiskView {
@@ -411,6 +411,7 @@ mod tests {
         let view = |full: &[u64], with_room: &[u64]| DiskView {
             full: full.iter().map(|node| (NodeId(*node), pb::DiskFull::default())).collect(),
             with_room: with_room.iter().copied().map(NodeId).collect(),
+            ..DiskView::default()
         };
         let decided = |view: DiskView| {
             (view.blocking(&range).is_some(), view.withholds_from(NodeId(3), &range))

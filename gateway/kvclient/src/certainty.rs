@@ -3,7 +3,7 @@
 
 use quorate_proto::Timestamp;
 use quorate_syntax::locking::IsolationLevel;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlResult, SqlState};
 
 use crate::clock_rounds::EarlierCommits;
 use crate::costs::add_micros;
@@ -37,7 +37,13 @@ impl Txn {
     /// # Errors
     /// As for any read.
     pub async fn make_certain(&self) -> SqlResult<bool> {
-        let Some(end) = self.close_window().await? else { return Ok(true) };
+        let end = match self.close_window().await {
+            Ok(Some(end)) => end,
+            Ok(None) => return Ok(true),
+            // A schema change keeps the snapshot where it is, and the query may still finish there.
+            Err(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE => return Ok(true),
+            Err(error) => return Err(error),
+        };
         check_own_clock(self.kv.clock())?;
         self.state.lock().deferred = Some(end);
         Ok(false)
@@ -67,7 +73,7 @@ impl Txn {
         let has_them = are_local && self.snapshot.observed.floor() <= read_ts;
         // The copies on other nodes keep their window (rule R8).
         let has_open_copies = self.snapshot.times.lock().is_shared && end < window_end;
-        if has_open_copies || !has_them && self.move_forward(end).await?.is_some() {
+        if has_open_copies || !has_them && self.move_to(end, |_| end).await?.is_some() {
             return Ok(Some(end));
         }
         let mut times = self.snapshot.times.lock();

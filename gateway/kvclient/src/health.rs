@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_proto::{Connector, NodeId, pb};
+use quorate_proto::{Connector, NodeId};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 

@@ -128,6 +128,16 @@ impl Txn {
     /// there, and otherwise returns the reason. The new timestamp is a reading of this node's clock
     /// (rule T1).
     pub(super) async fn move_forward(&self, event: Timestamp) -> Result<Option<Stuck>, SqlError> {
+        self.move_to(event, std::convert::identity).await
+    }
+
+    /// Like [`Self::move_forward`], to a timestamp between the event and the clock's reading. Later
+    /// changes of what was read do not matter.
+    pub(super) async fn move_to(
+        &self,
+        event: Timestamp,
+        choose: impl FnOnce(Timestamp) -> Timestamp,
+    ) -> Result<Option<Stuck>, SqlError> {
         if self.locks.is_borrowed() && !self.takes_snapshot() {
             return Err(self.locks.refusal());
         }
@@ -141,7 +151,7 @@ impl Txn {
         // The event may be ahead of this clock; once it is observed, the next reading is above it.
         // A clock that refuses it reports its own error.
         clock.observe(event).map_err(|e| errors::clock(&e))?;
-        let new_ts = clock.now();
+        let new_ts = choose(clock.now());
         self.snapshot.check_right().await?;
         // Rule T4, also for a read timestamp that moved.
         add_micros(&self.counters.clock_wait_us, self.kv.commit_wait(new_ts).await);

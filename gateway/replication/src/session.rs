@@ -42,6 +42,7 @@ pub struct SessionSlots {
     /// The temporary slots, which the session has until it ends.
     temporary: Mutex<BTreeMap<String, Arc<Claim>>>,
     effects: AtomicU64,
+    writes: AtomicU64,
 }
 
 /// A stream that has been opened for a consumer.
@@ -83,8 +84,8 @@ async fn collect(
 impl SessionSlots {
     /// For a session in a database.
     pub fn new(slots: &Arc<Slots>, database: ObjectId) -> Arc<Self> {
-        let (consumer, temporary, effects) = Default::default();
-        Arc::new(Self { slots: slots.clone(), database, consumer, temporary, effects })
+        let (consumer, temporary, effects, writes) = Default::default();
+        Arc::new(Self { slots: slots.clone(), database, consumer, temporary, effects, writes })
     }
 
     /// Changes how other sessions see this one in the slots that it claims from now on.
@@ -95,6 +96,15 @@ impl SessionSlots {
     /// The number of calls whose effect no rollback undoes.
     pub fn effects(&self) -> u64 {
         self.effects.load(Ordering::Relaxed)
+    }
+
+    /// The number of calls that have written in their transaction.
+    pub fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
+    }
+
+    fn count_write(&self) {
+        self.writes.fetch_add(1, Ordering::Relaxed);
     }
 
     fn count_effect(&self) {
@@ -222,6 +232,7 @@ impl SessionSlots {
             change.data = String::from_utf8_lossy(&change.data).replace('\0', "\u{fffd}").into();
         }
         if let Some((txn, position)) = call.consumer.zip(reached) {
+            self.count_write();
             txn.write(slot.consume(name, position))?;
         }
         Ok(all)
@@ -282,7 +293,10 @@ impl SlotAccess for SessionSlots {
         Box::pin(async move {
             self.slots.cluster.require(Feature::Replication).await?;
             match txn {
-                Some(txn) => txn.write(record)?,
+                Some(txn) => {
+                    self.count_write();
+                    txn.write(record)?;
+                }
                 None => {
                     self.count_effect();
                     write_all(&self.slots.kv, vec![record]).await?;

@@ -221,6 +221,10 @@ impl Advisory {
         strength: LockStrength,
         wait: LockWait,
     ) -> Result<(), SqlError> {
+        // A canceled call may have left a lock that no leader has confirmed.
+        if !self.state.lock().counts.contains_key(&row) && self.locks.is_granted(&row) {
+            self.locks.release_keys(std::slice::from_ref(&row));
+        }
         let info = self.state.lock().info.clone();
         let wanted = Wanted {
             purpose: Default::default(),

@@ -17,6 +17,7 @@ pub struct Checkpoint {
     sequences: LastValues,
     notice_count: usize,
     slot_effects: u64,
+    slot_writes: u64,
 }
 
 impl Executor {
@@ -44,6 +45,7 @@ impl Executor {
             sequences,
             notice_count: notices.count(),
             slot_effects: slots.effects(),
+            slot_writes: slots.writes(),
         }
     }
 
@@ -54,9 +56,17 @@ impl Executor {
             && self.slots.effects() == checkpoint.slot_effects
     }
 
+    /// Whether a function of logical replication has changed anything since a checkpoint. Its
+    /// statement looks like a query, but must not run again as one.
+    pub fn has_changed_slots(&self, checkpoint: &Checkpoint) -> bool {
+        self.slots.effects() != checkpoint.slot_effects
+            || self.slots.writes() != checkpoint.slot_writes
+    }
+
     /// Undoes what has happened to the session since a checkpoint.
     pub fn return_to(&mut self, checkpoint: &Checkpoint) {
-        let Checkpoint { settings, sequences, notice_count, slot_effects: _ } = checkpoint;
+        let Checkpoint { settings, sequences, notice_count, slot_effects: _, slot_writes: _ } =
+            checkpoint;
         self.in_use.iter().for_each(|in_use| drop(in_use.take_changes()));
         if self.settings.back_to(settings) {
             self.follow_settings();

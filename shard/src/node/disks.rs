@@ -6,9 +6,6 @@ use quorate_proto::pb;
 use super::{Node, runtime};
 use crate::disk::DiskView;
 
-/// A disk with this much above its reserve survives any change of one range (rule S10).
-const ROOMY_BYTES: u64 = 8 << 30;
-
 impl Node {
     /// This node's disk, if it is below its reserve.
     pub(super) fn disk_shortage(&self) -> Option<pb::DiskFull> {
@@ -61,8 +58,8 @@ impl Node {
                 view.with_room.insert(node);
             }
         }
-        let is_roomy = |room: &pb::DiskRoom| room.free.saturating_sub(room.reserve) > ROOMY_BYTES;
-        view.are_roomy = view.rooms.values().all(is_roomy);
+        let headrooms = view.rooms.values().map(|room| room.free.saturating_sub(room.reserve));
+        view.headroom = headrooms.min().unwrap_or_default();
         self.raft.set_disks(view);
     }
 }

@@ -61,6 +61,12 @@ struct Candidates {
 }
 
 impl Candidates {
+    /// Whether a replica is being added, perhaps in the place of the last leader (rule L8).
+    fn has_learner(&self, replica: &Replica) -> bool {
+        let is_live = |member: &pb::Replica| self.live.contains_key(&NodeId(member.node_id));
+        replica.descriptor().replicas.iter().any(|member| !member.voted() && is_live(member))
+    }
+
     /// The live voters in the range's preferred locality or, if it has none, all of them.
     fn of(&self, replica: &Replica) -> Vec<NodeId> {
         let range = replica.descriptor();
@@ -88,7 +94,7 @@ impl Node {
         for replica in settled {
             let fit = candidates.of(&replica);
             match favourite(&replica.uses.take()) {
-                _ if replica.is_placed() || fit.is_empty() => {}
+                _ if replica.is_placed() || fit.is_empty() || candidates.has_learner(&replica) => {}
                 Some(node) if node == self.id() && fit.contains(&node) => {}
                 user if !fit.contains(&self.id()) => {
                     let any = fit[replica.range.0 as usize % fit.len()];

@@ -308,6 +308,7 @@ impl Node {
             | Ask::Recovery(_)
             | Ask::Init(_)
             | Ask::ListLocks(_)
+            | Ask::AdvisoryLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }
     }

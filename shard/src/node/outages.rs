@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_proto::pb::node_response::Body as Answer;
-use quorate_proto::{NodeId, pb};
+use quorate_proto::{Connector as _, NodeId, pb};
 use tokio::time::Instant;
 
 use super::Node;

@@ -10,7 +10,7 @@ use raft::eraftpb::{
 use super::apply::own_replica;
 use super::config::PROMOTE_LAG_MAX;
 use super::group::{Group, encode_conf_state};
-use super::machine::{ChangeError, ReplicaChange};
+use super::machine::{ChangeError, GroupStatus, ReplicaChange};
 
 fn step(kind: ConfChangeType, peer: u64) -> ConfChangeSingle {
     let mut step = ConfChangeSingle::default();
@@ -34,6 +34,20 @@ fn role_in(conf: &ConfState, peer: u64) -> pb::ReplicaRole {
         (true, _) => pb::ReplicaRole::Voter,
         (false, true) => pb::ReplicaRole::Outgoing,
         (false, false) => pb::ReplicaRole::Learner,
+    }
+}
+
+/// Whether a learner that has the log up to `matched` may vote. One that never answered must not: a
+/// majority could need it.
+fn is_caught_up(matched: u64, last_index: u64) -> bool {
+    matched > 0 && matched + PROMOTE_LAG_MAX >= last_index
+}
+
+impl GroupStatus {
+    /// Whether this leader would promote a learner.
+    pub fn has_caught_up(&self, learner: PeerId) -> bool {
+        let mut progress = self.progress.iter();
+        progress.any(|(peer, matched)| *peer == learner && is_caught_up(*matched, self.last_index))
     }
 }
 
@@ -120,15 +134,14 @@ impl Group {
         found.ok_or_else(|| ChangeError::Invalid(format!("{peer} is no replica")))
     }
 
-    /// A learner that has caught up. One that never answered must not vote: a majority could need
-    /// it.
+    /// A learner that has caught up.
     fn promotable(&self, peer: PeerId) -> Result<pb::Replica, ChangeError> {
         let replica = self.member(peer)?;
         if replica.role() != pb::ReplicaRole::Learner {
             return Err(ChangeError::Invalid(format!("{peer} votes already")));
         }
         let matched = self.raw.raft.prs().get(peer.0).map_or(0, |p| p.matched);
-        if matched == 0 || matched + PROMOTE_LAG_MAX < self.last_index() {
+        if !is_caught_up(matched, self.last_index()) {
             return Err(ChangeError::NotNow(format!("{peer} lags behind")));
         }
         Ok(replica)
@@ -146,7 +159,7 @@ impl Group {
             }
         };
         let descriptor = self.state.descriptor.get_or_insert_default();
-        if let [step] = &change.changes[..] {
+        if let [step] = change.get_changes() {
             descriptor.replicas.retain(|known| known.peer_id != step.node_id);
             if step.get_change_type() == ConfChangeType::RemoveNode {
                 self.destroy |= step.node_id == self.peer.0;

@@ -25,8 +25,9 @@ enum Step {
     Replace(PeerId, Vec<PeerId>),
     LeaveJoint,
     Remove(PeerId),
-    /// The leader cannot remove itself.
-    LeadElsewhere(NodeId),
+    /// The leader cannot remove itself. One of these nodes takes over, once the learner that
+    /// replaces the leader has caught up: a new term would begin its snapshot again.
+    LeadElsewhere(Vec<NodeId>, Option<PeerId>),
     Done,
 }
 
@@ -45,13 +46,13 @@ fn next_step(
     }
     let on = |node: &u64| range.replicas.iter().find(|replica| replica.node_id == *node);
     let gone = || range.replicas.iter().filter(|replica| !wanted.contains(&replica.node_id));
-    if let Some(learner) = gone().find(|replica| !replica.votes()) {
+    let others = || gone().filter(|replica| replica.node_id != this_node.0);
+    if let Some(learner) = others().find(|replica| !replica.votes()) {
         return Step::Remove(PeerId(learner.peer_id));
     }
-    let others = gone().filter(|replica| replica.node_id != this_node.0);
-    let leaving = Vec::from_iter(others.map(|replica| PeerId(replica.peer_id)));
-    let successor = wanted.iter().find(|node| on(node).is_some_and(pb::Replica::votes));
-    let lead_elsewhere = Step::LeadElsewhere(NodeId(*successor.unwrap_or(&wanted[0])));
+    let leaving = Vec::from_iter(others().map(|replica| PeerId(replica.peer_id)));
+    let successors = wanted.iter().filter(|node| on(node).is_some_and(pb::Replica::votes));
+    let successors = successors.copied().map(NodeId).collect();
     let voters = range.voters().count();
     let replaces = has_joint_changes && voters >= JOINT_VOTERS_MIN.max(wanted.len());
     for node in wanted {
@@ -59,13 +60,15 @@ fn next_step(
             None => return Step::Add(NodeId(*node)),
             Some(replica) if replica.votes() => {}
             Some(learner) if !replaces => return Step::Promote(PeerId(learner.peer_id)),
-            Some(_) if leaving.is_empty() => return lead_elsewhere,
+            Some(learner) if leaving.is_empty() => {
+                return Step::LeadElsewhere(successors, Some(PeerId(learner.peer_id)));
+            }
             Some(learner) => return Step::Replace(PeerId(learner.peer_id), leaving),
         }
     }
     match leaving.first() {
         Some(voter) => Step::Remove(*voter),
-        None if gone().next().is_some() => lead_elsewhere,
+        None if gone().next().is_some() => Step::LeadElsewhere(successors, None),
         None => Step::Done,
     }
 }
@@ -226,8 +229,8 @@ impl Replica {
         let work = async {
             let change = match step {
                 Step::Done => return Ok(None),
-                Step::LeadElsewhere(node) => {
-                    return raft.transfer(self.range, node).await.map(|()| None);
+                Step::LeadElsewhere(nodes, learner) => {
+                    return self.lead_elsewhere(&raft, &nodes, learner).await.map(|()| None);
                 }
                 Step::Add(node) => {
                     let cluster = self.cluster().map_err(not_now)?;
@@ -243,6 +246,28 @@ impl Replica {
         };
         let done = tokio::time::timeout_at(deadline, work).await;
         done.unwrap_or(Err(ChangeError::Unknown))
+    }
+
+    /// Transfers the lead to the first of these nodes that can take it.
+    async fn lead_elsewhere(
+        &self,
+        raft: &RaftHandle,
+        nodes: &[NodeId],
+        learner: Option<PeerId>,
+    ) -> Result<(), ChangeError> {
+        let mut refusal = ChangeError::NotNow(String::from("the new replica lags behind"));
+        if let Some(learner) = learner
+            && !raft.status(self.range).await.is_some_and(|status| status.has_caught_up(learner))
+        {
+            return Err(refusal);
+        }
+        for node in nodes {
+            match raft.transfer(self.range, *node).await {
+                Err(why @ ChangeError::NotNow(_)) => refusal = why,
+                ended => return ended,
+            }
+        }
+        Err(refusal)
     }
 
     pub(crate) async fn raise_safe_point(
@@ -299,7 +324,7 @@ mod tests {
         assert_eq!(next_step(&voting, &[1, 3], this_node), Step::Remove(PeerId(11)));
         assert_eq!(next_step(&voting, &[1, 2, 3], this_node), Step::Done);
         let last = descriptor(&[(1, 10, true), (3, 12, true)]);
-        assert_eq!(next_step(&last, &[3], this_node), Step::LeadElsewhere(NodeId(3)));
+        assert_eq!(next_step(&last, &[3], this_node), Step::LeadElsewhere(vec![NodeId(3)], None));
         assert_eq!(next_step(&last, &[3], (NodeId(3), true)), Step::Remove(PeerId(10)));
     }
 
@@ -311,7 +336,8 @@ mod tests {
         assert_eq!(next_step(&range, &[1, 2, 4], leader), replace);
         assert_eq!(next_step(&range, &[1, 2, 4], (NodeId(1), false)), Step::Promote(PeerId(13)));
         assert_eq!(next_step(&range, &[1, 2, 3, 4], leader), Step::Promote(PeerId(13)));
-        assert_eq!(next_step(&range, &[4, 2, 3], leader), Step::LeadElsewhere(NodeId(2)));
+        let transfer = Step::LeadElsewhere(vec![NodeId(2), NodeId(3)], Some(PeerId(13)));
+        assert_eq!(next_step(&range, &[4, 2, 3], leader), transfer);
         assert_eq!(next_step(&range, &[1, 2, 5], leader), Step::Remove(PeerId(13)));
         range.replicas[2].set_role(pb::ReplicaRole::Outgoing);
         range.replicas[3].set_role(pb::ReplicaRole::Incoming);

@@ -21,6 +21,9 @@ const WRITTEN_TIMES: u64 = 2;
 /// A write with a smaller effect is left to the reserve, and may change the system's keys below it.
 const SMALL_BYTES: u64 = 1 << 20;
 
+/// Disks with this much above their reserve survive any change of one range.
+const ROOMY_BYTES: u64 = 8 << 30;
+
 /// What a write is for. The earlier ones may use more of the reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
@@ -152,20 +155,22 @@ impl Replica {
             self.check_room(bytes)?;
         }
         let disks = raft.disks();
-        if disks.are_roomy && !is_part {
+        if disks.headroom > ROOMY_BYTES && !is_part {
+            return Ok(Vec::new());
+        }
+        // No write ends more than the whole range. While that bound is harmless, it spares the
+        // look-ups.
+        let bound = WRITTEN_TIMES * self.core.lock().state.bytes;
+        let at_most = self.node.charges.total() + bound + WRITTEN_TIMES * bytes;
+        let is_harmless = at_most < disks.headroom.min(ROOMY_BYTES) / 2;
+        if is_harmless && !is_part {
             return Ok(Vec::new());
         }
         let mut charged = Vec::new();
-        let replaced = if disks.are_roomy {
-            // This bound spares the look-ups.
-            let all = WRITTEN_TIMES * self.core.lock().state.bytes;
-            let may_replace = writes.iter().any(|write| !write.must_be_absent);
-            let place = (self.range, Bytes::new());
-            charged.extend(may_replace.then(|| Charged::new(&self.node, place, all)));
-            0
-        } else {
-            self.replaced_bytes(writes)?
-        };
+        if is_harmless && writes.iter().any(|write| !write.must_be_absent) {
+            charged.push(Charged::new(&self.node, (self.range, Bytes::new()), bound));
+        }
+        let replaced = if is_harmless { 0 } else { self.replaced_bytes(writes)? };
         let effect = WRITTEN_TIMES * (bytes + replaced);
         disk.state_before_writing(replaced);
         let is_small = effect < SMALL_BYTES && !is_part;

@@ -109,11 +109,40 @@ async fn every_node_sees_an_acknowledged_comment_or_storage_parameter() {
     text(&writer, "CREATE TABLE t (id int PRIMARY KEY)").await;
     let reader = bank::connect(&database.url(1)).await.expect("it answers");
     for n in 40..44 {
-        text(&writer, &format!("COMMENT ON TABLE t IS '{n}'")).await;
+        let (begin, commit) = if n % 2 == 0 { ("BEGIN;", "; COMMIT") } else { ("", "") };
+        text(&writer, &format!("{begin} COMMENT ON TABLE t IS '{n}'{commit}")).await;
         let comment = text(&reader, "SELECT obj_description('t'::regclass, 'pg_class')").await;
         assert_eq!(comment, n.to_string());
         text(&writer, &format!("ALTER TABLE t SET (gc_window = {n})")).await;
         let options = text(&reader, "SELECT reloptions FROM pg_class WHERE relname = 't'").await;
         assert!(options.contains(&n.to_string()), "{options}");
     }
+}
+
+/// Such a statement looks like a query, but a restart would repeat its writes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_that_emits_messages_emits_each_once() {
+    let database = quorate_tests::shared::Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let writer = bank::connect(&database.url(1)).await.expect("it answers");
+    text(&client, "CREATE TABLE t AS SELECT id, 0 AS v FROM generate_series(1, 300) id").await;
+    text(&client, "SELECT pg_create_logical_replication_slot('once', 'test_decoding', true)").await;
+    let emit = "SELECT pg_logical_emit_message(true, 'p', 'm'), repeat('x', 1000) FROM t";
+    let emit_thrice = async {
+        for _ in 0..3 {
+            let block = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {emit}; COMMIT");
+            while client.batch_execute(&block).await.is_err() {
+                text(&client, "ROLLBACK").await;
+            }
+        }
+    };
+    let write = async {
+        for _ in 0..40 {
+            text(&writer, "UPDATE t SET v = v + 1 WHERE id = 1").await;
+        }
+    };
+    tokio::join!(emit_thrice, write);
+    let messages = "SELECT count(*) FROM pg_logical_slot_get_changes('once', NULL, NULL)
+        WHERE data LIKE 'message:%'";
+    assert_eq!(text(&client, messages).await, "900");
 }

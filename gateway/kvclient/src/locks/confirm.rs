@@ -16,6 +16,9 @@ use super::{Locks, Owner, Wanted};
 use crate::KvClient;
 use crate::sender::Failure;
 
+/// The requests of one confirmation. The first ones may only learn who leads.
+const CONFIRM_ATTEMPTS: usize = 3;
+
 /// What a holder knows of its advisory lock.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Grant {
@@ -75,11 +78,19 @@ impl Locks {
         let reports = || self.kv.lock_owners.reports.load(Ordering::SeqCst);
         loop {
             let (reports_before, began) = (reports(), clock.monotonic());
+            let held = self.owner.state.lock().held.get(key).copied();
+            let weaker = held.filter(|held| *held < wanted.strength);
             let sent_at = self.lock(keys, wanted).await?.sent_at.max(began);
             let grant = {
                 let mut state = self.owner.state.lock();
                 if state.grants.contains_key(key) {
-                    return Ok(());
+                    // A new leader may have ended its grace with the weaker mode.
+                    let weaker = weaker.filter(|_| reports() != reports_before);
+                    let Some((held, weaker)) = state.held.get_mut(key).zip(weaker) else {
+                        return Ok(());
+                    };
+                    *held = weaker;
+                    continue;
                 }
                 let (acquired, safe_until) = (state.sequence, sent_at + ADVISORY_CLAIM_TIME);
                 let grant = Grant { acquired, checked: acquired, regained: 0, safe_until };
@@ -101,9 +112,29 @@ impl Locks {
         }
     }
 
+    /// Whether a leader has granted an advisory lock that the owner has not released.
+    pub fn is_granted(&self, key: &Bytes) -> bool {
+        self.owner.state.lock().grants.contains_key(key)
+    }
+
     /// Renews the advisory locks at their leader, or claims them from a new one. Returns one that
     /// another owner may have had in the meantime, and gives it up.
     pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
+        for _ in 0..CONFIRM_ATTEMPTS {
+            match self.confirm_all(who).await {
+                Confirmed::All => break,
+                Confirmed::Unknown => {}
+                Confirmed::Lost(key) => {
+                    self.release_keys(std::slice::from_ref(&key));
+                    return Some(key);
+                }
+            }
+        }
+        None
+    }
+
+    async fn confirm_all(&self, who: &pb::LockOwner) -> Confirmed {
+        let mut confirmed = Confirmed::All;
         for strength in [LockStrength::Share, LockStrength::Update] {
             for may_claim in [true, false] {
                 let now = self.kv.clock().monotonic();
@@ -115,17 +146,17 @@ impl Locks {
                     let meant = state.grants.iter().filter(is_meant);
                     Vec::from_iter(meant.map(|(key, grant)| (key.clone(), *grant)))
                 };
-                // A leader that does not answer now is asked again soon.
-                if !grants.is_empty()
-                    && let Confirmed::Lost(key) =
-                        self.confirm_some(&grants, (strength, may_claim), who).await
-                {
-                    self.release_keys(std::slice::from_ref(&key));
-                    return Some(key);
+                if grants.is_empty() {
+                    continue;
+                }
+                match self.confirm_some(&grants, (strength, may_claim), who).await {
+                    Confirmed::All => {}
+                    Confirmed::Unknown => confirmed = Confirmed::Unknown,
+                    lost @ Confirmed::Lost(_) => return lost,
                 }
             }
         }
-        None
+        confirmed
     }
 
     /// The check that an advisory lock has been held without a break since the owner had this
@@ -133,8 +164,10 @@ impl Locks {
     pub fn held_throughout(&self, key: &Bytes, sequence: u64) -> pb::ReadCheck {
         let grant = self.owner.state.lock().grants.get(key).copied();
         let unbroken = grant.filter(|grant| grant.regained <= sequence);
+        // A leader of an earlier release does not reveal a break, so `checked` may be past one.
+        let since = unbroken.map(|grant| grant.checked.min(sequence.max(grant.acquired)));
         // No request has the number zero.
-        self.held_since(key.clone(), unbroken.map_or(0, |grant| grant.checked))
+        self.held_since(key.clone(), since.unwrap_or(0))
     }
 
     async fn confirm_some(

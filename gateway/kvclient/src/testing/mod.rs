@@ -376,6 +376,7 @@ impl FakeNode {
             | node_request::Body::Jobs(_)
             | node_request::Body::Sessions(_)
             | node_request::Body::Moves(_)
+            | node_request::Body::AdvisoryLocks(_)
             | node_request::Body::Ping(_) => node_response::Body::Error(invalid("not here")),
         }
     }

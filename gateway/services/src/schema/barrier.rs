@@ -83,9 +83,11 @@ impl Barrier {
 
     /// Lists the gateways that are not fenced off.
     async fn unfenced(&self) -> Result<(Grantors, pb::ReportResponse), SqlError> {
+        // Read first: a node joins these after the spans that its fence has missed are stored.
+        let fenced_here = self.fenced.lock().clone();
         let (report, Fences { nodes: fenced, missed }) =
             futures::try_join!(self.cluster.report(), fencing::fences(&self.kv))?;
-        let removed = &(&removed_nodes(&report) - &*self.fenced.lock()) - &fenced;
+        let removed = &(&removed_nodes(&report) - &fenced_here) - &fenced;
         let members = &self.cluster.adopt_members(&report) - &fenced;
         self.last_members.lock().clone_from(&members);
         self.has_missed.store(!missed.is_empty(), Ordering::Relaxed);
@@ -216,8 +218,8 @@ impl Barrier {
         if !silent.is_empty() {
             return self.fence_off(&silent, &report).await.map(drop);
         }
-        let catalog = self.catalog.current();
-        floors::make_up_for_needed((&self.kv, &catalog), &missed, Disturbed::Everything).await
+        let attempts = missed.iter().map(|missed| floors::make_up_for(&self.kv, missed));
+        futures::future::join_all(attempts).await.into_iter().collect()
     }
 
     /// Returns the node, and whether it has answered.

@@ -19,6 +19,9 @@ use quorate_txn::keys::TABLE_TAG;
 
 use super::fencing;
 
+/// Long enough to find the leader of a range that has one.
+const REROUTING_TIME: Duration = Duration::from_millis(500);
+
 /// What a barrier or a lock keeps old transactions away from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Disturbed<'a> {
@@ -66,7 +69,7 @@ pub(super) async fn raise(
                 why.to_string(),
             ));
             // The election of the others has had its time too.
-            patience = Duration::ZERO;
+            patience = REROUTING_TIME;
         }
         if next.is_empty() || !end.is_empty() && next >= *end {
             return Ok(missed);

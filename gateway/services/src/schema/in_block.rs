@@ -41,6 +41,8 @@ pub struct PendingSchema {
     pub(super) is_rebased: bool,
     /// Whether other gateways must adopt the changes before they are acknowledged.
     needs_barrier: bool,
+    /// Whether a change concerns other sessions, even one that keeps the catalog's version.
+    is_shared: bool,
     garbage: Vec<Span>,
     /// Sequences whose reserved values become invalid.
     sequences: Vec<ObjectId>,
@@ -60,6 +62,7 @@ impl PendingSchema {
             dependencies: BTreeMap::new(),
             is_rebased: false,
             needs_barrier: false,
+            is_shared: false,
             garbage: Vec::new(),
             sequences: Vec::new(),
             restarted: Vec::new(),
@@ -155,7 +158,11 @@ impl SchemaChanger {
         self.sequences.invalidate_everywhere(&pending.sequences).await;
         let version = pending.needs_barrier.then_some(version);
         let _locks = version.and_then(|version| self.release_elsewhere(locks, version));
-        self.announce(version, pending.garbage, ANNOUNCE_TIMEOUT).await
+        let warning = self.announce(version, pending.garbage, ANNOUNCE_TIMEOUT).await;
+        if version.is_none() && pending.is_shared {
+            Box::pin(self.barrier.wait_until_read()).await;
+        }
+        warning
     }
 
     /// Runs a schema change inside a transaction block. Returns notices for the client, and whether
@@ -197,8 +204,9 @@ impl SchemaChanger {
         pending
             .attached
             .extend(op.attached().and_then(|name| catalog.table(name)).map(|table| table.id));
-        pending.needs_barrier |= change.version > catalog.version()
-            && !change.is_temporary(op.temporary().is_some(), &catalog);
+        let is_shared = !change.is_temporary(op.temporary().is_some(), &catalog);
+        pending.needs_barrier |= is_shared && change.version > catalog.version();
+        pending.is_shared |= is_shared && !change.writes.is_empty();
         let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
         let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
         pending.restarted.extend(restarted.map(|def| def.id));

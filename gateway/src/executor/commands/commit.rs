@@ -314,6 +314,8 @@ impl Executor {
             }
         }
         let tables = &self.txn.locks;
+        // The statement may have taken a lost lock again.
+        self.advisory.check()?;
         let advisory_checks = self.advisory.commit_checks();
         let locks = HeldLocks { tables, advisory_checks, base: base.as_ref() };
         let done = self.gateway.commit(&open.txn, &open.pin, Some(locks)).await;

@@ -64,6 +64,9 @@ impl Executor {
             return Ok(false);
         }
         let is_exhausted = if has_conflict { None } else { Some(rows.is_exhausted().await) };
+        if self.has_changed_slots(&checkpoint) {
+            return is_exhausted.transpose().map(|_| false);
+        }
         match is_exhausted {
             Some(Ok(true)) => return Ok(false),
             Some(Ok(false)) => {

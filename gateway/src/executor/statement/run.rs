@@ -288,7 +288,9 @@ impl Executor {
                 break outcome;
             }
             if !(is_needed() || is_rehearsal) {
-                let may_be_uncertain = is_query && failed_with_conflict(&outcome);
+                let may_be_uncertain = is_query
+                    && failed_with_conflict(&outcome)
+                    && !self.has_changed_slots(&checkpoint);
                 if !may_be_uncertain || !Box::pin(self.restart_with_certainty()).await? {
                     break outcome;
                 }

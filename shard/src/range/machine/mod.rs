@@ -381,6 +381,7 @@ impl RangeMachine for Machine {
                 let now = self.node().clock.monotonic();
                 let row_locks = self.row_locks.take().filter(|(of_term, _)| of_term + 1 == term);
                 if let Some(leader) = self.replica.core.lock().leader.as_mut() {
+                    let follows_split = row_locks.is_none() && clock.is_some();
                     let grace = match row_locks {
                         Some((_, handed)) => {
                             leader.rows.take_over(&handed.row_locks, now);
@@ -395,7 +396,10 @@ impl RangeMachine for Machine {
                         .map(|descriptor| &descriptor.start[..])
                         .unwrap_or_default();
                     let (split_off, grace_of_left) = self.node().split_locks.take(start, now);
-                    leader.rows.take_over(&split_off, now);
+                    // After another leader's term, those locks may have been released or lost.
+                    if follows_split {
+                        leader.rows.take_over(&split_off, now);
+                    }
                     self.replica.begin_grace(leader, state, grace.max(grace_of_left));
                     if leader.has_parts() {
                         self.node().charges.inherit(self.replica.range, state.bytes);
