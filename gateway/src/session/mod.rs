@@ -133,6 +133,8 @@ pub struct Session {
     /// The message after the present one is a `Sync`.
     pub(crate) is_before_sync: bool,
     trace: Option<Box<spans::Trace>>,
+    /// Counts only for a superuser.
+    pass: queue::Pass,
 }
 
 impl Session {
@@ -159,6 +161,7 @@ impl Session {
             is_tentative: false,
             is_before_sync: false,
             trace: None,
+            pass: queue::Pass::default(),
         })
     }
 

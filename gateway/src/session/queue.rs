@@ -7,7 +7,7 @@
 //! # Invariants
 //! * *The queue causes no deadlock.* A request within a transaction never waits, and a running
 //!   request counts for at most two periods.
-//! * Waiters start in the order of their arrival.
+//! * Waiters start in the order of their arrival, those with a [`Pass`] first.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,6 +23,30 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// How often the limit is adjusted while requests wait. A timer that is late by as much means that
 /// the threads are busy.
 const TICK: Duration = Duration::from_millis(4);
+
+/// A pass is good for this many requests at once.
+const PASS_REQUESTS: u32 = 20;
+/// A pass gains one request in this time.
+const PASS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Lets a few requests of a session go ahead, also in a full queue. That serves an operator, and
+/// gives little to a session that is part of the load.
+#[derive(Debug, Default)]
+pub struct Pass {
+    /// When the pass has regained all that was used.
+    whole_at: Duration,
+}
+
+impl Pass {
+    fn take(&mut self, now: Duration) -> bool {
+        let whole_at = self.whole_at.max(now) + PASS_INTERVAL;
+        let is_good = whole_at <= now + PASS_INTERVAL * PASS_REQUESTS;
+        if is_good {
+            self.whole_at = whole_at;
+        }
+        is_good
+    }
+}
 
 /// The settings of the queue.
 #[derive(Debug, Clone, Copy, Default)]
@@ -50,6 +74,8 @@ struct State {
     /// The running requests that began in the previous and in the current period.
     running: [usize; 2],
     waiters: VecDeque<oneshot::Sender<Turn>>,
+    /// So many of the first waiters have used a pass.
+    ahead: usize,
     is_paced: bool,
 }
 
@@ -105,6 +131,7 @@ impl State {
         while self.has_room()
             && let Some(waiter) = self.waiters.pop_front()
         {
+            self.ahead = self.ahead.saturating_sub(1);
             if let Err(mut unused) = waiter.send(self.start(queue)) {
                 self.end(std::mem::take(&mut unused.period));
             }
@@ -134,23 +161,30 @@ impl Queue {
         self.state.lock().waiters.len()
     }
 
-    /// Admits a request, or queues it if it `may_wait`.
+    /// Admits a request, or queues it if it `may_wait`. Only one that waits is asked for its pass.
     ///
     /// # Errors
     /// `53000` if the queue is full.
-    pub fn enter(self: &Arc<Self>, may_wait: bool) -> Result<Entry, SqlError> {
+    pub fn enter<'a>(
+        self: &Arc<Self>,
+        may_wait: bool,
+        pass: impl FnOnce() -> Option<&'a mut Pass>,
+    ) -> Result<Entry, SqlError> {
         let mut state = self.state.lock();
         state.advance(&*self.host);
         if !may_wait || state.waiters.is_empty() && state.has_room() {
             return Ok(Entry::Runs(state.start(self)));
         }
-        if state.waiters.len() >= state.limits.waiting {
+        let goes_ahead = pass().is_some_and(|pass| pass.take(self.host.now()));
+        if !goes_ahead && state.waiters.len() >= state.limits.waiting {
             return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node is overloaded")
                 .with_detail("The statement has not begun. The queue of the node is full.")
                 .with_hint("Send it again after a pause, or to another node."));
         }
         let (sender, receiver) = oneshot::channel();
-        state.waiters.push_back(sender);
+        let place = if goes_ahead { state.ahead } else { state.waiters.len() };
+        state.waiters.insert(place, sender);
+        state.ahead += usize::from(goes_ahead);
         if !std::mem::replace(&mut state.is_paced, true) {
             runtime::spawn(self.clone().pace());
         }
@@ -207,7 +241,7 @@ mod tests {
         let mut running = Vec::new();
         let mut waiting = Vec::new();
         for _ in 0..5 {
-            match queue.enter(true).unwrap() {
+            match queue.enter(true, || None).unwrap() {
                 Entry::Runs(turn) => running.push(turn),
                 Entry::Waits(receiver) => waiting.push(receiver),
             }
@@ -221,9 +255,9 @@ mod tests {
     async fn a_busy_node_starts_one_waiter_for_each_request_that_ends() {
         let clock = Arc::default();
         let (queue, mut running, mut waiting) = full(&clock);
-        let refusal = queue.enter(true).err().map(|error| error.sqlstate);
+        let refusal = queue.enter(true, || None).err().map(|error| error.sqlstate);
         assert_eq!(refusal, Some(SqlState::INSUFFICIENT_RESOURCES));
-        assert!(matches!(queue.enter(false), Ok(Entry::Runs(_))));
+        assert!(matches!(queue.enter(false, || None), Ok(Entry::Runs(_))));
         assert!(queue.adjust(true) && queue.waiting() == 3);
         drop(waiting.remove(0));
         running.pop();
@@ -233,6 +267,22 @@ mod tests {
         // Requests that never end stop counting.
         clock.store(2_000, Ordering::SeqCst);
         assert!(!queue.adjust(true) && (&mut waiting[1]).now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_pass_goes_ahead_of_a_full_queue_until_it_is_used_up() {
+        let (queue, mut running, mut waiting) = full(&Arc::default());
+        let mut pass = Pass::default();
+        for _ in 0..PASS_REQUESTS {
+            let Ok(Entry::Waits(turn)) = queue.enter(true, || Some(&mut pass)) else {
+                panic!("the request waits");
+            };
+            running.pop();
+            running.push(turn.now_or_never().unwrap().unwrap());
+        }
+        assert!((&mut waiting[0]).now_or_never().is_none());
+        assert!(queue.enter(true, || Some(&mut pass)).is_err());
+        assert!(pass.take(PASS_INTERVAL) && !pass.take(PASS_INTERVAL));
     }
 
     #[tokio::test]

@@ -49,8 +49,10 @@ impl Host for GatewayHost {
 
 impl Session {
     /// Enters the queue with the client's next request.
-    pub(crate) fn enter_queue(&self) -> Result<Entry, SqlError> {
-        self.executor.gateway().queue.enter(!self.has_transaction())
+    pub(crate) fn enter_queue(&mut self) -> Result<Entry, SqlError> {
+        let may_wait = !self.has_transaction();
+        let Self { executor, pass, .. } = self;
+        executor.gateway().queue.enter(may_wait, || executor.is_superuser().then_some(pass))
     }
 
     /// Whether a request may open a transaction block. Its text is not parsed.

@@ -36,10 +36,12 @@ async fn the_last_connections_are_for_superusers() {
 async fn waiters_for_a_lock_hold_nobody_up_and_a_full_queue_refuses() {
     let _permit = permit::light().await;
     let cluster = Cluster::start(Options::replicated(1, 1).steady()).await;
-    let url = cluster.url(0);
-    let clients = join_all((0..12).map(async |_| connect(&url).await.expect("it answers"))).await;
-    let (holder, waiters) = clients.split_first().expect("there are some");
+    let holder = &connect(&cluster.url(0)).await.expect("it answers");
+    text(holder, "CREATE ROLE app LOGIN").await;
+    let url = cluster.url(0).replacen("quorate@", "app@", 1);
+    let waiters = join_all((0..11).map(async |_| connect(&url).await.expect("it answers"))).await;
     text(holder, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)").await;
+    text(holder, "GRANT ALL ON t TO app").await;
     text(holder, "ALTER SYSTEM SET quorate.running_statements = 1").await;
     let update = "UPDATE t SET n = n + 1";
     text(holder, "SELECT pg_advisory_lock(1)::text").await;
@@ -61,7 +63,9 @@ async fn waiters_for_a_lock_hold_nobody_up_and_a_full_queue_refuses() {
                 true => waiter.execute(&slow, &[]).await.map(drop),
                 false => waiter.batch_execute(&slow).await,
             }));
-            let errors = Vec::from_iter(outcomes.await.into_iter().filter_map(Result::err));
+            let operator = connect(&cluster.url(0)).await.expect("it answers");
+            let (outcomes, _) = tokio::join!(biased; outcomes, text(&operator, "SHOW NODES"));
+            let errors = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
             done += waiters.len() - errors.len();
             errors.iter().any(|error| sqlstate(error) == "53000")
         })

@@ -122,16 +122,18 @@ async fn every_node_sees_an_acknowledged_comment_or_storage_parameter() {
 /// Such a statement looks like a query, but a restart would repeat its writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_that_emits_messages_emits_each_once() {
-    let database = quorate_tests::shared::Database::create().await;
-    let client = bank::connect(&database.url(0)).await.expect("it answers");
-    let writer = bank::connect(&database.url(1)).await.expect("it answers");
+    let _permit = permit::light().await;
+    let cluster = Cluster::three().await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let writer = bank::connect(&cluster.url(1)).await.expect("it answers");
     text(&client, "CREATE TABLE t AS SELECT id, 0 AS v FROM generate_series(1, 300) id").await;
     text(&client, "SELECT pg_create_logical_replication_slot('once', 'test_decoding', true)").await;
     let emit = "SELECT pg_logical_emit_message(true, 'p', 'm'), repeat('x', 1000) FROM t";
     let emit_thrice = async {
         for _ in 0..3 {
             let block = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {emit}; COMMIT");
-            while client.batch_execute(&block).await.is_err() {
+            while let Err(error) = client.batch_execute(&block).await {
+                assert_eq!(error.code().map(|code| code.code()), Some("40001"), "{error:?}");
                 text(&client, "ROLLBACK").await;
             }
         }

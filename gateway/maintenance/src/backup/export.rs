@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt as _, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use quorate_kvclient::changes::{Changes, Past};
 use quorate_kvclient::errors::{check_own_clock, too_old};
@@ -37,6 +38,8 @@ use super::selection::chosen;
 use super::store::Store;
 use super::{PARALLEL, Summary, Wanted, store};
 
+/// A page that takes longer has waited, for a lock or a leader, and that earns no rest.
+const PAGE_WORK_MAX: Duration = Duration::from_secs(1);
 /// The number of files between two partial manifests.
 const NOTED_EVERY: usize = 32;
 
@@ -462,7 +465,9 @@ impl Export {
                 {
                     files.extend(self.finish(&part, done, &page.covered.end).await?);
                 }
-                runtime::pause((self.clock.monotonic() - began).mul_f64(self.rest)).await;
+                let worked = (self.clock.monotonic() - began).min(PAGE_WORK_MAX);
+                let rest = runtime::pause(worked.mul_f64(self.rest));
+                quorate_services::jobs::unless_canceled(rest.map(Ok)).await?;
             }
             quorate_services::jobs::step(read).await?;
             Ok((part.owner, files))
