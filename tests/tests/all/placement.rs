@@ -170,10 +170,11 @@ async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_r
 
     let mut range = 0_i64;
     wait_until_async("the table has its own range", PATIENCE, async || {
-        let ranges = client.query("SHOW RANGES FROM TABLE t", &[]).await.unwrap_or_default();
-        let [only] = &ranges[..] else { return false };
-        range = only.get("range");
-        only.get::<_, Option<&str>>("start").is_some_and(|start| !start.starts_with("/system"))
+        // On a busy machine, the new range may still be listed under the id of the old one.
+        let alone =
+            "SELECT range FROM (SHOW RANGES) GROUP BY range HAVING string_agg(tables, '+') = 't'";
+        let ranges = client.query(alone, &[]).await.unwrap_or_default();
+        ranges.first().map(|only| range = only.get("range")).is_some()
     })
     .await;
     client.batch_execute("PAUSE MOVES").await.expect("they are paused");

@@ -74,6 +74,7 @@ impl Hearsay {
             Some((
                 start,
                 PlacedRange {
+                    is_outdated: false,
                     descriptor,
                     leader,
                     bytes,

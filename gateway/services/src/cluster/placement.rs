@@ -18,6 +18,8 @@ const LOCATED_MAX: u32 = 1_000;
 /// How long attempts to place a leader are repeated, and the pause between two.
 const PLACING_RETRIES: Duration = Duration::from_secs(30);
 const PLACING_PAUSE: Duration = Duration::from_millis(100);
+/// How long a listing waits for the meta range to catch up with the leaders.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
 
 /// A range as its leader reports it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -34,6 +36,8 @@ pub struct PlacedRange {
     pub requests: u64,
     /// The range was split from its predecessor manually.
     pub apart: bool,
+    /// The leader has other bounds: the meta range does not know of a split or a merge yet.
+    pub is_outdated: bool,
 }
 
 impl PlacedRange {
@@ -127,6 +131,9 @@ impl Cluster {
                 let apart = true;
                 let mut placed = PlacedRange { leader, apart, ..PlacedRange::default() };
                 if let Some(status) = known.get(&descriptor.range_id) {
+                    let bounds = (&descriptor.start, &descriptor.end);
+                    let led = status.descriptor.as_ref();
+                    placed.is_outdated = led.is_some_and(|led| (&led.start, &led.end) != bounds);
                     placed.leader = status.leader_node_id;
                     (placed.bytes, placed.requests) = (status.bytes, status.requests);
                     (placed.apart, placed.is_served) = (status.apart, true);
@@ -137,6 +144,27 @@ impl Cluster {
                 Some(last) if full && !last.end.is_empty() => from = last.end,
                 _ => return Ok(found),
             }
+        }
+    }
+
+    /// Like [`Self::placed_ranges`], after a short wait for the meta range to learn of recent
+    /// splits. Until then it lists the keys of a new range under the id of the old one.
+    ///
+    /// # Errors
+    /// The meta range cannot be read.
+    pub async fn settled_ranges(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+    ) -> Result<Vec<PlacedRange>, SqlError> {
+        let deadline = self.kv.clock().monotonic() + SETTLING_TIME;
+        loop {
+            let placed = self.placed_ranges(start, end).await?;
+            let is_settled = placed.iter().all(|range| !range.is_outdated);
+            if is_settled || self.kv.clock().monotonic() >= deadline {
+                return Ok(placed);
+            }
+            runtime::pause(PLACING_PAUSE).await;
         }
     }
 

@@ -72,7 +72,7 @@ impl Admin<'_> {
                     Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER
                 };
                 let live = report.loads.iter().filter(answers).map(|load| load.node_id);
-                (cluster.placed_ranges(&start, &end).await?, live.collect())
+                (cluster.settled_ranges(&start, &end).await?, live.collect())
             }
             None => {
                 let hearsay = cluster.hearsay().await;
