@@ -25,7 +25,8 @@ impl Txn {
 
     /// Whether the snapshot is uncertain, and the running statement could start again with another.
     pub fn may_become_certain(&self) -> bool {
-        let (state, times) = (self.state.lock(), self.snapshot.times.lock());
+        let state = self.state.lock();
+        let times = self.snapshot.times.lock();
         let is_only_reader = state.isolation == IsolationLevel::ReadCommitted
             || times.statements == 0 && state.buffer.is_empty();
         is_only_reader && times.uncertain_upto > times.read_ts && !self.locks.is_borrowed()
@@ -85,7 +86,8 @@ impl Txn {
     }
 
     async fn earlier_commits(&self, window_end: Timestamp) -> EarlierCommits {
-        let (clock, began) = (self.kv.clock(), self.kv.clock().monotonic());
+        let clock = self.kv.clock();
+        let began = self.kv.clock().monotonic();
         let earlier = self.kv.earlier_commits(window_end).await;
         add_micros(&self.counters.clock_wait_us, clock.monotonic().saturating_sub(began));
         earlier

@@ -34,7 +34,8 @@ impl Session {
         out: &mut O,
     ) -> Result<(usize, bool), Failure> {
         let mut restart = statement.zip(self.executor.take_restart(rows));
-        let (start, mut sent) = (out.mark(), 0);
+        let start = out.mark();
+        let mut sent = 0;
         loop {
             let stop = self.put_rows(rows, formats, (&mut sent, limit), out).await;
             if !matches!(stop, Ok(Stop::End))

@@ -29,7 +29,8 @@ impl Node {
 
     /// Returns whether a leader here had a grace.
     async fn try_to_end_graces(&self) -> bool {
-        let (keys, mut ranges) = (advisory_keys(), Vec::new());
+        let keys = advisory_keys();
+        let mut ranges = Vec::new();
         self.ranges.known(&keys.start, &keys.end, &mut ranges);
         let replicas = ranges.iter().filter_map(|d| self.ranges.replica(RangeId(d.range_id)));
         let graces = Vec::from_iter(replicas.filter_map(|at| Some((at.grace_end()?, at))));
@@ -45,7 +46,8 @@ impl Node {
 
     /// `None` unless every member answers.
     async fn advisory_locks_of_all(&self) -> Option<Vec<pb::ClaimedLocks>> {
-        let (list, deadline) = (Ask::Report(Default::default()), Instant::now() + ANSWER_TIMEOUT);
+        let list = Ask::Report(Default::default());
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         let Ok(Answer::Report(report)) = self.at_meta(list, false, deadline).await else {
             return None;
         };

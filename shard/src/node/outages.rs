@@ -18,7 +18,8 @@ const NAMED_MAX: usize = 20;
 
 impl Node {
     pub(super) async fn watch_outages(&self) {
-        let (mut silent, mut stopped) = (BTreeSet::new(), Vec::new());
+        let mut silent = BTreeSet::new();
+        let mut stopped = Vec::new();
         loop {
             tokio::time::sleep(LIVE_FOR).await;
             let others = self.connector.nodes().into_iter().filter(|node| *node != self.id());
@@ -48,7 +49,8 @@ impl Node {
     /// The sorted ids of the ranges that need these nodes. `None` if the ranges cannot be listed.
     async fn ranges_without_majority(&self, silent: &BTreeSet<NodeId>) -> Option<Vec<u64>> {
         let answers = |replica: &pb::Replica| !silent.contains(&NodeId(replica.node_id));
-        let (mut found, mut next) = (Vec::new(), (!silent.is_empty()).then(Bytes::new));
+        let mut found = Vec::new();
+        let mut next = (!silent.is_empty()).then(Bytes::new);
         while let Some(start) = next.take() {
             let request = pb::LocateRequest { start, limit: ROUTES_AT_ONCE, ..Default::default() };
             let located = self.locate(request, false, Instant::now() + STEP_TIMEOUT).await;

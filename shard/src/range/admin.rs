@@ -286,7 +286,8 @@ impl Replica {
             // Rule P6: those within their retry deadlines are not cut off.
             return Err(errors::unavailable("the transaction floor keeps its distance"));
         }
-        let (term, pb::RaiseSafePointRequest { safe_point, txn_floor }) = (self.lead()?, *request);
+        let term = self.lead()?;
+        let pb::RaiseSafePointRequest { safe_point, txn_floor } = *request;
         let waiter = {
             let mut core = self.core.lock();
             // A fence goes on at the end of the sender's route, and would skip a new neighbor.

@@ -103,7 +103,8 @@ impl SplitLocks {
 
     /// The locks of a range, and the length of its grace.
     pub fn take(&self, start: &[u8], now: Duration) -> (Vec<pb::OwnerRowLocks>, Duration) {
-        let (mut locks, mut grace) = (Vec::new(), Duration::ZERO);
+        let mut locks = Vec::new();
+        let mut grace = Duration::ZERO;
         for split in self.0.lock().extract_if(.., |split| split.start == start) {
             locks.extend(split.locks.hand_over(usize::MAX, &BTreeSet::new(), now));
             grace = grace.max(split.grace);

@@ -23,6 +23,7 @@ pub mod admin;
 mod behind;
 mod cached_pages;
 mod changes;
+mod charges;
 mod checksums;
 mod clear;
 mod closed;
@@ -44,7 +45,7 @@ mod partners;
 mod reads;
 pub mod replica;
 mod requests;
-pub mod room;
+mod room;
 mod sizes;
 mod writes;
 

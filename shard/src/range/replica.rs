@@ -503,7 +503,7 @@ pub struct Ranges {
     pub metrics: super::metrics::RangeMetrics,
     pub(crate) events: Arc<dyn RangeEvents>,
     pub(crate) split_locks: super::locks::SplitLocks,
-    pub(crate) charges: super::room::Charges,
+    pub(crate) charges: super::charges::Charges,
     /// A leader here waits for the holders of advisory locks (rule W9).
     pub(crate) grace_began: Notify,
     pub(super) change_index: super::index_coverage::ChangeIndex,

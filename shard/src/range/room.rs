@@ -1,23 +1,17 @@
 //! Admits a write by its effect on the disks (rules S5 and S10): its own bytes, and the versions
 //! that it moves to `history`.
-//!
-//! A resolve is never refused, so the effect of a lock stays *charged* until the lock is gone.
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use quorate_proto::{NodeId, RangeId, pb};
+use quorate_proto::{NodeId, pb};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::SYSTEM_TAG;
 
+use super::charges::{Place, WRITTEN_TIMES};
 use super::errors;
 use super::replica::{Ranges, Replica};
 use crate::disk::{DiskGuard, DiskView, floor_of};
 use crate::engine::Cf;
 
-/// A flush writes each byte once, and a compaction once more before it frees the first copy.
-const WRITTEN_TIMES: u64 = 2;
 /// A write with a smaller effect is left to the reserve, and may change the system's keys below it.
 const SMALL_BYTES: u64 = 1 << 20;
 
@@ -59,47 +53,19 @@ fn bytes_of<'a>(writes: impl Iterator<Item = &'a pb::Write>) -> u64 {
     writes.map(|write| (write.key.len() + write.value.len()) as u64).sum()
 }
 
-/// A range, and the first key of a write there. An empty key stands for all parts of the range.
-type Place = (RangeId, Bytes);
-
-#[derive(Debug, Default)]
-struct Charge {
-    bytes: u64,
-    /// The requests for it that have not been answered.
-    requests: usize,
-}
-
-/// The space that the writes admitted by this node's leaders are still going to need.
-#[derive(Debug, Default)]
-pub(crate) struct Charges(Mutex<BTreeMap<Place, Charge>>);
-
-impl Charges {
-    pub fn total(&self) -> u64 {
-        self.0.lock().values().map(|charge| charge.bytes).sum()
-    }
-
-    /// Charges what a new leader's parts can replace at most.
-    pub(super) fn inherit(&self, range: RangeId, range_bytes: u64) {
-        self.0.lock().entry((range, Bytes::new())).or_default().bytes = WRITTEN_TIMES * range_bytes;
-    }
-}
-
 /// Keeps a charge while its request is under way.
 pub(super) struct Charged<'a>(&'a Ranges, Place);
 
 impl<'a> Charged<'a> {
-    /// A retry replaces the charge of its first copy.
     fn new(node: &'a Ranges, place: Place, bytes: u64) -> Self {
-        let mut charges = node.charges.0.lock();
-        let charge = charges.entry(place.clone()).or_default();
-        (charge.bytes, charge.requests) = (bytes, charge.requests + 1);
+        node.charges.begin_request(place.clone(), bytes);
         Self(node, place)
     }
 }
 
 impl Drop for Charged<'_> {
     fn drop(&mut self) {
-        self.0.charges.0.lock().entry(self.1.clone()).and_modify(|charge| charge.requests -= 1);
+        self.0.charges.end_request(self.1.clone());
         self.0.release_charge(&self.1);
     }
 }
@@ -107,8 +73,7 @@ impl Drop for Charged<'_> {
 impl Ranges {
     /// Drops the charges of the locks that have been resolved, or have another leader.
     pub(crate) fn release_charges(&self) {
-        let places = Vec::from_iter(self.charges.0.lock().keys().cloned());
-        places.iter().for_each(|place| self.release_charge(place));
+        self.charges.places().iter().for_each(|place| self.release_charge(place));
     }
 
     fn release_charge(&self, place: &Place) {
@@ -119,9 +84,8 @@ impl Ranges {
                 false => leader.has_lock_at(key),
             })
         });
-        let mut charges = self.charges.0.lock();
-        if !is_locked && charges.get(place).is_some_and(|charge| charge.requests == 0) {
-            charges.remove(place);
+        if !is_locked {
+            self.charges.release(place);
         }
     }
 }
@@ -150,7 +114,8 @@ impl Replica {
         else {
             return Ok(Vec::new());
         };
-        let (purpose, bytes) = (Purpose::of(writes), bytes_of(writes.iter()));
+        let purpose = Purpose::of(writes);
+        let bytes = bytes_of(writes.iter());
         if purpose == Purpose::Growth {
             self.check_room(bytes)?;
         }
@@ -193,7 +158,8 @@ impl Replica {
 
     /// The size of the rows that these writes end.
     fn replaced_bytes(&self, writes: &[pb::Write]) -> Result<u64, pb::RangeError> {
-        let (rows, mut bytes) = (self.node.engine.snapshot(), 0);
+        let rows = self.node.engine.snapshot();
+        let mut bytes = 0;
         let weighs = !Bug::EffectsUnweighed.is_injected();
         for write in writes.iter().filter(|write| weighs && !write.must_be_absent) {
             let read = rows.read(Cf::Latest, &write.key, &mut |row| bytes += row.len() as u64);

@@ -28,6 +28,7 @@ mod counters;
 mod disaster;
 pub mod disk;
 mod drops;
+mod exit_codes;
 mod families;
 pub mod faults;
 mod feeds;
@@ -64,15 +65,9 @@ mod workloads;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+pub use exit_codes::{EXIT_BROKEN, EXIT_SIGNAL, EXIT_VIOLATED};
 use options::{Options, Task};
 use trace::Trace;
-
-/// A property was violated.
-pub const EXIT_VIOLATED: i32 = 1;
-/// The simulator itself has failed, or was called wrongly.
-pub const EXIT_BROKEN: i32 = 2;
-/// Plus the number of the signal that stopped it, as shells have it.
-pub const EXIT_SIGNAL: i32 = 128;
 
 /// The binary's main function.
 pub fn main(arguments: Vec<String>) -> ExitCode {

@@ -27,7 +27,7 @@ pub(super) struct Grant {
     acquired: u64,
     /// A leader that has had the lock since a request with at most this number has had it rightly.
     checked: u64,
-    /// The owner's number at which a new leader's grant has passed its check; zero before the first.
+    /// The owner's number at which a new leader's grant has passed its check; at first zero.
     regained: u64,
     /// No leader gives the lock to another owner before this reading of the monotonic clock.
     safe_until: Duration,
@@ -43,7 +43,7 @@ impl Grant {
 #[derive(Debug, PartialEq, Eq)]
 enum Confirmed {
     All,
-    /// It has not answered.
+    /// The leader has not answered.
     Unknown,
     /// Another owner may have had this lock.
     Lost(Bytes),
@@ -74,10 +74,12 @@ impl Locks {
     /// # Errors
     /// As for [`Self::lock`].
     pub async fn lock_advisory(&self, key: &Bytes, wanted: &Wanted) -> SqlResult<()> {
-        let (keys, clock) = (std::slice::from_ref(key), self.kv.clock());
+        let keys = std::slice::from_ref(key);
+        let clock = self.kv.clock();
         let reports = || self.kv.lock_owners.reports.load(Ordering::SeqCst);
         loop {
-            let (reports_before, began) = (reports(), clock.monotonic());
+            let reports_before = reports();
+            let began = clock.monotonic();
             let held = self.owner.state.lock().held.get(key).copied();
             let weaker = held.filter(|held| *held < wanted.strength);
             let sent_at = self.lock(keys, wanted).await?.sent_at.max(began);
@@ -92,7 +94,8 @@ impl Locks {
                     *held = weaker;
                     continue;
                 }
-                let (acquired, safe_until) = (state.sequence, sent_at + ADVISORY_CLAIM_TIME);
+                let acquired = state.sequence;
+                let safe_until = sent_at + ADVISORY_CLAIM_TIME;
                 let grant = Grant { acquired, checked: acquired, regained: 0, safe_until };
                 state.grants.insert(key.clone(), grant);
                 grant

@@ -292,7 +292,8 @@ impl SchemaChanger {
         jobs::phase("waiting for writers");
         // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
-        let (version, table) = (version.max(self.catalog.current().version()), [work.table()]);
+        let version = version.max(self.catalog.current().version());
+        let table = [work.table()];
         lock.during(self.barrier.wait_for_all(version, Disturbed::Tables(&table))).await?;
         if state == Some(IndexState::Loading) {
             Box::pin(self.train(work, locker)).await?;

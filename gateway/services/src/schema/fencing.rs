@@ -53,7 +53,8 @@ pub struct Fences {
 
 /// Reads the marks and the missed fences.
 pub async fn fences(kv: &Arc<KvClient>) -> Result<Fences, SqlError> {
-    let (txn, mut fences) = (Txn::begin(kv.clone(), true), Fences::default());
+    let txn = Txn::begin(kv.clone(), true);
+    let mut fences = Fences::default();
     let prefix = system_prefix(SystemClass::AbsentGateways);
     let mut left = Some(Span::of_prefix(prefix.clone()));
     while let Some(span) = left {
@@ -63,7 +64,8 @@ pub async fn fences(kv: &Arc<KvClient>) -> Result<Fences, SqlError> {
             if let Some((floor, start)) =
                 rest.strip_prefix(&[MISSED]).and_then(<[u8]>::split_first_chunk)
             {
-                let (start, floor) = (key.slice_ref(start), Timestamp(u64::from_be_bytes(*floor)));
+                let start = key.slice_ref(start);
+                let floor = Timestamp(u64::from_be_bytes(*floor));
                 fences.missed.push(MissedFence { start, end: value, floor });
             } else if value == FENCED {
                 fences.nodes.extend(rest.first_chunk().map(|id| NodeId(u64::from_be_bytes(*id))));

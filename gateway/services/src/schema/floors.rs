@@ -55,7 +55,8 @@ pub(super) async fn raise(
     MissedFence { start, end, floor }: &MissedFence,
     mut patience: Duration,
 ) -> Result<Vec<(MissedFence, String)>, SqlError> {
-    let (mut key, mut missed) = (start.clone(), Vec::new());
+    let mut key = start.clone();
+    let mut missed = Vec::new();
     loop {
         let raise = pb::RaiseSafePointRequest { safe_point: 0, txn_floor: floor.0 };
         let body = range_request::Body::RaiseSafePoint(raise);

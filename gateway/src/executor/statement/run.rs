@@ -304,7 +304,8 @@ impl Executor {
             Err(error) => self.statement_failed(error),
         }
         if is_query && let Ok(Outcome::Rows(rows)) = &mut outcome {
-            let (plan, mark) = (plan.clone(), mark.without_writes());
+            let plan = plan.clone();
+            let mark = mark.without_writes();
             self.restart = Some(Restart { plan, params, portions, checkpoint, mark });
             rows.has_restart = !Bug::RowsSentUncertain.is_injected();
         }

@@ -1,0 +1,60 @@
+//! The space that admitted writes are still going to need (rule S10). A resolve is never refused,
+//! so the effect of a lock stays *charged* until the lock is gone.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_proto::RangeId;
+
+/// A flush writes each byte once, and a compaction once more before it frees the first copy.
+pub(super) const WRITTEN_TIMES: u64 = 2;
+
+/// A range, and the first key of a write there. An empty key stands for all parts of the range.
+pub(super) type Place = (RangeId, Bytes);
+
+#[derive(Debug, Default)]
+struct Charge {
+    bytes: u64,
+    /// The requests for it that have not been answered.
+    requests: usize,
+}
+
+/// The charges of this node's leaders.
+#[derive(Debug, Default)]
+pub(crate) struct Charges(Mutex<BTreeMap<Place, Charge>>);
+
+impl Charges {
+    pub fn total(&self) -> u64 {
+        self.0.lock().values().map(|charge| charge.bytes).sum()
+    }
+
+    pub(super) fn places(&self) -> Vec<Place> {
+        self.0.lock().keys().cloned().collect()
+    }
+
+    /// Charges what a new leader's parts can replace at most.
+    pub(super) fn inherit(&self, range: RangeId, range_bytes: u64) {
+        self.0.lock().entry((range, Bytes::new())).or_default().bytes = WRITTEN_TIMES * range_bytes;
+    }
+
+    /// Charges a request. A retry replaces the charge of its first copy.
+    pub(super) fn begin_request(&self, place: Place, bytes: u64) {
+        let mut charges = self.0.lock();
+        let charge = charges.entry(place).or_default();
+        charge.bytes = bytes;
+        charge.requests += 1;
+    }
+
+    pub(super) fn end_request(&self, place: Place) {
+        self.0.lock().entry(place).and_modify(|charge| charge.requests -= 1);
+    }
+
+    /// Drops a charge, unless a request for it is under way.
+    pub(super) fn release(&self, place: &Place) {
+        let mut charges = self.0.lock();
+        if charges.get(place).is_some_and(|charge| charge.requests == 0) {
+            charges.remove(place);
+        }
+    }
+}
