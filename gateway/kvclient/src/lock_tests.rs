@@ -64,7 +64,7 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
         who: pb::LockOwner::default(),
         held_before: false,
     };
-    held.lock(&keys, &wanted).await.unwrap();
+    held.lock_advisory(&keys[0], &wanted).await.unwrap();
     let forget = async || {
         let owner_id = held.owner().unwrap().to_bytes();
         let unlock = pb::UnlockRequest {

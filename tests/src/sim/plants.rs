@@ -494,7 +494,12 @@ fn of_feeds() -> [Plant; 5] {
 fn of_readers() -> [Plant; 2] {
     let readers = |faults: &[_]| Scenario::new(&[Transfers, Readers], faults);
     [
-        plant("clocks-unasked", "R10", &[Bug::ClocksUnasked], readers(&[CutOff, JumpClock])),
+        plant(
+            "clocks-unasked",
+            "R10",
+            &[Bug::ClocksUnasked],
+            readers(&[CutOff, JumpClock]).lasting(120),
+        ),
         plant("rows-sent-uncertain", "R10", &[Bug::RowsSentUncertain], readers(&[Weather])),
     ]
 }
