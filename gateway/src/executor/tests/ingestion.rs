@@ -77,11 +77,8 @@ async fn an_older_snapshot_sees_no_part_of_a_load() {
         .unwrap();
     run(&mut reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE other").await.unwrap();
     run(&mut loader, "INSERT INTO t VALUES (1, 1); COMMIT").await.unwrap();
-    assert_eq!(
-        run(&mut reader, "SELECT k FROM t").await,
-        Ok(1),
-        "the snapshot moves past the load"
-    );
+    let refusal = run(&mut reader, "SELECT k FROM t").await.unwrap_err();
+    assert_eq!(refusal.sqlstate, SqlState::SERIALIZATION_FAILURE);
 }
 
 #[tokio::test]
