@@ -213,6 +213,7 @@ impl Worker {
         if let Some(by) = &awaited_by {
             self.notify_ended(range, by);
         }
+        let was_in_the_way = self.node.bounds.lock().has(range);
         self.destroy(range, now);
         if let Some(by) = awaited_by {
             let mut bounds = self.node.bounds.lock();
@@ -221,8 +222,9 @@ impl Worker {
                 return;
             }
             // Reserve the keys before another replica takes them. Other overlapping replicas are
-            // removed next.
-            if bounds.grow(&by) == Err(range) {
+            // removed next. If nothing was in the way, the waiting replica may have gone on to
+            // other bounds since it asked.
+            if was_in_the_way && bounds.grow(&by) == Err(range) {
                 // Reserved for a replica that is not here yet. The next tick asks again.
                 return;
             }

@@ -96,6 +96,23 @@ fn no_keys_are_reserved_for_a_replica_that_is_gone() {
     assert_eq!(handle.shared.bounds.lock().overlapping(b"", b"", LATER), None);
 }
 
+/// A replica asks at each tick, so a request may arrive after its merge and a later split.
+#[test]
+fn a_late_request_for_a_removal_reserves_no_keys() {
+    let mut cluster = Cluster::new(3, 75);
+    cluster.split("m", RIGHT);
+    cluster.write(RIGHT, "z", "1");
+    cluster.wait_value(1, "z", "1");
+    let [left, right] = [RANGE, RIGHT].map(|id| cluster.state(1, id).unwrap().descriptor.unwrap());
+    let handle = cluster.nodes[&1].handle();
+    handle.remove(RIGHT, crate::raft::start::peer_on(&right, NodeId(1)).unwrap());
+    cluster.settle();
+    let awaited_by = quorate_proto::pb::RangeDescriptor { end: bytes::Bytes::new(), ..left };
+    handle.shared.post(RIGHT, Input::RemoveMerged { range: RIGHT, awaited_by });
+    cluster.settle();
+    assert_eq!(handle.shared.bounds.lock().overlapping(b"m", b"", LATER), None);
+}
+
 /// L5: a replica that was away finds a newer range where its own has grown and shrunk again.
 #[test]
 fn a_merge_that_comes_too_late_is_made_up_for_by_a_snapshot() {
