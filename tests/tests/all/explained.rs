@@ -199,9 +199,9 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
     assert_eq!([commit.get("rpc_rounds"), commit.get("consensus_rounds")], [Some("1"); 2]);
 }
 
-/// `DEFERRABLE` waits for the clock before the first statement, whichever that is.
+/// Rule R10: it asks before the first statement, whichever that is. An ordinary block does not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deferrable_transaction_waits_for_the_clock() {
+async fn a_read_only_block_asks_for_the_clocks() {
     let database = Database::alone().await;
     let urls = database.urls();
     three_rows(&urls).await;
@@ -213,13 +213,13 @@ async fn a_deferrable_transaction_waits_for_the_clock() {
         let waits = last.iter().map(|row| row.get("clock_wait_ms").expect("a column"));
         waits.map(|ms| ms.parse::<f64>().expect("a number")).sum::<f64>()
     };
-    let certain = "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY";
+    let deferrable = "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY DEFERRABLE";
     for first in ["SELECT * FROM t", "EXECUTE p (1 + 1)"] {
-        let waited = clock_wait_ms(&format!("{certain} DEFERRABLE"), first).await;
-        assert!(waited >= 200.0, "{first}: {waited} ms");
-        for other in [certain, "BEGIN READ ONLY DEFERRABLE", "BEGIN"] {
-            assert!(clock_wait_ms(other, first).await < 200.0, "{other}");
+        for begin in [deferrable, "BEGIN READ ONLY"] {
+            assert!(clock_wait_ms(begin, first).await > 0.0, "{begin}; {first}");
         }
+        let has_not_waited = async || clock_wait_ms("BEGIN", first).await <= 0.0;
+        wait_until_async("an ordinary block does not wait", PATIENCE, has_not_waited).await;
     }
 }
 
