@@ -90,6 +90,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         AdminCommand::Decommission(words) => ("DECOMMISSION", words),
         AdminCommand::Recommission(words) => ("RECOMMISSION", words),
         AdminCommand::Rebalance(words) => ("REBALANCE", words),
+        AdminCommand::Free(words) => ("FREE", words),
         AdminCommand::Check { words, strict } => {
             return check(&args.rpc_addr, &words, strict, certs_dir).await;
         }

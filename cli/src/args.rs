@@ -311,6 +311,8 @@ pub enum AdminCommand {
     Recommission(Words),
     /// REBALANCE: make the nodes as even as the ranges allow
     Rebalance(Words),
+    /// FREE: dropped storage, at once; older readers of it fail
+    Free(Words),
     /// CHECK: cluster, replicas, table T; prints the differences that it finds
     Check {
         #[command(flatten)]

@@ -107,6 +107,8 @@ features! {
     HalfVectors = 32, "the type halfvec";
     JointChanges = 33, "replacing a voter in one change";
     MissedFences = 33, "fences that leave out unavailable ranges";
+    KeptPlacements = 34, "placements of storage that no table has";
+    EarlyClears = 34, "freeing dropped storage at once";
 }
 
 /// The format of the first release.

@@ -75,6 +75,8 @@ pub enum ClusterCommand {
     ShowSystem,
     /// `PAUSE MOVES`, `RESUME MOVES`. Replicas that are lost or leaving move even during a pause.
     PauseMoves(bool),
+    /// `FREE DROPPED STORAGE`: clears dropped tables and indexes before their GC window ends.
+    FreeDroppedStorage,
     /// `ALTER RANGE n RELOCATE TO (node, …)`
     Relocate {
         /// The range.
@@ -201,7 +203,10 @@ pub(crate) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<Cluste
         "check" if r.take("table") => {
             return Ok(Some(ClusterCommand::Check(Checked::Table(r.object()?))));
         }
-        "check" => return Err(r.error()),
+        "free" if r.take_all(&["dropped", "storage"]) => {
+            return Ok(Some(ClusterCommand::FreeDroppedStorage));
+        }
+        "check" | "free" => return Err(r.error()),
         "rebalance" => {
             let table = r.take("table").then(|| r.object()).transpose()?;
             return Ok(Some(ClusterCommand::Rebalance(table.map(SplitTarget::Table))));

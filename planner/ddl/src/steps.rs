@@ -7,13 +7,13 @@ use quorate_bind::SystemTables;
 use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::databases::scopes::kept_in;
 use quorate_catalog::indexes::training::Training;
-use quorate_catalog::{CatalogChange, CatalogSnapshot, IndexId, ObjectId, Work};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, Work};
 use quorate_proto::Timestamp;
 use quorate_types::error::SqlResult;
 
 use crate::apply::{leave_altered_alone, raise_version};
 use crate::tables::buckets::{BucketChange, BucketCopy};
-use crate::tables::work;
+use crate::tables::{places, work};
 use crate::types::reshaping::{FieldEffect, follow_row_types};
 use crate::{conversion, grants, renames};
 
@@ -47,6 +47,10 @@ pub enum Step {
     Convert(DatabaseName),
     /// The upgrade to format 24: default privileges go from roles to databases.
     MoveDefaults,
+    /// Places new storage ahead of its first row (rule I9).
+    KeepPlacements(Vec<KeptPlacement>),
+    /// Deletes the kept placements of these cleared storages, and those that tables have now.
+    ForgetPlacements(Vec<ObjectId>),
 }
 
 impl Step {
@@ -101,6 +105,11 @@ impl Step {
             Self::Freeze(table) => work::set_frozen(catalog, *table, true, &mut change),
             Self::Thaw(table) => work::set_frozen(catalog, *table, false, &mut change),
             Self::MoveDefaults => grants::defaults::move_to_databases(catalog, &mut change),
+            Self::KeepPlacements(kept) => places::keep(catalog, kept, &mut change),
+            Self::ForgetPlacements(cleared) => {
+                places::forget(catalog, cleared, &mut change);
+                Ok(())
+            }
             Self::Convert(_) => Ok(()),
         }?;
         match self {

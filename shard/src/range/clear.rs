@@ -34,7 +34,7 @@ pub(super) fn apply(command: &pb::ClearSpanCommand, state: &mut pb::RangeState, 
 }
 
 impl Replica {
-    /// Clears a span, if no reader may need it any more.
+    /// Clears a span, if no reader may need it any more, or if the operator gives up its readers.
     pub(super) async fn clear_span(
         &self,
         epoch: Option<pb::Epoch>,
@@ -52,18 +52,22 @@ impl Replica {
         let is_due = self.cluster()?.safe_point_max(&self.span())
             >= Timestamp(request.unused_since)
             || Bug::ClearedUnderReaders.is_injected();
-        if !is_due || !Feature::ClearedSpans.is_in(format_of(&self.state())) {
+        if !(is_due || request.at_once) || !Feature::ClearedSpans.is_in(format_of(&self.state())) {
             return answer(false);
         }
         // No lock arrives after the drop's barrier. So without locks no row can follow either.
         let (has_locks, has_rows) = self.contents(term, &span)?;
         if has_rows {
             let (_, bytes_left) = self.divide_bytes(&span).map_err(|e| self.broken(&e))?;
-            let pb::ClearSpanRequest { start, end, unused_since } = request;
+            let pb::ClearSpanRequest { start, end, unused_since, .. } = request;
             let command = pb::ClearSpanCommand { start, end, unused_since, bytes_left };
             let waiter = {
                 let mut core = self.core.lock();
                 self.check_route(&core, epoch, asked())?;
+                // The safe point of other keys must not rise early (rule S10).
+                if !is_due && core.span() != span {
+                    return answer(false);
+                }
                 self.propose(&mut core, term, None, Command::ClearSpan(command))?
             };
             self.applied(waiter, deadline).await?;

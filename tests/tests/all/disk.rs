@@ -118,6 +118,11 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     cluster.restart(0);
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
     client.query_one("SELECT count(*) FROM full", &[]).await.expect("reads go on");
+    let free = disk.free();
+    for cure in ["DROP TABLE large", "FREE DROPPED STORAGE"] {
+        client.batch_execute(cure).await.expect(cure);
+    }
+    wait_until_async("the space comes back", PATIENCE, async || disk.free() > free).await;
     disk.relieve();
     wait_until_async("a write is accepted again", PATIENCE, async || {
         client.batch_execute("INSERT INTO full VALUES (0, 'after')").await.is_ok()

@@ -27,6 +27,7 @@ mod definitions;
 mod disk;
 mod distributed;
 mod drain;
+mod dropped_storage;
 mod dumps;
 mod error_fields;
 mod exclusions;

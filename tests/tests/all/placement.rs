@@ -312,13 +312,8 @@ async fn leaders_and_tenants_are_placed_and_binding_constraints_hold() {
 
     let bound = "CREATE TABLE bound (a int8 PRIMARY KEY, b int4)
         WITH (constraints = 'region=us', binding_constraints = true)";
-    let is_placed = warnings(&url, bound).is_empty();
-    wait_until_async("the table is within its constraints", PATIENCE, async || {
-        let is_there = replicas_of(&client, "bound").await == ["1,2,3"];
-        assert!(is_there || !is_placed, "the statement has neither waited nor warned");
-        is_there
-    })
-    .await;
+    assert_eq!(warnings(&url, bound), "");
+    assert_eq!(replicas_of(&client, "bound").await, ["1,2,3"]);
     let ranges = client.query_one("SHOW RANGES FROM TABLE bound", &[]).await.expect("one range");
     let range: i64 = ranges.get("range");
     assert_eq!(refusal(&format!("ALTER RANGE {range} RELOCATE TO (1, 2, 4)")).await, "22023");
@@ -328,7 +323,5 @@ async fn leaders_and_tenants_are_placed_and_binding_constraints_hold() {
     let dumped =
         "CREATE TABLE dumped (a int8) WITH (constraints = 'zone=z', binding_constraints = true)";
     client.batch_execute(dumped).await.expect("it is made");
-    assert!(
-        warnings(&url, "ALTER TABLE dumped ADD PRIMARY KEY (a)").contains("while they are copied")
-    );
+    assert!(warnings(&url, "ALTER TABLE dumped ADD PRIMARY KEY (a)").contains("no node meets"));
 }

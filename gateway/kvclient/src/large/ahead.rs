@@ -29,16 +29,25 @@ impl Txn {
         is_large && self.locks.has_unshared()
     }
 
+    /// Keeps the search for leaked storage from running. If one runs anyway, the commit fails.
+    ///
+    /// # Errors
+    /// Those of a lock.
+    pub async fn keep_search_away(&self) -> SqlResult<()> {
+        self.lock_key(ahead_key(), RowLock::of_write(LockStrength::Share)).await?;
+        self.state.lock().locked.add_span(ahead_key(), Bytes::new(), self.kv.clock().now());
+        Ok(())
+    }
+
     /// Ingests the rows of the created storage, and takes them out of the transaction. After that,
     /// the transaction must neither read them nor roll back to a savepoint.
     ///
     /// # Errors
     /// Those of a lock, of the disk and of the ranges. The transaction cannot commit then.
     pub async fn ingest_ahead(&self) -> SqlResult<()> {
-        self.lock_key(ahead_key(), RowLock::of_write(LockStrength::Share)).await?;
+        self.keep_search_away().await?;
         let writes = {
-            let mut state = self.state.lock();
-            state.locked.add_span(ahead_key(), Bytes::new(), self.kv.clock().now());
+            let state = self.state.lock();
             SpilledWrites::merged(state.buffer.spilled_writes(), state.buffer.to_writes())
         };
         let buffer_bytes = self.kv.large.limits().buffer_bytes;

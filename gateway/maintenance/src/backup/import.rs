@@ -157,6 +157,8 @@ impl Restores {
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
+        let restored = definitions.iter().map(|table| table.id);
+        self.schema.place_ahead(None, catalog.new_binding_placements(restored, &target)).await?;
         let import = Arc::new(Import {
             restores: self.clone(),
             store,

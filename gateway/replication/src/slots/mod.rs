@@ -33,6 +33,8 @@ const WATCH_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_s
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// A slot that ends with its session is dropped when that has been silent for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+/// Longer than the ten seconds between two reports of a PostgreSQL subscriber.
+const CATCH_UP_TIME: Duration = Duration::from_secs(15);
 /// The most slots of a cluster. `max_replication_slots` shows it.
 pub const SLOTS_MAX: usize = 1_000;
 /// The longest name, as in PostgreSQL.
@@ -263,6 +265,36 @@ impl Slots {
             .await?;
         }
         Ok(())
+    }
+
+    /// Gives up the slots that still need changes from before a time, and returns their names.
+    /// Those with a consumer get some seconds to catch up.
+    ///
+    /// # Errors
+    /// Their range does not answer.
+    pub async fn lose_behind(&self, time: Timestamp) -> SqlResult<Vec<String>> {
+        const WHY: &str = "FREE DROPPED STORAGE has cleared rows that its consumer had not read.";
+        let is_behind =
+            |slot: &Slot| slot.lost.is_none() && Group::before(slot.confirmed).last() < time;
+        let deadline = self.kv.clock().monotonic() + CATCH_UP_TIME;
+        let mut all = self.read_all().await?;
+        while all.iter().any(|(_, slot)| is_behind(slot) && slot.owner.is_some())
+            && self.kv.clock().monotonic() < deadline
+        {
+            runtime::pause(WATCH_INTERVALS[0]).await;
+            all = self.read_all().await?;
+        }
+        let mut lost = Vec::new();
+        for (name, _) in all.into_iter().filter(|(_, slot)| is_behind(slot)) {
+            let is_lost = stored::change(&self.kv, &name, |slot| {
+                let behind = slot.as_mut().filter(|slot| is_behind(slot));
+                Ok(behind.map(|slot| slot.lost = Some(WHY.to_owned())).is_some())
+            });
+            if is_lost.await? {
+                lost.push(name);
+            }
+        }
+        Ok(lost)
     }
 
     /// What is to become of a slot: it stays, is lost by its age, or goes with its session or its

@@ -8,7 +8,7 @@ use quorate_kvclient::runtime;
 use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
-use quorate_proto::{Locality, Placements, pb};
+use quorate_proto::{Locality, PlacedSpan, Placements, pb};
 
 use super::Cluster;
 use super::placement::locality;
@@ -17,16 +17,20 @@ use super::placement::locality;
 const BINDING_PATIENCE: Duration = Duration::from_secs(30);
 const BINDING_PAUSE: Duration = Duration::from_millis(200);
 
-/// A warning for each of a table's constraints that fewer nodes meet than it has replicas.
-fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
+/// The number of nodes in a locality that are not leaving.
+fn staying_within(report: &pb::ReportResponse, within: &Locality) -> u64 {
     let stays = |node: &&pb::NodeInfo| {
         matches!(node.standing(), pb::NodeStanding::Member | pb::NodeStanding::Drained)
     };
+    report.nodes.iter().filter(stays).filter(|node| locality(node).is_within(within)).count() as u64
+}
+
+/// A warning for each of a table's constraints that fewer nodes meet than it has replicas.
+fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
     let replicas = table.replicas.map_or(report.replication_factor, u64::from);
     let shortage = |constraints: &String| {
         let within: Locality = constraints.parse().ok()?;
-        let nodes = report.nodes.iter().filter(stays);
-        let meeting = nodes.filter(|node| locality(node).is_within(&within)).count() as u64;
+        let meeting = staying_within(report, &within);
         let nodes = match meeting {
             0 => String::from("no node meets"),
             _ if meeting >= replicas => return None,
@@ -58,14 +62,13 @@ fn pairs(before: &CatalogSnapshot, after: &CatalogSnapshot) -> Vec<String> {
 
 impl Cluster {
     /// Warnings for the tables whose constraints apply anew since `before`. If the change is
-    /// committed, with these placements, this first waits for the replicas of those with binding
-    /// constraints.
+    /// committed, this first waits for the replicas of those with binding constraints.
     /// There are no warnings if the nodes cannot be listed: the change is already made.
     pub async fn unmet_constraints(
         &self,
         before: &CatalogSnapshot,
         after: &CatalogSnapshot,
-        committed: impl Fn() -> Option<Arc<Placements>>,
+        is_committed: bool,
     ) -> Vec<String> {
         let is_changed = |table: &&Arc<TableDef>| {
             (table.constraints.is_some() || !table.places.tenants.is_empty())
@@ -81,16 +84,16 @@ impl Cluster {
             return warnings;
         }
         let Ok(report) = self.report().await else { return warnings };
-        let committed = committed();
-        let deadline = self.kv.clock().monotonic() + BINDING_PATIENCE;
+        let patience = if is_committed { BINDING_PATIENCE } else { Duration::ZERO };
+        let deadline = self.kv.clock().monotonic() + patience;
         for table in changed {
             let shortages = shortages(&report, table);
             if shortages.is_empty()
                 && table.places.is_binding
-                && !self.arrives(&report, (table, committed.as_deref()), deadline).await
+                && self.first_outside(&report, &after.replica_spans(table), deadline).await.is_some()
             {
                 let name = table.name.dotted();
-                let until = match committed.is_some() {
+                let until = match is_committed {
                     true => "SHOW MOVES lists no more moves for it",
                     false => "some seconds after the commit",
                 };
@@ -103,21 +106,32 @@ impl Cluster {
         warnings
     }
 
-    /// Waits until the table's ranges meet their binding constraints, and returns whether they do.
-    async fn arrives(
+    /// Waits until the ranges of these spans meet their binding constraints. Constraints that no
+    /// node meets are left out: the statement warns of those.
+    ///
+    /// # Errors
+    /// `55000` if the replicas do not arrive in time.
+    pub(crate) async fn wait_for_binding(&self, spans: &[PlacedSpan]) -> Result<(), SqlError> {
+        let report = self.report().await?;
+        let can_be_met = |span: &&PlacedSpan| staying_within(&report, &span.placement.within) > 0;
+        let spans = Vec::from_iter(spans.iter().filter(can_be_met).cloned());
+        let deadline = self.kv.clock().monotonic() + BINDING_PATIENCE;
+        let Some(late) = self.first_outside(&report, &spans, deadline).await else { return Ok(()) };
+        let within = &late.placement.within;
+        let message = format!("new storage is not within its binding constraints \"{within}\" yet");
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Check that the nodes there are up, and that moves are not paused."))
+    }
+
+    /// Waits until the ranges of these spans meet their binding constraints. Returns the first span
+    /// whose ranges do not by the deadline.
+    async fn first_outside<'a>(
         &self,
         report: &pb::ReportResponse,
-        (table, committed): (&TableDef, Option<&Placements>),
+        spans: &'a [PlacedSpan],
         deadline: Duration,
-    ) -> bool {
-        let stored =
-            [Some(Span::of_prefix(table.prefix())), table.group().map(|group| group.span())];
-        let Some(placements) = committed else { return false };
-        for placed in &placements.spans {
-            let mut spans = stored.iter().flatten();
-            if !placed.placement.is_binding || !spans.any(|span| span.contains(&placed.start)) {
-                continue;
-            }
+    ) -> Option<&'a PlacedSpan> {
+        for placed in spans.iter().filter(|span| span.placement.is_binding) {
             let is_admitted = |replica: &pb::Replica| {
                 let node = report.nodes.iter().find(|node| node.node_id == replica.node_id);
                 node.is_some_and(|node| placed.placement.admits(&locality(node)))
@@ -132,13 +146,13 @@ impl Cluster {
                 if ranges.is_ok_and(|all| all.iter().all(|range| has_arrived(&range.descriptor))) {
                     break;
                 }
-                if self.kv.clock().monotonic() > deadline {
-                    return false;
+                if self.kv.clock().monotonic() >= deadline {
+                    return Some(placed);
                 }
                 runtime::pause(BINDING_PAUSE).await;
             }
         }
-        true
+        None
     }
 
     /// Refuses nodes that are outside of the binding constraints of any key of a span.

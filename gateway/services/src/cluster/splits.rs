@@ -18,8 +18,17 @@ impl Cluster {
     /// # Errors
     /// `55000` if a range refuses.
     pub async fn split_at(&self, keys: Vec<Bytes>) -> Result<(), SqlError> {
+        self.split(keys, false).await
+    }
+
+    /// Like [`Self::split_at`], but the ranges may merge again.
+    pub(crate) async fn split_for_now(&self, keys: [Bytes; 2]) -> Result<(), SqlError> {
+        self.split(keys.into(), true).await
+    }
+
+    async fn split(&self, keys: Vec<Bytes>, by_itself: bool) -> Result<(), SqlError> {
         for key in keys {
-            let split = pb::SplitRequest { key: key.clone(), by_itself: false };
+            let split = pb::SplitRequest { key: key.clone(), by_itself };
             let request = Outgoing { key: key.clone(), body: range_request::Body::Split(split) };
             match self.kv.sender().settle(request, SPLIT_TIMEOUT).await {
                 Ok(range_response::Body::Split(halves)) => {
@@ -27,6 +36,7 @@ impl Cluster {
                     halves.for_each(|half| self.kv.sender().adopt(half, 0));
                 }
                 Ok(_) => return Err(SqlError::internal("a split was answered wrongly")),
+                Err(_) if by_itself && self.begins_at(&key).await => {}
                 Err(_) if self.begins_at(&key).await => self.keep_apart(&key, true).await?,
                 Err(failure) => {
                     return Err(refused("the range could not be split", failure.to_string()));

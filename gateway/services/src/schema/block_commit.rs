@@ -40,7 +40,8 @@ pub(super) struct Recorded {
     pub rows: Rows,
 }
 
-fn rows_of(change: &CatalogChange) -> Rows {
+/// The rows of the catalog that a change writes, without the version.
+pub(super) fn rows_of(change: &CatalogChange) -> Rows {
     let span = catalog_span();
     let version = version_key();
     let writes =

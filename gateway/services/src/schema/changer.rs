@@ -26,7 +26,7 @@ use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::store::impact::LockSet;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, ObjectId, Work};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, IndexState, Link, ObjectId, Work};
 use quorate_planner::ddl::apply::{FIRST_UNUSED_ID, unused_ids};
 use quorate_planner::ddl::indexes::{IndexOp, NewIndex};
 use quorate_planner::ddl::locks::of_index_step;
@@ -38,7 +38,7 @@ use quorate_planner::names::QualifiedName;
 use quorate_planner::plan::Planner;
 use quorate_planner::session::activity::IndexProgress;
 use quorate_planner::types::FormatSettings;
-use quorate_proto::Timestamp;
+use quorate_proto::{Feature, Timestamp};
 
 use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
@@ -358,12 +358,14 @@ impl SchemaChanger {
         // too costly to prepare twice.
         let mut count =
             if matches!(operation.op(), Some(DdlOp::Role(_))) { IDS_PER_CHANGE } else { 0 };
+        let keeps_placements = catalog.linked(Link::Placed).next().is_some()
+            && self.cluster.has(Feature::KeptPlacements).await?;
         let (change, inputs) = loop {
             let first_id = match count {
                 0 => FIRST_UNUSED_ID,
                 _ => self.cluster.allocate_storage_ids(count).await?,
             };
-            let inputs = Inputs { first_id, now: self.kv.clock().now() };
+            let inputs = Inputs { first_id, now: self.kv.clock().now(), keeps_placements };
             let (change, used) = operation.apply(catalog, inputs)?;
             if used <= count || change.writes.is_empty() {
                 break (change, inputs);

@@ -2,7 +2,8 @@
 //!
 //! A small span is deleted row by row at once. A larger one is recorded in the system keyspace,
 //! under its first key, with the end of the drop's barrier and its last bound. Every gateway asks
-//! the ranges to clear recorded spans, and deletes a record when all of them have done so.
+//! the ranges to clear recorded spans, and deletes a record when all of them have done so. Storage
+//! with a placement is always recorded, and loses its placement with its last record (rule I9).
 //!
 //! A gateway may die before it records a span, and earlier releases recorded none. So each gateway
 //! also searches the keys between the catalog's tables. It does not while the catalog may lack
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::internal::{delete_all, write_all};
@@ -19,7 +21,10 @@ use quorate_kvclient::large::ahead::ahead_key;
 use quorate_kvclient::sender::Outgoing;
 use quorate_kvclient::{Txn, runtime};
 use quorate_planner::catalog::sequences::VALUE_SUFFIX;
-use quorate_planner::catalog::{CatalogSnapshot, IndexId, Link, ObjectId, TableDef, version_key};
+use quorate_planner::catalog::{
+    CatalogSnapshot, IndexId, KeptPlacement, Link, ObjectId, TableDef, version_key,
+};
+use quorate_planner::ddl::Step;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{
     KvTxn as _, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp,
@@ -38,6 +43,21 @@ use crate::config::CLEARS_AT_ONCE;
 /// A span with more bytes than this is cleared, however few rows it has.
 const DELETED_BYTES_MAX: usize = 1 << 20;
 
+/// How often the ranges are split around a span that is cleared at once. They may merge again.
+const SPLIT_ATTEMPTS_MAX: usize = 5;
+/// The time for the ranges of a split to get their leaders.
+const SPLIT_PAUSE: Duration = Duration::from_millis(50);
+
+/// A span, and the time since which it is unused.
+pub type Record = (Span, Timestamp);
+
+/// What becomes of those who read a span as of a time before its drop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Readers {
+    Spared,
+    Failed,
+}
+
 /// The restores of the cluster, whose tables are not in the catalog yet.
 #[async_trait::async_trait]
 pub trait Restores: Sync {
@@ -54,7 +74,7 @@ fn record(class: SystemClass, span: &Span, since: Timestamp) -> WriteOp {
     WriteOp::put(keys::system_key(class, &span.start), value)
 }
 
-fn decode_record((key, value): (Bytes, Bytes)) -> Result<(Span, Timestamp), SqlError> {
+fn decode_record((key, value): (Bytes, Bytes)) -> Result<Record, SqlError> {
     let (since, _) = value
         .split_first_chunk()
         .ok_or_else(|| SqlError::corrupt("the record of a dropped table is damaged"))?;
@@ -68,6 +88,23 @@ fn plain_span(span: &Span) -> Span {
         span.start.slice_ref(keys::plain(&span.start)),
         span.end.slice_ref(keys::plain(&span.end)),
     )
+}
+
+/// The storage that a span begins in.
+fn storage_of(span: &Span) -> Option<ObjectId> {
+    // The start of a span may end before the id of an index.
+    let padded = [&span.start[..], &[0; size_of::<IndexId>()]].concat();
+    Some(ObjectId(keys::table_and_index(&padded)?.0))
+}
+
+/// The placement that is kept for a storage, if a span has all its keys outside of groups.
+fn placement_of<'a>(catalog: &'a CatalogSnapshot, span: &Span) -> Option<&'a Arc<KeptPlacement>> {
+    let storage = storage_of(span)?;
+    catalog.kept_placement(storage).filter(|_| *span == outside_of_groups(storage))
+}
+
+fn outside_of_groups(storage: ObjectId) -> Span {
+    Span::of_prefix(keys::table_prefix(storage.0))
 }
 
 /// The plain keys that the catalog and running restores use, or may use later: the end of each span
@@ -162,15 +199,31 @@ impl SchemaChanger {
     async fn discard_all(&self, spans: Vec<Span>) -> Result<(), SqlError> {
         let buckets = spans.iter().filter_map(|span| Bucket::of(&span.start));
         let mut groups: BTreeSet<u32> = buckets.map(|bucket| bucket.group).collect();
-        for span in spans {
-            self.discard(span).await?;
-        }
+        self.discard_each(spans).await?;
         let catalog = self.catalog.current();
         for group in catalog.linked_tables(Link::Sharded).filter_map(|table| table.group()) {
             groups.remove(&group.id);
         }
         for span in groups.into_iter().map(|group| Span::of_prefix(keys::group_prefix(group))) {
             self.cluster.unsplit_all(&span.start, &span.end).await?;
+        }
+        Ok(())
+    }
+
+    /// Frees spans. All spans of a placed storage are recorded together, because its old versions
+    /// need the placement too.
+    async fn discard_each(&self, mut spans: Vec<Span>) -> Result<(), SqlError> {
+        let catalog = self.catalog.current();
+        let placed = spans.iter().filter_map(|span| placement_of(&catalog, span));
+        for kept in Vec::from_iter(placed) {
+            let now = self.kv.clock().now();
+            let keys = kept.keys();
+            let records = keys.iter().map(|span| record(SystemClass::Garbage, span, now));
+            write_all(&self.kv, records.collect()).await?;
+            spans.retain(|span| storage_of(span) != Some(kept.storage));
+        }
+        for span in spans {
+            self.discard(span).await?;
         }
         Ok(())
     }
@@ -221,15 +274,15 @@ impl SchemaChanger {
         restores: &dyn Restores,
         searches: bool,
     ) -> Result<bool, SqlError> {
-        self.clear_recorded(restores).await?;
+        self.clear_due(restores).await?;
         if !searches || !self.cluster.has(Feature::ClearedSpans).await? {
             return Ok(false);
         }
         self.free_leaks(restores).await
     }
 
-    /// The recorded spans, each with the time since which it is unused.
-    async fn recorded(&self, class: SystemClass) -> Result<Vec<(Span, Timestamp)>, SqlError> {
+    /// The recorded spans.
+    async fn recorded(&self, class: SystemClass) -> Result<Vec<Record>, SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         let mut records = Vec::new();
         let mut left = Some(Span::of_prefix(keys::system_prefix(class)));
@@ -251,32 +304,121 @@ impl SchemaChanger {
         Ok((used, catalog.version()))
     }
 
-    /// Asks the ranges to clear each recorded span.
-    async fn clear_recorded(&self, restores: &dyn Restores) -> Result<(), SqlError> {
-        let mut records = self.recorded(SystemClass::Garbage).await?;
+    /// Asks the ranges to clear the recorded spans whose GC window has passed.
+    async fn clear_due(&self, restores: &dyn Restores) -> Result<(), SqlError> {
+        let records = self.recorded(SystemClass::Garbage).await?;
         let now = self.kv.clock().now();
         // The ranges decide. This only saves asking them during the GC window.
-        let is_due = |since: Timestamp| since.bound_after(self.catalog.gc_window) <= now;
-        records.retain(|(_, since)| is_due(*since) || Bug::ClearedUnderReaders.is_injected());
-        if records.is_empty() {
-            return Ok(());
+        let is_due = |(_, since): &Record| {
+            since.bound_after(self.catalog.gc_window) <= now
+                || Bug::ClearedUnderReaders.is_injected()
+        };
+        let (due, later) = records.into_iter().partition(is_due);
+        self.clear_recorded(restores, (due, later), Readers::Spared).await.map(drop)
+    }
+
+    /// The spans that wait to be cleared, after a search for those that are not recorded yet. Also
+    /// returns whether that search was possible.
+    ///
+    /// # Errors
+    /// The records cannot be read.
+    pub async fn dropped_storage(
+        &self,
+        restores: &dyn Restores,
+    ) -> Result<(Vec<Record>, bool), SqlError> {
+        let has_searched = self.free_leaks(restores).await.unwrap_or(false);
+        Ok((self.recorded(SystemClass::Garbage).await?, has_searched))
+    }
+
+    /// Clears all of [`Self::dropped_storage`] without waiting for older readers (rule S10).
+    /// Returns whether nothing is left.
+    ///
+    /// # Errors
+    /// A range does not answer, or cannot be split.
+    pub async fn clear_at_once(
+        &self,
+        restores: &dyn Restores,
+        records: Vec<Record>,
+    ) -> Result<bool, SqlError> {
+        self.clear_recorded(restores, (records, Vec::new()), Readers::Failed).await
+    }
+
+    /// Asks the ranges to clear the `due` spans, and returns whether they have. `left` has all
+    /// other records.
+    async fn clear_recorded(
+        &self,
+        restores: &dyn Restores,
+        (due, mut left): (Vec<Record>, Vec<Record>),
+        readers: Readers,
+    ) -> Result<bool, SqlError> {
+        if due.is_empty() {
+            return self.forget_placements(Vec::new()).await.map(|()| left.is_empty());
         }
         let (used, _) = self.used(restores).await?;
-        for (span, since) in records {
+        let catalog = self.catalog.current();
+        let mut placed = Vec::new();
+        for (span, since) in due {
             if used.meets(&span) {
                 tracing::error!(key = %keys::Pretty(&span.start), "storage in use was to be freed");
-            } else if self.clear(span.clone(), since).await? {
+            } else if self.clear_for(&span, since, readers).await? {
                 self.cluster.unsplit_all(&span.start, &span.end).await?;
+                if let Some(kept) = placement_of(&catalog, &span) {
+                    // This record stays until the placement is gone.
+                    placed.push(kept.storage);
+                    continue;
+                }
             } else {
+                left.push((span, since));
                 continue;
             }
             write_all(&self.kv, vec![WriteOp::delete(record_key(&span))]).await?;
         }
+        placed.retain(|storage| left.iter().all(|(span, _)| storage_of(span) != Some(*storage)));
+        self.forget_placements(placed.clone()).await?;
+        for storage in placed {
+            let record = record_key(&outside_of_groups(storage));
+            write_all(&self.kv, vec![WriteOp::delete(record)]).await?;
+        }
+        Ok(left.is_empty())
+    }
+
+    /// Deletes the kept placements of cleared storage, and those that tables have taken over.
+    async fn forget_placements(&self, cleared: Vec<ObjectId>) -> Result<(), SqlError> {
+        let catalog = self.catalog.current();
+        let is_taken = |kept: &Arc<KeptPlacement>| catalog.table_of_storage(kept.storage).is_some();
+        if !cleared.is_empty() || catalog.kept_placements().any(is_taken) {
+            self.commit_step(Step::ForgetPlacements(cleared)).await?;
+        }
         Ok(())
     }
 
+    /// Like [`Self::clear`]. A range that fails its older readers must have no other keys, so the
+    /// ranges are split at the span's bounds if they refuse.
+    async fn clear_for(
+        &self,
+        span: &Span,
+        since: Timestamp,
+        readers: Readers,
+    ) -> Result<bool, SqlError> {
+        let mut splits_left = if readers == Readers::Failed { SPLIT_ATTEMPTS_MAX } else { 0 };
+        while !self.clear(span.clone(), since, readers).await? {
+            if splits_left == 0 {
+                return Ok(false);
+            }
+            splits_left -= 1;
+            self.cluster.split_for_now([span.start.clone(), span.end.clone()]).await?;
+            runtime::pause(SPLIT_PAUSE).await;
+        }
+        Ok(true)
+    }
+
     /// Returns whether every range has cleared its share of the span.
-    async fn clear(&self, span: Span, since: Timestamp) -> Result<bool, SqlError> {
+    async fn clear(
+        &self,
+        span: Span,
+        since: Timestamp,
+        readers: Readers,
+    ) -> Result<bool, SqlError> {
         let sender = self.kv.sender();
         let mut left = Some(span);
         let mut is_clear = true;
@@ -285,7 +427,8 @@ impl SchemaChanger {
             (shares, left) = self.kv.shares_of(span, false, CLEARS_AT_ONCE).await?;
             let request = |Span { start, end }| {
                 let key = start.clone();
-                let clear = pb::ClearSpanRequest { start, end, unused_since: since.0 };
+                let at_once = readers == Readers::Failed;
+                let clear = pb::ClearSpanRequest { start, end, unused_since: since.0, at_once };
                 Outgoing { key, body: range_request::Body::ClearSpan(clear) }
             };
             let answers = sender.round(shares.into_iter().map(request).collect(), ATTEMPT_TIMEOUT);
@@ -331,14 +474,16 @@ impl SchemaChanger {
         txn.commit_writes().await
     }
 
-    /// Finds storage that has rows, and that neither the catalog nor a record names.
+    /// Finds storage that has rows or a placement, and that neither the catalog nor a record names.
     async fn find_leaks(&self, restores: &dyn Restores) -> Result<Vec<Span>, SqlError> {
         let (mut known, _) = self.used(restores).await?;
         for class in [SystemClass::Garbage, SystemClass::KeptStorage] {
             self.recorded(class).await?.into_iter().for_each(|(span, _)| known.add(span));
         }
         let mut gaps = known.gaps();
-        let mut found = Vec::new();
+        let catalog = self.catalog.current();
+        let placed = catalog.kept_placements().map(|kept| outside_of_groups(kept.storage));
+        let mut found = Vec::from_iter(placed.filter(|span| !known.meets(span)));
         while !gaps.is_empty() {
             let some = gaps.split_off(gaps.len().saturating_sub(CLEARS_AT_ONCE));
             let first_row =
@@ -382,11 +527,7 @@ impl SchemaChanger {
         for class in [SystemClass::Garbage, SystemClass::KeptStorage] {
             spans.extend(self.recorded(class).await?.into_iter().map(|(span, _)| span));
         }
-        // The start of a span may end before the id of an index.
-        let padded =
-            spans.iter().map(|span| [&span.start[..], &[0; size_of::<IndexId>()]].concat());
-        let ids = padded.filter_map(|key| Some(ObjectId(keys::table_and_index(&key)?.0)));
-        Ok(ids.map(|id| id.unmarked().0).max().unwrap_or(0))
+        Ok(spans.iter().filter_map(storage_of).map(|id| id.unmarked().0).max().unwrap_or(0))
     }
 
     /// Frees the storage that [`Self::find_leaks`] finds. Returns `false` if it must wait, because
@@ -399,7 +540,7 @@ impl SchemaChanger {
         {
             return Ok(false);
         }
-        let found = self.find_leaks(restores).await?;
+        let mut found = self.find_leaks(restores).await?;
         if found.is_empty() {
             return Ok(true);
         }
@@ -407,10 +548,11 @@ impl SchemaChanger {
         // Storage that had a row and is not in a later catalog is never used again.
         let (used, version) = self.used(restores).await?;
         self.barrier.wait_for_all(version, Disturbed::Everything).await?;
-        for span in found.into_iter().filter(|span| !used.meets(span)) {
+        found.retain(|span| !used.meets(span));
+        for span in &found {
             tracing::info!(key = %keys::Pretty(&span.start), "frees storage that no table uses");
-            self.discard(span).await?;
         }
+        self.discard_each(found).await?;
         Ok(true)
     }
 }

@@ -192,6 +192,9 @@ impl SchemaChanger {
         let is_online =
             change.work.is_some_and(|work| block.pending.validates_online(op, work.table()));
         block.pending.add(block.txn, recorded, &change)?;
+        let CatalogView { whole, base, .. } = &block.pending.view;
+        let placements = whole.new_binding_placements(change.objects(), &base.catalog);
+        Box::pin(self.place_ahead(Some(block.txn), placements)).await?;
         if let Some(work) = change.work {
             self.work_in_block(&mut block, work, author, is_online).await?;
         }

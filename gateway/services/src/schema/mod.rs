@@ -45,6 +45,7 @@ mod operation;
 pub mod password;
 mod pin_table;
 pub mod pins;
+mod placing;
 pub mod reading;
 mod references;
 mod repair;

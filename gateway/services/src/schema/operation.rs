@@ -31,6 +31,8 @@ pub(super) struct Inputs {
     /// The first id for new objects.
     pub first_id: u64,
     pub now: Timestamp,
+    /// Whether storage that loses its table keeps its placement (rule I9).
+    pub keeps_placements: bool,
 }
 
 impl Operation {
@@ -88,6 +90,9 @@ impl Operation {
             Self::Step(step) => (step.apply(catalog, &System, inputs.now)?, FIRST),
         };
         settle(catalog, owner, &mut change)?;
+        if inputs.keeps_placements {
+            change.keep_placements(catalog)?;
+        }
         change.writes = kept_in(catalog.home(), change.writes)?;
         Ok((change, used))
     }

@@ -6,20 +6,22 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_kvclient::Txn;
 use quorate_kvclient::intent::Intent;
 use quorate_kvclient::table_locks::TableLocks;
-use quorate_planner::catalog::{CatalogChange, catalog_span};
+use quorate_planner::catalog::{CatalogChange, KeptPlacement, catalog_span};
 use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::ddl::{DdlOp, Step};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_proto::Feature;
 
-use super::block_commit::take_turn;
+use super::block_commit::{rows_of, take_turn};
 use super::buckets::add_to_publication;
 use super::changer::SchemaChanger;
 use super::operation::Operation;
+use super::placing::placements_needed;
 use super::reading::{Committed, check_writes};
 use crate::config::CONFLICT_ATTEMPTS_MAX;
 
@@ -58,11 +60,12 @@ impl SchemaChanger {
         }
         let mut last = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            let copy = self.catalog.committed();
-            let txn = Arc::new(take_turn(&Txn::begin(self.kv.clone(), true), 0).await?);
-            let newest = copy.updated(&txn).await?;
+            let Some((txn, newest, mut change)) = self.apply_in_turn(operation).await? else {
+                let message = "could not serialize access due to a concurrent schema change";
+                last = Some(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+                continue;
+            };
             let catalog = operation.scope(&newest.catalog);
-            let (mut change, _) = self.apply(operation, &catalog).await?;
             if let Some(DdlOp::Database(DatabaseOp::Create {
                 name, template: Some(from), ..
             })) = operation.op()
@@ -98,6 +101,44 @@ impl SchemaChanger {
         Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the schema change")))
     }
 
+    /// Computes a change from the newest catalog, in a transaction that has its turn. New storage
+    /// with binding constraints is placed first, which is a change of its own. `None` if another
+    /// change came in between and has altered the result.
+    async fn apply_in_turn(
+        &self,
+        operation: &Operation,
+    ) -> Result<Option<(Arc<Txn>, Committed, CatalogChange)>, SqlError> {
+        let in_turn = async |txn: Txn| {
+            let copy = self.catalog.committed();
+            let txn = Arc::new(take_turn(&txn, 0).await?);
+            Ok::<_, SqlError>((copy.updated(&txn).await?, txn))
+        };
+        let (newest, txn) = in_turn(Txn::begin(self.kv.clone(), true)).await?;
+        let catalog = operation.scope(&newest.catalog);
+        let (change, inputs) = self.apply(operation, &catalog).await?;
+        let placements = placements_needed(&catalog, (&change, inputs))?;
+        if placements.is_empty() {
+            return Ok(Some((txn, newest, change)));
+        }
+        drop(txn);
+        let txn = Txn::begin(self.kv.clone(), true);
+        self.place_boxed(&txn, placements).await?;
+        let (newest, txn) = in_turn(txn).await?;
+        let catalog = operation.scope(&newest.catalog);
+        operation.check(&catalog)?;
+        let (placed, _) = operation.apply(&catalog, inputs)?;
+        Ok((rows_of(&placed) == rows_of(&change)).then_some((txn, newest, placed)))
+    }
+
+    /// The placement is committed by a step, so the type of its future must be hidden.
+    fn place_boxed<'a>(
+        &'a self,
+        txn: &'a Txn,
+        placements: Vec<KeptPlacement>,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(self.place_ahead(Some(txn), placements))
+    }
+
     /// Whether one range has the whole catalog, as far as this gateway knows.
     async fn is_in_one_range(&self) -> bool {
         let span = catalog_span();
@@ -125,7 +166,12 @@ impl SchemaChanger {
         }
         let catalog = operation.scope(&copy.catalog);
         let change = match self.apply(operation, &catalog).await {
-            Ok((change, _)) if change.version > catalog.version() => change,
+            Ok((change, inputs))
+                if change.version > catalog.version()
+                    && placements_needed(&catalog, (&change, inputs))?.is_empty() =>
+            {
+                change
+            }
             Err(error) if error.sqlstate == SqlState::CANNOT_CONNECT_NOW => return Err(error),
             _ => return Ok(None),
         };

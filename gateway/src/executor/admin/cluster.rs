@@ -158,6 +158,7 @@ impl Admin<'_> {
                 ("SHOW", settings.map(|(name, value)| vec![text(name), text(value)]).collect())
             }
             ClusterCommand::PauseMoves(pause) => return self.pause_moves(*pause).await,
+            ClusterCommand::FreeDroppedStorage => return Box::pin(self.free_dropped()).await,
             ClusterCommand::ShowLeader(table, key) => return self.show_leader(table, key).await,
             ClusterCommand::SplitInto(table, parts) => return self.split_into(table, *parts).await,
             ClusterCommand::Isolate { table, values, node } => {
@@ -249,10 +250,7 @@ impl Admin<'_> {
     /// Warns of tables whose constraints were set since that catalog, if too few nodes meet them.
     pub(crate) async fn warn_of_constraints(&mut self, before: &CatalogSnapshot) {
         let after = self.txn.catalog();
-        let is_committed = self.txn.is_idle();
-        let store = self.gateway.catalog();
-        let committed = || store.placements().filter(|_| is_committed);
-        let unmet = self.gateway.cluster.unmet_constraints(before, &after, committed);
+        let unmet = self.gateway.cluster.unmet_constraints(before, &after, self.txn.is_idle());
         self.notices.warn_all(Box::pin(unmet).await);
     }
 

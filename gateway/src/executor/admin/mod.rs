@@ -4,6 +4,7 @@
 pub(super) mod backups;
 mod checks;
 pub(super) mod cluster;
+mod dropped_storage;
 mod hot_ranges;
 mod jobs;
 mod maintenance;

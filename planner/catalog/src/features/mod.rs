@@ -58,6 +58,7 @@ impl<'c> Needs<'c> {
             RowChange::Version(_)
             | RowChange::Object(_, None)
             | RowChange::Role(_, None)
+            | RowChange::Placement(_, None)
             | RowChange::Rights(_, None) => {}
             RowChange::Object(_, Some(Object::Table(table))) => self.table(table),
             RowChange::Object(_, Some(Object::Type(def))) => self.user_type(def),
@@ -68,6 +69,7 @@ impl<'c> Needs<'c> {
             RowChange::Object(_, Some(Object::Routine(routine))) => self.routine(routine),
             RowChange::Role(_, Some(role)) => self.role(role),
             RowChange::Rights(_, Some(access)) => self.access(access),
+            RowChange::Placement(_, Some(_)) => self.add(Feature::KeptPlacements),
             RowChange::System(settings) => {
                 self.add(Feature::SystemSettings);
                 let has = |name: &str| settings.0.contains_key(name);

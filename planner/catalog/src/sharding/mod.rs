@@ -8,7 +8,7 @@
 
 pub mod advice;
 pub mod group;
-mod keys;
+pub(crate) mod keys;
 pub mod options;
 mod reference;
 

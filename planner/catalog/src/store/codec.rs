@@ -1,7 +1,8 @@
 //! The rows of the system keyspace that keep the catalog.
 //!
 //! One row per schema, table, view, user-defined type, sequence, routine and role, under its id: a
-//! format byte and the definition as JSON. Each object's privileges have a row in the same format.
+//! format byte and the definition as JSON. Each object's privileges have a row in the same format,
+//! and so has the placement of storage without a table.
 //! One more row holds the catalog version. Every DDL statement writes it, so that two conflict.
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::kept_placements::KeptPlacement;
 use super::objects::Object;
 use super::snapshot::CatalogSnapshot;
 use super::type_rows::TypeRow;
@@ -56,6 +58,9 @@ const SYSTEM_TAG: u8 = 0x08;
 
 /// The key tag of functions and procedures.
 const ROUTINE_TAG: u8 = 0x09;
+
+/// The key tag of kept placements.
+const PLACEMENT_TAG: u8 = 0x0a;
 
 /// The byte after the privileges tag if the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
@@ -137,6 +142,16 @@ pub fn routine_key(id: ObjectId) -> Bytes {
 /// The write that stores a routine's definition.
 pub fn put_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(routine_key(def.id), definition(def)?))
+}
+
+/// The row of the placement that is kept for a storage.
+pub fn kept_placement_key(storage: ObjectId) -> Bytes {
+    key_of(PLACEMENT_TAG, storage)
+}
+
+/// The write that keeps the placement of a storage.
+pub fn put_kept_placement(kept: &KeptPlacement) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(kept_placement_key(kept.storage), definition(kept)?))
 }
 
 /// The row of a role.
@@ -290,6 +305,7 @@ pub(crate) enum RowChange {
     Role(ObjectId, Option<RoleDef>),
     Rights(On, Option<AccessDef>),
     System(SystemSettings),
+    Placement(ObjectId, Option<KeptPlacement>),
 }
 
 impl RowChange {
@@ -338,6 +354,7 @@ impl RowChange {
             [SYSTEM_TAG, ..] => {
                 Ok(Self::System(value.map(decode).transpose()?.unwrap_or_default()))
             }
+            [PLACEMENT_TAG, ..] => Ok(Self::Placement(id, value.map(decode).transpose()?)),
             _ => Err(SqlError::corrupt("an unknown row in the catalog")),
         }?;
         match &change {
@@ -348,13 +365,14 @@ impl RowChange {
         }
     }
 
-    /// What a row of roles or rights that cannot be read counts as: it grants nothing.
+    /// What a row of roles, rights or a placement that cannot be read counts as: it grants nothing.
     pub fn denying(key: &[u8]) -> Option<Self> {
         let rest = key.strip_prefix(keys::system_prefix(SystemClass::Catalog).as_ref())?;
         let id = ObjectId(u64::from_be_bytes(*rest.last_chunk()?));
         let on = match rest {
             // Without a row, the first role would have no password.
             [ROLE_TAG, ..] => return (id != FIRST).then_some(Self::Role(id, None)),
+            [PLACEMENT_TAG, ..] => return Some(Self::Placement(id, None)),
             [ACCESS_TAG, OF_OBJECT, ..] => On::Object(id),
             [ACCESS_TAG, OF_DATABASE, ..] => On::Database(id),
             [ACCESS_TAG, OF_PUBLIC, ..] => On::Public(id),

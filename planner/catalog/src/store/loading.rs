@@ -32,7 +32,7 @@ pub fn decode_catalog<'a>(
                 bad.push(BadRow::new(key, value, error.message.clone()));
             }
             Err(error) => {
-                tracing::error!(%error, "a role or the rights on an object cannot be read");
+                tracing::error!(%error, "a role, a placement or the rights on an object are lost");
                 catalog.apply(RowChange::denying(key).ok_or(error)?);
             }
         }
@@ -69,6 +69,10 @@ impl CatalogSnapshot {
             RowChange::Role(id, def) => Arc::make_mut(&mut self.access).set_role(id, def),
             RowChange::Rights(on, def) => Arc::make_mut(&mut self.access).set_rights(on, def),
             RowChange::System(settings) => Arc::make_mut(&mut self.access).system = settings,
+            RowChange::Placement(storage, Some(kept)) => {
+                self.kept_placements.insert_mut(storage, Arc::new(kept));
+            }
+            RowChange::Placement(storage, None) => _ = self.kept_placements.remove_mut(&storage),
         }
         (None, None)
     }

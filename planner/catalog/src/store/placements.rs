@@ -43,6 +43,50 @@ fn group_spans(table: &TableDef, group: Span, placement: &Placement) -> Vec<Plac
     spans
 }
 
+/// The placement of a table's keys outside of its group, whose placement is `shared`.
+fn placement_outside(table: &TableDef, shared: &Placement, database: &Locality) -> Placement {
+    let placement = if shared.is_binding { shared.clone() } else { placement_of(table, database) };
+    Placement { leaders: shared.leaders.clone(), ..placement }
+}
+
+fn places_replicas(placement: &Placement) -> bool {
+    placement.copies.is_some() || placement.within != Locality::default()
+}
+
+/// Spans that do not overlap, by their first keys.
+type Spans = BTreeMap<Bytes, PlacedSpan>;
+
+/// Divides the span that has a key, so that one begins there.
+fn divide_at(spans: &mut Spans, key: &Bytes) {
+    let before = spans.range_mut(..key.clone()).next_back();
+    if let Some((_, left)) = before.filter(|(_, span)| span.end > key) {
+        let right = PlacedSpan { start: key.clone(), ..left.clone() };
+        left.end = key.clone();
+        spans.insert(key.clone(), right);
+    }
+}
+
+/// Applies a kept placement to those of its keys whose replicas nothing else places. The preferred
+/// leaders stay, and are `leaders` where there was no span.
+fn underlay(spans: &mut Spans, kept: &PlacedSpan, leaders: &Locality) {
+    let with_leaders =
+        |leaders: &Locality| Placement { leaders: leaders.clone(), ..kept.placement.clone() };
+    divide_at(spans, &kept.start);
+    divide_at(spans, &kept.end);
+    let mut gaps = Vec::new();
+    let mut start = kept.start.clone();
+    for span in spans.range_mut(kept.start.clone()..kept.end.clone()).map(|(_, span)| span) {
+        gaps.push((std::mem::replace(&mut start, span.end.clone()), span.start.clone()));
+        if !places_replicas(&span.placement) {
+            span.placement = with_leaders(&span.placement.leaders);
+        }
+    }
+    gaps.push((start, kept.end.clone()));
+    for (start, end) in gaps.into_iter().filter(|(start, end)| start < end) {
+        spans.insert(start.clone(), PlacedSpan { start, end, placement: with_leaders(leaders) });
+    }
+}
+
 /// Joins neighbours that only prefer the same leaders, so that a database needs no range per table.
 fn joined(spans: impl Iterator<Item = PlacedSpan>) -> Vec<PlacedSpan> {
     let mut spans = Vec::from_iter(spans);
@@ -67,6 +111,26 @@ impl CatalogSnapshot {
         found.map(|(_, at)| locality(at)).unwrap_or_default()
     }
 
+    /// The spans with keys of a table whose replicas are not placed like any others.
+    pub fn replica_spans(&self, table: &TableDef) -> Vec<PlacedSpan> {
+        let placer = table.group().and_then(|group| {
+            let is_fellow = |other: &TableDef| other.group().is_some_and(|g| g.id == group.id);
+            let placed = self.linked_tables(Link::Placed);
+            placed.filter(|other| other.is_placed() && is_fellow(other)).last()
+        });
+        let placer = placer.map_or(table, AsRef::as_ref);
+        if !placer.is_placed() {
+            return Vec::new();
+        }
+        let shared = placement_of(placer, &Locality::default());
+        let placement = placement_outside(table, &shared, &Locality::default());
+        let Span { start, end } = Span::of_prefix(table.prefix());
+        let mut spans = vec![PlacedSpan { start, end, placement }];
+        spans.extend(table.group().iter().flat_map(|g| group_spans(placer, g.span(), &shared)));
+        spans.retain(|span| places_replicas(&span.placement));
+        spans
+    }
+
     /// The placement of all keys, by the whole catalog.
     pub fn placements(&self) -> Placements {
         let elsewhere = Placement { leaders: self.preferred_leaders(None), ..Placement::default() };
@@ -75,13 +139,17 @@ impl CatalogSnapshot {
             names.map(|name| (name, self.preferred_leaders(Some(self.database_id(name)))));
         let databases = BTreeMap::from_iter(databases);
         let placed = Vec::from_iter(self.linked_tables(Link::Placed).filter(|t| t.is_placed()));
-        if placed.is_empty() && databases.values().all(|leaders| *leaders == elsewhere.leaders) {
+        let kept = self.kept_placements();
+        let kept =
+            Vec::from_iter(kept.filter(|kept| self.table_of_storage(kept.storage).is_none()));
+        let has_one_preference = databases.values().all(|leaders| *leaders == elsewhere.leaders);
+        if placed.is_empty() && kept.is_empty() && has_one_preference {
             return Placements { spans: Vec::new(), elsewhere };
         }
         // The tables of a group share their ranges, and thus one placement.
         let placers = placed.into_iter().filter_map(|table| Some((table.group()?.id, table)));
         let placers: BTreeMap<u32, &Arc<TableDef>> = placers.collect();
-        let mut spans: BTreeMap<Bytes, PlacedSpan> = BTreeMap::new();
+        let mut spans = Spans::new();
         for table in self.tables() {
             let database = databases.get(&table.name.database()).unwrap_or(&elsewhere.leaders);
             let placer = table.group().and_then(|group| placers.get(&group.id)).unwrap_or(&table);
@@ -90,15 +158,16 @@ impl CatalogSnapshot {
                 let parts = group_spans(placer, group.span(), &shared);
                 spans.extend(parts.into_iter().map(|span| (span.start.clone(), span)));
             }
-            let mut placement =
-                if shared.is_binding { shared.clone() } else { placement_of(table, database) };
-            placement.leaders = shared.leaders;
+            let placement = placement_outside(table, &shared, database);
             // A table that is being copied has two storages.
             for stored in [Some(&**table), table.before.as_deref()].into_iter().flatten() {
                 let Span { start, end } = Span::of_prefix(stored.prefix());
                 spans
                     .insert(start.clone(), PlacedSpan { start, end, placement: placement.clone() });
             }
+        }
+        for span in kept.iter().flat_map(|kept| kept.spans()) {
+            underlay(&mut spans, &span, &elsewhere.leaders);
         }
         let mut spans = joined(spans.into_values());
         spans.retain(|span| span.placement != elsewhere);

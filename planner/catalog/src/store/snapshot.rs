@@ -12,6 +12,7 @@ use quorate_types::locale::Locale;
 use quorate_types::names::QualifiedName;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
+use super::kept_placements::KeptPlacement;
 use super::lookups::{Lookup, depend_on_all, note};
 use super::objects::{Link, Object};
 use crate::collations::CollationDef;
@@ -62,6 +63,8 @@ pub struct CatalogSnapshot {
     /// The ids of the routines of each name, in order.
     overloads: ByName<Vec<ObjectId>>,
     links: RedBlackTreeSetSync<(Link, ObjectId)>,
+    /// By the id of their storage.
+    pub(super) kept_placements: ById<KeptPlacement>,
     /// Roles, and what they may do; the same from every database.
     pub(crate) access: Arc<Access>,
     /// The database that this catalog belongs to.

@@ -82,7 +82,7 @@ pub(super) fn alter(
     table.check_places()?;
     check_vector_indexes(&table)?;
     if must_copy(before, &table) {
-        change.notices.extend(super::places::check_copy(catalog, before, &table)?);
+        super::places::check_copy(catalog, before, &table)?;
         table.storage_id = ObjectId(ids());
     }
     if needs_work(before, &table) {

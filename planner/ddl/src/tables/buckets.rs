@@ -80,7 +80,7 @@ impl BucketChange {
             self.with_buckets(member).check_places()?;
         }
         let first = &self.members[0];
-        places::check_copy(catalog, first, first).map(drop)
+        places::check_copy(catalog, first, first)
     }
 
     fn with_buckets(&self, table: &TableDef) -> TableDef {

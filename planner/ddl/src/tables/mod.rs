@@ -11,7 +11,7 @@ pub(crate) mod like;
 mod names;
 pub mod options;
 pub(crate) mod parameters;
-mod places;
+pub(crate) mod places;
 pub mod recording;
 mod rights;
 pub mod sharding;

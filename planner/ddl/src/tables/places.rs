@@ -1,11 +1,13 @@
 //! The storage parameters `leaders` and `binding_constraints`, and those of tenants, such as
 //! `"leaders.42"`.
 
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::store::codec;
 use quorate_catalog::tables::options::{CONSTRAINTS, invalid};
 use quorate_catalog::tables::places::{BINDING, LEADERS, Places, TenantPlaces};
-use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, KeptPlacement, ObjectId, TableDef};
 use quorate_proto::{Locality, NoLocality};
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::text::NAME_BYTES_MAX;
 
 use super::options::replace_once;
@@ -68,26 +70,44 @@ impl PlaceOptions {
     }
 }
 
-/// Refuses to copy the rows of a table with binding constraints: the copy would begin in a range
-/// that is placed anywhere. A dump adds the primary key after the rows, and only gets a warning.
+/// Refuses to copy the rows of a table with binding constraints, except for its first primary key,
+/// which a dump adds after the rows.
 pub(super) fn check_copy(
     catalog: &CatalogSnapshot,
     table: &TableDef,
     changed: &TableDef,
-) -> SqlResult<Option<SqlError>> {
+) -> SqlResult<()> {
     let group = table.group().and_then(|group| group.name.as_deref());
     let mut members = table.fellows(catalog, group).map(|fellow| &**fellow).chain([table]);
-    let Some(bound) = members.find(|member| member.places.is_binding) else { return Ok(None) };
+    let Some(bound) = members.find(|member| member.places.is_binding) else { return Ok(()) };
     let name = bound.name.local();
     let has_key = |table: &TableDef| table.indexes.iter().any(|index| table.is_primary_key(index));
     if has_key(changed) && !has_key(table) {
-        let message = format!(
-            "while they are copied for the primary key, rows can be outside the binding \
-             constraints of table \"{name}\""
-        );
-        return Ok(Some(SqlError::new(SqlState::WARNING, message)));
+        return Ok(());
     }
     Err(SqlError::unsupported("rewriting a table with binding constraints").with_hint(format!(
         "Reset {BINDING} of table \"{name}\" first, if the rows may be on other nodes for a while."
     )))
+}
+
+/// Stores the placements that the catalog does not keep yet.
+pub(crate) fn keep(
+    catalog: &CatalogSnapshot,
+    placements: &[KeptPlacement],
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for kept in placements {
+        if catalog.kept_placement(kept.storage).is_none_or(|known| **known != *kept) {
+            change.writes.push(codec::put_kept_placement(kept)?);
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the kept placements of cleared storage, and of storage that a table places.
+pub(crate) fn forget(catalog: &CatalogSnapshot, cleared: &[ObjectId], change: &mut CatalogChange) {
+    let storages = catalog.kept_placements().map(|kept| kept.storage);
+    let spare =
+        storages.filter(|id| cleared.contains(id) || catalog.table_of_storage(*id).is_some());
+    change.writes.extend(spare.map(|id| WriteOp::delete(codec::kept_placement_key(id))));
 }

@@ -402,3 +402,37 @@ fn a_bound_statement_refuses_another_object_of_its_name() {
     store.run("create table t (a int)").expect("made again");
     assert_eq!(bound.check(&store.catalog()).expect_err("replaced").sqlstate.code(), "40001");
 }
+
+/// Rule I9, also for a table whose group lives on without a placement.
+#[test]
+fn dropped_storage_keeps_its_placement_unless_a_table_asks_for_another() {
+    let mut store = Store::default();
+    let grouped = "(k int primary key) with (shard_key = 'k', shard_group = 'g', shard_buckets = 2";
+    let bound = "constraints = 'country=ch', binding_constraints = true";
+    for sql in [
+        String::from("create table plain (k int primary key)"),
+        format!("create table alone (k int primary key) with ({bound})"),
+        format!("create table placer {grouped}, {bound})"),
+        format!("create table fellow {grouped})"),
+    ] {
+        store.run(&sql).expect(&sql);
+    }
+    let before = store.catalog();
+    let places = |store: &Store, name: &str| {
+        let placements = store.catalog().placements();
+        let spans = before.table(&QualifiedName::public(name)).expect(name).spans();
+        let place = |span: &Span| placements.of(&span.start, &span.end).within.to_string();
+        Vec::from_iter(spans.iter().map(place)).join(" ")
+    };
+    for sql in ["drop table plain", "truncate alone", "drop table placer"] {
+        let catalog = store.catalog();
+        let mut change = store.run(sql).expect(sql);
+        change.keep_placements(&catalog).expect(sql);
+        store.rows.extend(change.writes.into_iter().filter_map(|put| Some((put.key, put.value?))));
+    }
+    assert_eq!(store.catalog().kept_placements().count(), 2);
+    assert_eq!([places(&store, "plain"), places(&store, "alone")], ["", "country=ch"]);
+    assert_eq!(places(&store, "placer"), "country=ch country=ch country=ch");
+    store.run("alter table fellow set (constraints = 'country=us')").expect("it moves");
+    assert_eq!(places(&store, "placer"), "country=ch country=us country=us");
+}

@@ -15,7 +15,8 @@ async fn a_span_is_not_clear_while_it_has_a_lock() {
     let prepare = pb::PrepareRequest { txn: Some(txn), writes, record, ..Default::default() };
     assert!(matches!(bench.carry_out(Ask::Prepare(prepare)).await, Answer::Prepare(_)));
 
-    let clear = pb::ClearSpanRequest { start: key("a"), end: key("c"), unused_since: 1 };
+    let clear =
+        pb::ClearSpanRequest { start: key("a"), end: key("c"), unused_since: 1, at_once: false };
     let answer = |is_clear| Answer::ClearSpan(pb::ClearSpanResponse { is_clear });
     let has_row = async |bench: &Bench, name| {
         let read = bench.send(bench.read(name, bench.now()), CALL_TIMEOUT).await;

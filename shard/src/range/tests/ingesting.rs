@@ -57,7 +57,8 @@ async fn a_late_copy_overwrites_no_newer_row() {
     assert_eq!(value_at(&bench, "b", bench.now()).await, updated);
 
     // Without a trace of the rows, the safe point refuses it.
-    let clear = pb::ClearSpanRequest { start: key("a"), end: key("c"), unused_since: 2 };
+    let clear =
+        pb::ClearSpanRequest { start: key("a"), end: key("c"), unused_since: 2, at_once: false };
     bench.carry_out(Ask::ClearSpan(clear)).await;
     let old = bench.carry_out(ingestion(&["a", "b"], Timestamp(1))).await;
     assert!(matches!(refusal(old), Kind::TooOld(_)));

@@ -1,0 +1,48 @@
+//! Moves new storage within its binding constraints before it gets a row (rule I9).
+
+use quorate_kvclient::Txn;
+use quorate_planner::catalog::store::change::after;
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, KeptPlacement};
+use quorate_planner::ddl::Step;
+use quorate_planner::ddl::apply::FIRST_UNUSED_ID;
+use quorate_planner::error::SqlError;
+use quorate_proto::Feature;
+
+use super::changer::SchemaChanger;
+use super::operation::Inputs;
+
+/// The binding placements of the storage that a change creates.
+pub(super) fn placements_needed(
+    catalog: &CatalogSnapshot,
+    (change, inputs): (&CatalogChange, Inputs),
+) -> Result<Vec<KeptPlacement>, SqlError> {
+    if inputs.first_id == FIRST_UNUSED_ID {
+        return Ok(Vec::new());
+    }
+    Ok(after(catalog, change)?.new_binding_placements(change.objects(), catalog))
+}
+
+impl SchemaChanger {
+    /// Returns when the ranges of new storage are within their binding constraints. They stay there
+    /// for as long as `publisher` runs; a restore has its marker instead.
+    ///
+    /// # Errors
+    /// `55000` if the replicas do not arrive.
+    pub async fn place_ahead(
+        &self,
+        publisher: Option<&Txn>,
+        placements: Vec<KeptPlacement>,
+    ) -> Result<(), SqlError> {
+        if placements.is_empty() || !self.cluster.has(Feature::KeptPlacements).await? {
+            return Ok(());
+        }
+        if let Some(txn) = publisher {
+            txn.keep_search_away().await?;
+        }
+        let spans = Vec::from_iter(placements.iter().flat_map(KeptPlacement::spans));
+        self.commit_step(Step::KeepPlacements(placements)).await?;
+        // No node may go on moving these ranges by an earlier catalog.
+        self.barrier.wait_until_read().await;
+        self.cluster.wait_for_binding(&spans).await
+    }
+}
