@@ -1,4 +1,5 @@
-//! [`RemoteNode`]: calls to a node in another process, over one tonic stream.
+//! [`RemoteNode`]: calls to a node in another process, over two tonic streams. Keepalives have
+//! their own connection, so that they do not wait behind rows (rule L9).
 
 use std::collections::HashMap;
 use std::io;
@@ -30,6 +31,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The unread bytes of one stream of rows.
 const BULK_STREAM_WINDOW_BYTES: u32 = 2 << 20;
+/// The unread bytes of calls or Raft entries. They allow 100 MB/s at a round trip of 150 ms.
+pub const WINDOW_BYTES: u32 = 16 << 20;
 /// Added to a call's own timeout for the way there and back.
 const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
 /// For calls that name no timeout.
@@ -44,6 +47,36 @@ pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// cannot exceed the message limit.
 pub(crate) const FRAME_BYTES_ENOUGH: usize = 8 << 20;
 
+/// Which of the two connections to a node something takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Lane {
+    /// For whatever may be large.
+    Data,
+    /// For heartbeats and keepalives, which are small and must not be late.
+    Control,
+}
+
+impl Lane {
+    /// The lane of a call.
+    pub fn of(call: &pb::Call) -> Self {
+        use pb::node_request::Body;
+        let is_keepalive = match call.node.as_ref().and_then(|request| request.body.as_ref()) {
+            Some(body) => {
+                matches!(body, Body::Ping(_) | Body::KeepLocks(_) | Body::AdvisoryLocks(_))
+            }
+            None => !call.requests.is_empty(),
+        };
+        let is_heartbeat = |request: &pb::RangeRequest| {
+            matches!(request.body, Some(pb::range_request::Body::Heartbeat(_)))
+        };
+        if is_keepalive && call.requests.iter().all(is_heartbeat) {
+            Self::Control
+        } else {
+            Self::Data
+        }
+    }
+}
+
 type Waiters = Arc<parking::Waiters>;
 
 /// A node reached over the network. Connects on first use and again after a break.
@@ -55,7 +88,8 @@ pub struct RemoteNode {
     addr: String,
     /// The node that must answer at the address; 0 if any may.
     expected: u64,
-    link: Mutex<Option<Link>>,
+    /// By [`Lane`].
+    links: [Mutex<Option<Link>>; 2],
     next_tag: AtomicU64,
 }
 
@@ -124,14 +158,17 @@ impl RemoteNode {
     /// Like [`Self::new`], for one node. If another answers, the call fails, and the next one
     /// resolves the name again.
     pub fn of(node: NodeId, addr: impl Into<String>) -> Self {
-        let link = Mutex::new(None);
-        Self { addr: addr.into(), expected: node.0, link, next_tag: AtomicU64::new(1) }
+        let links = Default::default();
+        Self { addr: addr.into(), expected: node.0, links, next_tag: AtomicU64::new(1) }
     }
 
     /// Gives up a connection on which the wrong node has answered. An earlier release does the work
     /// of a call that is not meant for it.
-    async fn leave(&self, link: &Link, reply: &pb::Reply) -> CallError {
-        self.link.lock().await.take_if(|current| Arc::ptr_eq(&current.waiters, &link.waiters));
+    async fn leave(&self, lane: Lane, link: &Link, reply: &pb::Reply) -> CallError {
+        self.links[lane as usize]
+            .lock()
+            .await
+            .take_if(|current| Arc::ptr_eq(&current.waiters, &link.waiters));
         let node = self.addr.clone();
         match reply.error {
             Some(_) => CallError::Unreachable { node, why: String::from("another node is there") },
@@ -175,6 +212,8 @@ impl RemoteNode {
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
             .connect_with_connector(tower::service_fn(move |_| link_to(to.clone())))
             .await
             .map_err(|e| {
@@ -183,8 +222,8 @@ impl RemoteNode {
             })
     }
 
-    async fn link(&self) -> Result<Link, CallError> {
-        let mut slot = self.link.lock().await;
+    async fn link(&self, lane: Lane) -> Result<Link, CallError> {
+        let mut slot = self.links[lane as usize].lock().await;
         if let Some(link) = slot.as_ref()
             && !link.waiters.closed()
         {
@@ -250,7 +289,8 @@ impl NodeService for RemoteNode {
             0 => CALL_TIMEOUT_DEFAULT,
             ms => Duration::from_millis(u64::from(ms)) + TRAVEL_ALLOWANCE,
         };
-        let link = self.link().await?;
+        let lane = Lane::of(&call);
+        let link = self.link(lane).await?;
         let tag = self.next_tag.fetch_add(1, Ordering::Relaxed);
         let unreachable = || CallError::Unreachable {
             node: self.addr.clone(),
@@ -266,7 +306,7 @@ impl NodeService for RemoteNode {
         };
         match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(reply)) if ![0, reply.node_id].contains(&self.expected) => {
-                Err(self.leave(&link, &reply).await)
+                Err(self.leave(lane, &link, &reply).await)
             }
             Ok(outcome) => outcome,
             Err(_) => {

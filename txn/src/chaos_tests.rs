@@ -145,6 +145,8 @@ struct World {
     held: Vec<(Duration, Message)>,
     /// A request that must wait does so, instead of being retried.
     patient: bool,
+    /// Half of the one-range commits with checks are declined (L9).
+    declines: bool,
     /// Some transactions commit in parts.
     has_parts: bool,
 }
@@ -194,6 +196,7 @@ impl World {
             unheard,
             held: Vec::new(),
             patient: false,
+            declines: false,
             has_parts: false,
         }
     }
@@ -580,6 +583,12 @@ proptest! {
     #[test]
     fn one_verdict_and_no_answer_is_taken_back(seed in any::<u64>()) {
         run(seed);
+    }
+
+    /// One copy of a request may be declined and another one admitted.
+    #[test]
+    fn a_declined_commit_has_one_verdict(seed in any::<u64>()) {
+        World { declines: true, ..World::new(seed) }.run();
     }
 }
 

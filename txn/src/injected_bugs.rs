@@ -101,6 +101,8 @@ pub enum Bug {
     FamilyNotFlushed,
     /// The log is cut up to what is applied, not up to what is durable (S3).
     LogCutTooFar,
+    /// Heartbeats and votes take the connection of the entries (L9).
+    HeartbeatsQueued,
     /// A write is admitted by its own size, whatever it moves to `history` (S10).
     EffectsUnweighed,
     /// The known incarnations of a node are ignored (N1).

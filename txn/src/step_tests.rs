@@ -122,9 +122,10 @@ impl StepRunner {
                 let outcome = Some(pb::prepare_response::Outcome::Verdict(verdict));
                 reply(args, Body::Prepare(pb::PrepareResponse { outcome }))
             }
-            "committed" => {
-                reply(args, Body::Commit(pb::CommitResponse { verdict: args.verdict()? }))
-            }
+            "committed" => reply(
+                args,
+                Body::Commit(pb::CommitResponse { verdict: args.verdict()?, is_declined: false }),
+            ),
             "stands" => reply(
                 args,
                 Body::Verdict(pb::VerdictResponse {

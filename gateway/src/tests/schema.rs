@@ -174,6 +174,7 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
             checks: Vec::new(),
             lock_owner: Bytes::new(),
             who: None,
+            may_decline: false,
         };
         let request = Outgoing { key, body: Body::Commit(commit) };
         let answer = cluster.gateway.kv().sender().settle(request, ATTEMPT_TIMEOUT).await;

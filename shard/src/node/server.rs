@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_proto::client::MESSAGE_BYTES_MAX;
+use quorate_proto::client::{MESSAGE_BYTES_MAX, WINDOW_BYTES};
 use quorate_proto::pb::node_server::{Node as Service, NodeServer};
 use quorate_proto::tls::incoming::{Guests, Incoming, is_from_user, require_node};
 use quorate_proto::{CallServer, NodeService, pb, tls};
@@ -134,7 +134,10 @@ async fn run(
         stop.await;
         drop(stopping);
     };
-    let server = tonic::transport::Server::builder().add_routes(others.add_service(service));
+    let server = tonic::transport::Server::builder()
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .add_routes(others.add_service(service));
     let server: Served = match tls::node_certs() {
         Some(certs) => match Incoming::new(listener, certs.clone(), guests) {
             Ok(incoming) => Box::pin(server.serve_with_incoming_shutdown(incoming, signal)),

@@ -231,6 +231,7 @@ impl Cluster {
             checks: Vec::new(),
             lock_owner: Bytes::new(),
             who: None,
+            may_decline: false,
         };
         match self.send(key, Ask::Commit(request)).await? {
             Answer::Commit(answer) => {
@@ -352,6 +353,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
         checks: Vec::new(),
         lock_owner: Bytes::new(),
         who: None,
+        may_decline: false,
     };
     let first = cluster.send(&a, Ask::Commit(request.clone())).await.expect("committed");
     assert_eq!(cluster.send(&a, Ask::Commit(request)).await, Ok(first), "P7");
@@ -546,6 +548,7 @@ async fn write_without_a_majority_is_unknown() {
         checks: Vec::new(),
         lock_owner: Bytes::new(),
         who: None,
+        may_decline: false,
     };
     for other in cluster.live().filter(|node| node.id() != leader.id()) {
         network.router.cut(leader.id(), other.id());

@@ -7,10 +7,35 @@
 //! they do; the peer acknowledges places that it does not hold, and they count for a majority.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use raft::eraftpb::{Message, MessageType};
 
-use super::config::APPEND_BYTES_MAX;
+use super::config::{APPEND_BYTES_MAX, LARGE_APPEND_BYTES, time_for};
+
+/// The last large append to each peer: its term and place, and when it should have arrived.
+///
+/// Raft repeats a probe after each answer to a heartbeat. Heartbeats overtake entries (rule L9), so
+/// the copies would fill the connection.
+#[derive(Debug, Default)]
+pub(crate) struct LargeAppends(BTreeMap<u64, ((u64, u64), Duration)>);
+
+impl LargeAppends {
+    /// Whether an append repeats one that may be on its way. If not, it is remembered.
+    pub fn is_repeated(&mut self, append: &Message, now: Duration) -> bool {
+        let bytes = bytes_of(append);
+        if bytes < LARGE_APPEND_BYTES {
+            return false;
+        }
+        let place = (append.term, append.index);
+        let is_repeated =
+            self.0.get(&append.to).is_some_and(|last| last.0 == place && now < last.1);
+        if !is_repeated {
+            self.0.insert(append.to, (place, now + time_for(bytes)));
+        }
+        is_repeated
+    }
+}
 
 /// Where the next message must begin to continue this one: index and term.
 fn end_of(message: &Message) -> (u64, u64) {
@@ -112,6 +137,21 @@ mod tests {
     fn an_append_elsewhere_stays_by_itself() {
         assert_eq!(shape(vec![append(2, 9, 10..10), append(2, 4, 5..7)]), [(2, 9, 0), (2, 4, 2)]);
         assert_eq!(shape(vec![append(2, 4, 5..7), append(2, 9, 10..11)]), [(2, 4, 2), (2, 9, 1)]);
+    }
+
+    #[test]
+    fn a_large_append_is_repeated_only_when_it_should_have_arrived() {
+        let large = |to, index| {
+            let mut message = append(to, index, index + 1..index + 2);
+            message.entries[0].data = vec![0; 4 << 20].into();
+            message
+        };
+        let mut sent = LargeAppends::default();
+        let mut is_repeated =
+            |message: Message, ms| sent.is_repeated(&message, Duration::from_millis(ms));
+        assert!(!is_repeated(large(2, 4), 0) && !is_repeated(large(3, 4), 0));
+        assert!(is_repeated(large(2, 4), 200) && !is_repeated(append(2, 4, 5..6), 200));
+        assert!(!is_repeated(large(2, 4), 1_100) && !is_repeated(large(2, 5), 1_100));
     }
 
     fn response(from: u64, kind: MessageType, term: u64) -> Message {

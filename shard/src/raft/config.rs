@@ -32,6 +32,21 @@ const _: () = assert!(
 const _: () = assert!(HEARTBEAT_TICKS > 1, "quiet leases are renewed between two heartbeats");
 const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS, "two lost heartbeats are no election");
 
+/// A worker counts as busy when its pass has taken this long (rule L9).
+pub const BUSY_AFTER: Duration = Duration::from_millis(150);
+/// A node counts as busy for this long after it has said so.
+pub const BUSY_NOTICE_LASTS: Duration = Duration::from_secs(1);
+/// The longest pass that counts as busy, and the longest wait for a busy leader.
+pub const BUSY_MAX: Duration = Duration::from_secs(10);
+/// An append of this size is not repeated while it may be on its way.
+pub const LARGE_APPEND_BYTES: u64 = 128 << 10;
+
+/// The time that the slowest sound disk or network takes for so many bytes.
+pub fn time_for(bytes: u64) -> Duration {
+    const BYTES_PER_MILLISECOND: u64 = 4 << 10;
+    Duration::from_millis(bytes / BYTES_PER_MILLISECOND)
+}
+
 /// A group without traffic for this many ticks goes quiet (rule L6).
 pub const QUIET_AFTER_TICKS: u32 = 15;
 /// A pair of nodes wakes its groups when no heartbeat or reply has arrived for this long.

@@ -16,6 +16,7 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use tokio::sync::oneshot;
 
+use super::appends::LargeAppends;
 use super::config::*;
 use super::deferred::Deferred;
 use super::handle::{Answer, NodeShared};
@@ -102,6 +103,7 @@ pub(crate) struct Group {
     /// The bytes of the entries of loads that are still in the log, and the index of the last one.
     pub bulk_bytes: usize,
     pub bulk_upto: u64,
+    pub large_appends: LargeAppends,
     pub destroy: bool,
     learned: HashMap<u64, NodeId>,
     election_ticks: u32,
@@ -216,6 +218,7 @@ impl Group {
             pinned: false,
             bulk_bytes: 0,
             bulk_upto: 0,
+            large_appends: LargeAppends::default(),
             destroy: false,
             learned: HashMap::new(),
             election_ticks: first_ticks,
@@ -475,9 +478,10 @@ impl Group {
     }
 
     /// One tick of an awake group. Returns whether it went to campaign.
-    pub fn tick(&mut self, node: &NodeShared, now: Duration, rng: &mut StdRng) {
+    pub fn tick(&mut self, node: &NodeShared, busy: &[NodeId], now: Duration, rng: &mut StdRng) {
         self.idle_ticks = self.idle_ticks.saturating_add(1);
         if self.leading() {
+            self.count_as_active(busy);
             self.raw.tick();
             self.tick_lead(node, now);
             return;
@@ -486,6 +490,9 @@ impl Group {
         let raft = &self.raw.raft;
         let known_leader = raft.leader_id != 0;
         let due = match known_leader {
+            true if self.leader_node().is_some_and(|leader| busy.contains(&leader)) => {
+                (BUSY_MAX.as_millis() / TICK.as_millis()) as u32
+            }
             true => self.election_ticks.max(ELECTION_TICKS),
             false => self.election_ticks,
         };
@@ -495,6 +502,16 @@ impl Group {
             && node.may_lead.load(std::sync::atomic::Ordering::SeqCst)
         {
             self.campaign(node, rng);
+        }
+    }
+
+    /// Keeps the leader from stepping down for the silence of busy nodes. That renews no lease.
+    fn count_as_active(&mut self, busy: &[NodeId]) {
+        let replicas = self.state.descriptor.iter().flat_map(|range| &range.replicas);
+        for replica in replicas.filter(|replica| busy.contains(&NodeId(replica.node_id))) {
+            if let Some(progress) = self.raw.raft.mut_prs().get_mut(replica.peer_id) {
+                progress.recent_active = true;
+            }
         }
     }
 

@@ -12,6 +12,7 @@ use quorate_txn::clock::NodeClock;
 use tokio::sync::{mpsc, oneshot};
 
 use super::bounds::Bounds;
+use super::busy::Busy;
 use super::config::UNCOMMITTED_BYTES_MAX;
 use super::held::{Proposal, Urgency};
 use super::machine::{
@@ -181,6 +182,7 @@ pub(crate) struct NodeShared {
     pub held: Vec<Mutex<Vec<Proposal>>>,
     /// For each worker, the groups that are awake or were not long ago.
     pub active: Vec<Mutex<Vec<RangeId>>>,
+    pub busy: Busy,
     inboxes: Vec<mpsc::UnboundedSender<Input>>,
 }
 
@@ -210,6 +212,7 @@ impl NodeShared {
             timers: (0..workers).map(|_| tokio::sync::Notify::new()).collect(),
             held: (0..workers).map(|_| Mutex::default()).collect(),
             active: (0..workers).map(|_| Mutex::default()).collect(),
+            busy: Busy::new(workers),
             inboxes,
         };
         (Arc::new(shared), receivers)
@@ -442,9 +445,13 @@ impl RaftHandle {
         let _ = self.shared.disk.set(disk);
     }
 
-    /// Whether this node's disk has room for a snapshot.
-    pub fn accepts_snapshots(&self) -> bool {
-        self.shared.disk.get().is_none_or(|disk| disk.state() == DiskState::Ok)
+    /// Whether this node's disk stays above its reserve with so many more bytes of a snapshot.
+    pub fn has_room_for_snapshot(&self, bytes: u64) -> bool {
+        self.shared.disk.get().is_none_or(|disk| {
+            let is_above = disk.state_before_writing(bytes) == DiskState::Ok;
+            let room = disk.room(bytes);
+            is_above && room.free > room.reserve
+        })
     }
 
     /// Replaces what the leaders here know of all disks.
@@ -490,6 +497,9 @@ impl RaftHandle {
             // Frames are many, so this is only counted; the pinger logs it once.
             tracing::debug!(%from, %error, "a Raft frame was refused");
             return;
+        }
+        if frame.is_busy {
+            shared.busy.note(from, shared.deps.clock.monotonic());
         }
         let workers = shared.inboxes.len();
         let mut parts: Vec<Vec<pb::RaftMessage>> = vec![Vec::new(); workers];

@@ -17,6 +17,7 @@
 mod appends;
 mod apply;
 mod bounds;
+mod busy;
 pub mod config;
 mod control;
 mod deferred;

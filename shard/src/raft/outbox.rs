@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prost::Message as _;
+use quorate_proto::client::Lane;
 use quorate_proto::{NodeId, pb};
+use quorate_txn::injected_bugs::Bug;
 
 use super::config::{FRAME_BYTES_MAX, POSTPONED_BYTES_MAX, SPARE_FOLLOWER_PERIOD};
 use super::handle::NodeShared;
@@ -16,7 +18,8 @@ use super::shared::RaftMetrics;
 /// * A frame above `FRAME_BYTES_MAX` has one message: the stream to a node carries all its ranges,
 ///   and an oversized frame breaks it.
 /// * Frames carry one pair heartbeat at most.
-/// * The messages of a range leave in their order, and before a later pair heartbeat.
+/// * The messages of a range leave in their order within each lane. A pair heartbeat follows the
+///   earlier heartbeats of ranges.
 /// * While some are postponed, a timer is set.
 #[derive(Default)]
 pub(crate) struct Outbox {
@@ -26,8 +29,8 @@ pub(crate) struct Outbox {
 
 #[derive(Default)]
 struct Peer {
-    /// What leaves in this pass.
-    frames: Vec<Frame>,
+    /// What leaves in this pass, by [`Lane`].
+    frames: [Vec<Frame>; 2],
     postponed: Postponed,
     /// Until then, messages that nobody waits for are collected.
     rests_until: Duration,
@@ -47,25 +50,28 @@ struct Frame {
 }
 
 impl Peer {
-    fn add(&mut self, message: pb::RaftMessage) {
+    fn add(&mut self, lane: Lane, message: pb::RaftMessage) {
         let bytes = message.encoded_len();
-        let frame = self.last(|frame| frame.bytes == 0 || frame.bytes + bytes <= FRAME_BYTES_MAX);
+        let frame =
+            self.last(lane, |frame| frame.bytes == 0 || frame.bytes + bytes <= FRAME_BYTES_MAX);
         frame.bytes += bytes;
         frame.frame.messages.push(message);
     }
 
     fn add_postponed(&mut self) {
         for message in std::mem::take(&mut self.postponed).messages {
-            self.add(message);
+            self.add(Lane::Data, message);
         }
     }
 
     /// The newest frame, or another one if the next item does not fit.
-    fn last(&mut self, takes: impl Fn(&Frame) -> bool) -> &mut Frame {
-        if !self.frames.last().is_some_and(takes) {
-            self.frames.push(Frame::default());
+    fn last(&mut self, lane: Lane, takes: impl Fn(&Frame) -> bool) -> &mut Frame {
+        let lane = if Bug::HeartbeatsQueued.is_injected() { Lane::Data } else { lane };
+        let frames = &mut self.frames[lane as usize];
+        if !frames.last().is_some_and(takes) {
+            frames.push(Frame::default());
         }
-        self.frames.last_mut().expect("one was pushed if there was none")
+        frames.last_mut().expect("one was pushed if there was none")
     }
 }
 
@@ -77,7 +83,12 @@ impl Outbox {
         if peer.postponed.ranges.contains(&message.range_id) {
             peer.add_postponed();
         }
-        peer.add(message);
+        peer.add(Lane::Data, message);
+    }
+
+    /// Adds a heartbeat or a vote, which must not wait behind entries (rule L9).
+    pub fn push_control(&mut self, node: NodeId, message: pb::RaftMessage) {
+        self.peers.entry(node).or_default().add(Lane::Control, message);
     }
 
     /// Adds a message that nobody waits for.
@@ -91,7 +102,8 @@ impl Outbox {
     pub fn push_heartbeat(&mut self, node: NodeId, heartbeat: pb::PairHeartbeat) {
         let peer = self.peers.entry(node).or_default();
         peer.add_postponed();
-        peer.last(|frame| frame.frame.heartbeat.is_none()).frame.heartbeat = Some(heartbeat);
+        let last = peer.last(Lane::Control, |frame| frame.frame.heartbeat.is_none());
+        last.frame.heartbeat = Some(heartbeat);
     }
 
     /// Notes that a timer has woken the worker.
@@ -110,20 +122,24 @@ impl Outbox {
                     of.timers[worker].notify_one();
                 }
             }
-            if peer.frames.is_empty() {
-                continue;
-            }
-            let life = of.deps.incarnations.as_ref().map(|incarnations| incarnations.current());
-            for Frame { mut frame, .. } in peer.frames.drain(..) {
-                RaftMetrics::inc(&of.metrics.frames_sent);
-                RaftMetrics::add(&of.metrics.messages_sent, frame.messages.len() as u64);
-                frame.clock = of.deps.clock.now().0;
-                frame.cluster_id = of.config.cluster_id.clone();
-                frame.from_node = of.config.node.0;
-                frame.life = life;
-                frame.known_format = quorate_proto::NEWEST_FORMAT;
-                of.deps.transport.send(*to, frame);
+            for lane in [Lane::Data, Lane::Control] {
+                let frames = peer.frames[lane as usize].drain(..);
+                frames.for_each(|Frame { frame, .. }| of.send(*to, lane, frame));
             }
         }
+    }
+}
+
+impl NodeShared {
+    /// Sends a frame with this node's name and clock.
+    pub(super) fn send(&self, to: NodeId, lane: Lane, mut frame: pb::RaftFrame) {
+        RaftMetrics::inc(&self.metrics.frames_sent);
+        RaftMetrics::add(&self.metrics.messages_sent, frame.messages.len() as u64);
+        frame.clock = self.deps.clock.now().0;
+        frame.cluster_id = self.config.cluster_id.clone();
+        frame.from_node = self.config.node.0;
+        frame.life = self.deps.incarnations.as_ref().map(|incarnations| incarnations.current());
+        frame.known_format = quorate_proto::NEWEST_FORMAT;
+        self.deps.transport.send(to, lane, frame);
     }
 }

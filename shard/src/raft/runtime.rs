@@ -161,6 +161,7 @@ async fn tick(shared: Arc<NodeShared>) {
     loop {
         interval.tick().await;
         shared.post_to_all(|| Input::Tick);
+        shared.send_busy_notices();
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the driver: whole clusters on manual clocks.
 
+mod busy;
 mod deferring;
 mod harness;
 mod members;

@@ -99,6 +99,13 @@ impl Worker {
     /// must not be called again.
     pub fn pass(&mut self, inputs: &mut Vec<Input>) -> bool {
         let now = self.now();
+        self.node.busy.workers[self.number].begin_pass(now);
+        let goes_on = self.work(inputs, now);
+        self.node.busy.workers[self.number].end_pass();
+        goes_on
+    }
+
+    fn work(&mut self, inputs: &mut Vec<Input>, now: Duration) -> bool {
         for input in inputs.drain(..) {
             self.take(input, now);
         }
@@ -217,6 +224,7 @@ impl Worker {
         self.next_tick = now + TICK;
         self.ticks += 1;
         let (mut held, mut is_due) = (Vec::new(), false);
+        let busy = self.node.busy.nodes(now);
         self.awake
             .retain(|range| self.groups.get(range).is_some_and(|group| group.quiet.is_none()));
         for range in &self.awake {
@@ -226,7 +234,7 @@ impl Worker {
             }
             is_due |= group.deferred.is_due(now);
             if group.shared.takes_part() {
-                group.tick(&self.node, now, &mut self.rng);
+                group.tick(&self.node, &busy, now, &mut self.rng);
                 group.publish(now);
                 let is_absent = |node| {
                     self.pairs.get(&node).map_or(Duration::ZERO, |pair| pair.heard_at)
@@ -255,6 +263,8 @@ impl Worker {
         }
         if self.ticks.is_multiple_of(u64::from(ELECTION_TICKS / 2)) {
             self.publish_active(now);
+            let heard = self.pairs.iter().map(|(node, pair)| (*node, pair.heard_at));
+            self.node.busy.workers[self.number].set_peers(heard, now);
         }
         self.look_after_logs(now);
     }
@@ -335,6 +345,7 @@ impl Worker {
         let mut batch = LogBatch::new();
         let mut sync = false;
         let mut appended = Vec::new();
+        let mut all_bytes = 0;
         for (range, ready) in readies.iter_mut() {
             if !ready.snapshot().is_empty() {
                 let snapshot = ready.snapshot().clone();
@@ -353,6 +364,7 @@ impl Worker {
                 RaftMetrics::add(&self.node.metrics.log_entries, entries.len() as u64);
                 let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
                 RaftMetrics::add(&self.node.metrics.log_bytes, bytes);
+                all_bytes += bytes;
                 batch.append(*range, entries.clone());
                 appended.push((*range, entries));
                 sync = true;
@@ -364,7 +376,10 @@ impl Worker {
             let number =
                 incarnations.map(|incarnations| incarnations.number(&mut batch, self.number));
             let began = self.now();
+            let watched = &self.node.busy.workers[self.number];
+            watched.begin_sync(began, all_bytes);
             self.node.deps.log.append(&mut batch).map_err(|e| e.to_string())?;
+            watched.end_sync();
             let took = self.now().saturating_sub(began);
             RaftMetrics::add(&self.node.metrics.log_sync_us, took.as_micros() as u64);
             RaftMetrics::add(&self.node.metrics.log_syncs_slow, u64::from(took >= SLOW_SYNC));
@@ -397,6 +412,9 @@ impl Worker {
                     RaftMetrics::inc(&self.node.metrics.appends_withheld);
                     continue;
                 }
+                MessageType::MsgAppend if group.large_appends.is_repeated(&message, now) => {
+                    continue;
+                }
                 MessageType::MsgSnapshot => {
                     snapshots.push(message);
                     continue;
@@ -412,9 +430,14 @@ impl Worker {
             }
             let Ok(bytes) = message.write_to_bytes() else { continue };
             let Some((node, envelope)) = group.envelope(message.to, bytes) else { continue };
-            match message.get_msg_type() == MessageType::MsgAppend && group.is_spare(message.to) {
-                true => self.outbox.push_for_later(node, envelope),
-                false => self.outbox.push(node, envelope),
+            match message.get_msg_type() {
+                MessageType::MsgAppend if group.is_spare(message.to) => {
+                    self.outbox.push_for_later(node, envelope);
+                }
+                MessageType::MsgAppend
+                | MessageType::MsgAppendResponse
+                | MessageType::MsgTimeoutNow => self.outbox.push(node, envelope),
+                _ => self.outbox.push_control(node, envelope),
             }
         }
         if announced {

@@ -37,6 +37,7 @@ mod index_coverage;
 mod ingest;
 mod load;
 mod locks;
+mod long_checks;
 pub mod machine;
 mod merge;
 pub mod meta;

@@ -192,7 +192,7 @@ impl Replica {
                 RangeMetrics::inc(&metrics.lookups);
                 Box::pin(self.lookup(epoch, &r, deadline)).await
             }
-            Ask::Check(r) => self.retry(deadline, || self.check(epoch, &r)).await,
+            Ask::Check(r) => Box::pin(self.check_in_pieces(epoch, r, deadline)).await,
             Ask::DropRecord(r) => Box::pin(self.drop_record(epoch, r, deadline)).await,
             Ask::Heartbeat(r) => self.heartbeat(epoch, &r),
             Ask::Hint(r) => self.hint(epoch, &r),

@@ -43,6 +43,7 @@ mod closed;
 mod disks;
 mod heartbeats;
 mod ingesting;
+mod long_checks;
 mod merging;
 mod plants;
 mod reserving;
@@ -260,6 +261,7 @@ impl Bench {
             checks: vec![],
             lock_owner: Bytes::new(),
             who: None,
+            may_decline: false,
         })
     }
 
@@ -678,6 +680,7 @@ fn keys_stay_in_the_lock_table_until_the_batch_is_visible() {
         checks: Vec::new(),
         lock_owner: Bytes::new(),
         who: None,
+        may_decline: false,
     };
     let engine = alone.ranges.engine.clone();
     let snapshot = engine.snapshot();

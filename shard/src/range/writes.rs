@@ -112,6 +112,9 @@ impl Replica {
             // Replicas of an older release would decide otherwise (rule N3).
             request.checks.iter_mut().for_each(|check| check.present = false);
         }
+        if let Some(declined) = self.decline_if_long(&request)? {
+            return Ok(declined);
+        }
         let _charged = self.admit_to_disks(&request.writes, false)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         keys.extend(request.txn.as_ref().map(|txn| &txn.anchor));

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
+use quorate_proto::client::Lane;
 use quorate_proto::{NodeId, pb};
 
-use super::{OutgoingSnapshot, RaftTransport, SnapshotFile};
+use super::{OutgoingSnapshot, RaftTransport, SnapshotFile, bytes_of};
 use crate::raft::RaftHandle;
 
 /// Connects the nodes of one process.
@@ -67,7 +68,7 @@ pub struct LocalTransport {
 
 impl LocalTransport {
     fn copy(&self, target: &RaftHandle, files: &[SnapshotFile]) -> std::io::Result<Vec<PathBuf>> {
-        if !target.accepts_snapshots() {
+        if !target.has_room_for_snapshot(bytes_of(files)?) {
             return Err(std::io::ErrorKind::StorageFull.into());
         }
         std::fs::create_dir_all(target.snapshot_dir())?;
@@ -85,7 +86,7 @@ impl LocalTransport {
 }
 
 impl RaftTransport for LocalTransport {
-    fn send(&self, node: NodeId, frame: pb::RaftFrame) {
+    fn send(&self, node: NodeId, _: Lane, frame: pb::RaftFrame) {
         if let Some(target) = self.router.target(self.node, node) {
             target.receive(frame);
         }

@@ -1,11 +1,12 @@
 //! How Raft traffic gets from node to node: the trait, an in-process router for tests and the
 //! one-process cluster ([`local`]), and tonic streams ([`remote`]).
 //!
-//! Delivery is best effort and in order per pair of nodes while nothing is lost: queues are
+//! Delivery is best effort and in order per pair of nodes and lane while nothing is lost: queues are
 //! bounded and drop when full, since Raft sends again.
 
 use std::path::PathBuf;
 
+use quorate_proto::client::Lane;
 use quorate_proto::{NodeId, pb};
 
 use crate::raft::RaftHandle;
@@ -59,6 +60,14 @@ impl Drop for OutgoingSnapshot {
     }
 }
 
+/// The size of a snapshot's files.
+///
+/// # Errors
+/// A file is gone.
+pub fn bytes_of(files: &[SnapshotFile]) -> std::io::Result<u64> {
+    files.iter().map(|file| Ok(std::fs::metadata(&file.path)?.len())).sum()
+}
+
 /// Removes files that are no longer needed; leftovers are removed at the next start.
 pub fn remove_files(files: &[SnapshotFile]) {
     for file in files {
@@ -73,7 +82,7 @@ pub fn remove_files(files: &[SnapshotFile]) {
 /// The way to other nodes. Called by the workers: must not block.
 pub trait RaftTransport: Send + Sync {
     /// Sends a frame, or drops it.
-    fn send(&self, node: NodeId, frame: pb::RaftFrame);
+    fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame);
 
     /// Streams a snapshot, rate limited, and reports whether it arrived.
     fn send_snapshot(&self, node: NodeId, snapshot: OutgoingSnapshot);

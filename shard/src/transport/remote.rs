@@ -1,5 +1,5 @@
-//! Raft traffic over tonic: one client stream per peer that reconnects, snapshots as streams of
-//! their own, and the receiving side of both.
+//! Raft traffic over tonic: a connection for each peer and lane that reconnects, snapshots as
+//! streams of their own, and the receiving side of both.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
-use quorate_proto::client::MESSAGE_BYTES_MAX;
+use quorate_proto::client::{Lane, MESSAGE_BYTES_MAX};
 use quorate_proto::pb::node_client::NodeClient;
 use quorate_proto::pb::snapshot_chunk::Part;
 use quorate_proto::{NodeId, RemoteNode, pb};
@@ -27,13 +27,13 @@ use crate::raft::config::{FRAME_QUEUE_LEN, RECONNECT_AFTER, SNAPSHOT_CHUNK_BYTES
 /// Sends Raft traffic to nodes over the network.
 ///
 /// # Invariants
-/// * One task per peer writes frames, in the order of `send`; a frame is dropped, never delayed
+/// * One task per peer and lane writes frames, in the order of `send`; a frame is dropped, never delayed
 ///   behind a dead connection.
 pub struct RemoteTransport {
     runtime: tokio::runtime::Handle,
     resolver: Arc<dyn Resolver>,
     handle: Arc<OnceLock<RaftHandle>>,
-    peers: Mutex<HashMap<NodeId, mpsc::Sender<pb::RaftFrame>>>,
+    peers: Mutex<HashMap<(NodeId, Lane), mpsc::Sender<pb::RaftFrame>>>,
     pace: Arc<Pace>,
 }
 
@@ -61,10 +61,10 @@ impl RemoteTransport {
 }
 
 impl RaftTransport for RemoteTransport {
-    fn send(&self, node: NodeId, frame: pb::RaftFrame) {
+    fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
         let frame = pb::RaftFrame { to_node: node.0, ..frame };
         let mut peers = self.peers.lock();
-        let queue = peers.entry(node).or_insert_with(|| self.start_peer(node));
+        let queue = peers.entry((node, lane)).or_insert_with(|| self.start_peer(node));
         match queue.try_send(frame) {
             // The queue of a dead peer passes this length once, or is emptied before.
             Ok(()) if FRAME_QUEUE_LEN - queue.capacity() == CONGESTED_FRAMES => {
@@ -316,7 +316,8 @@ impl SnapshotReceiver {
     }
 
     fn take(&mut self, chunk: pb::SnapshotChunk) -> Result<(), Status> {
-        if !self.handle.accepts_snapshots() {
+        let bytes = if let Some(Part::Data(data)) = &chunk.part { data.len() } else { 0 };
+        if !self.handle.has_room_for_snapshot(bytes as u64) {
             return Err(Status::resource_exhausted("the disk is below its reserve"));
         }
         match chunk.part {

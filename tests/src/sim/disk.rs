@@ -23,6 +23,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio_util::sync::CancellationToken;
 
+use super::small_disk::SmallDisk;
 use super::system;
 use super::trace::Trace;
 
@@ -43,6 +44,8 @@ pub struct Habits {
     pub follower_read_age: Duration,
     /// The disk runs full now and then.
     pub fills_up: bool,
+    /// The disk fills up by what is written to it.
+    pub is_small: bool,
     /// The node has its region as its locality.
     pub has_locality: bool,
     /// The sizes at which transactions spill and commit in parts.
@@ -63,6 +66,8 @@ pub struct Life {
     pub over: CancellationToken,
     /// Cancelled when the node shall drain and stop.
     pub leave: CancellationToken,
+    /// The space that it uses, if its disk is small.
+    pub(super) space: Option<Arc<SmallDisk>>,
     disk: MemoryDisk,
     habits: Habits,
     state: Mutex<LifeState>,
@@ -87,6 +92,11 @@ struct Slow {
 /// One in this many syncs of a slow disk stalls the whole process.
 const HELD_UP_OF: u32 = 8;
 
+/// The size of an engine's flushed rows.
+fn stored_bytes(engine: &dyn Engine) -> u64 {
+    engine.metrics().file_bytes.iter().sum()
+}
+
 impl Life {
     /// An incarnation on this disk.
     pub fn new(machine: usize, disk: MemoryDisk, habits: Habits, seed: u64) -> Arc<Self> {
@@ -99,7 +109,9 @@ impl Life {
             paused_until: Duration::ZERO,
         };
         let (over, leave) = (CancellationToken::new(), CancellationToken::new());
-        Arc::new(Self { machine, over, leave, disk, habits, state: Mutex::new(state) })
+        let space = habits.is_small.then(Arc::<SmallDisk>::default);
+        space.iter().for_each(|space| space.compact_to(stored_bytes(&*disk.engine)));
+        Arc::new(Self { machine, over, leave, space, disk, habits, state: Mutex::new(state) })
     }
 
     /// Keeps the node from hearing and answering its clients until a time.
@@ -253,16 +265,32 @@ impl SimEngine {
     fn inner(&self) -> &dyn Engine {
         &*self.life.disk.engine
     }
+
+    /// Counts what an operation has done to a small disk.
+    fn count(&self, operation: impl FnOnce(&SmallDisk)) {
+        let Some(space) = &self.life.space else { return };
+        operation(space);
+        if space.overflows() && !self.life.is_over() {
+            self.trace.violation(format_args!("the disk of m{} overflows", self.life.machine));
+        }
+    }
+
+    fn count_compaction(&self) {
+        self.count(|space| space.compact_to(stored_bytes(self.inner())));
+    }
 }
 
 impl Engine for SimEngine {
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
         self.doing("a write", |engine| engine.write(batch))?;
+        self.count(|space| space.write(batch.bytes() as u64));
         if self.life.draws(self.life.habits.flush_per_mille) {
             self.inner().flush()?;
+            self.count(SmallDisk::flush);
         }
         if self.life.draws(self.life.habits.compact_per_mille) {
             self.inner().compact(&KeySpan::default())?;
+            self.count_compaction();
         }
         Ok(())
     }
@@ -276,6 +304,7 @@ impl Engine for SimEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
+        self.count(SmallDisk::flush);
         self.doing("a flush", |engine| engine.flush())
     }
 
@@ -294,6 +323,8 @@ impl Engine for SimEngine {
     }
 
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
+        let bytes = files.iter().filter_map(|(_, path)| Some(path.metadata().ok()?.len())).sum();
+        self.count(|space| space.ingest(bytes));
         self.doing("an ingest", |engine| engine.ingest(files))
     }
 
@@ -306,6 +337,7 @@ impl Engine for SimEngine {
     }
 
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
+        self.count(|space| space.ingest(rows.bytes() as u64));
         self.doing("a write", |engine| engine.ingest_sorted(cf, rows))
     }
 
@@ -318,11 +350,15 @@ impl Engine for SimEngine {
     }
 
     fn compact(&self, span: &KeySpan) -> Result<(), EngineError> {
-        self.doing("a compaction", |engine| engine.compact(span))
+        self.doing("a compaction", |engine| engine.compact(span))?;
+        self.count_compaction();
+        Ok(())
     }
 
     fn metrics(&self) -> EngineMetrics {
-        self.inner().metrics()
+        let metrics = self.inner().metrics();
+        let unflushed = self.life.space.as_deref().map(SmallDisk::unflushed_bytes);
+        EngineMetrics { unflushed_bytes: unflushed.unwrap_or(metrics.unflushed_bytes), ..metrics }
     }
 }
 
@@ -436,6 +472,7 @@ mod tests {
     fn life(dir: &tempfile::TempDir, forgets: u32) -> Arc<Life> {
         let dir = dir.path().join("m1");
         let habits = Habits {
+            is_small: false,
             has_locality: false,
             format_max: None,
             limits: Limits::default(),

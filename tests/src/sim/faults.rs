@@ -116,6 +116,8 @@ impl Faults {
             Fault::SlowDisk => self.slow_disk(),
             Fault::OlderCopy => self.put_an_older_copy_back().await,
             Fault::SchemaChange => drop(runtime::spawn(self.bank.clone().change_schema())),
+            Fault::MissedFence => Box::pin(self.miss_a_fence()).await,
+            Fault::LargeRow => Box::pin(self.write_large_row()).await,
             Fault::Calm => runtime::pause(CALM).await,
         }
     }

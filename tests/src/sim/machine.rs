@@ -11,7 +11,7 @@ use quorate_gateway::session::guests;
 use quorate_planner::kv::Span;
 use quorate_planner::program::ProgramEngine;
 use quorate_proto::{Placements, Timestamp, pb};
-use quorate_shard::disk::SetSpace;
+use quorate_shard::disk::{Reserve, SetSpace};
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{GatewayHook, MemoryDisk, Network, Node, Start, Storage};
@@ -360,6 +360,10 @@ impl Machine {
         config.seed = Some(self.state.lock().rng.random());
         config.gc_window = self.habits.gc_window;
         config.free_space = self.space.clone().map(|space| space as _);
+        if let Some(space) = life.space.clone() {
+            config.free_space = Some(space);
+            config.reserve = Reserve::Bytes(super::small_disk::RESERVE_BYTES);
+        }
         if self.habits.has_locality {
             config.locality = super::regions::locality(self.number);
         }

@@ -1,8 +1,8 @@
 //! The network between the machines: every call and every Raft frame passes here, waits for as long
 //! as the seed says, and may be lost.
 //!
-//! It may do what TCP streams do. Frames of a pair arrive in order, or not at all; now and then the
-//! stream breaks and a frame of the old one arrives after frames of the new one. A call is lost, or
+//! It may do what TCP streams do. Frames of a pair and lane arrive in order, or not at all; now and
+//! then the stream breaks and a frame of the old one arrives after frames of the new one. A call is lost, or
 //! its answer is, or the caller sees a broken connection and the call arrives all the same, up to
 //! seconds later. Now and then a call or a frame arrives once more: what was sent again after a
 //! connection broke, though the first copy had arrived.
@@ -15,10 +15,11 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use prost::Message as _;
 use protobuf::Message as _;
+use quorate_proto::client::Lane;
 use quorate_proto::{CallError, NodeId, NodeService, pb};
 use quorate_shard::node::Fabric;
 use quorate_shard::raft::RaftHandle;
-use quorate_shard::transport::{OutgoingSnapshot, RaftTransport, SnapshotFile};
+use quorate_shard::transport::{OutgoingSnapshot, RaftTransport, SnapshotFile, bytes_of};
 use raft::eraftpb;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -185,8 +186,12 @@ struct Inner {
     between_regions: Duration,
     queue: BTreeMap<(Duration, u64), (usize, usize, Parcel)>,
     next: u64,
-    last_arrival: BTreeMap<(usize, usize), Duration>,
+    last_arrival: BTreeMap<(usize, usize, Lane), Duration>,
+    /// The time that a connection takes for each byte of a frame.
+    time_per_byte: Duration,
     cut: BTreeSet<(usize, usize)>,
+    /// The range that no request for a floor reaches.
+    unfenced: Option<u64>,
     /// The end of each machine's last pause.
     paused_until: BTreeMap<usize, Duration>,
     present: BTreeMap<usize, Present>,
@@ -253,7 +258,9 @@ impl Net {
             queue: BTreeMap::new(),
             next: 0,
             last_arrival: BTreeMap::new(),
+            time_per_byte: Duration::ZERO,
             cut: BTreeSet::new(),
+            unfenced: None,
             paused_until: BTreeMap::new(),
             present: BTreeMap::new(),
             machine_of: BTreeMap::new(),
@@ -272,6 +279,11 @@ impl Net {
         self.inner.lock().between_regions = round_trip / 2;
     }
 
+    /// Limits the rate of each connection for Raft frames.
+    pub fn set_bytes_per_second(&self, rate: u32) {
+        self.inner.lock().time_per_byte = Duration::from_secs(1) / rate;
+    }
+
     /// Nothing passes from the first to the second any more.
     pub fn cut(&self, from: usize, to: usize) {
         self.inner.lock().cut.insert((from, to));
@@ -280,6 +292,11 @@ impl Net {
     /// Keeps all that a machine sends or is sent waiting until a time.
     pub fn pause(&self, machine: usize, until: Duration) {
         self.inner.lock().paused_until.insert(machine, until);
+    }
+
+    /// Loses all calls that would raise the floor of this range.
+    pub fn lose_floors_of(&self, range: Option<u64>) {
+        self.inner.lock().unfenced = range;
     }
 
     /// Restores the link.
@@ -400,6 +417,10 @@ impl Net {
     }
 
     fn hand_over(&self, raft: &RaftHandle, snapshot: OutgoingSnapshot) {
+        if !raft.has_room_for_snapshot(bytes_of(&snapshot.files).unwrap_or(0)) {
+            self.trace.event("a snapshot was refused: the disk is full");
+            return snapshot.finish(false);
+        }
         let copied: std::io::Result<Vec<SnapshotFile>> = snapshot
             .files
             .iter()
@@ -489,7 +510,7 @@ impl NodeService for NotYet {
 struct Frames(Endpoint);
 
 impl RaftTransport for Frames {
-    fn send(&self, node: NodeId, frame: pb::RaftFrame) {
+    fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
         if !self.0.leaves() {
             return;
         }
@@ -507,8 +528,9 @@ impl RaftTransport for Frames {
         if disorder {
             at += delay * 3;
         } else {
-            let last = inner.last_arrival.entry((from, to)).or_default();
-            at = at.max(*last);
+            let takes = inner.time_per_byte * u32::try_from(frame.encoded_len()).unwrap_or(0);
+            let last = inner.last_arrival.entry((from, to, lane)).or_default();
+            at = at.max(*last) + takes;
             *last = at;
         }
         if let Some(later) = inner.draw_second() {
@@ -568,6 +590,13 @@ fn has_file(call: &pb::Call) -> bool {
     call.requests.iter().any(|next| matches!(next.body, Some(pb::range_request::Body::Ingest(_))))
 }
 
+fn raises_floor(call: &pb::Call, range: u64) -> bool {
+    call.requests.iter().any(|request| {
+        matches!(request.body, Some(pb::range_request::Body::RaiseSafePoint(_)))
+            && request.range.is_some_and(|asked| asked.range_id == range)
+    })
+}
+
 impl Caller {
     fn broken(&self) -> CallError {
         CallError::Broken { node: format!("m{}", self.to) }
@@ -581,7 +610,7 @@ impl Caller {
         let Weather { late_per_mille, late_files_per_mille, .. } = inner.weather;
         let is_late_file = has_file(&call) && inner.draws(late_files_per_mille);
         let late = inner.draws(late_per_mille) || is_late_file;
-        let lost = inner.loses();
+        let lost = inner.loses() || inner.unfenced.is_some_and(|range| raises_floor(&call, range));
         let silence = inner.draws(500);
         if inner.cut.contains(&(from, to)) {
             self.net.trace.event(format_args!("m{from}>m{to} cut: call {}", name_of(&call)));

@@ -392,6 +392,7 @@ pub static PLANTS: LazyLock<Vec<Plant>> = LazyLock::new(|| {
     .chain(of_feeds())
     .chain(of_readers())
     .chain(of_jobs())
+    .chain(of_local_trouble())
     .collect()
 });
 
@@ -519,6 +520,17 @@ fn of_jobs() -> [Plant; 3] {
         ),
         plant("advisory-locks-short", "W9", &[Bug::AdvisoryLocksShort], jobs(false, Stall)),
         plant("claims-unawaited", "W9", &[Bug::ClaimsUnawaited], jobs(false, Stall)),
+    ]
+}
+
+/// The plants that let local trouble spread.
+fn of_local_trouble() -> [Plant; 3] {
+    use super::scenario::Fault::{LargeRow, MissedFence};
+    let once = |fault| Scenario::new(&[], &[fault]).lasting(2);
+    [
+        plant("effects-unweighed", "S10", &[Bug::EffectsUnweighed], Scenario::of_hoards()),
+        plant("missed-fences-forgotten", "N9", &[Bug::MissedFencesForgotten], once(MissedFence)),
+        plant("heartbeats-queued", "L9", &[Bug::HeartbeatsQueued], once(LargeRow)),
     ]
 }
 

@@ -19,7 +19,7 @@ use super::disk::Habits;
 use super::faults::Faults;
 use super::machine::Machine;
 use super::net::Net;
-use super::scenario::{Scenario, Stress};
+use super::scenario::{Scenario, Stress, Workload};
 use super::streams::Streams;
 use super::trace::Trace;
 use super::watch::COPIES;
@@ -167,6 +167,7 @@ fn machines(setup: &Setup, dir: &Path, net: &Arc<Net>, trace: &Arc<Trace>) -> Ve
             gc_window: Duration::from_millis(gc_window_ms),
             follower_read_age: Duration::from_millis(read_age_ms),
             fills_up: scenario.stresses.contains(&Stress::FullDisks),
+            is_small: scenario.has(Workload::Hoards),
             has_locality: scenario.round_trip_ms.is_some(),
             limits: if scenario.has_tiny_limits { TINY_LIMITS } else { Limits::default() },
             format_max: scenario.raises_format.then_some(formats::HELD),

@@ -56,6 +56,8 @@ pub enum Workload {
     Feeds,
     /// Workers take a subscription from each other.
     Subscribers,
+    /// The disks are small, and a client fills and frees them.
+    Hoards,
 }
 
 /// A fault that strikes once.
@@ -107,6 +109,10 @@ pub enum Fault {
     OlderCopy,
     /// An index of the ledger is created or dropped.
     SchemaChange,
+    /// A gateway pauses with a commit on its way, and its fence misses that range. Only by itself.
+    MissedFence,
+    /// A large row is written over slow connections. Only by itself.
+    LargeRow,
     /// Nothing happens for a while.
     Calm,
 }
@@ -266,6 +272,19 @@ impl Scenario {
         Self::new(&[Workload::Jobs { may_lose_locks: true }], &faults).lasting(90)
     }
 
+    /// Small disks that fill up, while leaders and replicas move.
+    pub fn of_hoards() -> Self {
+        use Fault::{Calm, CrashNow, MoveLead, MoveReplicas};
+        let workloads = [Workload::Transfers, Workload::Hoards];
+        let base = Self::new(&workloads, &[MoveLead, MoveReplicas, CrashNow, Calm, Calm, Calm]);
+        let storage = Storage {
+            gc_window_ms: Some(600_000),
+            compact_per_mille: Some(2),
+            ..Storage::default()
+        };
+        Self { machines: COPIES + 1, ..base.stored(storage) }
+    }
+
     /// The same scenario with these lasting faults.
     pub fn stressed(self, stresses: &[Stress]) -> Self {
         Self { stresses: stresses.to_vec(), ..self }
@@ -307,6 +326,9 @@ impl Scenario {
         }
         if seed > 120 && seed % 20 == 13 {
             return Self::of_jobs();
+        }
+        if seed > 120 && seed % 40 == 15 {
+            return Self::of_hoards();
         }
         if seed % 20 == 8 {
             return Self { has_tiny_limits: seed % 3 == 1, ..Self::of_moves().lasting(30) };

@@ -107,6 +107,7 @@ impl Load {
             Workload::Subscribers => {
                 spawn(2, || super::subscribers::work(bank.clone(), rng.random()))
             }
+            Workload::Hoards => spawn(1, || super::hoards::work(bank.clone(), rng.random())),
             Workload::Drops => spawn(1, || bank.clone().drop_on(rng.random())),
             Workload::Migrations => {
                 migrations::open(&up)

@@ -12,12 +12,12 @@ pub const RULES_PATH: &str = "docs/protocol.md";
 /// Letters of the rules that are built, with the first and the last number of each.
 const RULES: [(char, usize, usize); 19] = [
     ('T', 1, 4),
-    ('L', 1, 8),
+    ('L', 1, 9),
     ('P', 1, 16),
     ('W', 1, 9),
     ('D', 1, 9),
     ('Q', 1, 1),
-    ('I', 1, 8),
+    ('I', 1, 9),
     ('K', 1, 5),
     ('R', 1, 10),
     ('S', 1, 10),

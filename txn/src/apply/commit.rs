@@ -11,6 +11,7 @@ use crate::state::{Interval, Record, RecordState, TxnMeta, Verdict, Version};
 fn answer(verdict: Verdict) -> Applied {
     Applied::answer(pb::range_response::Body::Commit(pb::CommitResponse {
         verdict: Some(verdict.to_pb()),
+        is_declined: false,
     }))
 }
 

@@ -57,6 +57,10 @@ impl World {
             self.split_at(split.key);
             return Some(Answer::Split(pb::SplitResponse::default()));
         }
+        let has_checks = matches!(&body, Body::Commit(commit) if !commit.checks.is_empty());
+        if self.declines && has_checks && self.rng.percent(50) {
+            return Some(Answer::Commit(pb::CommitResponse { verdict: None, is_declined: true }));
+        }
         let carried = self.clock();
         let range = self.range_of(key);
         let now = self.now;

@@ -128,6 +128,8 @@ pub struct Coordinator {
     calls: Calls<Work>,
     /// Prepares were sent: many-range for ever (P12).
     many: bool,
+    /// The range has found the checks too long for one round (L9).
+    is_declined: bool,
     answered: bool,
     /// The commit was acknowledged to the client.
     acknowledged: bool,
@@ -167,6 +169,7 @@ impl Coordinator {
             phase: Phase::OneRange,
             calls: Calls::default(),
             many: false,
+            is_declined: false,
             answered: false,
             acknowledged: false,
             unlocked: BTreeMap::new(),
@@ -233,7 +236,7 @@ impl Coordinator {
             return;
         }
         match work {
-            Work::Begin | Work::Commit if groups.len() == 1 => {
+            Work::Begin | Work::Commit if groups.len() == 1 && !self.is_declined => {
                 self.calls.remove(call);
                 self.add_and_send(Work::Commit, out);
             }
@@ -303,6 +306,10 @@ impl Coordinator {
             (Work::Commit, Body::Commit(m)) if m.verdict.is_some() => {
                 let verdict = m.verdict.as_ref().map_or(Verdict::Aborted, Verdict::from_pb);
                 self.settled(now, verdict, out);
+            }
+            (Work::Commit, Body::Commit(m)) if m.is_declined => {
+                self.is_declined = true;
+                self.route(call, out);
             }
             (Work::Prepare(keys), Body::Prepare(m)) => match m.outcome {
                 Some(pb::prepare_response::Outcome::MinCommitTs(ts)) => {

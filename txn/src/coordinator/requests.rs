@@ -79,6 +79,7 @@ impl Coordinator {
                     checks: self.plan.checks.clone(),
                     lock_owner: self.lock_owner(),
                     who: self.plan.who.as_deref().cloned(),
+                    may_decline: true,
                 };
                 (anchor, Body::Commit(request))
             }

@@ -162,7 +162,10 @@ impl LeaderState {
             view,
             clock,
             &|verdict| {
-                pb::range_response::Body::Commit(pb::CommitResponse { verdict: Some(verdict) })
+                pb::range_response::Body::Commit(pb::CommitResponse {
+                    verdict: Some(verdict),
+                    is_declined: false,
+                })
             },
             &|passed, ts| {
                 pb::command::Body::Commit(pb::CommitCommand {

@@ -73,8 +73,13 @@ impl LeaderRunner {
             self.leader.admit_prepare(&request, floors, view, clock, self.now)?
         } else {
             let (writes, checks) = (args.writes()?, args.checks()?);
-            let request =
-                pb::CommitRequest { txn, writes, checks, lock_owner: self.owner(args), who: None };
+            let request = pb::CommitRequest {
+                txn,
+                writes,
+                checks,
+                lock_owner: self.owner(args),
+                ..Default::default()
+            };
             self.leader.admit_commit(&request, floors, view, clock)?
         };
         Ok(match admission {

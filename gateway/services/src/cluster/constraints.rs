@@ -90,7 +90,10 @@ impl Cluster {
             let shortages = shortages(&report, table);
             if shortages.is_empty()
                 && table.places.is_binding
-                && self.first_outside(&report, &after.replica_spans(table), deadline).await.is_some()
+                && self
+                    .first_outside(&report, &after.replica_spans(table), deadline)
+                    .await
+                    .is_some()
             {
                 let name = table.name.dotted();
                 let until = match is_committed {

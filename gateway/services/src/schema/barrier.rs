@@ -34,6 +34,7 @@ use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
 use quorate_proto::{Feature, NodeId, Timestamp, pb};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, TXN_FLOOR_LAG_MIN};
+use quorate_txn::injected_bugs::Bug;
 use quorate_txn::{keys, long_leases};
 
 use super::catalog::CatalogStore;
@@ -246,6 +247,7 @@ impl Barrier {
         if let Some(why) = reasons.first().filter(|_| !may_miss) {
             return Err(floors::unavailable(why));
         }
+        let missed = if Bug::MissedFencesForgotten.is_injected() { Vec::new() } else { missed };
         fencing::note_missed(&self.kv, &missed).await?;
         self.has_missed.fetch_or(!missed.is_empty(), Ordering::Relaxed);
         Ok(missed)

@@ -360,4 +360,28 @@ mod tests {
         assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE, "{error}");
         assert!(error.message.contains("schema change"), "{error}");
     }
+
+    #[tokio::test]
+    async fn a_lapsed_lease_is_not_reported_as_a_changed_table() {
+        use quorate_planner::catalog::ObjectId;
+        use quorate_planner::catalog::store::codec::put_version;
+        use quorate_planner::kv::TableMode;
+
+        let physical = TestClock::new();
+        let (_, kv) = cluster_of(node_clock(physical.clone()), node_clock(physical.clone()));
+        let store = CatalogStore::new(kv.clone(), Duration::from_secs(60));
+        store.refresh().await.unwrap();
+        let pin = store.pin();
+        assert!(
+            pin.right().add_uses(&store.committed(), &[(ObjectId(7), TableMode::RowExclusive)])
+        );
+        write_all(&kv, vec![put_version(1)]).await.unwrap();
+        let (copy, now) = (store.committed(), kv.clock().monotonic());
+        let newer = copy.updated(&Txn::begin(kv.clone(), true)).await.unwrap();
+        let late = now + 2 * long_leases::lease(CATALOG_LEASE);
+        store.pins.lock().adopt(&newer, late, late);
+        let error = pin.right().refusal();
+        assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
+        assert!(error.message.contains("lost track of schema changes"), "{error}");
+    }
 }

@@ -14,7 +14,6 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
 use quorate_proto::pb::{self, range_request};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
-use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::TABLE_TAG;
 
 use super::fencing;
@@ -102,7 +101,7 @@ pub(super) async fn make_up_for_needed(
     missed: &[MissedFence],
     disturbed: Disturbed<'_>,
 ) -> Result<(), SqlError> {
-    if missed.is_empty() || Bug::MissedFencesForgotten.is_injected() {
+    if missed.is_empty() {
         return Ok(());
     }
     let system = Span::new(Bytes::new(), Bytes::from_static(&[TABLE_TAG]));

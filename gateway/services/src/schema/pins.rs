@@ -23,6 +23,8 @@ use super::reading::Committed;
 /// The most changed tables that are listed in the error of a transaction that they aborted.
 const CHANGES_REPORTED_MAX: usize = 3;
 
+const LOST_TRACK: &str = "this node lost track of schema changes while the transaction was running";
+
 /// A transaction's pin; it ends when this and every [`Pin::hold`] are dropped.
 pub struct Pin(Arc<Pinned>);
 
@@ -57,6 +59,11 @@ fn overtaken(table: &PinTable, pin: &PinState) -> SqlError {
         pin.uses.iter().filter_map(change).take(CHANGES_REPORTED_MAX).collect();
     changes.dedup();
     match changes.is_empty() {
+        true if pin.has_lapsed => {
+            let mut error = schema_changed();
+            error.message = String::from(LOST_TRACK);
+            error.with_detail("It could not read the catalog in time. No table need have changed.")
+        }
         true => schema_changed(),
         false => schema_changed().with_detail(format!("Table {}.", changes.join(", table "))),
     }

@@ -90,7 +90,7 @@ async fn a_follower_without_room_drops_entries_by_itself() {
     let node = cluster.nodes[full].clone().expect("it runs");
     let dropped = || node.raft().metrics().appends_dropped.load(Ordering::Relaxed);
     until("it drops entries", || async { (dropped() > 0).then_some(()) }).await;
-    assert!(!node.raft().accepts_snapshots());
+    assert!(!node.raft().has_room_for_snapshot(0));
     spaces[full].set(SetSpace::TOTAL_BYTES);
     let replicas = || node.ranges().replicas().len();
     until("it applies the split", || async { (replicas() == 3).then_some(()) }).await;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
+use quorate_proto::client::Lane;
 use quorate_proto::{NodeId, RangeId, Timestamp, pb};
 use quorate_txn::clock::{ManualClock, NodeClock, PhysicalClock};
 use quorate_txn::config::MAX_CLOCK_OFFSET;
@@ -220,9 +221,9 @@ struct Weighed {
 }
 
 impl RaftTransport for Weighed {
-    fn send(&self, node: NodeId, frame: pb::RaftFrame) {
+    fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
         self.largest.fetch_max(frame.encoded_len(), Ordering::Relaxed);
-        self.transport.send(node, frame);
+        self.transport.send(node, lane, frame);
     }
 
     fn send_snapshot(&self, node: NodeId, snapshot: OutgoingSnapshot) {

@@ -40,6 +40,7 @@ fn admit(alone: &Alone, leader: &mut LeaderState, owner: u128, name: &str) -> Ti
         checks: Vec::new(),
         lock_owner: TxnId(owner).to_bytes(),
         who: None,
+        may_decline: false,
     };
     let snapshot = alone.ranges.engine.snapshot();
     let view = EngineView::new(&*snapshot, KeySpan::default());

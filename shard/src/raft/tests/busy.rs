@@ -1,0 +1,54 @@
+//! Rule L9: a long pass is no reason for an election, but a stuck disk is.
+
+use super::*;
+
+/// Lets time pass while the workers of some nodes are in the middle of a pass.
+fn stall(cluster: &mut Cluster, stalled: &[u64], in_sync: bool, lasts: Duration) {
+    for id in stalled {
+        let shared = cluster.nodes[id].handle().shared;
+        let now = shared.deps.clock.monotonic();
+        for worker in &shared.busy.workers {
+            worker.begin_pass(now);
+            if in_sync {
+                worker.begin_sync(now, 1_000);
+            }
+        }
+    }
+    for _ in 0..lasts.as_millis() / TICK.as_millis() {
+        cluster.advance(TICK);
+        stalled.iter().for_each(|id| cluster.nodes[id].handle().shared.send_busy_notices());
+        for _ in 0..4 {
+            (1..=3).filter(|id| !stalled.contains(id)).for_each(|id| cluster.pass(id));
+        }
+    }
+}
+
+/// Whether the range has its leader and its term after a stall of the leader or of its followers.
+fn survives(of_leader: bool, in_sync: bool, lasts: Duration, is_quiet: bool) -> bool {
+    let mut cluster = Cluster::new(3, 5);
+    cluster.run(SECOND);
+    cluster.write(RANGE, "k", "v");
+    let leader = cluster.leader(RANGE).unwrap();
+    if is_quiet {
+        cluster.wait("the group is quiet", |c| (1..=3).all(|id| c.quiet(id, RANGE)));
+    }
+    let term = cluster.nodes[&leader].handle().lease(RANGE).unwrap().term;
+    let stalled = Vec::from_iter((1..=3).filter(|id| (*id == leader) == of_leader));
+    stall(&mut cluster, &stalled, in_sync, lasts);
+    cluster.write(RANGE, "k", "later");
+    cluster.leader(RANGE) == Some(leader)
+        && cluster.nodes[&leader].handle().lease(RANGE).unwrap().term == term
+}
+
+#[test]
+fn a_long_pass_causes_no_election() {
+    for (of_leader, is_quiet) in [(true, false), (true, true), (false, false), (false, true)] {
+        assert!(survives(of_leader, false, 5 * SECOND, is_quiet), "{of_leader}, {is_quiet}");
+    }
+}
+
+#[test]
+fn a_leader_with_a_stuck_disk_or_an_endless_pass_is_replaced() {
+    assert!(!survives(true, true, 5 * SECOND, false));
+    assert!(!survives(true, false, BUSY_MAX + 5 * SECOND, false));
+}

@@ -1,0 +1,10 @@
+CREATE TABLE bound (id int PRIMARY KEY, note text) WITH (constraints = 'country=ch', binding_constraints = true);
+CREATE TABLE dropped (id int PRIMARY KEY) WITH (shard_key = 'id', shard_buckets = 2, replicas = 1);
+CREATE TABLE freed AS SELECT g AS id FROM generate_series(1, 5000) g;
+DROP TABLE freed;
+FREE DROPPED STORAGE;
+INSERT INTO bound VALUES (1, 'truncated');
+INSERT INTO dropped SELECT generate_series(1, 10);
+TRUNCATE bound;
+DROP TABLE dropped;
+INSERT INTO bound VALUES (2, 'kept');
