@@ -48,7 +48,7 @@ pub use row::describe::{KeyDescription, describe_bound, describe_key};
 pub use sequences::{SequenceDef, SequenceState};
 pub use store::change::{CatalogChange, Work};
 pub use store::codec::{catalog_span, decode_table, decode_version, table_key, version_key};
-pub use store::kept_placements::KeptPlacement;
+pub use store::kept_placement::KeptPlacement;
 pub use store::loading::decode_catalog;
 pub use store::objects::Link;
 pub use store::snapshot::CatalogSnapshot;

@@ -75,8 +75,12 @@ pub enum ClusterCommand {
     ShowSystem,
     /// `PAUSE MOVES`, `RESUME MOVES`. Replicas that are lost or leaving move even during a pause.
     PauseMoves(bool),
-    /// `FREE DROPPED STORAGE`: clears dropped tables and indexes before their GC window ends.
-    FreeDroppedStorage,
+    /// `FREE DROPPED STORAGE [FORCE]`: clears dropped tables and indexes before their GC window
+    /// ends.
+    FreeDroppedStorage {
+        /// Replication slots that hold the storage back are given up.
+        force: bool,
+    },
     /// `ALTER RANGE n RELOCATE TO (node, …)`
     Relocate {
         /// The range.
@@ -204,7 +208,7 @@ pub(crate) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<Cluste
             return Ok(Some(ClusterCommand::Check(Checked::Table(r.object()?))));
         }
         "free" if r.take_all(&["dropped", "storage"]) => {
-            return Ok(Some(ClusterCommand::FreeDroppedStorage));
+            return Ok(Some(ClusterCommand::FreeDroppedStorage { force: r.take("force") }));
         }
         "check" | "free" => return Err(r.error()),
         "rebalance" => {

@@ -69,7 +69,7 @@ impl WatchedWorker {
     }
 }
 
-/// Who is busy: this node's workers, and other nodes.
+/// The state of this node's workers, and the other nodes that are busy.
 #[derive(Debug)]
 pub(crate) struct Busy {
     pub workers: Vec<WatchedWorker>,

@@ -14,7 +14,7 @@ use super::requests::now;
 use crate::engine::{Cf, EngineError, EngineSnapshot, KeySpan};
 
 /// What one piece may cost: its bytes, and [`ROW_COST`] for each row.
-const PIECE_COST_MAX: usize = 1 << 20;
+const PIECE_COST_MAX: usize = 16 << 20;
 const ROW_COST: usize = 256;
 
 /// Whether a check reads all rows of a span. The leader answers those of the catalog from memory.
@@ -56,7 +56,8 @@ impl Replica {
     ) -> Result<Option<(usize, Bytes)>, pb::RangeError> {
         let failed = |error: EngineError| errors::unavailable(error.to_string());
         let mut rows = None;
-        let (mut for_latest, mut for_history) = (PIECE_COST_MAX, PIECE_COST_MAX);
+        let mut for_latest = PIECE_COST_MAX;
+        let mut for_history = PIECE_COST_MAX;
         for (place, check) in checks.iter().enumerate().filter(|(_, check)| scans(check)) {
             let rows = &**rows.get_or_insert_with(|| self.node.engine.snapshot());
             let mut span = KeySpan::of_check(check);
@@ -92,15 +93,20 @@ impl Replica {
         mut request: pb::CheckRequest,
         deadline: Instant,
     ) -> Outcome {
+        let mut turn = None;
         while let Some((place, end)) = self.end_of_piece(&request.checks)? {
+            // Side by side, all long checks would miss their deadlines together.
+            if turn.is_none() {
+                turn = Some(self.long_check.lock().await);
+            }
+            if now() >= deadline {
+                return Err(errors::unavailable("the sender no longer waits for this check"));
+            }
             let mut rest = request.checks.split_off(place);
             request.checks.push(pb::ReadCheck { end: end.clone(), ..rest[0].clone() });
             rest[0].start = end;
             self.retry(deadline, || self.check(epoch, &request)).await?;
             request.checks = rest;
-            if now() >= deadline {
-                return Err(errors::unavailable("the sender no longer waits for this check"));
-            }
             tokio::task::yield_now().await;
         }
         self.retry(deadline, || self.check(epoch, &request)).await

@@ -124,6 +124,8 @@ pub struct Replica {
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// Held while the range merges another.
     pub(crate) merging: tokio::sync::Mutex<()>,
+    /// Held by the check that is done in pieces (rule L9).
+    pub(super) long_check: tokio::sync::Mutex<()>,
     /// Held while values of a sequence are reserved.
     pub(super) reserving: tokio::sync::Mutex<()>,
 }
@@ -250,6 +252,7 @@ impl Replica {
             load: Load::default(),
             changing: tokio::sync::Mutex::default(),
             merging: tokio::sync::Mutex::default(),
+            long_check: tokio::sync::Mutex::default(),
             reserving: tokio::sync::Mutex::default(),
         })
     }

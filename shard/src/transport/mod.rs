@@ -1,8 +1,8 @@
 //! How Raft traffic gets from node to node: the trait, an in-process router for tests and the
 //! one-process cluster ([`local`]), and tonic streams ([`remote`]).
 //!
-//! Delivery is best effort and in order per pair of nodes and lane while nothing is lost: queues are
-//! bounded and drop when full, since Raft sends again.
+//! Delivery is best effort and in order per pair of nodes and lane while nothing is lost: queues
+//! are bounded and drop when full, since Raft sends again.
 
 use std::path::PathBuf;
 

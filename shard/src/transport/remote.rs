@@ -27,8 +27,8 @@ use crate::raft::config::{FRAME_QUEUE_LEN, RECONNECT_AFTER, SNAPSHOT_CHUNK_BYTES
 /// Sends Raft traffic to nodes over the network.
 ///
 /// # Invariants
-/// * One task per peer and lane writes frames, in the order of `send`; a frame is dropped, never delayed
-///   behind a dead connection.
+/// * One task per peer and lane writes frames, in the order of `send`; a frame is dropped, never
+///   delayed behind a dead connection.
 pub struct RemoteTransport {
     runtime: tokio::runtime::Handle,
     resolver: Arc<dyn Resolver>,

@@ -32,7 +32,8 @@ impl Faults {
         let connect =
             |number: usize| Client::connect(&self.machines[number - 1].up().ok_or(Failed::Broken)?);
         // The first machine fences the others, and the second one has the rows.
-        let (mut owner, mut writer) = (connect(1)?, connect(3)?);
+        let mut owner = connect(1)?;
+        let mut writer = connect(3)?;
         owner.query("PAUSE MOVES").await?;
         owner.query(&format!("CREATE TABLE {table} (id int PRIMARY KEY, n int)")).await?;
         owner.query(&format!("ALTER TABLE {table} SPLIT AT VALUES (0)")).await?;
@@ -62,6 +63,7 @@ impl Faults {
             }
         };
         runtime::unless(change, pause).await;
+        self.net.unstamp_calls_of(3);
         runtime::within(RETURN_TIME, commit).await;
         runtime::pause(RETURN_TIME).await;
         if owner.query(&format!("SELECT count(*) FROM {table} WHERE n + 0 < 0")).await?

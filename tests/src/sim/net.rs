@@ -2,10 +2,10 @@
 //! as the seed says, and may be lost.
 //!
 //! It may do what TCP streams do. Frames of a pair and lane arrive in order, or not at all; now and
-//! then the stream breaks and a frame of the old one arrives after frames of the new one. A call is lost, or
-//! its answer is, or the caller sees a broken connection and the call arrives all the same, up to
-//! seconds later. Now and then a call or a frame arrives once more: what was sent again after a
-//! connection broke, though the first copy had arrived.
+//! then the stream breaks and a frame of the old one arrives after frames of the new one. A call is
+//! lost, or its answer is, or the caller sees a broken connection and the call arrives all the
+//! same, up to seconds later. Now and then a call or a frame arrives once more: what was sent again
+//! after a connection broke, though the first copy had arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -292,6 +292,16 @@ impl Net {
     /// Keeps all that a machine sends or is sent waiting until a time.
     pub fn pause(&self, machine: usize, until: Duration) {
         self.inner.lock().paused_until.insert(machine, until);
+    }
+
+    /// Lets the calls of a machine that are on their way count as sent when they arrive, as if its
+    /// process had paused just before it sent them.
+    pub fn unstamp_calls_of(&self, machine: usize) {
+        for (from, _, parcel) in self.inner.lock().queue.values_mut() {
+            if let (true, Parcel::Call(call, _)) = (*from == machine, parcel) {
+                call.clock = 0;
+            }
+        }
     }
 
     /// Loses all calls that would raise the floor of this range.

@@ -526,7 +526,9 @@ fn of_jobs() -> [Plant; 3] {
 /// The plants that let local trouble spread.
 fn of_local_trouble() -> [Plant; 3] {
     use super::scenario::Fault::{LargeRow, MissedFence};
-    let once = |fault| Scenario::new(&[], &[fault]).lasting(2);
+    // A safe point would refuse the late commit as well.
+    let keeping = Storage { gc_window_ms: Some(600_000), ..Storage::default() };
+    let once = |fault| Scenario::new(&[], &[fault]).lasting(2).stored(keeping);
     [
         plant("effects-unweighed", "S10", &[Bug::EffectsUnweighed], Scenario::of_hoards()),
         plant("missed-fences-forgotten", "N9", &[Bug::MissedFencesForgotten], once(MissedFence)),

@@ -86,7 +86,8 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     client.batch_execute("CREATE TABLE full (id int4 PRIMARY KEY, t text)").await.expect("made");
     client.batch_execute("INSERT INTO full VALUES (1, 'before')").await.expect("inserted");
     let more = "CREATE TABLE spare AS SELECT 1 AS id; CREATE TABLE large AS \
-                SELECT g AS id, repeat(md5(g::text), 2000) AS t FROM generate_series(1, 400) g";
+                SELECT g AS id, repeat(string_agg(md5(g || '-' || h), ''), 4) AS t \
+                FROM generate_series(1, 400) g, generate_series(1, 500) h GROUP BY g";
     client.batch_execute(more).await.expect("made");
 
     disk.fill(RESERVE_BYTES / 2);
@@ -118,11 +119,11 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     cluster.restart(0);
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
     client.query_one("SELECT count(*) FROM full", &[]).await.expect("reads go on");
-    let free = disk.free();
+    let enough = disk.free() + (2 << 20);
     for cure in ["DROP TABLE large", "FREE DROPPED STORAGE"] {
         client.batch_execute(cure).await.expect(cure);
     }
-    wait_until_async("the space comes back", PATIENCE, async || disk.free() > free).await;
+    wait_until_async("the space comes back", PATIENCE, async || disk.free() > enough).await;
     disk.relieve();
     wait_until_async("a write is accepted again", PATIENCE, async || {
         client.batch_execute("INSERT INTO full VALUES (0, 'after')").await.is_ok()

@@ -267,8 +267,28 @@ impl Slots {
         Ok(())
     }
 
+    /// The slot that needs the oldest changes, and the time after which it needs them. Slots with a
+    /// consumer first get some seconds to pass `wanted`.
+    ///
+    /// # Errors
+    /// Their range does not answer.
+    pub async fn slowest(&self, wanted: Timestamp) -> SqlResult<Option<(Timestamp, String)>> {
+        let deadline = self.kv.clock().monotonic() + CATCH_UP_TIME;
+        loop {
+            let mut all = self.read_all().await?;
+            all.retain(|(_, slot)| slot.lost.is_none());
+            let passed = |slot: &Slot| Group::before(slot.confirmed).last();
+            let is_awaited = |slot: &Slot| slot.owner.is_some() && passed(slot) < wanted;
+            if !all.iter().any(|(_, slot)| is_awaited(slot))
+                || self.kv.clock().monotonic() > deadline
+            {
+                return Ok(all.into_iter().map(|(name, slot)| (passed(&slot), name)).min());
+            }
+            runtime::pause(WATCH_INTERVALS[0]).await;
+        }
+    }
+
     /// Gives up the slots that still need changes from before a time, and returns their names.
-    /// Those with a consumer get some seconds to catch up.
     ///
     /// # Errors
     /// Their range does not answer.
@@ -276,16 +296,8 @@ impl Slots {
         const WHY: &str = "FREE DROPPED STORAGE has cleared rows that its consumer had not read.";
         let is_behind =
             |slot: &Slot| slot.lost.is_none() && Group::before(slot.confirmed).last() < time;
-        let deadline = self.kv.clock().monotonic() + CATCH_UP_TIME;
-        let mut all = self.read_all().await?;
-        while all.iter().any(|(_, slot)| is_behind(slot) && slot.owner.is_some())
-            && self.kv.clock().monotonic() < deadline
-        {
-            runtime::pause(WATCH_INTERVALS[0]).await;
-            all = self.read_all().await?;
-        }
         let mut lost = Vec::new();
-        for (name, _) in all.into_iter().filter(|(_, slot)| is_behind(slot)) {
+        for (name, _) in self.read_all().await?.into_iter().filter(|(_, slot)| is_behind(slot)) {
             let is_lost = stored::change(&self.kv, &name, |slot| {
                 let behind = slot.as_mut().filter(|slot| is_behind(slot));
                 Ok(behind.map(|slot| slot.lost = Some(WHY.to_owned())).is_some())

@@ -25,6 +25,12 @@ fn staying_within(report: &pb::ReportResponse, within: &Locality) -> u64 {
     report.nodes.iter().filter(stays).filter(|node| locality(node).is_within(within)).count() as u64
 }
 
+/// The spans whose constraints at least one node meets.
+fn attainable(report: &pb::ReportResponse, spans: &[PlacedSpan]) -> Vec<PlacedSpan> {
+    let is_met = |span: &&PlacedSpan| staying_within(report, &span.placement.within) > 0;
+    spans.iter().filter(is_met).cloned().collect()
+}
+
 /// A warning for each of a table's constraints that fewer nodes meet than it has replicas.
 fn shortages(report: &pb::ReportResponse, table: &TableDef) -> Vec<String> {
     let replicas = table.replicas.map_or(report.replication_factor, u64::from);
@@ -88,13 +94,8 @@ impl Cluster {
         let deadline = self.kv.clock().monotonic() + patience;
         for table in changed {
             let shortages = shortages(&report, table);
-            if shortages.is_empty()
-                && table.places.is_binding
-                && self
-                    .first_outside(&report, &after.replica_spans(table), deadline)
-                    .await
-                    .is_some()
-            {
+            let spans = attainable(&report, &after.replica_spans(table));
+            if self.first_outside(&report, &spans, deadline).await.is_some() {
                 let name = table.name.dotted();
                 let until = match is_committed {
                     true => "SHOW MOVES lists no more moves for it",
@@ -116,8 +117,7 @@ impl Cluster {
     /// `55000` if the replicas do not arrive in time.
     pub(crate) async fn wait_for_binding(&self, spans: &[PlacedSpan]) -> Result<(), SqlError> {
         let report = self.report().await?;
-        let can_be_met = |span: &&PlacedSpan| staying_within(&report, &span.placement.within) > 0;
-        let spans = Vec::from_iter(spans.iter().filter(can_be_met).cloned());
+        let spans = attainable(&report, spans);
         let deadline = self.kv.clock().monotonic() + BINDING_PATIENCE;
         let Some(late) = self.first_outside(&report, &spans, deadline).await else { return Ok(()) };
         let within = &late.placement.within;

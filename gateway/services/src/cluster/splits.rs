@@ -22,8 +22,8 @@ impl Cluster {
     }
 
     /// Like [`Self::split_at`], but the ranges may merge again.
-    pub(crate) async fn split_for_now(&self, keys: [Bytes; 2]) -> Result<(), SqlError> {
-        self.split(keys.into(), true).await
+    pub(crate) async fn split_for_now(&self, keys: Vec<Bytes>) -> Result<(), SqlError> {
+        self.split(keys, true).await
     }
 
     async fn split(&self, keys: Vec<Bytes>, by_itself: bool) -> Result<(), SqlError> {

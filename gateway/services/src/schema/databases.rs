@@ -1,6 +1,7 @@
 //! Copies a database: definitions get new ids, and rows get the corresponding keys.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -9,13 +10,15 @@ use quorate_planner::catalog::databases::copies::Definitions;
 use quorate_planner::catalog::databases::scopes::kept_in;
 use quorate_planner::catalog::databases::{DatabaseName, MAIN, missing};
 use quorate_planner::catalog::names::is_temporary;
+use quorate_planner::catalog::references::new_oids::NewOids;
 use quorate_planner::catalog::references::renumbering::Renumbering;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::roles::defaults::id_of;
 use quorate_planner::catalog::store::change::after;
 use quorate_planner::catalog::store::codec;
 use quorate_planner::catalog::{
-    CatalogChange, CatalogSnapshot, IndexId, ObjectId, SequenceState, TableDef, sharding,
+    CatalogChange, CatalogSnapshot, IndexId, KeptPlacement, ObjectId, SequenceState, TableDef,
+    sharding,
 };
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{Unread, WriteOp};
@@ -67,8 +70,24 @@ impl Transformation for Renumbers<'_> {
     }
 }
 
+/// The ids of a copy, and the binding placements of its storage.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct CopyPlaces {
+    ids: Range<u64>,
+    pub placements: Vec<KeptPlacement>,
+}
+
+/// How an attempt to copy a database has ended.
+pub(crate) enum Copied {
+    /// The rows are written, and these are the definitions.
+    Done(Vec<WriteOp>),
+    /// Nothing is written, because this storage must be placed first (rule I9).
+    Unplaced(CopyPlaces),
+}
+
 impl SchemaChanger {
-    /// Writes the rows of a new database from its template, and returns its definitions.
+    /// Writes the rows of a new database from its template. `placed` is what an earlier attempt has
+    /// asked for.
     ///
     /// # Errors
     /// `3D000` if the template does not exist.
@@ -77,7 +96,8 @@ impl SchemaChanger {
         txn: &Arc<Txn>,
         (whole, creation): (&Arc<CatalogSnapshot>, &CatalogChange),
         (from, to): (&str, &str),
-    ) -> Result<Vec<WriteOp>, SqlError> {
+        placed: Option<CopyPlaces>,
+    ) -> Result<Copied, SqlError> {
         let home: DatabaseName = match from {
             MAIN | "postgres" => None,
             name if whole.databases().any(|known| known == name) => Some(Arc::from(name)),
@@ -93,7 +113,11 @@ impl SchemaChanger {
         // As in PostgreSQL, the copy does not get the settings of its template.
         others.access.iter_mut().for_each(|def| def.settings.clear());
         let count = before.len() as u64;
-        let storage = self.cluster.allocate_storage_ids(count + others.ids(&before) + 1).await?;
+        let needed = count + others.ids(&before) + 1;
+        let storage = match &placed {
+            Some(CopyPlaces { ids, .. }) if ids.end - ids.start == needed => ids.start,
+            _ => self.cluster.allocate_storage_ids(needed).await?,
+        };
         let first = ObjectId(storage).unmarked().0;
         let ids: BTreeMap<ObjectId, ObjectId> =
             before.iter().map(|table| table.id).zip((storage..).map(ObjectId)).collect();
@@ -120,19 +144,34 @@ impl SchemaChanger {
             }
         }
         let copy = Arc::new(others.added_to(&empty, &tables)?);
+        let placements = copy.new_binding_placements(tables.iter().map(|table| table.id), whole);
+        let places = CopyPlaces { ids: storage..storage + needed, placements };
+        if !places.placements.is_empty() && placed.as_ref() != Some(&places) {
+            return Ok(Copied::Unplaced(places));
+        }
         let mut definitions = others.writes()?;
-
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }
         let writes = kept_in(&Some(Arc::from(to)), definitions)?;
-        for (old, new) in before.iter().zip(&tables) {
+        self.copy_rows(txn, (&before, &tables), &copy, &oids).await?;
+        Ok(Copied::Done(writes))
+    }
+
+    /// Writes the rows of some tables into their copies, whose catalog is `copy`.
+    async fn copy_rows(
+        &self,
+        txn: &Arc<Txn>,
+        (before, tables): (&[TableDef], &[TableDef]),
+        copy: &Arc<CatalogSnapshot>,
+        oids: &Arc<NewOids>,
+    ) -> Result<(), SqlError> {
+        for (old, new) in before.iter().zip(tables) {
             let mut indexes = BTreeSet::from([IndexId::PRIMARY]);
-            let transformation: Box<dyn Transformation + Send> = match Renumbered::new(new, &oids)?
-            {
+            let transformation: Box<dyn Transformation + Send> = match Renumbered::new(new, oids)? {
                 Some(renumbered) => {
                     let backfill =
-                        self.backfiller.planner.backfill(&Arc::new(new.clone()), &copy)?;
+                        self.backfiller.planner.backfill(&Arc::new(new.clone()), copy)?;
                     Box::new(Renumbers { table: new, renumbered, backfill })
                 }
                 None => {
@@ -145,7 +184,7 @@ impl SchemaChanger {
             bulk::run(&mut Scan { left, reader: Reader::In(txn) }, &*transformation, &mut sink)
                 .await?;
         }
-        Ok(writes)
+        Ok(())
     }
 }
 

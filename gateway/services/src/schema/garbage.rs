@@ -51,6 +51,16 @@ const SPLIT_PAUSE: Duration = Duration::from_millis(50);
 /// A span, and the time since which it is unused.
 pub type Record = (Span, Timestamp);
 
+/// The storage that waits to be cleared.
+#[derive(Debug)]
+pub struct Dropped {
+    records: Vec<Record>,
+    /// The spans that are worth a split.
+    pub large: Vec<Record>,
+    /// Whether the search for spans without a record was possible.
+    pub is_complete: bool,
+}
+
 /// What becomes of those who read a span as of a time before its drop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Readers {
@@ -317,42 +327,60 @@ impl SchemaChanger {
         self.clear_recorded(restores, (due, later), Readers::Spared).await.map(drop)
     }
 
-    /// The spans that wait to be cleared, after a search for those that are not recorded yet. Also
-    /// returns whether that search was possible.
+    /// The spans that wait to be cleared, after a search for those that are not recorded yet.
     ///
     /// # Errors
-    /// The records cannot be read.
-    pub async fn dropped_storage(
-        &self,
-        restores: &dyn Restores,
-    ) -> Result<(Vec<Record>, bool), SqlError> {
-        let has_searched = self.free_leaks(restores).await.unwrap_or(false);
-        Ok((self.recorded(SystemClass::Garbage).await?, has_searched))
+    /// The records or their spans cannot be read.
+    pub async fn dropped_storage(&self, restores: &dyn Restores) -> Result<Dropped, SqlError> {
+        let is_complete = self.free_leaks(restores).await.unwrap_or(false);
+        let records = self.recorded(SystemClass::Garbage).await?;
+        let mut large = Vec::new();
+        for record in &records {
+            // A span whose range does not answer must not keep the others from being freed.
+            if self.holds_much(&record.0).await.unwrap_or(false) {
+                large.push(record.clone());
+            }
+        }
+        Ok(Dropped { records, large, is_complete })
     }
 
-    /// Clears all of [`Self::dropped_storage`] without waiting for older readers (rule S10).
-    /// Returns whether nothing is left.
+    /// Clears the spans that are unused since `upto` or longer, without waiting for older readers
+    /// (rule S10). A range obeys only if it has no other keys, so ranges are split around the large
+    /// spans. Returns whether all of those are clear.
     ///
     /// # Errors
     /// A range does not answer, or cannot be split.
     pub async fn clear_at_once(
         &self,
         restores: &dyn Restores,
-        records: Vec<Record>,
+        dropped: &Dropped,
+        upto: Timestamp,
     ) -> Result<bool, SqlError> {
-        self.clear_recorded(restores, (records, Vec::new()), Readers::Failed).await
+        for _ in 0..SPLIT_ATTEMPTS_MAX {
+            let records = dropped.records.iter().cloned().partition(|(_, since)| *since <= upto);
+            let mut refused = self.clear_recorded(restores, records, Readers::Failed).await?;
+            refused.retain(|record| record.1 <= upto && dropped.large.contains(record));
+            if refused.is_empty() {
+                return Ok(true);
+            }
+            // From the last key on, because the new range of a split serves only after a while.
+            let bounds = refused.into_iter().rev().flat_map(|(span, _)| [span.end, span.start]);
+            self.cluster.split_for_now(bounds.collect()).await?;
+            runtime::pause(SPLIT_PAUSE).await;
+        }
+        Ok(false)
     }
 
-    /// Asks the ranges to clear the `due` spans, and returns whether they have. `left` has all
-    /// other records.
+    /// Asks the ranges to clear the `due` spans. `left` has all other records. Returns those, and
+    /// the due ones that are not clear.
     async fn clear_recorded(
         &self,
         restores: &dyn Restores,
         (due, mut left): (Vec<Record>, Vec<Record>),
         readers: Readers,
-    ) -> Result<bool, SqlError> {
+    ) -> Result<Vec<Record>, SqlError> {
         if due.is_empty() {
-            return self.forget_placements(Vec::new()).await.map(|()| left.is_empty());
+            return self.forget_placements(Vec::new()).await.map(|()| left);
         }
         let (used, _) = self.used(restores).await?;
         let catalog = self.catalog.current();
@@ -360,7 +388,7 @@ impl SchemaChanger {
         for (span, since) in due {
             if used.meets(&span) {
                 tracing::error!(key = %keys::Pretty(&span.start), "storage in use was to be freed");
-            } else if self.clear_for(&span, since, readers).await? {
+            } else if self.clear(span.clone(), since, readers).await? {
                 self.cluster.unsplit_all(&span.start, &span.end).await?;
                 if let Some(kept) = placement_of(&catalog, &span) {
                     // This record stays until the placement is gone.
@@ -379,7 +407,7 @@ impl SchemaChanger {
             let record = record_key(&outside_of_groups(storage));
             write_all(&self.kv, vec![WriteOp::delete(record)]).await?;
         }
-        Ok(left.is_empty())
+        Ok(left)
     }
 
     /// Deletes the kept placements of cleared storage, and those that tables have taken over.
@@ -390,26 +418,6 @@ impl SchemaChanger {
             self.commit_step(Step::ForgetPlacements(cleared)).await?;
         }
         Ok(())
-    }
-
-    /// Like [`Self::clear`]. A range that fails its older readers must have no other keys, so the
-    /// ranges are split at the span's bounds if they refuse.
-    async fn clear_for(
-        &self,
-        span: &Span,
-        since: Timestamp,
-        readers: Readers,
-    ) -> Result<bool, SqlError> {
-        let mut splits_left = if readers == Readers::Failed { SPLIT_ATTEMPTS_MAX } else { 0 };
-        while !self.clear(span.clone(), since, readers).await? {
-            if splits_left == 0 {
-                return Ok(false);
-            }
-            splits_left -= 1;
-            self.cluster.split_for_now([span.start.clone(), span.end.clone()]).await?;
-            runtime::pause(SPLIT_PAUSE).await;
-        }
-        Ok(true)
     }
 
     /// Returns whether every range has cleared its share of the span.
@@ -535,7 +543,9 @@ impl SchemaChanger {
     async fn free_leaks(&self, restores: &dyn Restores) -> Result<bool, SqlError> {
         let report = self.cluster.report().await?;
         let members = self.cluster.adopt_members(&report);
-        if report.loads.iter().any(|load| !load.up && members.contains(&NodeId(load.node_id)))
+        // A node with a full disk does not lead, but it answers.
+        let is_down = |load: &&pb::NodeLoad| !load.up && !load.disk_full;
+        if report.loads.iter().filter(is_down).any(|load| members.contains(&NodeId(load.node_id)))
             || self.catalog.refresh().await?.damaged().next().is_some()
         {
             return Ok(false);

@@ -6,10 +6,12 @@ use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, KeptPlacement};
 use quorate_planner::ddl::Step;
 use quorate_planner::ddl::apply::FIRST_UNUSED_ID;
 use quorate_planner::error::SqlError;
-use quorate_proto::Feature;
+use quorate_proto::{Feature, PlacedSpan};
+use quorate_txn::keys::next_key;
 
 use super::changer::SchemaChanger;
 use super::operation::Inputs;
+use crate::jobs;
 
 /// The binding placements of the storage that a change creates.
 pub(super) fn placements_needed(
@@ -27,7 +29,7 @@ impl SchemaChanger {
     /// for as long as `publisher` runs; a restore has its marker instead.
     ///
     /// # Errors
-    /// `55000` if the replicas do not arrive.
+    /// `55000` if the replicas do not arrive, `0A000` if a table binds the keys elsewhere.
     pub async fn place_ahead(
         &self,
         publisher: Option<&Txn>,
@@ -43,6 +45,18 @@ impl SchemaChanger {
         self.commit_step(Step::KeepPlacements(placements)).await?;
         // No node may go on moving these ranges by an earlier catalog.
         self.barrier.wait_until_read().await;
-        self.cluster.wait_for_binding(&spans).await
+        let placements = self.catalog.refresh().await?.placements();
+        let is_overruled = |span: &PlacedSpan| {
+            let placement = placements.of(&span.start, &next_key(&span.start));
+            span.placement.is_binding && placement.within != span.placement.within
+        };
+        if spans.iter().any(is_overruled) {
+            return Err(SqlError::unsupported(
+                "new storage in a group whose constraints are changing",
+            )
+            .with_hint("Commit the change of the constraints first."));
+        }
+        let wait = jobs::unless_canceled(self.cluster.wait_for_binding(&spans));
+        self.jobs.run(String::from("placing new storage"), wait).await
     }
 }

@@ -20,6 +20,7 @@ use quorate_proto::Feature;
 use super::block_commit::{rows_of, take_turn};
 use super::buckets::add_to_publication;
 use super::changer::SchemaChanger;
+use super::databases::Copied;
 use super::operation::Operation;
 use super::placing::placements_needed;
 use super::reading::{Committed, check_writes};
@@ -59,8 +60,12 @@ impl SchemaChanger {
             return Ok(done);
         }
         let mut last = None;
+        // The transaction that has placed the storage of a template's copy.
+        let mut placed = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            let Some((txn, newest, mut change)) = self.apply_in_turn(operation).await? else {
+            let (txn, places) = placed.take().unzip();
+            let txn = txn.unwrap_or_else(|| Txn::begin(self.kv.clone(), true));
+            let Some((txn, newest, mut change)) = self.apply_in_turn(txn, operation).await? else {
                 let message = "could not serialize access due to a concurrent schema change";
                 last = Some(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
                 continue;
@@ -71,9 +76,19 @@ impl SchemaChanger {
             })) = operation.op()
             {
                 let description = format!("CREATE DATABASE {name} TEMPLATE {from}");
-                let copy = self.copied_database(&txn, (&newest.catalog, &change), (from, name));
+                let copy =
+                    self.copied_database(&txn, (&newest.catalog, &change), (from, name), places);
                 let copied = self.jobs.run(description, copy).await;
-                change.writes.extend(copied.inspect_err(|_| self.suspect_leak())?);
+                match copied.inspect_err(|_| self.suspect_leak())? {
+                    Copied::Done(writes) => change.writes.extend(writes),
+                    Copied::Unplaced(places) => {
+                        drop(txn);
+                        let txn = Txn::begin(self.kv.clone(), true);
+                        self.place_boxed(&txn, places.placements.clone()).await?;
+                        placed = Some((txn, places));
+                        continue;
+                    }
+                }
             }
             if let Operation::Step(Step::PublishBuckets(copy)) = operation {
                 add_to_publication(&txn, &newest.catalog, copy).await?;
@@ -106,6 +121,7 @@ impl SchemaChanger {
     /// change came in between and has altered the result.
     async fn apply_in_turn(
         &self,
+        txn: Txn,
         operation: &Operation,
     ) -> Result<Option<(Arc<Txn>, Committed, CatalogChange)>, SqlError> {
         let in_turn = async |txn: Txn| {
@@ -113,7 +129,7 @@ impl SchemaChanger {
             let txn = Arc::new(take_turn(&txn, 0).await?);
             Ok::<_, SqlError>((copy.updated(&txn).await?, txn))
         };
-        let (newest, txn) = in_turn(Txn::begin(self.kv.clone(), true)).await?;
+        let (newest, txn) = in_turn(txn).await?;
         let catalog = operation.scope(&newest.catalog);
         let (change, inputs) = self.apply(operation, &catalog).await?;
         let placements = placements_needed(&catalog, (&change, inputs))?;

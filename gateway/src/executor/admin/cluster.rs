@@ -158,7 +158,9 @@ impl Admin<'_> {
                 ("SHOW", settings.map(|(name, value)| vec![text(name), text(value)]).collect())
             }
             ClusterCommand::PauseMoves(pause) => return self.pause_moves(*pause).await,
-            ClusterCommand::FreeDroppedStorage => return Box::pin(self.free_dropped()).await,
+            ClusterCommand::FreeDroppedStorage { force } => {
+                return Box::pin(self.free_dropped(*force)).await;
+            }
             ClusterCommand::ShowLeader(table, key) => return self.show_leader(table, key).await,
             ClusterCommand::SplitInto(table, parts) => return self.split_into(table, *parts).await,
             ClusterCommand::Isolate { table, values, node } => {

@@ -7,6 +7,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{self, Datum};
 use serde::{Deserialize, Serialize};
 
+use crate::ids::ObjectId;
 use crate::kv::Span;
 
 /// A shard group.
@@ -18,6 +19,16 @@ pub struct ShardGroup {
     pub name: Option<String>,
     /// How values are divided.
     pub buckets: Buckets,
+}
+
+/// All keys of a storage: those outside of its group, and then those in each bucket.
+pub(crate) fn storage_spans(storage: ObjectId, group: Option<&ShardGroup>) -> Vec<Span> {
+    let outside = Span::of_prefix(quorate_txn::keys::table_prefix(storage.0));
+    let groups = group.into_iter();
+    let buckets = groups.flat_map(|group| (0..group.count()).map(|number| group.bucket(number)));
+    let inside =
+        buckets.map(|bucket| Span::new(bucket.key(&outside.start), bucket.key(&outside.end)));
+    std::iter::once(outside.clone()).chain(inside).collect()
 }
 
 /// How the values of a shard key are divided.

@@ -5,26 +5,19 @@
 
 use bytes::Bytes;
 use quorate_txn::injected_bugs::Bug;
-use quorate_txn::keys::{Bucket, plain, prefix_end, split_table_key, table_prefix};
+use quorate_txn::keys::{Bucket, plain, prefix_end, split_table_key};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc;
 
 use super::ShardGroup;
-use crate::ids::{IndexId, ObjectId};
+use super::group::storage_spans;
+use crate::ids::IndexId;
 use crate::indexes::IndexDef;
 use crate::kv::Span;
 use crate::tables::TableDef;
 
 fn within(bucket: Bucket, span: &Span) -> Span {
     Span::new(bucket.key(&span.start), bucket.key(&span.end))
-}
-
-/// All keys of a storage: those outside of its group, and then those in each bucket.
-pub(crate) fn storage_spans(storage: ObjectId, group: Option<&ShardGroup>) -> Vec<Span> {
-    let outside = Span::of_prefix(table_prefix(storage.0));
-    let groups = group.into_iter();
-    let buckets = groups.flat_map(|group| (0..group.count()).map(|number| group.bucket(number)));
-    std::iter::once(outside.clone()).chain(buckets.map(|bucket| within(bucket, &outside))).collect()
 }
 
 impl TableDef {

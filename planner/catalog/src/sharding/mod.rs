@@ -8,7 +8,7 @@
 
 pub mod advice;
 pub mod group;
-pub(crate) mod keys;
+mod keys;
 pub mod options;
 mod reference;
 

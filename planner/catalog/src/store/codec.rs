@@ -13,7 +13,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::kept_placements::KeptPlacement;
+use super::kept_placement::KeptPlacement;
 use super::objects::Object;
 use super::snapshot::CatalogSnapshot;
 use super::type_rows::TypeRow;

@@ -3,64 +3,14 @@
 
 use std::sync::Arc;
 
-use quorate_proto::{PlacedSpan, Placement};
 use quorate_types::error::SqlResult;
-use serde::{Deserialize, Serialize};
 
 use super::change::{CatalogChange, after};
 use super::codec::{object_in, put_kept_placement};
+use super::kept_placement::KeptPlacement;
 use super::snapshot::{CatalogSnapshot, by_id};
 use crate::ids::ObjectId;
-use crate::kv::Span;
-use crate::sharding::ShardGroup;
-use crate::sharding::keys::storage_spans;
 use crate::tables::TableDef;
-use crate::tables::places::locality;
-
-/// Where the replicas of a span belong.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct KeptSpan {
-    start: Vec<u8>,
-    end: Vec<u8>,
-    replicas: Option<usize>,
-    constraints: String,
-    is_binding: bool,
-}
-
-/// Where the replicas of one storage belong.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeptPlacement {
-    /// The storage.
-    pub storage: ObjectId,
-    group: Option<ShardGroup>,
-    spans: Vec<KeptSpan>,
-}
-
-impl KeptPlacement {
-    /// The keys of the storage. Those outside of its group come first.
-    pub fn keys(&self) -> Vec<Span> {
-        storage_spans(self.storage, self.group.as_ref())
-    }
-
-    /// The spans that it places. In a group, these are whole buckets.
-    pub fn spans(&self) -> impl Iterator<Item = PlacedSpan> {
-        self.spans.iter().map(|span| PlacedSpan {
-            start: span.start.clone().into(),
-            end: span.end.clone().into(),
-            placement: Placement {
-                copies: span.replicas,
-                within: locality(&span.constraints),
-                is_binding: span.is_binding,
-                ..Placement::default()
-            },
-        })
-    }
-
-    /// Whether any of its constraints are binding.
-    pub fn is_binding(&self) -> bool {
-        self.spans.iter().any(|span| span.is_binding)
-    }
-}
 
 impl CatalogSnapshot {
     /// The placement that is kept for a storage. Only the whole catalog has these.
@@ -75,20 +25,9 @@ impl CatalogSnapshot {
 
     /// Where a table's replicas belong; `None` if they may be anywhere.
     pub fn placement_to_keep(&self, table: &TableDef) -> Option<KeptPlacement> {
-        let kept = |PlacedSpan { start, end, placement }| KeptSpan {
-            start: start.to_vec(),
-            end: end.to_vec(),
-            replicas: placement.copies,
-            constraints: placement.within.to_string(),
-            is_binding: placement.is_binding,
-        };
-        let spans = Vec::from_iter(self.replica_spans(table).into_iter().map(kept));
-        let group = || table.group().cloned();
-        (!spans.is_empty()).then(|| KeptPlacement {
-            storage: table.storage_id,
-            group: group(),
-            spans,
-        })
+        let spans = self.replica_spans(table);
+        let is_placed = !spans.is_empty();
+        is_placed.then(|| KeptPlacement::new(table.storage_id, table.group().cloned(), spans))
     }
 
     /// The binding placements of those of these tables whose storage `committed` does not have.

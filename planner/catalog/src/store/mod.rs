@@ -6,13 +6,14 @@
 //!   `damage`, `stand_in`: the definitions that cannot be used.
 //! * [`change`]: the writes that make the next snapshot; [`impact`]: whom they disturb.
 //! * [`lookups`]: what a plan depends on; `placements`: where keys belong;
-//!   `kept_placements`: also those of no table.
+//!   `kept_placements`: also those of no table, each with a `kept_placement`.
 
 pub mod change;
 pub mod codec;
 mod damage;
 pub mod impact;
-pub(crate) mod kept_placements;
+pub(crate) mod kept_placement;
+mod kept_placements;
 pub(crate) mod loading;
 pub mod lookups;
 pub(crate) mod objects;

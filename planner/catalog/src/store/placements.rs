@@ -66,7 +66,7 @@ fn divide_at(spans: &mut Spans, key: &Bytes) {
     }
 }
 
-/// Applies a kept placement to those of its keys whose replicas nothing else places. The preferred
+/// Applies a kept placement to its keys, unless they have one that is as strict. The preferred
 /// leaders stay, and are `leaders` where there was no span.
 fn underlay(spans: &mut Spans, kept: &PlacedSpan, leaders: &Locality) {
     let with_leaders =
@@ -77,7 +77,9 @@ fn underlay(spans: &mut Spans, kept: &PlacedSpan, leaders: &Locality) {
     let mut start = kept.start.clone();
     for span in spans.range_mut(kept.start.clone()..kept.end.clone()).map(|(_, span)| span) {
         gaps.push((std::mem::replace(&mut start, span.end.clone()), span.start.clone()));
-        if !places_replicas(&span.placement) {
+        if !places_replicas(&span.placement)
+            || kept.placement.is_binding && !span.placement.is_binding
+        {
             span.placement = with_leaders(&span.placement.leaders);
         }
     }

@@ -12,7 +12,7 @@ use quorate_types::locale::Locale;
 use quorate_types::names::QualifiedName;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
-use super::kept_placements::KeptPlacement;
+use super::kept_placement::KeptPlacement;
 use super::lookups::{Lookup, depend_on_all, note};
 use super::objects::{Link, Object};
 use crate::collations::CollationDef;

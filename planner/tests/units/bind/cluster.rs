@@ -34,7 +34,7 @@ fn nodes_and_ranges_are_shown_and_changed() {
         ("SHOW RATES", ClusterCommand::ShowRates),
         ("EXPLAIN STATEMENT 7", ClusterCommand::ExplainStatement(7)),
         ("CANCEL JOB 7", ClusterCommand::Job(JobAction::Cancel, 7)),
-        ("FREE DROPPED STORAGE", ClusterCommand::FreeDroppedStorage),
+        ("FREE DROPPED STORAGE", ClusterCommand::FreeDroppedStorage { force: false }),
         ("PAUSE MOVES", ClusterCommand::PauseMoves(true)),
         ("resume moves", ClusterCommand::PauseMoves(false)),
         (

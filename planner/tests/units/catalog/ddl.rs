@@ -405,7 +405,7 @@ fn a_bound_statement_refuses_another_object_of_its_name() {
 
 /// Rule I9, also for a table whose group lives on without a placement.
 #[test]
-fn dropped_storage_keeps_its_placement_unless_a_table_asks_for_another() {
+fn dropped_storage_keeps_its_placement_unless_a_table_is_bound_elsewhere() {
     let mut store = Store::default();
     let grouped = "(k int primary key) with (shard_key = 'k', shard_group = 'g', shard_buckets = 2";
     let bound = "constraints = 'country=ch', binding_constraints = true";
@@ -433,6 +433,8 @@ fn dropped_storage_keeps_its_placement_unless_a_table_asks_for_another() {
     assert_eq!(store.catalog().kept_placements().count(), 2);
     assert_eq!([places(&store, "plain"), places(&store, "alone")], ["", "country=ch"]);
     assert_eq!(places(&store, "placer"), "country=ch country=ch country=ch");
-    store.run("alter table fellow set (constraints = 'country=us')").expect("it moves");
+    store.run("alter table fellow set (constraints = 'country=us')").expect("it is preferred");
+    assert_eq!(places(&store, "placer"), "country=ch country=ch country=ch");
+    store.run("alter table fellow set (binding_constraints = true)").expect("it moves");
     assert_eq!(places(&store, "placer"), "country=ch country=us country=us");
 }

@@ -2,12 +2,12 @@
 
 use super::*;
 
-/// Rows of 200 KB, of which a piece has six.
+/// Rows of 3 MB, of which a piece has six.
 const NAMES: [&str; 14] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n"];
 
 async fn write_large(bench: &mut Bench, id: u128, name: &str) {
     let Ask::Commit(mut commit) = bench.commit(id, name) else { unreachable!() };
-    commit.writes[0].value = vec![0; 200_000].into();
+    commit.writes[0].value = vec![0; 3_000_000].into();
     assert!(matches!(bench.carry_out(Ask::Commit(commit)).await, Answer::Commit(_)));
 }
 
