@@ -433,8 +433,10 @@ fn dropped_storage_keeps_its_placement_unless_a_table_is_bound_elsewhere() {
     assert_eq!(store.catalog().kept_placements().count(), 2);
     assert_eq!([places(&store, "plain"), places(&store, "alone")], ["", "country=ch"]);
     assert_eq!(places(&store, "placer"), "country=ch country=ch country=ch");
-    store.run("alter table fellow set (constraints = 'country=us')").expect("it is preferred");
+    let abroad = format!("create table abroad {grouped}, constraints = 'country=us'");
+    store.run(&format!("{abroad})")).expect("it is preferred");
     assert_eq!(places(&store, "placer"), "country=ch country=ch country=ch");
-    store.run("alter table fellow set (binding_constraints = true)").expect("it moves");
+    store.run("drop table abroad").expect("it is dropped");
+    store.run(&format!("{abroad}, binding_constraints = true)")).expect("it moves the group");
     assert_eq!(places(&store, "placer"), "country=ch country=us country=us");
 }
