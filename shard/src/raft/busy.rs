@@ -1,5 +1,6 @@
-//! Tells a busy node from a failed one (rule L9). A worker sends no heartbeats during a pass, and
-//! large rows make a pass long. The timer then tells the other nodes, which hold no election.
+//! Distinguishes a busy node from a failed one (rule L9). A worker sends no heartbeats during a
+//! pass, and large rows make a pass long. The timer then notifies the other nodes, which postpone
+//! their elections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +13,7 @@ use quorate_proto::{NodeId, pb};
 use super::config::{BUSY_AFTER, BUSY_MAX, BUSY_NOTICE_LASTS, time_for};
 use super::handle::NodeShared;
 
-/// A node that has sent nothing for this long is not told.
+/// A node that has sent nothing for this long receives no notices.
 const PEER_FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 
 /// A reading of the monotonic clock that threads share.
@@ -73,7 +74,7 @@ impl WatchedWorker {
 #[derive(Debug)]
 pub(crate) struct Busy {
     pub workers: Vec<WatchedWorker>,
-    /// When each node has last said so.
+    /// The time of the last notice from each node.
     notices: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
@@ -97,7 +98,7 @@ impl Busy {
 }
 
 impl NodeShared {
-    /// Tells the peers of the workers that are in the middle of a long pass.
+    /// Notifies the peers of the workers that are in the middle of a long pass.
     pub(crate) fn send_busy_notices(&self) {
         let now = self.deps.clock.monotonic();
         let busy = self.busy.workers.iter().filter(|worker| worker.is_busy(now));
