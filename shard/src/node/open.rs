@@ -308,7 +308,8 @@ fn start_driver(
 ) -> Result<Running, OpenError> {
     let runtime = tokio::runtime::Handle::current();
     let transport: Arc<dyn RaftTransport> = match &config.network {
-        Network::Tcp => RemoteTransport::new(runtime.clone(), connector.clone()),
+        Network::Tcp => RemoteTransport::new(runtime.clone(), connector.clone())
+            .map_err(|e| OpenError::System(e.to_string()))?,
         Network::InProcess(local) => local.transport(identity.node_id),
     };
     let background: Arc<dyn Background> = match config.workers_as_tasks {

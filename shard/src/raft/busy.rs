@@ -1,6 +1,6 @@
 //! Distinguishes a busy node from a failed one (rule L9). A worker sends no heartbeats during a
-//! pass, and large rows make a pass long. The timer then notifies the other nodes, which postpone
-//! their elections.
+//! pass, nor while long tasks hold up the async runtime that ticks it. Large rows cause both. A
+//! separate thread then notifies the other nodes, which postpone their elections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quorate_proto::client::Lane;
 use quorate_proto::{NodeId, pb};
 
-use super::config::{BUSY_AFTER, BUSY_MAX, BUSY_NOTICE_LASTS, time_for};
+use super::config::{BUSY_AFTER, BUSY_MAX, BUSY_NOTICE_TICKS, TICK, time_for};
 use super::handle::NodeShared;
 
 /// A node that has sent nothing for this long receives no notices.
@@ -30,12 +30,14 @@ impl Moment {
     }
 }
 
-/// What the timer knows of a worker.
+/// What the sender of notices knows of a worker.
 #[derive(Debug, Default)]
 pub(crate) struct WatchedWorker {
     pass_began: Moment,
     /// Until then, the work under way explains the worker's silence.
     explained_until: Moment,
+    /// Until then, the disk may be occupied with what the worker has written.
+    writes_until: Moment,
     peers: Mutex<Vec<NodeId>>,
 }
 
@@ -45,10 +47,11 @@ impl WatchedWorker {
         self.explained_until.set(now + BUSY_MAX);
     }
 
-    /// A sync that takes longer than its size explains is a failing disk, whose node should not
-    /// lead.
+    /// A sync that takes longer than it and the syncs before it explain is a failing disk, whose
+    /// node should not lead. The engine writes the rows of an earlier sync once more.
     pub fn begin_sync(&self, now: Duration, bytes: u64) {
-        self.explained_until.set(self.explained_until.get().min(now + time_for(bytes)));
+        self.writes_until.set(self.writes_until.get().max(now + time_for(bytes)));
+        self.explained_until.set(self.explained_until.get().min(self.writes_until.get()));
     }
 
     pub fn end_sync(&self) {
@@ -65,43 +68,66 @@ impl WatchedWorker {
         *self.peers.lock() = recent.map(|(node, _)| node).collect();
     }
 
+    /// Whether the worker is in a pass that its work no longer explains.
+    fn is_stuck(&self, now: Duration) -> bool {
+        let until = self.explained_until.get();
+        !until.is_zero() && now >= until
+    }
+
     fn is_busy(&self, now: Duration) -> bool {
         (self.pass_began.get() + BUSY_AFTER..self.explained_until.get()).contains(&now)
     }
 }
 
-/// The state of this node's workers, and the other nodes that are busy.
+/// The state of this node's workers and of their timer.
 #[derive(Debug)]
 pub(crate) struct Busy {
     pub workers: Vec<WatchedWorker>,
-    /// The time of the last notice from each node.
-    notices: Mutex<BTreeMap<NodeId, Duration>>,
+    /// When the async runtime last ticked the workers, or zero.
+    ticked: Moment,
+    /// The other nodes that are busy, each with the ticks for which its last notice still counts.
+    notices: Mutex<BTreeMap<NodeId, u32>>,
 }
 
 impl Busy {
     pub fn new(workers: usize) -> Self {
         let workers = (0..workers).map(|_| WatchedWorker::default()).collect();
-        Self { workers, notices: Mutex::default() }
+        Self { workers, ticked: Moment::default(), notices: Mutex::default() }
     }
 
     /// Records that another node is busy.
-    pub fn note(&self, node: NodeId, now: Duration) {
-        self.notices.lock().insert(node, now);
+    pub fn note(&self, node: NodeId) {
+        self.notices.lock().insert(node, BUSY_NOTICE_TICKS);
     }
 
     /// The other nodes that are busy.
-    pub fn nodes(&self, now: Duration) -> Vec<NodeId> {
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.notices.lock().keys().copied().collect()
+    }
+
+    /// Records that the async runtime has ticked the workers. Notices expire by these ticks and not
+    /// by time, because a runtime that is held up reads no notices.
+    pub fn note_tick(&self, now: Duration) {
+        self.ticked.set(now);
         let mut notices = self.notices.lock();
-        notices.retain(|_, at| now < *at + BUSY_NOTICE_LASTS);
-        notices.keys().copied().collect()
+        notices.values_mut().for_each(|ticks| *ticks -= 1);
+        notices.retain(|_, ticks| *ticks > 0);
+    }
+
+    fn is_tick_late(&self, now: Duration) -> bool {
+        let ticked = self.ticked.get();
+        !ticked.is_zero() && (ticked + TICK + BUSY_AFTER..ticked + BUSY_MAX).contains(&now)
     }
 }
 
 impl NodeShared {
-    /// Notifies the peers of the workers that are in the middle of a long pass.
+    /// Notifies the peers of the workers that are in a long pass, or that get no ticks.
     pub(crate) fn send_busy_notices(&self) {
         let now = self.deps.clock.monotonic();
-        let busy = self.busy.workers.iter().filter(|worker| worker.is_busy(now));
+        let is_tick_late = self.busy.is_tick_late(now);
+        let is_busy =
+            |worker: &&WatchedWorker| worker.is_busy(now) || is_tick_late && !worker.is_stuck(now);
+        let busy = self.busy.workers.iter().filter(is_busy);
         for peer in BTreeSet::from_iter(busy.flat_map(|worker| worker.peers.lock().clone())) {
             self.send(peer, Lane::Control, pb::RaftFrame { is_busy: true, ..Default::default() });
         }

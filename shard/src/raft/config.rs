@@ -32,10 +32,10 @@ const _: () = assert!(
 const _: () = assert!(HEARTBEAT_TICKS > 1, "quiet leases are renewed between two heartbeats");
 const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS, "two lost heartbeats are no election");
 
-/// A worker counts as busy when its pass has taken this long (rule L9).
+/// A worker counts as busy when its pass has taken this long, or its tick is this late (rule L9).
 pub const BUSY_AFTER: Duration = Duration::from_millis(150);
-/// A node counts as busy for this long after it has said so.
-pub const BUSY_NOTICE_LASTS: Duration = Duration::from_secs(1);
+/// A node counts as busy for so many ticks after it has said so.
+pub const BUSY_NOTICE_TICKS: u32 = ELECTION_TICKS;
 /// The longest pass that counts as busy, and the longest wait for a busy leader.
 pub const BUSY_MAX: Duration = Duration::from_secs(10);
 /// An append of this size is not repeated while it may be on its way.

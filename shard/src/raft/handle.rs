@@ -499,7 +499,7 @@ impl RaftHandle {
             return;
         }
         if frame.is_busy {
-            shared.busy.note(from, shared.deps.clock.monotonic());
+            shared.busy.note(from);
         }
         let workers = shared.inboxes.len();
         let mut parts: Vec<Vec<pb::RaftMessage>> = vec![Vec::new(); workers];

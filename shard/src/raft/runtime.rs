@@ -11,6 +11,7 @@
 )]
 
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -51,7 +52,8 @@ impl Driver {
         RaftHandle { shared: self.shared.clone() }
     }
 
-    /// Runs each worker on a thread of its own; the timer runs on this runtime.
+    /// Runs each worker on a thread of its own, and the notices of a busy node on another. The
+    /// timer runs on this runtime, so a node that reads no frames lets no notice expire.
     ///
     /// # Errors
     /// A thread could not be started.
@@ -62,8 +64,12 @@ impl Driver {
             let thread = std::thread::Builder::new().name(name);
             threads.push(thread.spawn(move || run_blocking(worker, inbox))?);
         }
+        let (keeps_notifying, stopped) = std::sync::mpsc::channel();
+        let shared = self.shared.clone();
+        let thread = std::thread::Builder::new().name(String::from("raft-notices"));
+        threads.push(thread.spawn(move || notify_blocking(&shared, &stopped))?);
         let tasks = spawn_timers(&self.shared, runtime);
-        Ok(Running { shared: self.shared, threads, tasks })
+        Ok(Running { shared: self.shared, threads, tasks, keeps_notifying: Some(keeps_notifying) })
     }
 
     /// Runs the workers as tasks of the current runtime: for simulations, whose logs do not block.
@@ -73,7 +79,8 @@ impl Driver {
             tasks.push(tokio::spawn(run_async(worker, inbox)));
         }
         tasks.extend(spawn_timers(&self.shared, &tokio::runtime::Handle::current()));
-        Running { shared: self.shared, threads: Vec::new(), tasks }
+        tasks.push(tokio::spawn(notify_async(self.shared.clone())));
+        Running { shared: self.shared, threads: Vec::new(), tasks, keeps_notifying: None }
     }
 }
 
@@ -161,6 +168,19 @@ async fn tick(shared: Arc<NodeShared>) {
     loop {
         interval.tick().await;
         shared.post_to_all(|| Input::Tick);
+        shared.busy.note_tick(shared.deps.clock.monotonic());
+    }
+}
+
+fn notify_blocking(shared: &NodeShared, stopped: &Receiver<()>) {
+    while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+        shared.send_busy_notices();
+    }
+}
+
+async fn notify_async(shared: Arc<NodeShared>) {
+    loop {
+        tokio::time::sleep(TICK).await;
         shared.send_busy_notices();
     }
 }
@@ -170,6 +190,8 @@ pub struct Running {
     shared: Arc<NodeShared>,
     threads: Vec<std::thread::JoinHandle<()>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
+    /// The thread of the notices ends when this is dropped.
+    keeps_notifying: Option<Sender<()>>,
 }
 
 impl Running {
@@ -182,6 +204,7 @@ impl Running {
     /// threads have ended; what they wrote to the engine is not flushed by this.
     pub fn stop(self) {
         self.shared.post_to_all(|| Input::Stop);
+        drop(self.keeps_notifying);
         for thread in self.threads {
             // A panic was reported by the watch already.
             let _ = thread.join();

@@ -224,7 +224,7 @@ impl Worker {
         self.next_tick = now + TICK;
         self.ticks += 1;
         let (mut held, mut is_due) = (Vec::new(), false);
-        let busy = self.node.busy.nodes(now);
+        let busy = self.node.busy.nodes();
         self.awake
             .retain(|range| self.groups.get(range).is_some_and(|group| group.quiet.is_none()));
         for range in &self.awake {

@@ -15,7 +15,7 @@ use quorate_proto::pb::node_client::NodeClient;
 use quorate_proto::pb::snapshot_chunk::Part;
 use quorate_proto::{NodeId, RemoteNode, pb};
 use tokio::io::AsyncReadExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -29,33 +29,63 @@ use crate::raft::config::{FRAME_QUEUE_LEN, RECONNECT_AFTER, SNAPSHOT_CHUNK_BYTES
 /// # Invariants
 /// * One task per peer and lane writes frames, in the order of `send`; a frame is dropped, never
 ///   delayed behind a dead connection.
+/// * The tasks of the control lane have their own thread, which no statement holds up (rule L9).
 pub struct RemoteTransport {
     runtime: tokio::runtime::Handle,
+    control: ControlThread,
     resolver: Arc<dyn Resolver>,
     handle: Arc<OnceLock<RaftHandle>>,
     peers: Mutex<HashMap<(NodeId, Lane), mpsc::Sender<pb::RaftFrame>>>,
     pace: Arc<Pace>,
 }
 
+/// A runtime of one thread, which ends when this is dropped.
+struct ControlThread {
+    runtime: tokio::runtime::Handle,
+    _keeps_running: oneshot::Sender<()>,
+}
+
+impl ControlThread {
+    fn start() -> std::io::Result<Self> {
+        let (keeps_running, dropped) = oneshot::channel();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.handle().clone();
+        let thread = std::thread::Builder::new().name(String::from("raft-control"));
+        thread.spawn(move || runtime.block_on(dropped))?;
+        Ok(Self { runtime: handle, _keeps_running: keeps_running })
+    }
+}
+
 /// So many frames in the queue of a live peer mean that the network is congested.
 const CONGESTED_FRAMES: usize = 16;
 
 impl RemoteTransport {
-    /// Tasks run on this runtime; nothing is connected before the first frame.
-    pub fn new(runtime: tokio::runtime::Handle, resolver: Arc<dyn Resolver>) -> Arc<Self> {
-        Arc::new(Self {
+    /// Entries and snapshots are sent on this runtime. Nothing is connected before the first frame.
+    ///
+    /// # Errors
+    /// A thread could not be started.
+    pub fn new(
+        runtime: tokio::runtime::Handle,
+        resolver: Arc<dyn Resolver>,
+    ) -> std::io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
             runtime,
+            control: ControlThread::start()?,
             resolver,
             handle: Arc::new(OnceLock::new()),
             peers: Mutex::default(),
             pace: Arc::default(),
-        })
+        }))
     }
 
-    fn start_peer(&self, node: NodeId) -> mpsc::Sender<pb::RaftFrame> {
+    fn start_peer(&self, node: NodeId, lane: Lane) -> mpsc::Sender<pb::RaftFrame> {
         let (queue, frames) = mpsc::channel(FRAME_QUEUE_LEN);
         let link = PeerLink { node, resolver: self.resolver.clone(), handle: self.handle.clone() };
-        self.runtime.spawn(link.run(frames));
+        let runtime = match lane {
+            Lane::Data => &self.runtime,
+            Lane::Control => &self.control.runtime,
+        };
+        runtime.spawn(link.run(frames));
         queue
     }
 }
@@ -64,7 +94,7 @@ impl RaftTransport for RemoteTransport {
     fn send(&self, node: NodeId, lane: Lane, frame: pb::RaftFrame) {
         let frame = pb::RaftFrame { to_node: node.0, ..frame };
         let mut peers = self.peers.lock();
-        let queue = peers.entry((node, lane)).or_insert_with(|| self.start_peer(node));
+        let queue = peers.entry((node, lane)).or_insert_with(|| self.start_peer(node, lane));
         match queue.try_send(frame) {
             // The queue of a dead peer passes this length once, or is emptied before.
             Ok(()) if FRAME_QUEUE_LEN - queue.capacity() == CONGESTED_FRAMES => {
@@ -76,7 +106,7 @@ impl RaftTransport for RemoteTransport {
             }
             // A broken request kept the queue: its task has ended, and another takes over.
             Err(mpsc::error::TrySendError::Closed(frame)) => {
-                *queue = self.start_peer(node);
+                *queue = self.start_peer(node, lane);
                 if queue.try_send(frame).is_err() {
                     tracing::debug!(%node, "a Raft frame was dropped");
                 }

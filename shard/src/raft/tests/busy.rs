@@ -52,3 +52,33 @@ fn a_leader_with_a_stuck_disk_or_an_endless_pass_is_replaced() {
     assert!(!survives(true, true, 5 * SECOND, false));
     assert!(!survives(true, false, BUSY_MAX + 5 * SECOND, false));
 }
+
+/// The follower that waits for a busy leader is held up too, and then ticks before it reads.
+#[test]
+fn a_notice_outlasts_a_stall_of_its_receiver() {
+    let mut cluster = Cluster::new(3, 5);
+    cluster.run(SECOND);
+    cluster.write(RANGE, "k", "v");
+    let leader = cluster.leader(RANGE).unwrap();
+    stall(&mut cluster, &[leader], false, 3 * SECOND);
+    cluster.advance(2 * SECOND);
+    for _ in 0..8 {
+        (1..=3).filter(|id| *id != leader).for_each(|id| cluster.pass(id));
+    }
+    cluster.write(RANGE, "k", "later");
+    assert_eq!(cluster.leader(RANGE), Some(leader));
+}
+
+#[test]
+fn a_large_sync_explains_a_slow_one_after_it() {
+    let mut cluster = Cluster::new(3, 5);
+    cluster.run(SECOND);
+    cluster.write(RANGE, "k", "v");
+    let leader = cluster.leader(RANGE).unwrap();
+    let shared = cluster.nodes[&leader].handle().shared;
+    let now = shared.deps.clock.monotonic();
+    shared.busy.workers.iter().for_each(|worker| worker.begin_sync(now, 32 << 20));
+    stall(&mut cluster, &[leader], true, 5 * SECOND);
+    cluster.write(RANGE, "k", "later");
+    assert_eq!(cluster.leader(RANGE), Some(leader));
+}

@@ -92,7 +92,7 @@ async fn start(id: u64, dir: &std::path::Path, addresses: &Arc<Addresses>) -> Re
         engine: engine.clone(),
         log,
         clock: clock.clone(),
-        transport: RemoteTransport::new(runtime.clone(), addresses.clone()),
+        transport: RemoteTransport::new(runtime.clone(), addresses.clone()).unwrap(),
         factory: Arc::new(Factory { book: book.clone(), fatal: Arc::default() }),
         background: Arc::new(ThreadBackground),
         incarnations: None,
@@ -211,4 +211,40 @@ async fn three_real_nodes_replicate_over_tonic_and_a_fourth_gets_a_snapshot() {
     tokio::task::spawn_blocking(move || nodes.into_iter().for_each(|node| node.running.stop()))
         .await
         .unwrap();
+}
+
+/// Rule L9, while a long task occupies the only thread of the node's runtime.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_runtime_is_held_up_says_that_it_is_busy() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = Arc::new(Addresses::default());
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let runtime = runtime.unwrap();
+    let (path, known) = (dir.path().to_owned(), addresses.clone());
+    let held_up = runtime.spawn(async move { start(1, &path, &known).await }).await.unwrap();
+    let other = start(2, dir.path(), &addresses).await;
+    let shared = held_up.running.handle().shared;
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (report, reported) = tokio::sync::oneshot::channel();
+    let ticked = shared.clone();
+    runtime.spawn(async move {
+        ticked.busy.note_tick(ticked.deps.clock.monotonic());
+        report.send(()).unwrap();
+        released.recv().unwrap_err();
+    });
+    reported.await.unwrap();
+    let receiver = other.running.handle().shared;
+    until("a notice arrives", || {
+        let now = shared.deps.clock.monotonic();
+        shared.busy.workers[0].set_peers([(NodeId(2), now)].into_iter(), now);
+        receiver.busy.nodes().contains(&NodeId(1)).then_some(())
+    })
+    .await;
+    drop(release);
+    let stop = move || {
+        [held_up, other].into_iter().for_each(|node| node.running.stop());
+        drop(runtime);
+    };
+    tokio::task::spawn_blocking(stop).await.unwrap();
 }
