@@ -57,7 +57,7 @@ pub struct Dropped {
     records: Vec<Record>,
     /// The spans that are worth a split.
     pub large: Vec<Record>,
-    /// Whether the search for spans without a record was possible.
+    /// Whether spans without a record could be searched for, and all spans could be read.
     pub is_complete: bool,
 }
 
@@ -332,13 +332,14 @@ impl SchemaChanger {
     /// # Errors
     /// The records or their spans cannot be read.
     pub async fn dropped_storage(&self, restores: &dyn Restores) -> Result<Dropped, SqlError> {
-        let is_complete = self.free_leaks(restores).await.unwrap_or(false);
+        let mut is_complete = self.free_leaks(restores).await.unwrap_or(false);
         let records = self.recorded(SystemClass::Garbage).await?;
         let mut large = Vec::new();
         for record in &records {
             // A span whose range does not answer must not keep the others from being freed.
-            if self.holds_much(&record.0).await.unwrap_or(false) {
-                large.push(record.clone());
+            match self.holds_much(&record.0).await {
+                Ok(is_large) => large.extend(is_large.then(|| record.clone())),
+                Err(_) => is_complete = false,
             }
         }
         Ok(Dropped { records, large, is_complete })

@@ -6,8 +6,8 @@ use quorate_proto::{Feature, Timestamp};
 use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
 
-const NOT_SEARCHED: &str = "tables that were dropped just now may be left, because a node is down \
-                            or a load is under way";
+const INCOMPLETE: &str =
+    "some dropped storage may be left, because a node is down or a load is under way";
 
 impl Admin<'_> {
     /// Clears the storage of dropped tables and indexes. With `force` it gives up the slots that
@@ -17,7 +17,7 @@ impl Admin<'_> {
         let gateway = self.gateway;
         gateway.cluster.require(Feature::EarlyClears).await?;
         let dropped = gateway.schema.dropped_storage(&*gateway.markers).await?;
-        let mut warnings = Vec::from_iter((!dropped.is_complete).then(|| NOT_SEARCHED.to_owned()));
+        let mut warnings = Vec::from_iter((!dropped.is_complete).then(|| INCOMPLETE.to_owned()));
         let last_drop = dropped.large.iter().map(|(_, since)| *since).max().unwrap_or_default();
         let mut slowest = gateway.slots.slowest(last_drop).await?;
         if force {
