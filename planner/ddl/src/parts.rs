@@ -20,6 +20,8 @@ use crate::partitions::attach;
 use crate::schemas::SchemaOp;
 use crate::sequences::SequenceOp;
 use crate::statement::DdlOp;
+use crate::tables::alter::add_check;
+use crate::tables::options::TableOptions;
 use crate::tables::{Alteration, TableOp};
 use crate::types::change::ColumnBasis;
 use crate::types::{TypeAlteration, TypeOp, reshaping};
@@ -209,6 +211,7 @@ impl DdlOp {
             parts.extend(trials(catalog, def, alteration)?);
         }
         parts.extend(self.with_partitions(catalog));
+        parts.extend(self.recordings_of_partitions(catalog));
         parts.extend(self.after_detach(catalog));
         if let Self::Table(TableOp::Create { name, exclusions, .. }) = self
             && !exclusions.is_empty()
@@ -224,10 +227,13 @@ impl DdlOp {
         if let Self::Table(TableOp::Alter { alterations, .. })
         | Self::Table(TableOp::AlterRelation { alterations, .. }) = self
         {
-            parts.extend(alterations.iter().filter_map(|alteration| match alteration {
-                Alteration::Then(op) => Some(DdlOp::clone(op)),
-                _ => None,
-            }));
+            for alteration in alterations {
+                let Alteration::Then(op) = alteration else { continue };
+                parts.push(DdlOp::clone(op));
+                if !alterations.contains(&Alteration::Only) {
+                    parts.extend(op.recordings_of_partitions(catalog));
+                }
+            }
         }
         Ok(parts)
     }
@@ -312,6 +318,23 @@ impl DdlOp {
         ops
     }
 
+    /// What the partitions of a table record when the table does.
+    fn recordings_of_partitions(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
+        let Self::Table(TableOp::SetOptions { table, options, .. }) = self else {
+            return Vec::new();
+        };
+        let recordings = options.recordings.iter().filter(|one| one.reaches_partitions());
+        let recordings = Vec::from_iter(recordings.cloned());
+        let parent = catalog.table(table).filter(|_| !options.is_only && !recordings.is_empty());
+        let all = parent.map(|parent| catalog.with_partitions(parent)).unwrap_or_default();
+        let options = TableOptions { recordings, ..TableOptions::default() };
+        let record = |partition: &Arc<TableDef>| {
+            let table = partition.name.clone();
+            Self::Table(TableOp::SetOptions { table, if_exists: false, options: options.clone() })
+        };
+        all.iter().skip(1).map(record).collect()
+    }
+
     /// The change, and what follows from it for the partitions of its tables.
     fn with_partitions(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
         let inner = |name: &QualifiedName| -> Vec<QualifiedName> {
@@ -384,6 +407,23 @@ impl DdlOp {
     }
 }
 
+/// Gives new checks the names that they get in a table, which they have in its partitions too.
+fn with_named_checks(table: &TableDef, alterations: &[Alteration]) -> Vec<Alteration> {
+    let mut table = table.clone();
+    let mut alterations = alterations.to_vec();
+    for alteration in &mut alterations {
+        match alteration {
+            Alteration::DropConstraint { name, .. } => table.checks.retain(|of| of.name != *name),
+            // The table's own alteration reports a name that is taken.
+            Alteration::AddCheck(check, _) => {
+                check.name = add_check(&mut table, check, false).ok().or(check.name.take());
+            }
+            _ => {}
+        }
+    }
+    alterations
+}
+
 /// What the alterations of a table mean for its partitions.
 fn alterations_of_partitions(
     catalog: &CatalogSnapshot,
@@ -394,6 +434,7 @@ fn alterations_of_partitions(
     let Some((parent, partitions)) = all.as_deref().and_then(<[_]>::split_first) else {
         return Vec::new();
     };
+    let alterations = with_named_checks(parent, alterations);
     let alter = |partition: &Arc<TableDef>| {
         let of_partition = |alteration: &Alteration| alteration.of_partition(parent, partition);
         let alterations = Vec::from_iter(alterations.iter().filter_map(of_partition));

@@ -137,7 +137,9 @@ pub(super) fn pg_class(about: &About<'_>, out: &mut Relation) {
         });
     }
     for def in about.sequences() {
-        let table = def.owner.and_then(|(table, _)| about.catalog.table_by_id(table));
+        // A sequence that is older than its table was not created by it.
+        let owner = def.owner.filter(|(table, _)| table.unmarked() < def.id.unmarked());
+        let table = owner.and_then(|(table, _)| about.catalog.table_by_id(table));
         add(about, out, (def.id.oid(), &def.name, 'S'), (def.id, table.map(AsRef::as_ref)));
         out.amend(row! { relnatts: 3 });
     }

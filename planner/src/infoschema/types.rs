@@ -216,7 +216,8 @@ pub(super) fn pg_type(about: &About<'_>, out: &mut Relation) {
 pub(super) fn pg_enum(about: &About<'_>, out: &mut Relation) {
     for def in about.types() {
         let TypeKind::Enum(enum_type) = def.kind else { continue };
-        for (order, (place, label)) in (1..).zip(&enum_type.def().labels) {
+        let labels = &enum_type.def().labels;
+        for (order, (place, label)) in enum_type.def().sort_orders().into_iter().zip(labels) {
             out.add(row! {
                 // Unique to each label, and stable for as long as the label exists.
                 oid: def.id.oid().wrapping_add((place >> 16) as u32) | 1 << 31,

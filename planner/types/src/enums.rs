@@ -101,6 +101,21 @@ impl EnumDef {
         self.labels.last().map_or(STEP, |(place, _)| place + STEP)
     }
 
+    /// `enumsortorder` of each label. As in PostgreSQL, the labels are numbered anew when two of
+    /// them are too close for a `real`.
+    pub fn sort_orders(&self) -> Vec<f32> {
+        let order = |(place, _): &(i64, String)| match *place as f32 / STEP as f32 {
+            // A label before the first one halves its place, where PostgreSQL subtracts 1.
+            early @ ..1.0 => early.log2() + 1.0,
+            order => order,
+        };
+        let orders = Vec::from_iter(self.labels.iter().map(order));
+        match orders.is_sorted_by(|a, b| a < b) {
+            true => orders,
+            false => (1..=orders.len()).map(|rank| rank as f32).collect(),
+        }
+    }
+
     /// The place of a label.
     pub fn place(&self, label: &str) -> Option<i64> {
         self.labels.iter().find(|(_, known)| known == label).map(|(place, _)| *place)

@@ -79,13 +79,34 @@ pub struct RecordedIndex {
     /// The comment on the index's constraint; empty for none. Earlier releases have one comment
     /// for both, and leave this out.
     pub constraint_comment: Option<String>,
+    /// The keys that are written a second time, in their order. The index stores each once.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub repeated_keys: Vec<RepeatedKey>,
+}
+
+/// A key of an index that has the column or expression of an earlier one.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RepeatedKey {
+    /// Its place among the written keys.
+    pub place: usize,
+    /// The place of the earlier one among them.
+    pub original: usize,
+    /// `DESC`
+    pub descending: bool,
+    /// `NULLS FIRST`, `NULLS LAST`
+    pub nulls_first: Option<bool>,
+    /// An operator class.
+    pub class: Option<String>,
+    /// A collation that orders by bytes.
+    pub collation: Option<String>,
 }
 
 impl RecordedIndex {
     /// What a copy of the index takes over.
     #[must_use]
     pub fn for_copy(&self) -> Self {
-        Self { parameters: self.parameters.clone(), ..Self::default() }
+        let repeated_keys = self.repeated_keys.clone();
+        Self { parameters: self.parameters.clone(), repeated_keys, ..Self::default() }
     }
 }
 

@@ -6,6 +6,7 @@ use quorate_catalog::indexes::vectors::shape_of;
 use quorate_catalog::names::generated::{free_name, taken};
 use quorate_catalog::store::change::changed;
 use quorate_catalog::tables::key_types::check_type;
+use quorate_catalog::tables::recorded::RepeatedKey;
 use quorate_catalog::{
     CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, IndexColumn, IndexDef, IndexId,
     IndexState, TableDef, Work,
@@ -115,9 +116,10 @@ impl NewIndex {
             return self.record(table, self.empty(id, name), sql, change);
         }
         let new = self.empty(id, name);
-        let IndexDef { noted, comment, recorded, .. } =
+        let IndexDef { noted, comment, mut recorded, .. } =
             recorded.map_or_else(|| new.clone(), |place| table.indexes.remove(place));
         let columns = parts_of(&mut table, &self.parts, self.inverted.is_some())?;
+        recorded.repeated_keys = repeated_keys(&mut table, &self.parts)?;
         let by = table.partitioning.clone().filter(|_| self.unique);
         let include = self.include.iter().map(|name| column(&table, name, false).map(|c| c.id));
         let include = include.collect::<SqlResult<_>>()?;
@@ -223,6 +225,24 @@ fn check_count(count: usize) -> SqlResult<()> {
     }
 }
 
+fn id_of(table: &mut TableDef, part: &NewPart) -> SqlResult<ColumnId> {
+    match &part.of {
+        PartOf::Column(name) => Ok(column(table, name, false)?.id),
+        PartOf::Expression(expression, _) => compute(table, expression),
+    }
+}
+
+/// The parts that [`parts_of`] leaves out.
+fn repeated_keys(table: &mut TableDef, parts: &[NewPart]) -> SqlResult<Vec<RepeatedKey>> {
+    let ids = parts.iter().map(|part| id_of(table, part)).collect::<SqlResult<Vec<_>>>()?;
+    let repeated = |(place, part): (usize, &NewPart)| {
+        let original = ids[..place].iter().position(|id| *id == ids[place])?;
+        let NewPart { descending, nulls_first, class, collation, of: _ } = part.clone();
+        Some(RepeatedKey { place, original, descending, nulls_first, class, collation })
+    };
+    Ok(parts.iter().enumerate().filter_map(repeated).collect())
+}
+
 pub(crate) fn parts_of(
     table: &mut TableDef,
     parts: &[NewPart],
@@ -231,10 +251,7 @@ pub(crate) fn parts_of(
     check_count(parts.len())?;
     let mut out: Vec<IndexColumn> = Vec::new();
     for part in parts {
-        let id = match &part.of {
-            PartOf::Column(name) => column(table, name, false)?.id,
-            PartOf::Expression(expression, _) => compute(table, expression)?,
-        };
+        let id = id_of(table, part)?;
         if !is_inverted {
             check_type(table.part(id).map_or(PgType::Unknown, |part| part.ty))?;
         }

@@ -1,6 +1,8 @@
 //! The keys of an index as they were written, whether it is built or only recorded.
 
 use quorate_catalog::built_in::{self, Row};
+use quorate_catalog::expressions::columns_of;
+use quorate_catalog::tables::recorded::RepeatedKey;
 use quorate_catalog::{ColumnDef, ColumnId, IndexColumn, IndexDef, TableDef};
 use quorate_types::PgType;
 
@@ -23,6 +25,16 @@ impl Key {
         named.or_else(|| built_in::default_class(method, self.column.ty))
     }
 
+    /// A key of an index that is built. An expression has the collation of its columns.
+    fn of_built(table: &TableDef, options: IndexColumn) -> Option<Self> {
+        let mut column = table.part(options.column)?.clone();
+        if column.hidden && column.ty.is_string() {
+            let collation = |name: &String| table.column_named(name)?.recorded.collation.clone();
+            column.recorded.collation = columns_of(&column.name).iter().find_map(collation);
+        }
+        Some(Self { column, options })
+    }
+
     /// A key of an index that is only recorded. The type of its expression is not known.
     fn of_recorded(table: &TableDef, part: NewPart) -> Option<Self> {
         let NewPart { of, descending, nulls_first, class, collation } = part;
@@ -36,6 +48,15 @@ impl Key {
         let options = IndexColumn { column: column.id, descending, nulls_first, class, collation };
         Some(Self { column, options })
     }
+}
+
+/// Inserts a key that was written a second time.
+fn repeat(keys: &mut Vec<Key>, repeated: &RepeatedKey) {
+    let RepeatedKey { place, original, descending, nulls_first, class, collation } =
+        repeated.clone();
+    let Some(Key { column, .. }) = keys.get(original).cloned() else { return };
+    let options = IndexColumn { column: column.id, descending, nulls_first, class, collation };
+    keys.insert(place.min(keys.len()), Key { column, options });
 }
 
 /// What an index is on.
@@ -53,13 +74,14 @@ impl Shape {
     /// The shape of an index of a table.
     pub fn of(table: &TableDef, index: &IndexDef) -> Self {
         if index.has_entries() {
-            let key = |place: usize| {
-                let options = index.columns[place].clone();
-                Some(Key { column: table.part(options.column)?.clone(), options })
-            };
+            let key = |place: usize| Key::of_built(table, index.columns[place].clone());
+            let mut keys = Vec::from_iter(index.written_order().into_iter().filter_map(key));
+            if !index.constraint {
+                index.recorded.repeated_keys.iter().for_each(|key| repeat(&mut keys, key));
+            }
             let predicate = index.predicate.and_then(|id| table.part(id));
             return Self {
-                keys: index.written_order().into_iter().filter_map(key).collect(),
+                keys,
                 include: index.include.clone(),
                 predicate: predicate.map(|part| part.name.clone()),
             };

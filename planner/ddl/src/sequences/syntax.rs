@@ -100,6 +100,9 @@ pub fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
             if r.take("rename") || r.take("set") || r.take("owner") {
                 return Ok(None);
             }
+            if r.peek().is_none() {
+                return Err(r.error());
+            }
             DdlOp::Sequence(SequenceOp::Alter { name, if_exists, options: options(r)? })
         }
     };

@@ -694,7 +694,7 @@ fn set_type(
 }
 
 /// Adds a CHECK constraint and returns its name. Unless `valid`, it holds for new rows only.
-pub(super) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> SqlResult<String> {
+pub(crate) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> SqlResult<String> {
     let of = table.name.local();
     let column = if let [column] = check.columns.as_slice() { column } else { "" };
     let taken = |name: &str| {

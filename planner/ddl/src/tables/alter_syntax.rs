@@ -201,7 +201,11 @@ pub fn statement(r: &mut Reader<'_>, parse: Parse<'_>) -> SqlResult<Option<DdlOp
     if let [Alteration::Then(op)] = alterations.as_slice()
         && !(only && op.switches_triggers())
     {
-        return Ok(Some(DdlOp::clone(op)));
+        let mut op = DdlOp::clone(op);
+        if let DdlOp::Table(TableOp::SetOptions { options, .. }) = &mut op {
+            options.is_only = only;
+        }
+        return Ok(Some(op));
     }
     alterations.extend(only.then_some(Alteration::Only));
     Ok(Some(DdlOp::Table(TableOp::Alter { table: name, if_exists, alterations })))

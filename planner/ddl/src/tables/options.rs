@@ -92,6 +92,8 @@ pub struct TableOptions {
     pub sharding: Box<ShardOptions>,
     /// What has no effect.
     pub recordings: Vec<Recording>,
+    /// `ONLY`: the partitions record nothing.
+    pub is_only: bool,
 }
 
 /// What happens to a temporary table at each commit, unless its rows stay.

@@ -122,6 +122,11 @@ impl Recording {
         }))
     }
 
+    /// Whether the action of a partitioned table is also that of its partitions.
+    pub(crate) fn reaches_partitions(&self) -> bool {
+        matches!(self, Self::Statistics(..) | Self::Storage(..))
+    }
+
     /// Records the action for a table.
     pub(super) fn apply(&self, table: &mut TableDef) -> SqlResult<()> {
         match self {
