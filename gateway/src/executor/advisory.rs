@@ -1,8 +1,9 @@
 //! The advisory locks of a session. They are row locks on keys without data, held by a lock owner
 //! that belongs to the session rather than to a transaction.
 //!
-//! A statement that runs again after a conflict gets the results of its earlier calls from memory,
-//! so that it holds each lock once.
+//! A statement that runs again after a conflict starts with the counts that it had at first, and
+//! makes all its calls anew. The keys that it has locked stay locked in between. A statement that
+//! has released an earlier lock does not run again.
 //!
 //! # Invariants
 //! * *At most one session holds an exclusive lock.* Leaders keep locks in memory. A leader that
@@ -10,9 +11,9 @@
 //!   gateway may claim them; meanwhile every gateway does so for its sessions (rules W8 and W9).
 //! * A session that has lost a lock anyway, because its gateway was cut off for longer, commits no
 //!   write (rule W7), and is terminated.
-//! * A key is held at its leader as long as it is counted here.
+//! * A key is held at its leader as long as it is counted here, and in the counted mode.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,6 +27,7 @@ use quorate_planner::kv::{LockStrength, LockWait};
 use quorate_planner::session::advisory::AdvisoryCall as Call;
 use quorate_planner::session::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_proto::{Timestamp, pb};
+use quorate_services::schema::step_locks::AdvisoryLocks;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
 use quorate_kvclient::KvClient;
@@ -48,16 +50,32 @@ impl Count {
     fn is_none(self) -> bool {
         self.exclusive == 0 && self.shared == 0 && !self.in_txn
     }
+
+    /// The mode in which the lock is held beyond the transaction.
+    fn lasting_strength(self) -> Option<LockStrength> {
+        match (self.exclusive, self.shared) {
+            (0, 0) => None,
+            (0, _) => Some(LockStrength::Share),
+            _ => Some(LockStrength::Update),
+        }
+    }
 }
+
+/// The counts of a session's locks at a checkpoint.
+#[derive(Debug)]
+pub struct SavedCounts(Arc<BTreeMap<Bytes, Count>>);
 
 #[derive(Debug, Default)]
 struct State {
-    counts: BTreeMap<Bytes, Count>,
+    /// Shared with checkpoints until it changes.
+    counts: Arc<BTreeMap<Bytes, Count>>,
+    /// The keys that only an undone attempt of the running statement has locked.
+    kept: BTreeSet<Bytes>,
     info: StatementInfo,
-    /// The calls that the running statement has made, with their results.
-    done: Vec<(Call, bool)>,
-    /// The number of those calls replayed in the current attempt.
-    repeated: usize,
+    /// The sleeps of the running statement, which another attempt skips.
+    sleeps: Vec<Call>,
+    /// The number of those that the current attempt has passed.
+    slept: usize,
     /// The number of the last request before the running transaction.
     sequence_before: u64,
     /// The statement has changed the session's locks.
@@ -66,6 +84,12 @@ struct State {
     watched: bool,
     /// A lock that was lost to another session.
     lost: Option<Bytes>,
+}
+
+impl State {
+    fn counts_mut(&mut self) -> &mut BTreeMap<Bytes, Count> {
+        Arc::make_mut(&mut self.counts)
+    }
 }
 
 /// The advisory locks of a session.
@@ -132,17 +156,63 @@ impl Advisory {
 
     /// Counts a lock that was just granted.
     fn count(&self, row: Bytes, add: impl FnOnce(&mut Count)) {
-        add(self.state.lock().counts.entry(row).or_default());
-        self.note_grant();
+        let mut state = self.state.lock();
+        state.kept.remove(&row);
+        add(state.counts_mut().entry(row).or_default());
+        drop(state);
         self.watch();
     }
 
     /// Starts a statement that requests locks, or restarts it as a whole if `again` is set.
     pub fn begins(&self, info: StatementInfo, again: bool) {
         let mut state = self.state.lock();
-        (state.info, state.repeated) = (info, 0);
+        (state.info, state.slept) = (info, 0);
         if !again {
-            state.done.clear();
+            state.sleeps.clear();
+        }
+    }
+
+    /// The counts now.
+    pub fn saved(&self) -> SavedCounts {
+        SavedCounts(self.state.lock().counts.clone())
+    }
+
+    /// Whether the session still holds all locks that it had then.
+    pub fn can_return_to(&self, saved: &SavedCounts) -> bool {
+        saved.0.iter().all(|(row, count)| self.is_held(row, *count))
+    }
+
+    /// Whether a key is locked as strongly as a count needs it beyond the transaction.
+    fn is_held(&self, row: &Bytes, count: Count) -> bool {
+        count.lasting_strength().is_none_or(|strength| self.locks.is_granted_with(row, strength))
+    }
+
+    /// Undoes the calls since then, except those for the transaction. Their keys stay locked until
+    /// [`Self::release_kept`] or the end of the transaction, so that the next attempt need not wait.
+    pub fn back_to(&self, saved: &SavedCounts) {
+        let State { counts, kept, .. } = &mut *self.state.lock();
+        if Arc::ptr_eq(counts, &saved.0) {
+            return;
+        }
+        let counts = Arc::make_mut(counts);
+        for row in saved.0.keys().filter(|row| self.locks.is_granted(row)) {
+            counts.entry(row.clone()).or_default();
+        }
+        let undone = counts.extract_if(.., |row, count| {
+            let before = saved.0.get(row).copied().unwrap_or_default();
+            if self.is_held(row, before) {
+                *count = Count { in_txn: count.in_txn, ..before };
+            }
+            count.is_none()
+        });
+        kept.extend(undone.map(|(row, _)| row));
+    }
+
+    /// Releases the keys that the last attempt of a statement has not locked again.
+    pub fn release_kept(&self) {
+        let kept = Vec::from_iter(std::mem::take(&mut self.state.lock().kept));
+        if !kept.is_empty() {
+            self.locks.release_keys(&kept);
         }
     }
 
@@ -192,11 +262,12 @@ impl Advisory {
         if state.counts.is_empty() && self.locks.owner().is_none() {
             return;
         }
-        if state.done.iter().any(|(call, _)| matches!(call, Call::Lock(_, asked) if asked.in_txn)) {
-            state.done.clear();
+        state.kept.clear();
+        if state.counts.values().any(|count| count.in_txn) {
+            state.sleeps.clear();
+            state.counts_mut().values_mut().for_each(|count| count.in_txn = false);
+            state.counts_mut().retain(|_, count| !count.is_none());
         }
-        state.counts.values_mut().for_each(|count| count.in_txn = false);
-        state.counts.retain(|_, count| !count.is_none());
         drop(state);
         self.give_up_uncounted();
     }
@@ -221,8 +292,15 @@ impl Advisory {
         strength: LockStrength,
         wait: LockWait,
     ) -> Result<(), SqlError> {
+        let is_known = {
+            let state = self.state.lock();
+            state.counts.contains_key(&row) || state.kept.contains(&row)
+        };
+        if is_known && self.locks.is_granted_with(&row, strength) {
+            return Ok(());
+        }
         // A canceled call may have left a lock that no leader has confirmed.
-        if !self.state.lock().counts.contains_key(&row) && self.locks.is_granted(&row) {
+        if !is_known && self.locks.is_granted(&row) {
             self.locks.release_keys(std::slice::from_ref(&row));
         }
         let info = self.state.lock().info.clone();
@@ -235,7 +313,9 @@ impl Advisory {
             who: self.kv.who(self.kv.clock().physical(), &info),
             held_before: false,
         };
-        self.locks.lock_advisory(&row, &wanted).await
+        self.locks.lock_advisory(&row, &wanted).await?;
+        self.note_grant();
+        Ok(())
     }
 
     /// Reconfirms the held locks periodically, for as long as there are any.
@@ -250,7 +330,7 @@ impl Advisory {
                 let Some(this) = this.upgrade() else { return };
                 let info = {
                     let mut state = this.state.lock();
-                    if state.counts.is_empty() {
+                    if state.counts.is_empty() && state.kept.is_empty() {
                         state.watched = false;
                         return;
                     }
@@ -268,54 +348,57 @@ impl Advisory {
         });
     }
 
-    /// The recorded result of a call made before the statement stopped.
-    fn repeated(&self, call: Call) -> Option<bool> {
-        let mut state = self.state.lock();
-        let (before, answer) = *state.done.get(state.repeated)?;
-        if before == call {
-            state.repeated += 1;
-            return Some(answer);
+    /// Sleeps, unless an earlier attempt of the statement has done so.
+    async fn sleep(&self, call: Call, time: Duration) {
+        {
+            let State { sleeps, slept, .. } = &mut *self.state.lock();
+            if sleeps.get(*slept) == Some(&call) {
+                *slept += 1;
+                return;
+            }
+            sleeps.truncate(*slept);
         }
-        let repeated = state.repeated;
-        state.done.truncate(repeated);
-        None
-    }
-
-    fn note(&self, call: Call, answer: bool) -> bool {
-        let mut state = self.state.lock();
-        if state.done.len() < CALLS_MAX {
-            state.done.push((call, answer));
-            state.repeated = state.done.len();
+        runtime::pause(time).await;
+        let State { sleeps, slept, .. } = &mut *self.state.lock();
+        if sleeps.len() < SLEEPS_MAX {
+            sleeps.push(call);
+            *slept = sleeps.len();
         }
-        state.changed |= match call {
-            Call::Lock(_, asked) => !asked.in_txn,
-            Call::Unlock(..) | Call::UnlockAll => true,
-            Call::Sleep(_) => false,
-        };
-        answer
     }
 }
 
-/// The most calls recorded for one statement.
-const CALLS_MAX: usize = 10_000;
+/// The most sleeps recorded for one statement.
+const SLEEPS_MAX: usize = 10_000;
 
 impl AdvisoryAccess for Advisory {
     fn call(self: Arc<Self>, call: Call) -> BoxFuture<'static, Result<bool, SqlError>> {
         Box::pin(async move {
-            if let Some(answer) = self.repeated(call) {
-                return Ok(answer);
-            }
             let mut answer = true;
             match call {
                 Call::Lock(key, asked) => answer = self.lock(key, asked).await?,
                 Call::Unlock(key, shared) => answer = self.unlock(key, shared).await,
                 Call::UnlockAll => self.unlock_all().await,
                 Call::Sleep(micros) => {
-                    runtime::pause(Duration::from_micros(u64::try_from(micros).unwrap_or(0))).await
+                    let time = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
+                    self.sleep(call, time).await;
                 }
             }
-            Ok(self.note(call, answer))
+            self.state.lock().changed |= match call {
+                Call::Lock(_, asked) => !asked.in_txn,
+                Call::Unlock(..) | Call::UnlockAll => true,
+                Call::Sleep(_) => false,
+            };
+            Ok(answer)
         })
+    }
+}
+
+impl AdvisoryLocks for Advisory {
+    fn checks(&self) -> Result<Vec<pb::ReadCheck>, SqlError> {
+        let counts = self.state.lock().counts.clone();
+        let check = |row| self.locks.held_throughout(row, self.locks.sequence());
+        let checks = counts.keys().map(check).collect();
+        self.check().map(|()| checks)
     }
 }
 
@@ -342,13 +425,13 @@ impl Advisory {
         let row = row_of(key);
         let (had, free) = {
             let mut state = self.state.lock();
-            let count = state.counts.entry(row.clone()).or_default();
+            let count = state.counts_mut().entry(row.clone()).or_default();
             let which = if shared { &mut count.shared } else { &mut count.exclusive };
             let had = *which > 0;
             *which = which.saturating_sub(1);
             let free = count.is_none();
             if free {
-                state.counts.remove(&row);
+                state.counts_mut().remove(&row);
             }
             (had, free && had)
         };
@@ -362,10 +445,10 @@ impl Advisory {
     pub async fn unlock_all(&self) {
         let rows: Vec<Bytes> = {
             let mut state = self.state.lock();
-            for count in state.counts.values_mut() {
+            for count in state.counts_mut().values_mut() {
                 (count.exclusive, count.shared) = (0, 0);
             }
-            let gone = state.counts.extract_if(.., |_, count| count.is_none());
+            let gone = state.counts_mut().extract_if(.., |_, count| count.is_none());
             gone.map(|(row, _)| row).collect()
         };
         if !rows.is_empty() {

@@ -7,6 +7,7 @@ use quorate_planner::session::nested::NoticeSink as _;
 use quorate_services::sequences::LastValues;
 
 use super::Executor;
+use super::advisory::SavedCounts;
 use super::settings::Saved;
 use super::transaction::tokens::TOKEN_SETTING;
 
@@ -15,6 +16,7 @@ use super::transaction::tokens::TOKEN_SETTING;
 pub struct Checkpoint {
     settings: Saved,
     sequences: LastValues,
+    advisory: SavedCounts,
     notice_count: usize,
     slot_effects: u64,
     slot_writes: u64,
@@ -25,10 +27,9 @@ impl Executor {
     pub fn checkpoint(&self) -> Checkpoint {
         #[rustfmt::skip]
         let Self {
-            settings, sequences, notices, slots,
-            // The transaction has its own marks. A statement that repeats its calls of advisory
-            // locks gets their earlier answers.
-            txn: _, advisory: _, releases: _,
+            settings, sequences, advisory, notices, slots,
+            // The transaction has its own marks.
+            txn: _, releases: _,
             // Only commands change these, and nothing runs again after a command.
             channels: _, cursors: _, listed: _, temporary: _, deallocated: _, has_committed: _,
             configured: _,
@@ -43,6 +44,7 @@ impl Executor {
         Checkpoint {
             settings,
             sequences,
+            advisory: advisory.saved(),
             notice_count: notices.count(),
             slot_effects: slots.effects(),
             slot_writes: slots.writes(),
@@ -54,6 +56,13 @@ impl Executor {
     pub fn can_rehearse(&self, checkpoint: &Checkpoint) -> bool {
         self.sequences.saved().is_same(&checkpoint.sequences)
             && self.slots.effects() == checkpoint.slot_effects
+            && self.can_return_to(checkpoint)
+    }
+
+    /// Whether a statement may run again from a checkpoint. Another session may have taken an
+    /// advisory lock that it has released since.
+    pub fn can_return_to(&self, checkpoint: &Checkpoint) -> bool {
+        self.advisory.can_return_to(&checkpoint.advisory)
     }
 
     /// Whether a function of logical replication has changed anything since a checkpoint. Its
@@ -65,13 +74,16 @@ impl Executor {
 
     /// Undoes what has happened to the session since a checkpoint.
     pub fn return_to(&mut self, checkpoint: &Checkpoint) {
-        let Checkpoint { settings, sequences, notice_count, slot_effects: _, slot_writes: _ } =
-            checkpoint;
+        #[rustfmt::skip]
+        let Checkpoint {
+            settings, sequences, advisory, notice_count, slot_effects: _, slot_writes: _,
+        } = checkpoint;
         self.in_use.iter().for_each(|in_use| drop(in_use.take_changes()));
         if self.settings.back_to(settings) {
             self.follow_settings();
         }
         self.sequences.back_to(sequences);
+        self.advisory.back_to(advisory);
         self.notices.truncate(*notice_count);
     }
 

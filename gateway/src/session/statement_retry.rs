@@ -80,7 +80,9 @@ impl Session {
         retry: &mut Retry,
         out: &mut O,
     ) -> Result<(), Failure> {
-        let (Failure::Sql(error), false) = (&failure, self.executor.has_committed) else {
+        let may_run_again = !self.executor.has_committed
+            && retry.checkpoint.iter().all(|checkpoint| self.executor.can_return_to(checkpoint));
+        let (Failure::Sql(error), true) = (&failure, may_run_again) else {
             return Err(failure);
         };
         let unseen = out.length_since(before).is_some() || Bug::RetriedAfterSending.is_injected();

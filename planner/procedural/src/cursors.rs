@@ -32,6 +32,9 @@ impl Activation {
         let name = self.cursor_name(cursor)?.unwrap_or_else(|| {
             format!("<unnamed portal {}>", UNNAMED.fetch_add(1, Ordering::Relaxed))
         });
+        if !self.nesting.is_read_only {
+            self.txn.expect_cursor().await?;
+        }
         let outcome = self.rows_for_later(source).await?;
         let (columns, rows) = (
             outcome.columns(),

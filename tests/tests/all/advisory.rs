@@ -9,6 +9,8 @@ use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
+use crate::groups::text;
+
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -131,4 +133,91 @@ async fn a_lock_that_was_lost_does_not_come_back_with_a_new_leader() {
         first.is_closed()
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_change_does_not_commit_after_its_lock_is_lost() {
+    let _permit = permit::light().await;
+    let cluster = Cluster::three().await;
+    let first = bank::connect(&cluster.url(2)).await.expect("it answers");
+    let second = bank::connect(&cluster.url(1)).await.expect("it answers");
+    text(&second, "CREATE TABLE turn (n int)").await;
+    text(&second, "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO turn VALUES (1)").await;
+    text(&first, "SELECT pg_advisory_lock(1)").await;
+    let take_over = async {
+        wait_for_a_waiter(&cluster.url(0)).await;
+        cluster.freeze(2);
+        text(&second, "SELECT pg_advisory_lock(1)").await;
+        cluster.thaw(2);
+        let commit = second.batch_execute("COMMIT").await;
+        if commit.is_err() {
+            text(&second, "INSERT INTO turn VALUES (1)").await;
+        }
+    };
+    let (truncated, ()) = tokio::join!(first.batch_execute("TRUNCATE turn"), take_over);
+    truncated.expect_err("its lock is lost");
+    assert_eq!(text(&second, "SELECT count(*) FROM turn").await, "1");
+}
+
+async fn wait_for_a_waiter(url: &str) {
+    let observer = bank::connect(url).await.expect("it answers");
+    let waits = "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)";
+    wait_until_async("a statement waits", PATIENCE, async || ask(&observer, waits).await).await;
+}
+
+/// Each statement waits for a row, and then runs again because the row has changed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retried_statement_holds_the_locks_that_its_last_attempt_took() {
+    let database = Database::alone().await;
+    let connect = async |node| bank::connect(&database.url(node)).await.expect("it answers");
+    let (client, writer) = (connect(0).await, connect(1).await);
+    let functions = "
+        CREATE TABLE job (id int PRIMARY KEY, step int);
+        INSERT INTO job VALUES (1, 0);
+        CREATE FUNCTION claim() RETURNS bool LANGUAGE plpgsql AS $$
+        DECLARE is_mine bool := pg_try_advisory_lock(1);
+        BEGIN
+            IF (SELECT step = 0 FROM job) THEN is_mine := NOT pg_advisory_unlock(1); END IF;
+            UPDATE job SET step = step + 1;
+            RETURN is_mine;
+        END $$;
+        CREATE FUNCTION claim_step() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+            PERFORM pg_advisory_lock(2), pg_advisory_xact_lock(3), pg_advisory_lock(10 + step)
+            FROM job;
+            UPDATE job SET step = step + 1;
+        END $$;
+        CREATE FUNCTION finish() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+            PERFORM pg_advisory_unlock(9), step FROM job;
+            UPDATE job SET step = step + 1;
+        END $$";
+    text(&client, functions).await;
+    let held = "SELECT string_agg(objid::text, ' ' ORDER BY objid) FROM pg_locks \
+                WHERE locktype = 'advisory'";
+    for (begin, end) in [("", ""), ("BEGIN ISOLATION LEVEL READ COMMITTED", "COMMIT")] {
+        for (call, fails, locks) in
+            [("claim()", false, "1 9"), ("claim_step()", false, "2 9 11"), ("finish()", true, "")]
+        {
+            text(&client, "UPDATE job SET step = 0; SELECT pg_advisory_lock(9)").await;
+            text(&writer, "BEGIN; UPDATE job SET step = 1").await;
+            text(&client, begin).await;
+            let commit = async {
+                wait_for_a_waiter(&database.url(0)).await;
+                text(&writer, "COMMIT").await;
+            };
+            let sql = format!("SELECT {call}");
+            let (called, ()) = tokio::join!(client.batch_execute(&sql), commit);
+            // A block goes on from the statement of the routine, or starts the call again.
+            if begin.is_empty() {
+                assert_eq!(called.is_err(), fails, "{call}: {called:?}");
+            }
+            text(&client, end).await;
+            if begin.is_empty() {
+                let is_settled = async || text(&writer, held).await == locks;
+                wait_until_async(call, PATIENCE, is_settled).await;
+            }
+            let count = "SELECT pg_advisory_unlock(2) AND pg_advisory_unlock(2)";
+            assert!(!ask(&client, count).await, "{begin}: {call} has counted a lock twice");
+            text(&client, "SELECT pg_advisory_unlock_all()").await;
+        }
+    }
 }

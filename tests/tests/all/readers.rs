@@ -14,7 +14,15 @@ const ROWS: usize = 6_000;
 /// Each range has more rows than a page of a scan, and than the output holds.
 const TABLE: &str = "
     CREATE TABLE account (id int PRIMARY KEY, balance int, note text);
-    INSERT INTO account SELECT g, 1, repeat('x', 400) FROM generate_series(1, 6000) g";
+    INSERT INTO account SELECT g, 1, repeat('x', 400) FROM generate_series(1, 6000) g;
+    CREATE FUNCTION opened(is_dynamic bool) RETURNS refcursor LANGUAGE plpgsql AS $$
+    DECLARE c refcursor := 'c';
+    BEGIN
+        IF is_dynamic THEN OPEN c FOR EXECUTE 'SELECT balance, note' || ' FROM account';
+        ELSE OPEN c FOR SELECT balance, note FROM account;
+        END IF;
+        RETURN c;
+    END $$";
 const QUERY: &str = "SELECT balance, note FROM account";
 
 /// Moves money between the first range and the others.
@@ -38,13 +46,16 @@ fn assert_whole(way: &str, rows: &str) {
 async fn read_in_every_way(client: &mut Client) {
     let cursor = format!("DECLARE c CURSOR FOR {QUERY}");
     let first_range = "SELECT sum(balance) FROM account WHERE id < 100";
-    let ways: [(&[&str], &str); 7] = [
+    let ways: [(&[&str], &str); 10] = [
         (&[], QUERY),
         (&["BEGIN"], QUERY),
         (&["BEGIN ISOLATION LEVEL READ COMMITTED", first_range], QUERY),
         (&["BEGIN", &cursor], "FETCH ALL FROM c"),
         (&["BEGIN ISOLATION LEVEL READ COMMITTED", first_range, &cursor], "FETCH ALL FROM c"),
         (&["BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY", first_range], QUERY),
+        (&["BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT opened(false)"], "FETCH ALL FROM c"),
+        (&["BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT opened(true)"], "FETCH ALL FROM c"),
+        (&["BEGIN READ ONLY", first_range, "LOCK account IN ACCESS SHARE MODE"], QUERY),
         (&["BEGIN", "SET LOCAL quorate.certain_snapshots = on", first_range], QUERY),
     ];
     for (before, query) in ways {

@@ -120,6 +120,12 @@ impl Locks {
         self.owner.state.lock().grants.contains_key(key)
     }
 
+    /// Whether that lock has at least this strength.
+    pub fn is_granted_with(&self, key: &Bytes, strength: LockStrength) -> bool {
+        let state = self.owner.state.lock();
+        state.grants.contains_key(key) && state.held.get(key).is_some_and(|held| *held >= strength)
+    }
+
     /// Renews the advisory locks at their leader, or claims them from a new one. Returns one that
     /// another owner may have had in the meantime, and gives it up.
     pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {

@@ -415,6 +415,14 @@ impl KvTxn for Txn {
         Arc::new(self.duplicate())
     }
 
+    async fn expect_cursor(&self) -> SqlResult<()> {
+        // A forwarded statement is given back when it opens a cursor.
+        match self.takes_snapshot() && !self.locks.is_borrowed() {
+            true => self.prepare_certain_snapshot().await,
+            false => Ok(()),
+        }
+    }
+
     fn nested(&self) -> Arc<dyn KvTxn> {
         self.keep_all_locks();
         Arc::new(self.statement(self.current.info.clone()))

@@ -148,7 +148,7 @@ impl SchemaChanger {
             rows.catch_up(true).await?;
         }
         let CatalogChange { version, garbage, .. } =
-            self.commit_step(Step::PublishBuckets(copy.clone())).await?;
+            self.commit_step_for(Step::PublishBuckets(copy.clone()), locker).await?;
         unpublished.changer = None;
         self.keep_statistics(&copy);
         Ok(self.announce(Some(version), garbage, ANNOUNCE_TIMEOUT).await)

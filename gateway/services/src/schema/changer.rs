@@ -206,9 +206,9 @@ impl SchemaChanger {
         };
 
         if let DdlOp::Index(IndexOp::Drop { names, .. }) = &op {
-            self.withdraw(&operation, names).await?;
+            self.withdraw(&operation, names, locker).await?;
         }
-        let (change, is_temporary) = self.commit_operation(&operation, Some(&locker.locks)).await?;
+        let (change, is_temporary) = self.commit_operation(&operation, locker.held()).await?;
         self.sequences.invalidate_everywhere(&change.sequences).await;
         let mut notices = change.notices;
         if change.writes.is_empty() {
@@ -233,12 +233,17 @@ impl SchemaChanger {
     }
 
     /// Runs the first step of a `DROP INDEX`, if the statement will succeed (rule D1).
-    async fn withdraw(&self, drop: &Operation, names: &[QualifiedName]) -> Result<(), SqlError> {
+    async fn withdraw(
+        &self,
+        drop: &Operation,
+        names: &[QualifiedName],
+        locker: &Locker,
+    ) -> Result<(), SqlError> {
         let catalog = drop.scope(&self.catalog.refresh().await?);
         self.apply(drop, &catalog).await?;
         let found = names.iter().filter_map(|name| catalog.index(name));
         let indexes = found.map(|(table, index)| (table.id, index.id)).collect();
-        let change = self.commit_step(Step::Withdraw(indexes)).await?;
+        let change = self.commit_step_for(Step::Withdraw(indexes), locker).await?;
         self.announce_once(Some(change.version)).await
     }
 
@@ -327,7 +332,7 @@ impl SchemaChanger {
             Work::Index(table, _) => locker.lock_step(self.locks_of(&step, table)).await?,
             Work::Table(..) | Work::Held(_) => locker.guard(),
         };
-        Ok((self.commit_step(step).await?, lock))
+        Ok((self.commit_step_for(step, locker).await?, lock))
     }
 
     /// The locks for a step of an index on a table.

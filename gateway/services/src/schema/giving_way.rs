@@ -45,7 +45,7 @@ impl GivingWay {
         let locks = TableLocks::interruptible(kv, Some(awaited.clone()));
         let application = GIVES_WAY.into();
         let info = StatementInfo { application, statement: purpose.into(), ..Default::default() };
-        Self { locker: Locker { locks, info }, awaited }
+        Self { locker: Locker { locks, info, advisory: None }, awaited }
     }
 
     /// Whether a change has ended with an error because it gave way.

@@ -24,11 +24,26 @@ use super::databases::Copied;
 use super::operation::Operation;
 use super::placing::placements_needed;
 use super::reading::{Committed, check_writes};
+use super::step_locks::{AdvisoryLocks, Locker};
 use crate::config::CONFLICT_ATTEMPTS_MAX;
+
+/// The locks under which a change commits (rules W5 and W7).
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Held<'a> {
+    tables: Option<&'a TableLocks>,
+    advisory: Option<&'a dyn AdvisoryLocks>,
+}
+
+impl Locker {
+    /// All locks of the session.
+    pub(super) fn held(&self) -> Held<'_> {
+        Held { tables: Some(&self.locks), advisory: self.advisory.as_deref() }
+    }
+}
 
 /// The commit of the change that was computed from a copy.
 fn intent(
-    locks: Option<&TableLocks>,
+    held: Held<'_>,
     txn: &Txn,
     base: &Committed,
     change: &CatalogChange,
@@ -36,27 +51,40 @@ fn intent(
     check_writes(&base.catalog, &change.writes)?;
     change.writes.iter().try_for_each(|write| txn.write(write.clone()))?;
     let mut intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
-    locks.into_iter().for_each(|locks| locks.guard(&mut intent, Some(change.version)));
+    if let Some(advisory) = held.advisory {
+        intent.checks.extend(advisory.checks()?);
+    }
+    held.tables.into_iter().for_each(|locks| locks.guard(&mut intent, Some(change.version)));
     Ok(intent)
 }
 
 impl SchemaChanger {
     /// Commits a step.
     pub(crate) async fn commit_step(&self, step: Step) -> Result<CatalogChange, SqlError> {
-        Box::pin(self.commit_operation(&Operation::Step(step), None))
-            .await
-            .map(|(change, _)| change)
+        let operation = Operation::Step(step);
+        Ok(Box::pin(self.commit_operation(&operation, Held::default())).await?.0)
+    }
+
+    /// Commits a step that brings a session's statement forward, while the session has its
+    /// advisory locks.
+    pub(super) async fn commit_step_for(
+        &self,
+        step: Step,
+        locker: &Locker,
+    ) -> Result<CatalogChange, SqlError> {
+        let held = Held { tables: None, ..locker.held() };
+        Ok(Box::pin(self.commit_operation(&Operation::Step(step), held)).await?.0)
     }
 
     /// Commits a change as a transaction on the catalog's rows, with retries on conflicts, and only
-    /// while the given locks are held (rule W5). Also returns whether it concerns only temporary
+    /// while the given locks are held. Also returns whether it concerns only temporary
     /// objects.
     pub(super) async fn commit_operation(
         &self,
         operation: &Operation,
-        locks: Option<&TableLocks>,
+        held: Held<'_>,
     ) -> Result<(CatalogChange, bool), SqlError> {
-        if let Some(done) = Box::pin(self.commit_unread(operation, locks)).await? {
+        if let Some(done) = Box::pin(self.commit_unread(operation, held)).await? {
             return Ok(done);
         }
         let mut last = None;
@@ -97,10 +125,10 @@ impl SchemaChanger {
                 return Ok((change, false));
             }
             // An earlier attempt may have failed because the locks are lost.
-            if let Some(locks) = locks.filter(|_| last.is_some()) {
+            if let Some(locks) = held.tables.filter(|_| last.is_some()) {
                 locks.check_lease().await?;
             }
-            let intent = intent(locks, &txn, &newest, &change)?;
+            let intent = intent(held, &txn, &newest, &change)?;
             if self.kv.large.is_large(&intent) {
                 self.cluster.require(Feature::Parts).await?;
             }
@@ -167,10 +195,10 @@ impl SchemaChanger {
     async fn commit_unread(
         &self,
         operation: &Operation,
-        locks: Option<&TableLocks>,
+        held: Held<'_>,
     ) -> Result<Option<(CatalogChange, bool)>, SqlError> {
         // The unknown outcome of an internal step must not pass for that of its transaction.
-        let Some(op) = operation.op().filter(|_| locks.is_some()) else { return Ok(None) };
+        let Some(op) = operation.op().filter(|_| held.tables.is_some()) else { return Ok(None) };
         let copy = self.catalog.committed();
         // A database may be copied from a template, and a password is costly to prepare twice.
         let is_suitable =
@@ -191,7 +219,7 @@ impl SchemaChanger {
             Err(error) if error.sqlstate == SqlState::CANNOT_CONNECT_NOW => return Err(error),
             _ => return Ok(None),
         };
-        let intent = intent(locks, &Txn::begin(self.kv.clone(), true), &copy, &change);
+        let intent = intent(held, &Txn::begin(self.kv.clone(), true), &copy, &change);
         let Some(intent) = intent.ok().filter(|intent| !self.kv.large.is_large(intent)) else {
             return Ok(None);
         };

@@ -11,6 +11,7 @@ use quorate_planner::catalog::store::impact::LockSet;
 use quorate_planner::ddl::DdlOp;
 use quorate_planner::ddl::indexes::IndexOp;
 use quorate_planner::error::SqlError;
+use quorate_proto::pb;
 
 use crate::config::STEP_LOCK_MAX;
 
@@ -24,6 +25,15 @@ pub fn is_online(op: &DdlOp) -> bool {
     )
 }
 
+/// The advisory locks of a session.
+pub trait AdvisoryLocks: std::fmt::Debug + Send + Sync {
+    /// The checks with which a commit validates that the session holds them (rule W7).
+    ///
+    /// # Errors
+    /// `57P01` if one is lost.
+    fn checks(&self) -> Result<Vec<pb::ReadCheck>, SqlError>;
+}
+
 /// The session for which a schema change waits.
 #[derive(Debug, Clone)]
 pub struct Locker {
@@ -31,6 +41,8 @@ pub struct Locker {
     pub locks: Arc<TableLocks>,
     /// The statement, with its `lock_timeout`.
     pub info: StatementInfo,
+    /// The session's advisory locks.
+    pub advisory: Option<Arc<dyn AdvisoryLocks>>,
 }
 
 /// Releases the locks since a mark when it is dropped.
@@ -60,7 +72,11 @@ impl StepLock {
 impl Locker {
     /// The locker of work that has no session.
     pub(super) fn in_background(kv: &Arc<KvClient>) -> Self {
-        Self { locks: TableLocks::in_background(kv), info: StatementInfo::default() }
+        Self {
+            locks: TableLocks::in_background(kv),
+            info: StatementInfo::default(),
+            advisory: None,
+        }
     }
 
     /// A guard without locks so far.

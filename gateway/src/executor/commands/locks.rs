@@ -29,6 +29,7 @@ impl Executor {
         Locker {
             locks: self.txn.locks.clone(),
             info: self.txn.statement_info(&self.settings, &Arc::from(text)),
+            advisory: Some(self.advisory.clone()),
         }
     }
 
@@ -58,7 +59,7 @@ impl Executor {
         if is_alone && (is_online(op) || schema.bucket_change(op, &catalog).await?.is_some()) {
             trial.locks.limit(TableMode::ShareUpdateExclusive);
         }
-        let Locker { locks, info } = self.locker(text);
+        let Locker { locks, info, .. } = self.locker(text);
         let wanted = trial.locks.to_vec();
         let mark = locks.mark();
         locks.lock(&wanted, &info).await?;
@@ -118,7 +119,7 @@ impl Executor {
             let message = "LOCK TABLE can only be used in transaction blocks";
             return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
-        let Locker { locks, info } = self.locker(text);
+        let Locker { locks, info, .. } = self.locker(text);
         for name in &lock.tables {
             if self.txn.catalog().id_of_relation(name).is_none() {
                 self.txn.catch_up();
@@ -133,7 +134,9 @@ impl Executor {
                     true => locks.lock_without_waiting(&wanted.to_vec(), &info).await?,
                     false => locks.lock(&wanted.to_vec(), &info).await?,
                 }
-                self.advisory.note_grant();
+                if lock.mode != TableMode::AccessShare || !self.settings.cached().read_only {
+                    self.advisory.note_grant();
+                }
                 match lock.mode.is_weak() {
                     true => self.txn.use_newest_catalog(),
                     false => self.txn.catch_up(),

@@ -64,7 +64,7 @@ impl Executor {
             return Ok(false);
         }
         let is_exhausted = if has_conflict { None } else { Some(rows.is_exhausted().await) };
-        if self.has_changed_slots(&checkpoint) {
+        if self.has_changed_slots(&checkpoint) || !self.can_return_to(&checkpoint) {
             return is_exhausted.transpose().map(|_| false);
         }
         match is_exhausted {

@@ -87,7 +87,7 @@ impl Executor {
         if let Some((cursor, table)) = &plan.current_of {
             params.push(self.cursors.current(cursor, table)?);
         }
-        self.lock_unless_repeatable().await?;
+        self.lock_unless_repeatable(&plan).await?;
         if plan.shows_statistics {
             Box::pin(self.gateway.analyzer.load()).await;
         }
@@ -134,11 +134,17 @@ impl Executor {
     }
 
     /// An autocommit statement that cannot be retried after a conflict locks its rows from the
-    /// start, and those that its transaction has already written.
-    async fn lock_unless_repeatable(&self) -> Result<(), SqlError> {
+    /// start, and those that its transaction has already written. That includes one which may
+    /// release an advisory lock.
+    async fn lock_unless_repeatable(&self, plan: &Prepared) -> Result<(), SqlError> {
+        let may_unlock = || {
+            (plan.asks_for_advisory_locks() || plan.may_call_routines())
+                && self.advisory.holds_any()
+        };
         match &self.txn.state {
             State::Implicit(open)
-                if !self.situation.can_repeat && !open.txn.locks_before_writing() =>
+                if (!self.situation.can_repeat || may_unlock())
+                    && !open.txn.locks_before_writing() =>
             {
                 Box::pin(open.txn.lock_written()).await
             }
@@ -221,8 +227,7 @@ impl Executor {
         let txn = &self.txn.running()?.txn;
         self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn, self.forwarding.observes());
-        let is_streamed = self.situation.is_streamed && self.nesting.depth == 0;
-        if self.txn.needs_certain_snapshot(&self.settings, is_streamed) {
+        if self.txn.needs_certain_snapshot(&self.settings, self.situation.is_streamed) {
             Box::pin(txn.prepare_certain_snapshot()).await?;
         }
         self.begin_statement(statement, plan)
@@ -281,10 +286,12 @@ impl Executor {
                 break outcome;
             }
             self.txn.running()?.roll_back(mark);
+            let is_last =
+                restarts == RESTARTS_MAX || has_run_commands || !self.can_return_to(&checkpoint);
             let follows = may_follow && failed_with_conflict(&outcome);
             let mut is_needed =
                 || self.txn.was_overtaken() || follows && self.txn.restart_with_newer_catalog();
-            if restarts == RESTARTS_MAX || has_run_commands {
+            if is_last {
                 break outcome;
             }
             if !(is_needed() || is_rehearsal) {
@@ -298,6 +305,9 @@ impl Executor {
             self.return_to(&checkpoint);
             restarts += 1;
         };
+        if restarts > 0 {
+            self.advisory.release_kept();
+        }
         self.txn.running()?.release(mark);
         match &outcome {
             Ok(_) => self.txn.running()?.txn.mark_returned(),

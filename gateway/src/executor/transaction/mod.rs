@@ -440,14 +440,14 @@ impl Transaction {
         let view = &schema.view;
         let must_wait = !self.locks.try_lock(relations);
         txn.refuse_to_wait(|| must_wait)?;
-        let entered =
-            if !usage.take(view, relations, || self.statement_info(settings, text)).await? {
-                Entered::Outdated
-            } else if txn.read_ts() < view.base.changed_at && !txn.takes_snapshot() {
-                Box::pin(usage.check_snapshot(view, relations, (txn, &**txn), true)).await?
-            } else {
-                Entered::Ready
-            };
+        let asker = (|| self.statement_info(settings, text), settings.cached().read_only);
+        let entered = if !usage.take(view, relations, asker).await? {
+            Entered::Outdated
+        } else if txn.read_ts() < view.base.changed_at && !txn.takes_snapshot() {
+            Box::pin(usage.check_snapshot(view, relations, (txn, &**txn), true)).await?
+        } else {
+            Entered::Ready
+        };
         match (entered, &mut self.state) {
             (Entered::Ready, _) if !must_wait => Ok(true),
             (Entered::Without(indexes), State::Implicit(open) | State::Block(open)) => {
@@ -474,6 +474,7 @@ impl Transaction {
             view: schema.view.clone(),
             txn: txn.clone(),
             info,
+            is_read_only: settings.cached().read_only,
         }))
     }
 

@@ -90,11 +90,14 @@ impl Usage {
         &self,
         view: &CatalogView,
         relations: &[TableLock],
-        info: impl Fn() -> StatementInfo,
+        (info, is_read_only): (impl Fn() -> StatementInfo, bool),
     ) -> Result<bool, SqlError> {
         if !self.locks.try_lock(relations) {
             Box::pin(self.locks.lock(relations, &info())).await?;
-            self.advisory.note_grant();
+            // A read-only block keeps its certain snapshot (rule R10).
+            if !is_read_only {
+                self.advisory.note_grant();
+            }
         }
         let catalog = &view.catalog;
         for table in relations.iter().filter_map(|(id, _)| catalog.table_by_id(*id)) {
@@ -180,6 +183,7 @@ pub(crate) struct NestedUsage {
     pub view: CatalogView,
     pub txn: Arc<Txn>,
     pub info: StatementInfo,
+    pub is_read_only: bool,
 }
 
 impl NestedUsage {
@@ -190,13 +194,13 @@ impl NestedUsage {
         relations: &[TableLock],
         outer: Option<&dyn KvTxn>,
     ) -> Result<bool, SqlError> {
-        let Self { usage, view, txn, info } = self;
+        let Self { usage, view, txn, info, is_read_only } = self;
         // A cursor or a large load may outlast its transaction.
         if txn.as_of().is_some() || !usage.pin.is_open() {
             return Ok(true);
         }
         txn.refuse_to_wait(|| !usage.locks.try_lock(relations))?;
-        if !usage.take(view, relations, || info.clone()).await? {
+        if !usage.take(view, relations, (|| info.clone(), *is_read_only)).await? {
             return Ok(false);
         }
         let snapshot = outer.or_else(|| (!txn.takes_snapshot()).then_some(&**txn as &dyn KvTxn));

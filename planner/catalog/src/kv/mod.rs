@@ -142,6 +142,11 @@ pub trait KvTxn: Send + Sync + Debug {
     /// A handle of the same statement that reads all writes, even if this one is a view.
     fn live(&self) -> Arc<dyn KvTxn>;
 
+    /// Announces that the next nested statement is the query of a cursor, which cannot start again.
+    async fn expect_cursor(&self) -> SqlResult<()> {
+        Ok(())
+    }
+
     /// The handle for a statement that runs inside this one. It reads all writes, and under READ
     /// COMMITTED it takes a new snapshot.
     fn nested(&self) -> Arc<dyn KvTxn> {
