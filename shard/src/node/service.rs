@@ -322,7 +322,10 @@ impl Node {
     fn keep_locks(&self, request: &pb::KeepLocksRequest) -> Answer {
         let owners = request.owner_ids.iter().filter_map(|id| TxnId::from_bytes(id));
         let owners: Vec<TxnId> = owners.collect();
-        self.ranges.replicas().iter().for_each(|replica| replica.keep_locks(&owners));
+        // Keepalives from or to a busy node are late (rule L9).
+        let sweeps = !self.raft().is_any_node_busy();
+        self.ranges.split_locks.keep(&owners, self.ranges.clock.monotonic());
+        self.ranges.replicas().iter().for_each(|replica| replica.keep_locks(&owners, sweeps));
         Answer::KeepLocks(pb::KeepLocksResponse {})
     }
 

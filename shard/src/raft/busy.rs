@@ -85,6 +85,8 @@ pub(crate) struct Busy {
     pub workers: Vec<WatchedWorker>,
     /// When the async runtime last ticked the workers, or zero.
     ticked: Moment,
+    /// Until then, this node may still be reading what has arrived while its ticks were late.
+    recovers_until: Moment,
     /// The other nodes that are busy, each with the ticks for which its last notice still counts.
     notices: Mutex<BTreeMap<NodeId, u32>>,
 }
@@ -92,7 +94,12 @@ pub(crate) struct Busy {
 impl Busy {
     pub fn new(workers: usize) -> Self {
         let workers = (0..workers).map(|_| WatchedWorker::default()).collect();
-        Self { workers, ticked: Moment::default(), notices: Mutex::default() }
+        Self {
+            workers,
+            ticked: Moment::default(),
+            recovers_until: Moment::default(),
+            notices: Mutex::default(),
+        }
     }
 
     /// Records that another node is busy.
@@ -108,10 +115,18 @@ impl Busy {
     /// Records that the async runtime has ticked the workers. Notices expire by these ticks and not
     /// by time, because a runtime that is held up reads no notices.
     pub fn note_tick(&self, now: Duration) {
+        if self.is_tick_late(now) {
+            self.recovers_until.set(now + TICK * BUSY_NOTICE_TICKS);
+        }
         self.ticked.set(now);
         let mut notices = self.notices.lock();
         notices.values_mut().for_each(|ticks| *ticks -= 1);
         notices.retain(|_, ticks| *ticks > 0);
+    }
+
+    /// Whether messages may be late because of this node's runtime, or of another node.
+    pub fn is_anyone_late(&self, now: Duration) -> bool {
+        self.is_tick_late(now) || now < self.recovers_until.get() || !self.notices.lock().is_empty()
     }
 
     fn is_tick_late(&self, now: Duration) -> bool {

@@ -528,6 +528,11 @@ impl RaftHandle {
         self.shared.post_to_all(|| Input::Unreachable { node });
     }
 
+    /// Whether this node or another one is busy, or has just been (rule L9).
+    pub fn is_any_node_busy(&self) -> bool {
+        self.shared.busy.is_anyone_late(self.shared.deps.clock.monotonic())
+    }
+
     /// The followers that are far behind, in the ranges led here.
     pub fn lagging(&self) -> u64 {
         self.shared.lagging.lock().values().sum::<usize>() as u64

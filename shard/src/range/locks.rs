@@ -101,6 +101,13 @@ impl SplitLocks {
         all.extend(is_needed.then_some(SplitOff { start, locks, at: now, grace }));
     }
 
+    /// Renews these owners. Followers that are behind may keep a new range waiting for seconds.
+    pub fn keep(&self, owners: &[TxnId], now: Duration) {
+        for split in self.0.lock().iter_mut() {
+            owners.iter().for_each(|owner| split.locks.touch(*owner, now));
+        }
+    }
+
     /// The locks of a range, and the length of its grace.
     pub fn take(&self, start: &[u8], now: Duration) -> (Vec<pb::OwnerRowLocks>, Duration) {
         let mut locks = Vec::new();
@@ -256,8 +263,8 @@ impl Replica {
         Ok(Answer::Unlock(pb::UnlockResponse {}))
     }
 
-    /// Renews these owners, and drops those that have had no keepalive for too long.
-    pub(crate) fn keep_locks(&self, owners: &[TxnId]) {
+    /// Renews these owners. With `sweeps` it drops those that have had no keepalive for too long.
+    pub(crate) fn keep_locks(&self, owners: &[TxnId], sweeps: bool) {
         let now = self.node.clock.monotonic();
         let mut core = self.core.lock();
         let Some(leader) = core.leader.as_mut().filter(|leader| !leader.rows.is_empty()) else {
@@ -265,7 +272,9 @@ impl Replica {
         };
         let mut woken = Vec::new();
         owners.iter().for_each(|owner| leader.rows.touch(*owner, now));
-        leader.rows.drop_dead(now, &mut woken);
+        if sweeps {
+            leader.rows.drop_dead(now, &mut woken);
+        }
         core.parked.wake(&woken);
     }
 

@@ -82,3 +82,15 @@ fn a_large_sync_explains_a_slow_one_after_it() {
     cluster.write(RANGE, "k", "later");
     assert_eq!(cluster.leader(RANGE), Some(leader));
 }
+
+#[test]
+fn a_node_expects_late_messages_for_a_while_after_a_stall() {
+    let busy = crate::raft::busy::Busy::new(1);
+    busy.note_tick(SECOND);
+    assert!(!busy.is_anyone_late(SECOND + TICK) && busy.is_anyone_late(4 * SECOND));
+    let after = |ticks| 4 * SECOND + TICK * ticks;
+    for ticks in 0..=BUSY_NOTICE_TICKS {
+        assert_eq!(busy.is_anyone_late(after(ticks)), ticks < BUSY_NOTICE_TICKS);
+        busy.note_tick(after(ticks));
+    }
+}

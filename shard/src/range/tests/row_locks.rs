@@ -82,3 +82,22 @@ fn locks_go_to_the_next_leader_unless_their_commit_is_in_the_log() {
     let told = leader.unlock(TxnId(3), &unlock, now);
     assert!(told.is_err(), "it was handed over already: {told:?}");
 }
+
+#[test]
+fn keepalives_reach_the_locks_that_wait_for_a_new_range() {
+    use quorate_txn::config::LOCK_TTL;
+    use quorate_txn::leader::row_locks::{Mode, RowLocks};
+
+    let (mut locks, start) = (RowLocks::default(), Bytes::from_static(b"m"));
+    for (owner, key) in [(TxnId(1), "n"), (TxnId(2), "o")] {
+        let who = pb::LockOwner { id: owner.to_bytes(), ..Default::default() };
+        let mode = Mode::from_pb(pb::LockMode::Update);
+        locks.ask(&key.into(), (owner, &who, 1), mode, false, Duration::ZERO, &mut Vec::new());
+    }
+    let waiting = crate::range::locks::SplitLocks::default();
+    waiting.put(start.clone(), (locks, Duration::ZERO), Duration::ZERO);
+    waiting.keep(&[TxnId(1)], LOCK_TTL);
+    let (left, _) = waiting.take(&start, 2 * LOCK_TTL);
+    let keys = Vec::from_iter(left.iter().flat_map(|of| &of.held).map(|lock| &lock.key[..]));
+    assert_eq!(keys, [b"n"]);
+}

@@ -86,6 +86,12 @@ const SORTED_OPS_MIN: usize = 128;
 
 /// Fewer sorted bytes are not worth a file of their own.
 const INGESTED_BYTES_MIN: usize = 256 << 10;
+/// An ingested file with a value of this size gets [`LARGE_VALUE_LAYOUT`].
+const LARGE_VALUE_BYTES: usize = 1 << 20;
+/// Each row has its own block, and the index has its key. Otherwise every seek of a lower key reads
+/// the file's first block, which is too large for the cache. Such an index has no partitions.
+const LARGE_VALUE_LAYOUT: &str = "block_based_table_factory={\
+    index_type=kBinarySearchWithFirstKey;partition_filters=false;block_size=1}";
 /// The folder in which a file is written before RocksDB takes it.
 const INGESTED_FOLDER: &str = "ingest";
 
@@ -559,7 +565,10 @@ impl Engine for RocksEngine {
     fn ingest_sorted(&self, cf: Cf, rows: &Batch) -> Result<(), EngineError> {
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
         let path = self.db.path().join(INGESTED_FOLDER).join(format!("{number}.sst"));
-        let options = family_options(cf, &self.config, None);
+        let mut options = family_options(cf, &self.config, None);
+        if rows.puts().any(|(_, value)| value.len() >= LARGE_VALUE_BYTES) {
+            options = options.get_options_from_string(LARGE_VALUE_LAYOUT).map_err(storage)?;
+        }
         let mut writer = SstFileWriter::create(&options);
         writer.open(&path).map_err(storage)?;
         rows.puts().try_for_each(|(key, value)| writer.put(key, value)).map_err(storage)?;

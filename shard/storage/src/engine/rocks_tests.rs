@@ -380,3 +380,33 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_scan_does_not_read_the_large_rows_beside_it() {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+    let folders = Folders::new();
+    let engine = open_with_small_cache(&folders.next());
+    let large = vec![7; 4 * LARGE_VALUE_BYTES];
+    let mut rows = Batch::new();
+    rows.put(Cf::Latest, b"b", b"small");
+    rows.put(Cf::Latest, b"d", &large);
+    engine.ingest_sorted(Cf::Latest, &rows).expect("ingests");
+    let snapshot = engine.snapshot();
+    let keys = |lower: &[u8], upper: &[u8]| {
+        let mut iter = snapshot.iter(Cf::Latest, lower, upper);
+        iter.seek_first();
+        let mut keys = Vec::new();
+        while let Some((key, _)) = iter.item() {
+            keys.extend_from_slice(key);
+            iter.next();
+        }
+        keys
+    };
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut counters = PerfContext::default();
+    counters.reset();
+    assert_eq!([keys(b"a", b"b"), keys(b"a", b"c"), keys(b"c", b"d")], [&b""[..], b"b", b""]);
+    assert!(counters.metric(PerfMetric::BlockReadByte) < BLOCK_BYTES as u64);
+    assert_eq!(keys(b"a", b"z"), b"bd");
+    assert_eq!(snapshot.get(Cf::Latest, b"d").expect("reads").as_deref(), Some(&large[..]));
+}
