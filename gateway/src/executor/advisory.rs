@@ -188,7 +188,7 @@ impl Advisory {
     }
 
     /// Undoes the calls since then, except those for the transaction. Their keys stay locked until
-    /// [`Self::release_kept`] or the end of the transaction, so that the next attempt need not wait.
+    /// [`Self::release_kept`] or the end of the transaction, so the next attempt need not wait.
     pub fn back_to(&self, saved: &SavedCounts) {
         let State { counts, kept, .. } = &mut *self.state.lock();
         if Arc::ptr_eq(counts, &saved.0) {

@@ -87,7 +87,7 @@ pub struct RecordedIndex {
 /// A key of an index that has the column or expression of an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RepeatedKey {
-    /// Its place among the written keys.
+    /// The place among the written keys.
     pub place: usize,
     /// The place of the earlier one among them.
     pub original: usize,
