@@ -110,7 +110,6 @@ impl NewForeignKey {
         };
         let columns = self.columns.iter().map(|name| find(table, name));
         let columns: Vec<ColumnId> = columns.collect::<SqlResult<_>>()?;
-        self.check_generated(table, &columns)?;
         let parent_columns: Vec<ColumnId> = match self.parent_columns.is_empty() {
             true => {
                 let primary = parent.indexes.iter().find(|index| parent.is_primary_key(index));
@@ -169,21 +168,6 @@ impl NewForeignKey {
             deferred,
             comment,
         })
-    }
-
-    /// Refuses an action that would set a generated column.
-    fn check_generated(&self, table: &TableDef, columns: &[ColumnId]) -> SqlResult<()> {
-        let event = match (self.on_update, self.on_delete) {
-            (Action::Cascade | Action::SetNull | Action::SetDefault, _) => "UPDATE",
-            (_, Action::SetNull | Action::SetDefault) => "DELETE",
-            _ => return Ok(()),
-        };
-        if columns.iter().filter_map(|id| table.column(*id)).all(|of| of.generated.is_none()) {
-            return Ok(());
-        }
-        Err(SqlError::syntax(format!(
-            "invalid ON {event} action for foreign key constraint containing generated column"
-        )))
     }
 
     pub(crate) fn named(&self, table: &TableDef) -> String {
