@@ -16,8 +16,9 @@ const CREATE: &str = "CREATE SCHEMA quorate_migrate;
     CREATE UNLOGGED TABLE quorate_migrate.steps (digest text PRIMARY KEY, object text NOT NULL,
         is_of_schema bool NOT NULL, is_skipped bool NOT NULL)";
 
-/// The advisory lock that keeps two commands apart. Such locks are those of the whole cluster.
-const LOCK: &str = "BEGIN; SET LOCAL lock_timeout = '10s';
+/// The advisory lock that keeps two commands apart. The wait outlasts the lock of a command whose
+/// node has crashed, and a new leader's grace after that.
+const LOCK: &str = "BEGIN; SET LOCAL lock_timeout = '45s';
     SELECT pg_advisory_lock(hashtext('quorate_migrate'), hashtext(current_database())); COMMIT";
 
 /// The phases, in their order. A switch leads from `Following` through `Stopping` and `Switching`
