@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::CatalogSnapshot;
-use quorate_planner::catalog::roles::On;
 use quorate_planner::error::SqlResult;
 use quorate_planner::kv::KvTxn;
 use quorate_planner::names::QualifiedName;
 use quorate_planner::session::context::Restriction;
 use quorate_replication::incoming::table::local;
 
-use super::settings::Saved;
+use super::owner::BeforeOwner;
 use super::settings::defs::{LOAD_AS, ROLE};
 use super::{Executor, Hello};
 
@@ -50,22 +49,9 @@ impl Executor {
         Ok(self.txn.running()?.txn.clone())
     }
 
-    /// Takes the role of a table's owner. The table's triggers, defaults and checks are that role's
-    /// code, so they get no other rights and leave nothing behind.
-    pub(crate) fn become_owner(&mut self, table: &QualifiedName) -> SqlResult<Saved> {
+    /// Takes the role of the owner of a subscribed table, until [`Self::leave_owner`].
+    pub(crate) fn become_owner(&mut self, table: &QualifiedName) -> SqlResult<BeforeOwner> {
         let catalog = self.newest_catalog();
-        let owner = catalog.access().owner(On::Object(local(&catalog, table)?.id));
-        let saved = self.settings.saved();
-        self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
-        self.restriction = Restriction::OwnersCode;
-        Ok(saved)
-    }
-
-    /// Undoes [`Self::become_owner`].
-    pub(crate) fn leave_owner(&mut self, saved: &Saved) {
-        self.take_over_settings();
-        self.restriction = Restriction::None;
-        self.settings.back_to(saved);
-        self.cursors.keep_only(&[]);
+        self.act_as_owner(&catalog, local(&catalog, table)?.id)
     }
 }

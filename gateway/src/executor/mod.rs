@@ -24,6 +24,7 @@ mod forwarding;
 pub(crate) mod interrupt;
 mod notices;
 mod outcome;
+mod owner;
 mod privileges;
 mod recorder;
 mod replication;

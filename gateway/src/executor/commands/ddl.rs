@@ -1,56 +1,34 @@
-//! Schema changes as a session issues them, and the clean-up of its temporary tables.
+//! Runs a schema change as a session issues it: part by part, in a block or by itself.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_kvclient::runtime;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::catalog::expressions::quoted;
-use quorate_planner::catalog::indexes::Method;
 use quorate_planner::catalog::names::{Names, is_temporary};
-use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::triggers::Timing;
-use quorate_planner::ddl::databases::DatabaseOp;
 use quorate_planner::ddl::grants::{AccessOp, Objects};
-use quorate_planner::ddl::indexes::NewIndex;
-use quorate_planner::ddl::indexes::{IndexOp, reindex};
 use quorate_planner::ddl::locks::only_validates;
-use quorate_planner::ddl::partitions::attach::missing_indexes;
-use quorate_planner::ddl::rights::{check_creates, check_owner};
+use quorate_planner::ddl::rights::check_creates;
 use quorate_planner::ddl::schemas::SchemaOp;
-use quorate_planner::ddl::tables::TableOp;
-use quorate_planner::ddl::tables::options::OnCommit;
-use quorate_planner::ddl::views::ViewOp;
 use quorate_planner::ddl::{BoundDdl, DdlOp};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::names::QualifiedName;
-use quorate_planner::parse::copy::Copy;
-use quorate_planner::parse::{Reindex, StatementKind, parse};
+use quorate_planner::parse::{StatementKind, parse};
 use quorate_planner::plan::BoundTrigger;
 use quorate_planner::rows::write::triggers::of_statement;
 use quorate_planner::rows::{Demands, Run, supervised};
-use quorate_planner::session::context::Restriction;
 use quorate_planner::session::link::{Overrides, nested};
-use quorate_planner::session::nested::NoticeSink as _;
-use quorate_planner::watchdog::Interrupt as _;
-use quorate_proto::{Feature, pb};
+use quorate_proto::Feature;
 use quorate_replication::slots::Claim;
 use quorate_services::jobs;
-use quorate_services::schema::abandoned::drop_schema;
 use quorate_services::schema::in_block::Block;
 use quorate_services::schema::password;
 
 use crate::executor::Executor;
-use crate::executor::copy::BulkInsert;
 use crate::executor::outcome::{Outcome, tag};
-use crate::executor::rows::Params;
-use crate::executor::settings::defs::ROLE;
 use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::transaction::{Open, State};
-
-/// How long a rename of a database waits for its sessions to end, as in PostgreSQL.
-const LEAVING_TIME: Duration = Duration::from_secs(5);
 
 /// Whether a statement with these parts runs as in a block: its parts must be atomic, or it
 /// validates constraints, which needs no separate first part.
@@ -103,27 +81,8 @@ impl Executor {
     }
 
     async fn run_parts(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        let for_older_nodes;
-        let op = match op {
-            DdlOp::Index(IndexOp::Create(new))
-                if new.inverted.is_some_and(Method::is_for_vectors)
-                    && !self.gateway.cluster.has(Feature::VectorIndexes).await? =>
-            {
-                let recorded = NewIndex { inverted: None, ..new.clone() };
-                for_older_nodes = Box::new(DdlOp::Index(IndexOp::Create(recorded)));
-                &*for_older_nodes
-            }
-            DdlOp::Index(IndexOp::Create(new))
-                if new.inverted.is_some()
-                    && !self.gateway.cluster.has(Feature::SearchTrees).await? =>
-            {
-                let mut new = new.clone();
-                new.is_for_older_nodes = true;
-                for_older_nodes = Box::new(DdlOp::Index(IndexOp::Create(new)));
-                &*for_older_nodes
-            }
-            other => other,
-        };
+        let for_older_nodes = self.index_for_older_nodes(op).await?;
+        let op = for_older_nodes.as_deref().unwrap_or(op);
         let is_new_format =
             matches!(op, DdlOp::Access(AccessOp::Grant { on: Objects::Later { .. }, .. }))
                 && self.gateway.cluster.has(Feature::DatabaseDefaults).await?;
@@ -133,16 +92,7 @@ impl Executor {
         let op = &bound.op;
         notice.iter().for_each(|notice| self.notices.note(notice));
         if let DdlOp::Database(database) = op {
-            self.restrictions().outside_a_block(op.tag())?;
-            self.refuse_own(database)?;
-            if let DatabaseOp::Rename { name, to } = database {
-                bound.check(&self.txn.catalog())?;
-                Box::pin(self.refuse_scheduled(name)).await?;
-                Box::pin(self.wait_until_unused(name, to)).await?;
-            }
-            if let DatabaseOp::Drop { name, .. } = database {
-                Box::pin(self.refuse_subscribed(name)).await?;
-            }
+            Box::pin(self.check_database_statement(&bound, database)).await?;
         }
         if op.temporary().is_some() {
             self.restriction.check_lasting("create temporary table")?;
@@ -222,30 +172,6 @@ impl Executor {
         })
     }
 
-    /// Gives tables that have become partitions the indexes of their parents that are not unique.
-    /// This follows the commit, so that a table of any size can be attached and stays writable.
-    pub(super) async fn index_partitions(&mut self, attached: &[ObjectId]) -> Result<(), SqlError> {
-        for id in attached {
-            let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
-            for (table, op) in missing_indexes(&catalog, *id) {
-                let role = catalog.access().owner(On::Object(table));
-                let bound = BoundDdl::new(op, &catalog, role);
-                let home = Some(&self.client.home);
-                let locker = self.locker("ATTACH PARTITION");
-                if let Err(error) = self
-                    .gateway
-                    .schema
-                    .change_for(bound, home, self.settings.style(), &locker)
-                    .await
-                {
-                    let message = format!("a new partition lacks an index: {}", error.message);
-                    self.notices.warn(error.sqlstate, message);
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Fires the triggers of a `TRUNCATE`, in the same transaction as that.
     async fn fire(&mut self, triggers: &[BoundTrigger], timing: Timing) -> Result<(), SqlError> {
         if triggers.is_empty() {
@@ -269,34 +195,6 @@ impl Executor {
         self.with_routines(&Demands::default(), fire).await
     }
 
-    /// `REINDEX`. As in PostgreSQL, tables of other owners are skipped unless they are named.
-    pub(crate) async fn reindex(&mut self, asked: &Reindex) -> Result<Outcome, SqlError> {
-        let catalog = self.txn.catalog();
-        let role = self.privileges().role;
-        let is_named = matches!(asked, Reindex::Index(_) | Reindex::Table(_));
-        if let Reindex::Table(name) = asked {
-            check_owner(&catalog, role, name)?;
-        }
-        for (table, op) in reindex::builds(asked, &catalog)? {
-            if is_named
-                || catalog
-                    .access()
-                    .has_rights_of(role, catalog.access().owner(On::Object(table.id)))
-            {
-                let settle =
-                    || self.gateway.planner().settle_ddl(&op, &catalog, &self.planner_settings);
-                let op = self.client.watched(settle)?;
-                while self.lock_for(&op, &[], "REINDEX").await? {}
-                self.ddl(&op).await?;
-                if let Some(op) = reindex::clean_up(&self.txn.catalog(), table.id) {
-                    while self.lock_for(&op, &[], "REINDEX").await? {}
-                    self.ddl(&op).await?;
-                }
-            }
-        }
-        Ok(tag("REINDEX"))
-    }
-
     /// Runs a command that only sends a notice.
     pub(super) fn noted(&self, done: &str, why: &SqlError) -> Outcome {
         self.notices.note(why);
@@ -311,170 +209,8 @@ impl Executor {
         Ok(self.noted("CREATE STATISTICS", &notice))
     }
 
-    /// Refuses to rename a database whose tables a schedule names. The schedule would fail, or back
-    /// up the tables of the next database of that name.
-    async fn refuse_scheduled(&self, database: &str) -> Result<(), SqlError> {
-        let is_inside = |table: &QualifiedName| table.database() == Some(database);
-        let schedules = self.gateway.schedules.list().await?;
-        let Some(schedule) = schedules.iter().find(|known| known.tables.iter().any(is_inside))
-        else {
-            return Ok(());
-        };
-        let message = format!("a schedule backs up tables of database \"{database}\"");
-        let hint = format!("Drop schedule \"{}\", and create it again afterwards.", schedule.name);
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_hint(hint))
-    }
-
-    /// Refuses to drop a database with a subscription, whose slot would stay on the publisher.
-    async fn refuse_subscribed(&self, database: &str) -> Result<(), SqlError> {
-        let Ok(On::Database(id)) = self.txn.catalog().database_named(database) else {
-            return Ok(());
-        };
-        if self.gateway.subscriptions.survey().await?.iter().all(|(found, _)| found.database != id)
-        {
-            return Ok(());
-        }
-        let message =
-            format!("database \"{database}\" is being used by logical replication subscription");
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
-    }
-
-    /// Waits for the sessions of the old name to end, and for those of a dropped database of the
-    /// new name. One that this misses ends at its next statement.
-    async fn wait_until_unused(&self, name: &str, to: &str) -> Result<(), SqlError> {
-        let is_free = self.txn.catalog().database_named(to).is_err();
-        let deadline = self.gateway.kv().clock().monotonic() + LEAVING_TIME;
-        loop {
-            let nodes = self.gateway.sessions.ask_all(pb::SessionsRequest::default()).await;
-            let mut used =
-                nodes.iter().flat_map(|node| &node.sessions).map(|session| &session.database);
-            let Some(used) = used.find(|used| *used == name || is_free && *used == to) else {
-                return Ok(());
-            };
-            if self.gateway.kv().clock().monotonic() > deadline {
-                let message = format!("database \"{used}\" is being accessed by other users");
-                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
-            }
-            runtime::pause(LEAVING_TIME / 50).await;
-            self.client.interrupts.check(true)?;
-        }
-    }
-
-    /// Refuses to drop or rename the session's database and the first one, and to reuse the name of
-    /// the first one.
-    fn refuse_own(&self, op: &DatabaseOp) -> Result<(), SqlError> {
-        let first = |name: &str| name == self.gateway.database() || name == "postgres";
-        let error = |state, message: String| Err(SqlError::new(state, message));
-        match op {
-            DatabaseOp::Create { name, .. } | DatabaseOp::Rename { to: name, .. }
-                if first(name) =>
-            {
-                let message = format!("database \"{name}\" already exists");
-                error(SqlState::DUPLICATE_DATABASE, message)
-            }
-            DatabaseOp::Rename { name, .. } if *name == self.client.database => error(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                String::from("current database cannot be renamed"),
-            ),
-            DatabaseOp::Rename { name, .. } if first(name) => {
-                Err(SqlError::unsupported("renaming the first database"))
-            }
-            DatabaseOp::Drop { name, .. } if *name == self.client.database => {
-                let message = String::from("cannot drop the currently open database");
-                error(SqlState::OBJECT_IN_USE, message)
-            }
-            DatabaseOp::Drop { name, .. } if first(name) => {
-                let message = format!("the first database, {name}, cannot be dropped");
-                error(SqlState::OBJECT_IN_USE, message)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Creates or refreshes a table or materialized view from its query, in one transaction.
-    async fn create_from_query(
-        &mut self,
-        bound: &BoundDdl,
-        relation: &QualifiedName,
-    ) -> Result<Outcome, SqlError> {
-        let op = &bound.op;
-        if self.txn.is_idle() {
-            self.begin_implicit();
-        }
-        if !self.change_schema(bound.clone()).await? {
-            return Ok(tag(op.tag()));
-        }
-        let catalog = self.txn.catalog();
-        let Some(view) = catalog.table(relation).filter(|table| table.materialized.is_some())
-        else {
-            return self.fill(op, relation).await;
-        };
-        // The query is the owner's code. It gets no other role's rights, and leaves nothing behind.
-        let settings = self.settings.saved();
-        let cursors = self.cursors.shown();
-        let owner = catalog.access().owner(On::Object(view.id));
-        if owner != self.privileges().role {
-            self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
-        }
-        let outer = std::mem::replace(&mut self.restriction, Restriction::OwnersCode);
-        let filled = self.fill(op, relation).await;
-        self.take_over_settings();
-        self.restriction = outer;
-        self.settings.back_to(&settings);
-        self.cursors.keep_only(&cursors);
-        filled
-    }
-
-    /// Inserts the rows of its query into a new or emptied relation.
-    async fn fill(&mut self, op: &DdlOp, relation: &QualifiedName) -> Result<Outcome, SqlError> {
-        let sql = match op {
-            DdlOp::View(ViewOp::Create(new)) => Some(new.query.sql.clone()),
-            _ => {
-                let catalog = self.txn.catalog();
-                let table = catalog.table(relation);
-                table
-                    .and_then(|table| table.materialized.as_ref())
-                    .map(|materialized| materialized.sql.clone())
-            }
-        };
-        let query = parse(&sql.unwrap_or_default())?.remove(0);
-        let plan = if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
-            let plan = self.plan_to_refresh(&query).await?;
-            self.privileges().check_owner_may(relation, &plan)?;
-            plan
-        } else {
-            self.plan_to_run(&query).await?
-        };
-
-        let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::new(), true).await?
-        else {
-            return Err(SqlError::syntax("a query is expected"));
-        };
-        let copy = Copy::into_table(relation);
-        let insert = BulkInsert::plan(self, &copy, &query.text, true).await?;
-        let mut adding = BulkInsert::begin(self, insert)?;
-        while let batch = rows.take(8192, 4 << 20).await?
-            && !batch.is_empty()
-        {
-            let batch =
-                adding.plan.converted(batch, plan.columns.as_deref().unwrap_or_default())?;
-            adding.add(self, batch).await?;
-        }
-        let count = adding.finish(self).await?;
-        Ok(match op {
-            DdlOp::View(ViewOp::Create(_)) => tag(format!("SELECT {count}")),
-            _ => tag(op.tag()),
-        })
-    }
-
-    /// Runs a schema change of the session's temporary objects, which needs no rights.
-    async fn change_temporary(&mut self, op: DdlOp) -> Result<bool, SqlError> {
-        let bound = BoundDdl::new(op, &self.txn.catalog(), FIRST);
-        Box::pin(self.change_schema(bound)).await
-    }
-
     /// Runs a schema change. Returns whether anything changed.
-    async fn change_schema(&mut self, bound: BoundDdl) -> Result<bool, SqlError> {
+    pub(super) async fn change_schema(&mut self, bound: BoundDdl) -> Result<bool, SqlError> {
         if self.situation.in_list && self.txn.is_idle() {
             self.begin_implicit();
         }
@@ -516,44 +252,5 @@ impl Executor {
         bound.check(&catalog)?;
         change.check(&catalog)?;
         Ok(self.slots.index_changes("new_buckets").await)
-    }
-
-    /// `DISCARD TEMP`
-    pub(crate) async fn discard_temporary(&mut self) -> Result<Outcome, SqlError> {
-        if self.temporary.in_use.is_some() {
-            self.temporary.on_commit.clear();
-            let before = self.notices.count();
-            self.change_temporary(drop_schema(&self.temporary.schema)).await?;
-            self.notices.truncate(before);
-        }
-        Ok(tag("DISCARD TEMP"))
-    }
-
-    /// Runs the `ON COMMIT` actions of temporary tables.
-    pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
-        // The list is kept, so the next commit repeats an action that fails here.
-        for (name, action) in self.temporary.on_commit.clone() {
-            if self.txn.catalog().table(&name).is_none() {
-                continue;
-            }
-            match action {
-                OnCommit::Drop => {
-                    let names = vec![name];
-                    let op = DdlOp::Table(TableOp::Drop { names, if_exists: true, cascade: true });
-                    for part in op.parts(&self.txn.catalog())? {
-                        self.change_temporary(part).await?;
-                    }
-                }
-                // Such a transaction has written nothing.
-                OnCommit::DeleteRows if self.txn.is_historical() => {}
-                OnCommit::DeleteRows => {
-                    let delete = format!("DELETE FROM {}", name.sql_with_schema());
-                    let statement = parse(&delete)?.swap_remove(0);
-                    let plan = Box::pin(self.plan_to_run(&statement)).await?;
-                    Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
-                }
-            }
-        }
-        Ok(())
     }
 }

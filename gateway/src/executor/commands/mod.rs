@@ -1,13 +1,16 @@
 //! Dispatches the statements that have no plan: transaction control, settings, DDL and so on.
 
 mod commit;
+mod databases;
 mod ddl;
 mod declare;
 mod events;
+mod filling;
+mod indexes;
 mod large_objects;
 mod locks;
-
 mod set;
+mod temporary;
 
 use std::sync::Arc;
 

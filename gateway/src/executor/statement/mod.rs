@@ -1,6 +1,7 @@
 //! The path of a statement: `prepare` turns text into a [`prepared`] statement, with a plan from
 //! [`planning`], and `run` executes it.
 
+mod attempts;
 pub(super) mod certainty;
 pub(super) mod listed;
 pub(super) mod planning;

@@ -15,6 +15,7 @@ use quorate_planner::session::settings::SettingsAccess;
 use quorate_services::sequences;
 use quorate_txn::injected_bugs::Bug;
 
+use super::attempts::{Attempt, End, Next, Reasons, Restarts};
 use super::certainty::{Restart, is_query};
 use super::planning::StatementPlanner;
 use super::prepared::PreparedStatement;
@@ -25,9 +26,6 @@ use crate::executor::privileges::Privileges;
 use crate::executor::rows::{Params, RowSource};
 use crate::executor::transaction::State;
 use crate::executor::{Executor, Situation};
-
-/// How often a statement is restarted because rows changed before it locked them.
-const RESTARTS_MAX: usize = 100;
 
 impl Executor {
     /// Runs a statement.
@@ -249,9 +247,10 @@ impl Executor {
         let is_read_committed = self.txn.running()?.txn.takes_snapshot();
         // Only a routine meets a schema change this late, and no write may outlast the attempt.
         let is_undone = plan.may_call_routines() && (with_writes || !plan.can_nest());
-        let may_follow = is_read_committed && self.nesting.depth == 0 && is_undone;
+        let follows_catalog = is_read_committed && self.nesting.depth == 0 && is_undone;
         let looks_ahead = is_read_committed && !portions;
         let is_query = self.nesting.depth == 0 && self.guest.is_none() && is_query(plan);
+        let allowed = Restarts { rehearses, follows_catalog, is_query };
         let mark = self.txn.running()?.mark(with_writes);
         let (checkpoint, mut restarts) = (self.checkpoint(), 0);
         let mut outcome = loop {
@@ -281,26 +280,20 @@ impl Executor {
             };
             let has_run_commands =
                 serving.is_some_and(|serving| serving.requests.link.commands_run() > 0);
-            let is_rehearsal = rehearses && restarts == 0 && self.can_rehearse(&checkpoint);
-            if outcome.is_ok() && (has_run_commands || !is_rehearsal) {
+            let next = allowed.after(Attempt {
+                earlier: restarts,
+                end: End::of(&outcome),
+                can_be_undone: !has_run_commands && self.can_return_to(&checkpoint),
+                can_be_rehearsed: rehearses && self.can_rehearse(&checkpoint),
+                has_changed_slots: self.has_changed_slots(&checkpoint),
+            });
+            if next == Next::Finish {
                 break outcome;
             }
             self.txn.running()?.roll_back(mark);
-            let is_last =
-                restarts == RESTARTS_MAX || has_run_commands || !self.can_return_to(&checkpoint);
-            let follows = may_follow && failed_with_conflict(&outcome);
-            let mut is_needed =
-                || self.txn.was_overtaken() || follows && self.txn.restart_with_newer_catalog();
-            if is_last {
+            let Next::Retry(reasons) = next else { break outcome };
+            if !Box::pin(self.prepare_restart(reasons)).await? {
                 break outcome;
-            }
-            if !(is_needed() || is_rehearsal) {
-                let may_be_uncertain = is_query
-                    && failed_with_conflict(&outcome)
-                    && !self.has_changed_slots(&checkpoint);
-                if !may_be_uncertain || !Box::pin(self.restart_with_certainty()).await? {
-                    break outcome;
-                }
             }
             self.return_to(&checkpoint);
             restarts += 1;
@@ -320,6 +313,14 @@ impl Executor {
             rows.has_restart = !Bug::RowsSentUncertain.is_injected();
         }
         outcome
+    }
+
+    /// Prepares the transaction for another attempt. Returns `false` if nothing speaks for one.
+    async fn prepare_restart(&mut self, reasons: Reasons) -> Result<bool, SqlError> {
+        Ok(self.txn.was_overtaken()
+            || reasons.newer_catalog && self.txn.restart_with_newer_catalog()
+            || reasons.rehearsal
+            || reasons.certain_snapshot && self.restart_with_certainty().await?)
     }
 
     /// Starts a statement in the open transaction. Returns whether it is a lone read in its first
@@ -441,10 +442,6 @@ fn restart_undoes_writes(plan: &Prepared) -> bool {
     let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
     (plan.can_nest() && !plan.demands.relations.is_empty() || plan.may_call_routines() && locks)
         && !Bug::RestartKeepsWrites.is_injected()
-}
-
-fn failed_with_conflict(outcome: &Result<Outcome, SqlError>) -> bool {
-    outcome.as_ref().is_err_and(|error| error.sqlstate == SqlState::SERIALIZATION_FAILURE)
 }
 
 /// Runs a lone read until its first row. If that takes long, its snapshot moves out of its

@@ -1,0 +1,81 @@
+//! Fills a table or a materialized view from its query.
+
+use quorate_planner::ddl::views::ViewOp;
+use quorate_planner::ddl::{BoundDdl, DdlOp};
+use quorate_planner::error::SqlError;
+use quorate_planner::names::QualifiedName;
+use quorate_planner::parse::copy::Copy;
+use quorate_planner::parse::parse;
+
+use crate::executor::Executor;
+use crate::executor::copy::BulkInsert;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::rows::Params;
+
+impl Executor {
+    /// Creates or refreshes a table or materialized view from its query, in one transaction.
+    pub(super) async fn create_from_query(
+        &mut self,
+        bound: &BoundDdl,
+        relation: &QualifiedName,
+    ) -> Result<Outcome, SqlError> {
+        let op = &bound.op;
+        if self.txn.is_idle() {
+            self.begin_implicit();
+        }
+        if !self.change_schema(bound.clone()).await? {
+            return Ok(tag(op.tag()));
+        }
+        let catalog = self.txn.catalog();
+        let Some(view) = catalog.table(relation).filter(|table| table.materialized.is_some())
+        else {
+            return self.fill(op, relation).await;
+        };
+        let before = self.act_as_owner(&catalog, view.id)?;
+        let filled = self.fill(op, relation).await;
+        self.leave_owner(&before);
+        filled
+    }
+
+    /// Inserts the rows of its query into a new or emptied relation.
+    async fn fill(&mut self, op: &DdlOp, relation: &QualifiedName) -> Result<Outcome, SqlError> {
+        let sql = match op {
+            DdlOp::View(ViewOp::Create(new)) => Some(new.query.sql.clone()),
+            _ => {
+                let catalog = self.txn.catalog();
+                let table = catalog.table(relation);
+                table
+                    .and_then(|table| table.materialized.as_ref())
+                    .map(|materialized| materialized.sql.clone())
+            }
+        };
+        let query = parse(&sql.unwrap_or_default())?.remove(0);
+        let plan = if matches!(op, DdlOp::View(ViewOp::Refresh { .. })) {
+            let plan = self.plan_to_refresh(&query).await?;
+            self.privileges().check_owner_may(relation, &plan)?;
+            plan
+        } else {
+            self.plan_to_run(&query).await?
+        };
+
+        let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::new(), true).await?
+        else {
+            return Err(SqlError::syntax("a query is expected"));
+        };
+        let copy = Copy::into_table(relation);
+        let insert = BulkInsert::plan(self, &copy, &query.text, true).await?;
+        let mut adding = BulkInsert::begin(self, insert)?;
+        while let batch = rows.take(8192, 4 << 20).await?
+            && !batch.is_empty()
+        {
+            let batch =
+                adding.plan.converted(batch, plan.columns.as_deref().unwrap_or_default())?;
+            adding.add(self, batch).await?;
+        }
+        let count = adding.finish(self).await?;
+        Ok(match op {
+            DdlOp::View(ViewOp::Create(_)) => tag(format!("SELECT {count}")),
+            _ => tag(op.tag()),
+        })
+    }
+}

@@ -1,0 +1,61 @@
+//! Drops and empties the temporary objects of a session.
+
+use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::ddl::tables::TableOp;
+use quorate_planner::ddl::tables::options::OnCommit;
+use quorate_planner::ddl::{BoundDdl, DdlOp};
+use quorate_planner::error::SqlError;
+use quorate_planner::parse::parse;
+use quorate_planner::session::nested::NoticeSink as _;
+use quorate_services::schema::abandoned::drop_schema;
+
+use crate::executor::Executor;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::rows::Params;
+
+impl Executor {
+    /// Runs a schema change of the session's temporary objects, which needs no rights.
+    async fn change_temporary(&mut self, op: DdlOp) -> Result<bool, SqlError> {
+        let bound = BoundDdl::new(op, &self.txn.catalog(), FIRST);
+        Box::pin(self.change_schema(bound)).await
+    }
+
+    /// `DISCARD TEMP`
+    pub(crate) async fn discard_temporary(&mut self) -> Result<Outcome, SqlError> {
+        if self.temporary.in_use.is_some() {
+            self.temporary.on_commit.clear();
+            let before = self.notices.count();
+            self.change_temporary(drop_schema(&self.temporary.schema)).await?;
+            self.notices.truncate(before);
+        }
+        Ok(tag("DISCARD TEMP"))
+    }
+
+    /// Runs the `ON COMMIT` actions of temporary tables.
+    pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
+        // The list is kept, so the next commit repeats an action that fails here.
+        for (name, action) in self.temporary.on_commit.clone() {
+            if self.txn.catalog().table(&name).is_none() {
+                continue;
+            }
+            match action {
+                OnCommit::Drop => {
+                    let names = vec![name];
+                    let op = DdlOp::Table(TableOp::Drop { names, if_exists: true, cascade: true });
+                    for part in op.parts(&self.txn.catalog())? {
+                        self.change_temporary(part).await?;
+                    }
+                }
+                // Such a transaction has written nothing.
+                OnCommit::DeleteRows if self.txn.is_historical() => {}
+                OnCommit::DeleteRows => {
+                    let delete = format!("DELETE FROM {}", name.sql_with_schema());
+                    let statement = parse(&delete)?.swap_remove(0);
+                    let plan = Box::pin(self.plan_to_run(&statement)).await?;
+                    Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
