@@ -170,6 +170,27 @@ impl SessionSlots {
         Ok(())
     }
 
+    /// Drops the temporary slots of the session.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub async fn drop_temporary(&self) -> SqlResult<()> {
+        let names = Vec::from_iter(self.temporary.lock().keys().cloned());
+        for name in names {
+            match self.drop_slot(&name, false).await {
+                // The slot has expired, and its name may be another session's now.
+                Err(error)
+                    if [SqlState::UNDEFINED_OBJECT, SqlState::OBJECT_IN_USE]
+                        .contains(&error.sqlstate) =>
+                {
+                    self.temporary.lock().remove(&name);
+                }
+                dropped => dropped?,
+            }
+        }
+        Ok(())
+    }
+
     /// A slot of this database that no other session has.
     async fn usable(&self, name: &str, claim: Option<&Claim>) -> SqlResult<Slot> {
         let slot = self.slots.change_free(name, claim.map(Claim::id), |_, slot| Ok(slot.clone()));

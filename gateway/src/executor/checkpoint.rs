@@ -32,7 +32,7 @@ impl Executor {
             txn: _, releases: _,
             // Only commands change these, and nothing runs again after a command.
             channels: _, cursors: _, listed: _, temporary: _, deallocated: _, has_committed: _,
-            configured: _,
+            configured: _, is_discarded: _,
             // Each attempt sets these anew.
             planner_settings: _, situation: _, nesting: _, restriction: _, in_use: _,
             statement_time_us: _, restart: _,
@@ -96,6 +96,7 @@ impl Executor {
             client: _, notices: _, sequences: _, has_committed: _,
             // The other node gives a statement back that uses one of these.
             channels: _, cursors: _, listed: _, deallocated: _, configured: _, slots: _,
+            is_discarded: _,
             // A block sends a copy of its transaction (rule G5).
             txn: _,
             // No other statement is running.

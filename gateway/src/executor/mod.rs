@@ -159,6 +159,8 @@ pub struct Executor {
     configured: bool,
     /// The names given to `DEALLOCATE` since [`Self::take_deallocated`]; `None` stands for all.
     deallocated: Vec<Option<String>>,
+    /// Whether `DISCARD ALL` has run since [`Self::take_discarded`].
+    is_discarded: bool,
     /// Texts of `BEGIN` and `COMMIT`, which most drivers do not prepare.
     boundaries: Vec<(Box<str>, Statement)>,
     forwarding: forwarding::Forwarding,
@@ -232,6 +234,7 @@ impl Executor {
             surroundings: None,
             configured: false,
             deallocated: Vec::new(),
+            is_discarded: false,
             gateway,
             settings,
             notices: Arc::default(),

@@ -101,6 +101,12 @@ impl Recorder {
         self.is_open = true;
     }
 
+    /// Forgets the timelines, whose statements have the client's values.
+    pub(super) fn forget_transactions(&mut self) {
+        self.current = Timeline::default();
+        self.previous = Timeline::default();
+    }
+
     /// The timeline of the last transaction that has ended.
     pub(super) fn last_transaction(&self, is_idle: bool) -> &Timeline {
         if is_idle { &self.current } else { &self.previous }

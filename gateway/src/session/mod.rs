@@ -425,6 +425,27 @@ impl Session {
             self.portals.deallocate(name.as_deref());
             self.executor.listed.remove(name.as_deref());
         }
+        if self.executor.take_discarded() {
+            self.discard();
+        }
+    }
+
+    /// The session's part of `DISCARD ALL`. The pattern names every field, so a new one does not
+    /// compile until it has its place.
+    fn discard(&mut self) {
+        #[rustfmt::skip]
+        let Self {
+            portals, executor,
+            // These end with the transaction, and none is open.
+            row_numbers: _, held: _, replay: _, block: _,
+            // These describe the running message.
+            can_repeat: _, retried_since: _, is_text: _, in_list: _, keeps_deadline: _,
+            is_tentative: _, is_before_sync: _, trace: _,
+            // These belong to the connection.
+            cancelled: _, stopping: _, pass: _,
+        } = self;
+        portals.deallocate(None);
+        executor.listed.remove(None);
     }
 
     /// Prepares a statement. An `EXECUTE` resolves to the statement it names.

@@ -276,3 +276,38 @@ async fn an_ordinary_role_replaces_neither_a_cast_nor_a_function_that_quorate_la
     text(&admin, "ALTER FUNCTION public.point(float8, float8) OWNER TO quorate").await;
     assert_eq!(text(&admin, "SELECT point(1, 2)").await, "forged");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_discard_all_a_session_is_like_a_new_connection() {
+    let database = Database::create().await;
+    let used = session(&database).await;
+    text(&used, "CREATE TABLE job (id serial PRIMARY KEY, note text); CREATE ROLE pooled").await;
+    for sql in [
+        "SELECT pg_create_logical_replication_slot('of_first_client', 'test_decoding', true)",
+        "CREATE TEMPORARY TABLE scratch (n int)",
+        "PREPARE kept AS SELECT 1",
+        "DECLARE held CURSOR WITH HOLD FOR SELECT 1",
+        "LISTEN news",
+        "SELECT pg_advisory_lock(87)",
+        "INSERT INTO job (note) VALUES ('a secret')",
+        "SET statement_timeout = '1h'",
+        "SET ROLE pooled",
+        "DISCARD ALL",
+    ] {
+        text(&used, sql).await;
+    }
+    let new = session(&database).await;
+    for sql in [
+        "SHOW LAST TRANSACTION",
+        "SELECT name, setting FROM pg_settings ORDER BY 1",
+        "SELECT current_user, to_regclass('scratch'), pg_my_temp_schema()",
+        "SELECT name FROM pg_prepared_statements UNION ALL SELECT name FROM pg_cursors",
+        "SELECT pg_listening_channels()",
+        "SELECT objid FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'advisory'",
+    ] {
+        assert_eq!(text(&used, sql).await, text(&new, sql).await, "{sql}");
+    }
+    assert_eq!(refusal(&used, "SELECT lastval()").await, "55000");
+    let slots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'of_first_client'";
+    assert_eq!(text(&new, slots).await, "0");
+}

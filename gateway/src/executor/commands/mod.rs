@@ -4,6 +4,7 @@ mod commit;
 mod databases;
 mod ddl;
 mod declare;
+mod discard;
 mod events;
 mod filling;
 mod indexes;
@@ -17,7 +18,6 @@ use std::sync::Arc;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{ChannelCommand, StatementKind};
 use quorate_planner::session::notify::NotifyAccess as _;
-use quorate_services::sequences::SessionSequences;
 
 use super::Executor;
 use super::admin::Admin;
@@ -130,25 +130,6 @@ impl Executor {
             }
         }
         Ok(tag(command.tag()))
-    }
-
-    fn discard_sequences(&mut self) -> Outcome {
-        // The kept values of the last statement refer to the old state.
-        self.surroundings = None;
-        self.sequences = SessionSequences::new(&self.advisory.grants);
-        tag("DISCARD SEQUENCES")
-    }
-
-    async fn discard_all(&mut self) -> Result<Outcome, SqlError> {
-        self.restrictions().outside_a_block("DISCARD ALL")?;
-        self.cursors.close(None)?;
-        self.settings.reset_all(false);
-        self.advisory.unlock_all().await;
-        self.channels.unlisten();
-        self.discard_sequences();
-        self.discard_temporary().await?;
-        self.deallocated.push(None);
-        Ok(tag("DISCARD ALL"))
     }
 
     /// Warns and returns `true` if a statement has no effect because no block is open.
